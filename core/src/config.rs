@@ -140,14 +140,22 @@ impl Config {
         }
     }
 
+    /// As people call this node.
+    pub(crate) fn own_name(&self) -> String {
+        let own = self.members.iter().find(|member| member.ring.id == self.node);
+        own.map_or_else(String::new, |member| member.name.clone())
+    }
+
+    /// The bug to run with, for a room that is asked outside of a turn.
+    pub(crate) fn planted(&self) -> Option<Mutant> {
+        #[cfg(feature = "mutants")]
+        return self.mutant;
+        #[cfg(not(feature = "mutants"))]
+        None
+    }
+
     /// Whether to behave as this bug does. Always false outside of simulations.
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
-        #[cfg(feature = "mutants")]
-        return self.mutant == Some(mutant);
-        #[cfg(not(feature = "mutants"))]
-        {
-            let _ = mutant;
-            false
-        }
+        self.planted() == Some(mutant)
     }
 }

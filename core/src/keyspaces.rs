@@ -107,11 +107,6 @@ impl Keyspaces {
         &self.catalog
     }
 
-    /// What the catalog comes to.
-    pub(crate) fn digest(&self) -> CatalogDigest {
-        self.digest
-    }
-
     /// Plugins that this node holds, compiled, and that are of use.
     pub(crate) fn ready(&self) -> Vec<PluginHash> {
         self.named_or_kept().into_iter().filter(|hash| self.ready.contains(hash)).collect()
@@ -202,7 +197,10 @@ impl Node {
     fn catalog_changed(&mut self, purpose: Purpose, effects: &mut Effects) {
         self.keyspaces.index();
         self.follow_context_keys();
-        self.follow_lost(effects);
+        self.membership.follow_lost(
+            &mut self.desk.turn(Millis(0), &self.config, &mut self.counters, effects),
+            &self.keyspaces.catalog,
+        );
         self.forget_modules(effects);
         let op = self.catalog_op();
         let ticket = self.ticket(purpose);
@@ -210,6 +208,14 @@ impl Node {
         effects.push(Effect::Notice(Notice::CatalogChanged));
         self.load_plugins(effects);
         self.own_catalog_changed(effects);
+    }
+
+    fn own_catalog_changed(&mut self, effects: &mut Effects) {
+        self.membership.own_catalog_changed(
+            &mut self.desk.turn(Millis(0), &self.config, &mut self.counters, effects),
+            self.keyspaces.digest,
+            self.keyspaces.ready(),
+        );
     }
 
     /// The write that keeps the catalog.
@@ -245,12 +251,12 @@ impl Node {
             self.catalog_changed(Purpose::Own, effects);
         }
         if self.keyspaces.digest == theirs {
-            self.tell_own(from, effects);
+            self.enter_membership(now, effects, |room, turn| room.tell_own(turn, from));
         } else {
             self.push_catalog(now, from, effects);
         }
-        self.compared_catalogs(from, theirs);
-        self.try_to_join(now, effects);
+        self.membership.compared_catalogs(from, theirs);
+        self.enter_membership(now, effects, |room, turn| room.try_to_join(turn));
     }
 
     /// Members may have said that they know and hold more: modules that are missing here are asked

@@ -8,7 +8,7 @@
 //! [`request`], [`message`], [`event`], [`plugin`], [`admin`] (what is said at the door) · [`Node`] (who routes it)
 //! · `coordinator` (puts and gets at a quorum) · `replica` (a node's own copy) · [`fence`] (what deletes
 //! leave) · [`membership`] (who is there) · [`maintenance`] (what operators want of one node) · [`handoff`] (what is kept for a node that is away) · [`scan`] (which keys there are, in order) · `purge` (what dropped keyspaces leave) · [`catalog`], `keyspaces` (policies and
-//! plugins) · [`boot`], `identity` (who this node is) · [`storage_key`], [`fold`], [`wire`].
+//! plugins) · [`boot`] (who this node is after a start) · [`storage_key`], [`fold`], [`wire`].
 //!
 //! Absent on purpose: clocks, threads, files, sockets, Wasm, randomly seeded maps (see
 //! `clippy.toml`), and any other room of this project.
@@ -28,7 +28,6 @@ pub mod fold;
 pub mod handoff;
 pub mod hot_keys;
 pub mod id;
-mod identity;
 pub mod key;
 mod keyspaces;
 pub mod limits;

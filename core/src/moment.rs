@@ -14,11 +14,6 @@
 //! In: the shell's word for how long the process has run, by a clock that nobody sets and that goes on while
 //! the process stands still; what members tell of theirs. Out: moments, verdicts. Absent: wall clocks (`membership::clocks`).
 
-use crate::event::Effects;
-use crate::id::{Millis, NodeId, OpId};
-use crate::mutant::Mutant;
-use crate::node::Node;
-use crate::request::Problem;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 
@@ -85,56 +80,6 @@ impl Told {
     /// The latest moment of it that is surely not after this node's own `at_ms`.
     pub(crate) fn moment(&self, at_ms: u64) -> Moment {
         Moment { session: self.session, running_ms: self.at(at_ms) }
-    }
-}
-
-impl Node {
-    /// How long the process has run, which never goes back, and what the wall clock says, which may. To be said before the events
-    /// of a turn.
-    pub fn time_is(&mut self, running_ms: u64, wall: Millis) {
-        self.running_ms = self.running_ms.max(running_ms);
-        self.wall = Some(wall);
-    }
-
-    /// This node's own time.
-    pub fn moment(&self) -> Moment {
-        Moment { session: self.session(), running_ms: self.running_ms }
-    }
-
-    /// For how many of `patience_ms` a request is still worth something.
-    pub(crate) fn patience_left(&self, until: Option<Moment>, patience_ms: u64) -> Result<u64, Problem> {
-        let Some(until) = until.filter(|_| !self.mutant(Mutant::LateRequestIsDone)) else {
-            return Ok(patience_ms);
-        };
-        if until.session != self.session() || until.running_ms < self.running_ms {
-            return Err(Problem::Late);
-        }
-        Ok(patience_ms.min(until.running_ms - self.running_ms))
-    }
-
-    /// What this node's own time will be when its clock, which says `now`, says `at`.
-    pub(crate) fn own_time_at(&self, now: Millis, at: Millis) -> u64 {
-        self.running_ms.saturating_add(at.since(now))
-    }
-
-    /// This node's own `until_ms`, in the time of `node`, as far as that has told.
-    pub(crate) fn moment_at(&self, node: NodeId, until_ms: u64) -> Option<Moment> {
-        self.membership.told_by(node).map(|told| told.moment(until_ms))
-    }
-
-    /// Whether a write may still have a dot. It may have waited, or this process have stood still since it came, or an owner's key be
-    /// another's: then it is refused, and nothing is stored.
-    pub(crate) fn may_take_effect(&mut self, op: OpId, effects: &mut Effects) -> bool {
-        let Some(writing) = self.writing.get(&op) else { return false };
-        let is_late = writing.until_ms < self.running_ms && !self.mutant(Mutant::LateRequestIsDone);
-        if is_late {
-            self.counters.late += 1;
-            self.write_failed(op, Problem::Late, effects);
-        } else if self.is_of_lost_key(writing) {
-            self.write_failed(op, Problem::Stale, effects);
-            return false;
-        }
-        !is_late
     }
 }
 

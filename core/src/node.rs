@@ -15,11 +15,9 @@ use crate::event::{Effects, Event};
 use crate::fence::Fence;
 use crate::handoff::Hints;
 use crate::hot_keys::HotKeys;
-use crate::id::{ActorId, Millis, NodeId, OpId, Ticket};
-use crate::identity::Identity;
+use crate::id::{Millis, NodeId, OpId, Ticket};
 use crate::keyspaces::Keyspaces;
-use crate::maintenance::Maintenance;
-use crate::membership::{Membership, is_no_data};
+use crate::membership::Membership;
 use crate::message::Message;
 use crate::purge::Purge;
 use crate::recent::{ForwardedHere, Recent};
@@ -28,13 +26,16 @@ use crate::ring::Ring;
 use crate::scan::Scans;
 use crate::scrub::Scrub;
 use crate::turn::Desk;
-use crate::version::{Clock, Sealer};
+use crate::version::Sealer;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 mod anti_entropy;
 mod fence;
+mod forwarders;
 mod handoff;
+mod maintenance;
+mod membership;
 mod origin;
 mod purge;
 mod scan;
@@ -54,7 +55,6 @@ pub struct Node {
     pub(crate) config: Config,
     pub(crate) ring: Ring,
     pub(crate) sealer: Sealer,
-    pub(crate) clock: Clock,
     pub(crate) keyspaces: Keyspaces,
     // Boxed, here and below: these are large, and a map moves its values to make and close gaps.
     pub(crate) writing: BTreeMap<OpId, Box<Writing>>,
@@ -80,14 +80,7 @@ pub struct Node {
     pub(crate) fence: Fence,
     pub(crate) counters: Counters,
     pub(crate) desk: Desk,
-    pub(crate) identity: Identity,
     pub(crate) membership: Membership,
-    pub(crate) maintenance: Maintenance,
-    /// See [`crate::moment`].
-    pub(crate) running_ms: u64,
-    /// What the wall clock says, as far as the shell has told it apart from the time of events.
-    pub(crate) wall: Option<Millis>,
-    links: BTreeSet<NodeId>,
     tickets: BTreeMap<Ticket, Purpose>,
 }
 
@@ -109,7 +102,6 @@ impl Node {
             sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
             keyspaces: Keyspaces::new(catalog, &config),
             ring,
-            clock: Clock::default(),
             writing: BTreeMap::new(),
             replications: BTreeMap::new(),
             hints: Hints::default(),
@@ -133,12 +125,7 @@ impl Node {
             fence: Fence::default(),
             counters: Counters::default(),
             desk,
-            membership: Membership::new(&config, &identity, session),
-            identity: Identity::new(identity),
-            maintenance: Maintenance::default(),
-            running_ms: 0,
-            wall: None,
-            links: BTreeSet::new(),
+            membership: Membership::new(&config, identity, session),
             tickets: BTreeMap::new(),
             config,
         }
@@ -146,7 +133,8 @@ impl Node {
 
     /// Begins its own work: call once, before any event.
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
-        self.start_membership(now, effects);
+        let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
+        self.membership.start(turn, self.keyspaces.catalog(), self.keyspaces.ready());
         self.look_for_modules(effects);
         self.load_plugins(effects);
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
@@ -160,13 +148,15 @@ impl Node {
 
     /// Takes in one event and says what to do.
     pub fn handle(&mut self, now: Millis, event: Event, effects: &mut Effects) {
-        self.look_at_clock(now);
-        if !self.admits(&event, effects) {
+        let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
+        self.membership.look_at_clock(turn);
+        if !self.membership.admits(turn, &event) {
             return;
         }
         let first = effects.len();
         self.take(now, event, effects);
-        self.hold_tongue(first, effects);
+        self.membership
+            .hold_tongue(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), first);
         self.fence.graves.gate(effects, first);
         self.keep_to_frames(now, first, effects);
     }
@@ -181,16 +171,10 @@ impl Node {
             Event::Order(order) => self.obey(now, order),
             Event::Message { from, message } => self.message(now, from, message, effects),
             Event::Link { peer, up } => {
-                self.membership.link_changed(peer, up);
                 if up {
-                    self.links.insert(peer);
                     self.paces.forget(peer);
-                    self.gossip_with(peer, effects);
-                    self.hints_may_go_home(now, peer);
-                } else {
-                    self.links.remove(&peer);
                 }
-                self.state_may_differ(now, peer, effects);
+                self.enter_membership(now, effects, |room, turn| room.link_changed(turn, peer, up));
             }
             Event::ReadDone { ticket, result } => match self.tickets.remove(&ticket) {
                 Some(Purpose::ActiveRead(active)) => self.active_loaded(now, active, result, effects),
@@ -199,7 +183,6 @@ impl Node {
                     self.peer_read_done(to, op, unless, result, effects)
                 }
                 Some(Purpose::Module(hash)) => self.module_read(hash, result, effects),
-                Some(Purpose::Members) => self.members_read(now, result, effects),
                 Some(_) => {}
                 None => self.room_read(now, ticket, result, effects),
             },
@@ -211,7 +194,7 @@ impl Node {
             },
             Event::WritesDone { tickets, result } => {
                 if result.is_err() {
-                    self.stamp_bound_may_be_lost();
+                    self.membership.stamp_bound_may_be_lost();
                 }
                 for ticket in tickets {
                     match self.tickets.remove(&ticket) {
@@ -225,7 +208,6 @@ impl Node {
                         Some(Purpose::Stored(stored)) => {
                             self.promised_stored(now, stored, result.is_ok(), effects);
                         }
-                        Some(Purpose::Identity) => self.identity_written(now, &result, effects),
                         Some(Purpose::Refill(leaf)) => {
                             if let Some(leaf) = leaf {
                                 self.anti_entropy.written(&self.config, leaf, result.is_ok());
@@ -234,7 +216,6 @@ impl Node {
                                 scrub.written(turn, result.is_ok())
                             });
                         }
-                        Some(Purpose::Boots(boots)) => self.boots_kept(boots, result.is_ok(), effects),
                         Some(_) => {}
                         None => self.room_stored(now, ticket, result.is_ok(), effects),
                     }
@@ -253,10 +234,7 @@ impl Node {
     }
 
     fn message(&mut self, now: Millis, from: NodeId, message: Message, effects: &mut Effects) {
-        // R16: of a peer that was not judged yet, or whose disk is old or forgotten, nothing about keys counts.
-        let counts = is_no_data(&message) || self.membership.may_speak_of_keys(from);
-        if !counts && !self.mutant(crate::mutant::Mutant::UnjudgedSpeaks) {
-            self.membership.counters.unjudged += 1;
+        if !self.membership.listens_to(from, &message) {
             return;
         }
         if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
@@ -292,7 +270,9 @@ impl Node {
             Message::Fence(message) => self.fence_message(now, from, message, effects),
             Message::CatalogPush { catalog } => self.catalog_pushed(now, from, catalog, effects),
             Message::Agreement(agreement) => self.agreement(now, from, agreement, effects),
-            Message::Gossip(gossip) => self.gossip(now, from, gossip, effects),
+            Message::Gossip(gossip) => {
+                self.enter_membership(now, effects, |room, turn| room.gossip(turn, from, gossip))
+            }
             Message::Scrub(check) => {
                 self.enter_scrub(now, effects, |scrub, turn, place| scrub.message(turn, place, from, check))
             }
@@ -313,34 +293,8 @@ impl Node {
         &self.ring
     }
 
-    /// Whether a link to `node` is up.
-    pub(crate) fn is_linked(&self, node: NodeId) -> bool {
-        self.links.contains(&node)
-    }
-
-    /// Peers that can be reached.
-    pub(crate) fn linked(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.links.iter().copied()
-    }
-
-    /// As people call this node.
-    pub(crate) fn own_name(&self) -> String {
-        let own = self.config.members.iter().find(|member| member.ring.id == self.config.node);
-        own.map_or_else(String::new, |member| member.name.clone())
-    }
-
-    /// As whom this node issues dots.
-    pub(crate) fn actor(&self) -> ActorId {
-        self.identity.now().incarnation.actor
-    }
-
     pub(crate) fn op(&mut self) -> OpId {
         self.desk.op()
-    }
-
-    /// Chance, from the shell's seed.
-    pub(crate) fn random(&mut self) -> u64 {
-        self.desk.random()
     }
 
     /// A number from 0 to below `bound`; 0 if that is 0.

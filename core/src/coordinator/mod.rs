@@ -30,7 +30,7 @@ pub(crate) use flights::Flights;
 pub(crate) use get::Reading;
 pub(crate) use load::Load;
 pub(crate) use pace::Paces;
-pub(crate) use put::{Applying, Change, StampBound, Step, Turn, Writing};
+pub(crate) use put::{Applying, Change, Step, Turn, Writing};
 pub(crate) use replication::Replication;
 pub(crate) use scan::ScanPages;
 pub(crate) use view::reason;

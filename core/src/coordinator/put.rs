@@ -40,7 +40,6 @@ mod operation;
 mod retry_test;
 mod seal;
 
-pub(crate) use ahead::StampBound;
 use change::version_of;
 pub(crate) use condition::Condition;
 pub(crate) use operation::{Applying, Turn};
@@ -212,7 +211,7 @@ impl Node {
             && let Err(ahead_ms) = self.may_order(now)
         {
             self.counters.clock_refused += 1;
-            let problem = Problem::ClockSkew { node: self.own_name(), ahead_ms };
+            let problem = Problem::ClockSkew { node: self.config.own_name(), ahead_ms };
             return self.refuse(origin, problem, effects);
         }
         if earlier.is_none() && self.recent.is_full() {
@@ -293,7 +292,7 @@ impl Node {
         let op = self.op();
         if let Some(request_id) = writing.request_id {
             let write = RecentWrite::Writing { op, fingerprint: writing.fingerprint };
-            self.recent.set((request_id, writing.target.token), write, self.running_ms);
+            self.recent.set((request_id, writing.target.token), write, self.membership.running_ms());
         }
         self.set_timer(writing.deadline, Timer::Write(op));
         let validate = match (&writing.change, writing.target.entry.settings.policy.plugin()) {
@@ -419,7 +418,7 @@ impl Node {
         let after = after.max(buried);
         let dot = self.mint_unnamed(effects);
         let Some(writing) = self.writing.get(&op) else { return };
-        let issued = self.clock.issue(wall, after);
+        let issued = self.membership.issue_stamp(wall, after);
         let stamp = first_attempt.map_or(issued, |first_attempt| issued.min(first_attempt));
         let Some(version) = version_of(change, stamp, writing.request_id) else { return };
         self.minted(op, Minted { dot, previous: 0, stamp, seen: DotSet::single(dot, 0), siblings: 1 });
@@ -456,7 +455,7 @@ impl Node {
         if let Some(request_id) = request_id {
             let Minted { dot, previous, stamp, .. } = *minted;
             let write = RecentWrite::Minted { dot, previous, stamp, fingerprint };
-            self.recent.set((request_id, token), write, self.running_ms);
+            self.recent.set((request_id, token), write, self.membership.running_ms());
         }
     }
 

@@ -376,7 +376,8 @@ fn what_is_stored_while_a_hint_is_on_its_way_home_keeps_it() {
     // Who is at the other end says so first: nothing that it says of keys counts before.
     let mut said = Effects::new();
     let to = scene.cluster.id(stand_in);
-    scene.cluster.nodes[primary].gossip_with(to, &mut said);
+    scene.cluster.nodes[primary]
+        .enter_membership(scene.cluster.now, &mut said, |room, turn| room.gossip_with(turn, to));
     let said = said.into_iter().find_map(|effect| match effect {
         Effect::Send { message, .. } => Some(Event::Message { from: peer, message }),
         _ => None,

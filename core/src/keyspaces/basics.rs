@@ -103,7 +103,7 @@ impl Node {
     fn protocol_of(&self, node: NodeId) -> Option<Protocol> {
         match node == self.config.node {
             true => Some(self.config.protocol),
-            false => self.is_linked(node).then(|| self.membership.protocol_of(node)),
+            false => self.membership.is_linked(node).then(|| self.membership.protocol_of(node)),
         }
     }
 

@@ -38,7 +38,7 @@ fn lost(cluster: &Cluster, at: usize) -> Option<(NodeId, DiskId, bool)> {
 #[test]
 fn a_member_that_was_off_for_too_long_is_forgotten_and_rejoins_empty() {
     let mut cluster = cluster(3);
-    let disk = cluster.nodes[0].identity.now().disk;
+    let disk = cluster.nodes[0].membership.identity().now().disk;
     cluster.crash(0, true);
     cluster.live(20_000);
     assert_eq!(forgetting(&cluster, 0), 0);
@@ -108,7 +108,7 @@ fn nobody_obeys_what_is_not_agreed_and_another_member_ends_what_one_began() {
     let mut cluster = cluster(5);
     cluster.isolate(4);
     cluster.lose(0, 4, false);
-    let disk = cluster.nodes[4].identity.now().disk;
+    let disk = cluster.nodes[4].membership.identity().now().disk;
     assert_eq!((lost(&cluster, 0), forgetting(&cluster, 4)), (Some((cluster.id(4), disk, false)), 0));
     cluster.live(5_000);
     assert_eq!((lost(&cluster, 3), forgetting(&cluster, 4)), (Some((cluster.id(4), disk, true)), 4));

@@ -157,8 +157,8 @@ impl Node {
         counter: u64,
         claims: Vec<Claim>,
     ) -> Result<(), NotHeld> {
-        let now_ms = self.running_ms;
-        let may_promise = self.membership.is_serving() && self.knows_what_was_agreed();
+        let now_ms = self.membership.running_ms();
+        let may_promise = self.membership.is_serving() && self.membership.knows_what_was_agreed();
         let membership = &self.membership;
         let is_heard = |node| !membership.is_down(node);
         let k = &mut self.keyspaces;
@@ -201,7 +201,7 @@ impl Node {
         entries: &Catalog,
         effects: &mut Effects,
     ) -> bool {
-        let now_ms = self.running_ms;
+        let now_ms = self.membership.running_ms();
         let promise = self.keyspaces.promises.given.remove(&(of, op));
         if promise.is_none_or(|promise| promise.until_ms <= now_ms) {
             return false;

@@ -167,7 +167,7 @@ impl Node {
 
     /// Above all that this node knows, whatever its clock says.
     fn next_revision(&mut self, now: Millis) -> Revision {
-        let stamp = self.clock.issue(self.wall_time(now), Stamp::default());
+        let stamp = self.membership.issue_stamp(self.wall_time(now), Stamp::default());
         let counter = match self.mutant(Mutant::RevisionBelow) {
             true => stamp.millis,
             false => self.keyspaces.known_counter() + 1,

@@ -2,10 +2,10 @@
 
 use super::*;
 use crate::catalog::Policy;
-use crate::event::Notice;
+use crate::event::{Event, Notice};
 use crate::handoff::handoff_test::Scene;
 use crate::id::Dot;
-use crate::request::{Basis, Level};
+use crate::request::{Basis, Level, Outcome, Problem};
 use crate::storage_key;
 use crate::story::*;
 use crate::version::{KeyState, Receipt, Siblings, Version, codec};

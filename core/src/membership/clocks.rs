@@ -16,11 +16,11 @@
 //! notices. Absent: what is refused (`coordinator::put`), stamps (`version::stamp`).
 
 use super::Membership;
-use crate::event::{Effect, Effects, Notice};
+use crate::event::{Effect, Notice};
 use crate::id::{Millis, NodeId};
 use crate::moment::{DRIFT_ONE_IN, Moment};
 use crate::mutant::Mutant;
-use crate::node::Node;
+use crate::turn::Turn;
 use crate::version::SKEW_MS_MAX;
 
 /// A clock that was off is called right again below this, so that one at the edge is not spoken of all the time.
@@ -143,9 +143,7 @@ impl Membership {
         let leads: Vec<Lead> = self.peers.values().map(of_peer).chain([own]).collect();
         Lead::median(&leads)
     }
-}
 
-impl Node {
     /// What this node's wall clock says, right or wrong.
     pub(super) fn wall(&self, now: Millis) -> Millis {
         self.wall.unwrap_or(now)
@@ -157,41 +155,34 @@ impl Node {
     }
 
     /// A member says what its wall clock says, since this node has asked.
-    pub(super) fn hear_clock(
-        &mut self,
-        now: Millis,
-        from: NodeId,
-        wall: Millis,
-        asked: Option<Moment>,
-        effects: &mut Effects,
-    ) {
+    pub(super) fn hear_clock(&mut self, turn: &mut Turn, from: NodeId, wall: Millis, asked: Option<Moment>) {
         let (session, at_ms) = (self.session(), self.running_ms);
         let Some(asked) = asked.filter(|asked| asked.session == session) else { return };
-        let Some(peer) = self.membership.peers.get_mut(&from) else { return };
+        let Some(peer) = self.peers.get_mut(&from) else { return };
         Known::hear(&mut peer.clock, wall, asked.running_ms, at_ms);
-        self.judge_clocks(now, effects);
+        self.judge_clocks(turn);
     }
 
     /// With each period, and with each word: is the own clock right? Says so when that changes.
-    pub(super) fn judge_clocks(&mut self, now: Millis, effects: &mut Effects) {
-        self.membership.take_majority(self.running_ms);
-        let ahead_ms = self.surely_ahead_ms(now);
-        let limit_ms = if self.membership.clocks.is_told_off { RIGHT_AGAIN_MS } else { SKEW_MS_MAX };
+    pub(super) fn judge_clocks(&mut self, turn: &mut Turn) {
+        self.take_majority(self.running_ms);
+        let ahead_ms = self.surely_ahead_ms(turn.now);
+        let limit_ms = if self.clocks.is_told_off { RIGHT_AGAIN_MS } else { SKEW_MS_MAX };
         let is_off = ahead_ms.unsigned_abs() > limit_ms.into();
-        if std::mem::replace(&mut self.membership.clocks.is_told_off, is_off) != is_off {
+        if std::mem::replace(&mut self.clocks.is_told_off, is_off) != is_off {
             let notice = match is_off {
-                true => {
-                    Notice::ClockOff { ahead_ms: self.own_offset(now).map_or(0, |offset| offset.ahead_ms) }
-                }
+                true => Notice::ClockOff {
+                    ahead_ms: self.own_offset(turn.now).map_or(0, |offset| offset.ahead_ms),
+                },
                 false => Notice::ClockRight,
             };
-            effects.push(Effect::Notice(notice));
+            turn.effects.push(Effect::Notice(notice));
         }
     }
 
     /// By how much this node's clock is ahead of the majority's, at least; negative: behind.
     fn surely_ahead_ms(&self, now: Millis) -> i128 {
-        let majority = self.membership.clocks.majority.filter(|_| !self.mutant(Mutant::ClockUnchecked));
+        let majority = self.clocks.majority.filter(|_| !self.mutant(Mutant::ClockUnchecked));
         majority.map_or(0, |known| known.at(self.running_ms).surely_ahead_ms(self.own_lead_ms(now)))
     }
 
@@ -206,11 +197,11 @@ impl Node {
     /// By how much this node's clock is ahead of the slowest that it knows, where too few are known to say whether it is off.
     fn ahead_in_doubt_ms(&self, now: Millis) -> i128 {
         let at_ms = self.running_ms;
-        let majority = self.membership.clocks.majority.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
+        let majority = self.clocks.majority.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
         if majority.most_ms < ANYTHING_MS / 2 || self.mutant(Mutant::ClockUnchecked) {
             return 0;
         }
-        let known = self.membership.peers.values().filter_map(|peer| peer.clock);
+        let known = self.peers.values().filter_map(|peer| peer.clock);
         let slowest_ms = known.map(|clock| clock.at(at_ms).most_ms).min();
         slowest_ms.map_or(0, |most_ms| (self.own_lead_ms(now) - most_ms).max(0))
     }
@@ -234,17 +225,16 @@ impl Node {
     /// This node's own clock beside the median of all; None: of too few others is anything known.
     pub(crate) fn own_offset(&self, now: Millis) -> Option<ClockOffset> {
         let own_ms = self.own_lead_ms(now);
-        let median =
-            self.membership.median_beside(Lead { least_ms: own_ms, most_ms: own_ms }, self.running_ms);
+        let median = self.median_beside(Lead { least_ms: own_ms, most_ms: own_ms }, self.running_ms);
         let is_known = median.least_ms > -ANYTHING_MS / 2 && median.most_ms < ANYTHING_MS / 2;
         let of_median = ClockOffset::of(median, own_ms);
         let offset = ClockOffset { ahead_ms: of_median.ahead_ms.saturating_neg(), ..of_median };
-        (is_known && !self.membership.peers.is_empty()).then_some(offset)
+        (is_known && !self.peers.is_empty()).then_some(offset)
     }
 
     /// A member's clock beside this node's own.
     pub(super) fn offset_of(&self, now: Millis, node: NodeId) -> Option<ClockOffset> {
-        let known = self.membership.peers.get(&node)?.clock?;
+        let known = self.peers.get(&node)?.clock?;
         Some(ClockOffset::of(known.at(self.running_ms), self.own_lead_ms(now)))
     }
 }

@@ -5,21 +5,32 @@
 //! itself (`join` judges what others know of this node). What is said of nodes that are no members
 //! is dropped. Absent: bytes (`gossip`), verdicts (`life`).
 
-use super::Membership;
 use super::gossip::{Beat, Gossip};
 use super::life::{Entry, Verdict};
+use super::{Ask, Membership};
 use crate::catalog::CatalogDigest;
-use crate::event::{Effect, Effects, Notice};
-use crate::id::{Millis, NodeId};
+use crate::event::{Effect, Notice};
+use crate::id::NodeId;
 use crate::message::Message;
 use crate::moment::{Moment, Told};
-use crate::node::Node;
+use crate::turn::Turn;
 use std::collections::BTreeMap;
 
 /// Entries in one message; those that did not fit follow with the next round.
 const NEWS_MAX: usize = 64;
 /// A member whose catalog differs is sent this node's at most so often, unless either changes.
 const PUSH_AGAIN_MS: u64 = 1_000;
+
+/// What an answer says beside its entries. The other rooms hear of the entries first.
+#[derive(Debug, PartialEq)]
+pub(crate) struct RestOfAnswer {
+    from: NodeId,
+    catalog: CatalogDigest,
+    knows_you: bool,
+    keeps_you: bool,
+    beats: Vec<Beat>,
+    want: Vec<NodeId>,
+}
 
 impl Membership {
     fn own_beat(&self) -> Beat {
@@ -50,58 +61,57 @@ fn beat_of(entry: &Entry, beat: u64) -> Beat {
     Beat { node: *node, boots: life.boots, session: life.session, revision: *revision, beat }
 }
 
-impl Node {
+impl Membership {
     /// Tells a few members, at random, how far it knows all of them.
-    pub(crate) fn gossip_with_some(&mut self, effects: &mut Effects) {
+    pub(super) fn gossip_with_some(&mut self, turn: &mut Turn) {
         let mut peers: Vec<NodeId> = self.linked().collect();
-        for index in 0..peers.len().min(self.config.fanout) {
-            let other = index + (self.random() % (peers.len() - index) as u64) as usize;
+        for index in 0..peers.len().min(turn.config.fanout) {
+            let other = index + (turn.random() % (peers.len() - index) as u64) as usize;
             peers.swap(index, other);
-            self.gossip_with(peers[index], effects);
+            self.gossip_with(turn, peers[index]);
         }
     }
 
     /// Tells one member how far it knows all of them.
-    pub(crate) fn gossip_with(&mut self, to: NodeId, effects: &mut Effects) {
-        let m = &mut self.membership;
-        if !m.stage.has_read() {
+    pub(crate) fn gossip_with(&mut self, turn: &mut Turn, to: NodeId) {
+        if !self.stage.has_read() {
             return;
         }
-        m.counters.rounds += 1;
+        self.counters.rounds += 1;
         let gossip = Gossip::Digest {
-            joining: m.stage.is_joining(),
+            joining: self.stage.is_joining(),
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
-            catalog: self.keyspaces.digest(),
-            beats: m.beats(),
+            catalog: self.own.catalog,
+            beats: self.beats(),
         };
-        effects.push(Effect::Send { to, message: Message::Gossip(gossip) });
+        turn.send(to, Message::Gossip(gossip));
     }
 
     /// A member gossips.
-    pub(crate) fn gossip(&mut self, now: Millis, from: NodeId, gossip: Gossip, effects: &mut Effects) {
+    pub(crate) fn gossip(&mut self, turn: &mut Turn, from: NodeId, gossip: Gossip) {
         if let Gossip::InUse(rival) = gossip {
-            return self.told_of_rival(from, rival, effects);
+            return self.told_of_rival(turn, from, rival);
         }
         // Until it has read what it knew before its boot, a node has nothing to compare with.
-        if !self.membership.stage.has_read() || !self.membership.peers.contains_key(&from) {
+        if !self.stage.has_read() || !self.peers.contains_key(&from) {
             return;
         }
-        if self.is_spoken_for(from, &gossip, effects) {
+        if self.is_spoken_for(turn, from, &gossip) {
             return;
         }
         match gossip {
             Gossip::InUse(_) => {}
             Gossip::Digest { joining, running_ms, stamped_ms, catalog, beats } => {
                 let asked = self.hear_time(from, running_ms, stamped_ms, &beats);
-                let message = self.answer_to(now, from, asked, joining, &beats, effects);
+                let message = self.answer_to(turn, from, asked, joining, &beats);
                 self.hear_who_speaks(from, &beats);
-                self.hear_of_myself(from, &beats, effects);
-                if self.membership.is_leaving() {
+                self.hear_of_myself(turn, from, &beats);
+                if self.is_leaving() {
                     return;
                 }
-                effects.push(Effect::Send { to: from, message: Message::Gossip(message) });
-                self.compare_catalogs(now, from, catalog, effects);
+                turn.send(from, Message::Gossip(message));
+                self.compare_catalogs(from, catalog);
             }
             Gossip::Answer {
                 running_ms,
@@ -116,52 +126,52 @@ impl Node {
                 want,
             } => {
                 self.hear_time(from, running_ms, stamped_ms, &beats);
-                self.hear_clock(now, from, wall, asked, effects);
-                self.membership.stage.rivals.word_is_over(from);
-                self.learn_all(now, from, news, effects);
-                self.hear(now, &beats, effects);
-                self.hear_who_speaks(from, &beats);
-                self.answered(from, knows_you, keeps_you);
-                self.compared_catalogs(from, catalog);
-                self.try_to_join(now, effects);
-                if self.membership.is_leaving() {
-                    return;
-                }
-                let news: Vec<Entry> = want
-                    .iter()
-                    .filter_map(|node| self.membership.entry(*node))
-                    .take(NEWS_MAX)
-                    .cloned()
-                    .collect();
-                if !news.is_empty() {
-                    let gossip = Gossip::News { news };
-                    effects.push(Effect::Send { to: from, message: Message::Gossip(gossip) });
-                }
-                self.compare_catalogs(now, from, catalog, effects);
+                self.hear_clock(turn, from, wall, asked);
+                self.stage.rivals.word_is_over(from);
+                self.learn_all(turn, from, news);
+                self.asks.push(Ask::GoOn(RestOfAnswer { from, catalog, knows_you, keeps_you, beats, want }));
             }
-            Gossip::News { news } => self.learn_all(now, from, news, effects),
+            Gossip::News { news } => self.learn_all(turn, from, news),
         }
+    }
+
+    /// Takes in the rest of a member's answer.
+    pub(crate) fn go_on(&mut self, turn: &mut Turn, rest: RestOfAnswer) {
+        let RestOfAnswer { from, catalog, knows_you, keeps_you, beats, want } = rest;
+        self.hear(turn, &beats);
+        self.hear_who_speaks(from, &beats);
+        self.answered(from, knows_you, keeps_you);
+        self.compared_catalogs(from, catalog);
+        self.try_to_join(turn);
+        if self.is_leaving() {
+            return;
+        }
+        let news: Vec<Entry> =
+            want.iter().filter_map(|node| self.entry(*node)).take(NEWS_MAX).cloned().collect();
+        if !news.is_empty() {
+            let gossip = Gossip::News { news };
+            turn.send(from, Message::Gossip(gossip));
+        }
+        self.compare_catalogs(from, catalog);
     }
 
     /// What the asker lacks, and what it knows better.
     fn answer_to(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
         from: NodeId,
         asked: Option<Moment>,
         joining: bool,
         beats: &[Beat],
-        effects: &mut Effects,
     ) -> Gossip {
         let known: BTreeMap<NodeId, &Beat> = beats.iter().map(|beat| (beat.node, beat)).collect();
-        let m = &self.membership;
-        let (mut newer, mut news, mut want) = (vec![m.own_beat()], Vec::new(), Vec::new());
-        for mine in m.beats() {
+        let (mut newer, mut news, mut want) = (vec![self.own_beat()], Vec::new(), Vec::new());
+        for mine in self.beats() {
             match known.get(&mine.node) {
                 Some(theirs) if theirs.session == mine.session => {
                     if mine.revision > theirs.revision || mine.boots > theirs.boots {
                         news.push(mine.node);
-                    } else if mine.beat > theirs.beat && mine.node != m.own.node {
+                    } else if mine.beat > theirs.beat && mine.node != self.own.node {
                         newer.push(mine);
                     }
                 }
@@ -172,45 +182,45 @@ impl Node {
             }
         }
         for theirs in beats {
-            let Some(mine) = m.beat_of(theirs.node) else {
-                if m.peers.contains_key(&theirs.node) {
+            let Some(mine) = self.beat_of(theirs.node) else {
+                if self.peers.contains_key(&theirs.node) {
                     want.push(theirs.node);
                 }
                 continue;
             };
             let newer = match theirs.session == mine.session {
                 true => (theirs.boots, theirs.revision) > (mine.boots, mine.revision),
-                false => theirs.boots >= mine.boots || theirs.node == m.own.node,
+                false => theirs.boots >= mine.boots || theirs.node == self.own.node,
             };
             // Of this very boot nobody knows more than this node does.
-            if newer && theirs.session != m.own.life.session {
+            if newer && theirs.session != self.own.life.session {
                 want.push(theirs.node);
             }
         }
-        let knows_you = m.entry(from).is_some();
+        let knows_you = self.entry(from).is_some();
         if joining && knows_you {
             // First, so that it is among those that fit.
             news.retain(|node| *node != from);
             news.insert(0, from);
         }
-        let keeps_you = known.get(&from).is_some_and(|beat| m.keeps(from, beat.session));
-        let news = news.iter().filter_map(|node| m.entry(*node)).take(NEWS_MAX).cloned().collect();
+        let keeps_you = known.get(&from).is_some_and(|beat| self.keeps(from, beat.session));
+        let news = news.iter().filter_map(|node| self.entry(*node)).take(NEWS_MAX).cloned().collect();
         want.truncate(NEWS_MAX);
         let answer = Gossip::Answer {
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
-            wall: self.wall(now),
+            wall: self.wall(turn.now),
             asked,
-            catalog: self.keyspaces.digest(),
+            catalog: self.own.catalog,
             knows_you,
             keeps_you,
             beats: newer,
             news,
             want,
         };
-        self.hear(now, beats, effects);
+        self.hear(turn, beats);
         if joining {
-            self.keep_boots(effects);
+            self.keep_boots(turn);
         }
         answer
     }
@@ -224,7 +234,7 @@ impl Node {
         beats: &[Beat],
     ) -> Option<Moment> {
         let session = beats.iter().find(|beat| beat.node == from)?.session;
-        let peer = self.membership.peers.get_mut(&from)?;
+        let peer = self.peers.get_mut(&from)?;
         Told::hear(&mut peer.time, session, running_ms, self.running_ms);
         peer.stamped_ms = stamped_ms;
         Some(Moment { session, running_ms })
@@ -233,59 +243,59 @@ impl Node {
     /// A peer says as which boot it speaks: what it says of keys counts if that is the one that this node knows.
     fn hear_who_speaks(&mut self, from: NodeId, beats: &[Beat]) {
         let Some(own) = beats.iter().find(|beat| beat.node == from) else { return };
-        if let Some(peer) = self.membership.peers.get_mut(&from) {
+        if let Some(peer) = self.peers.get_mut(&from) {
             let is_known = peer.entry.as_ref().is_some_and(|entry| entry.life.session == own.session);
             peer.speaks = is_known.then_some(own.session);
         }
     }
 
     /// Heartbeats come in. Those of lives that are not known yet do not count.
-    fn hear(&mut self, now: Millis, beats: &[Beat], effects: &mut Effects) {
-        let (lived_ms, patience) = (self.membership.time.lived_ms(), self.membership.patience);
+    fn hear(&mut self, turn: &mut Turn, beats: &[Beat]) {
+        let (lived_ms, patience) = (self.time.lived_ms(), self.patience);
         for beat in beats {
-            let Some(peer) = self.membership.peers.get_mut(&beat.node) else { continue };
+            let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
             let is_newer = peer.entry.as_ref().is_some_and(|entry| entry.life.session == beat.session)
                 && beat.beat > peer.beat;
             if is_newer {
                 peer.beat = beat.beat;
                 peer.detector.heard(lived_ms, &patience);
                 if peer.detector.state() != super::MemberState::Down {
-                    self.membership.unkept |= std::mem::take(&mut peer.down_ms) > 0;
+                    self.unkept |= std::mem::take(&mut peer.down_ms) > 0;
                 }
-                self.state_may_differ(now, beat.node, effects);
+                self.state_may_differ(turn, beat.node);
             }
         }
     }
 
-    fn learn_all(&mut self, now: Millis, from: NodeId, news: Vec<Entry>, effects: &mut Effects) {
+    fn learn_all(&mut self, turn: &mut Turn, from: NodeId, news: Vec<Entry>) {
         let mut learned = false;
         for entry in news {
             if entry.node == from {
                 self.compared_catalogs(from, entry.catalog);
             }
-            match entry.node == self.config.node {
-                true => self.learn_of_myself(from, &entry, effects),
-                false => learned |= self.learn(from, entry, effects),
+            match entry.node == self.own.node {
+                true => self.learn_of_myself(turn, from, &entry),
+                false => learned |= self.learn(turn, from, entry),
             }
         }
-        if self.membership.is_leaving() {
+        if self.is_leaving() {
             return;
         }
-        self.keep_boots(effects);
+        self.keep_boots(turn);
         if learned {
-            self.members_are_ready(now, effects);
+            self.asks.push(Ask::Learned);
         }
     }
 
     /// What another member says of itself, perhaps passed on; whether it was new.
-    fn learn(&mut self, from: NodeId, entry: Entry, effects: &mut Effects) -> bool {
+    fn learn(&mut self, turn: &mut Turn, from: NodeId, entry: Entry) -> bool {
         let node = entry.node;
-        if self.membership.rival_of(node, entry.life.session).is_some() {
+        if self.rival_of(node, entry.life.session).is_some() {
             // Another process of that name is heard: this one does not take its place.
             return false;
         }
-        let patience = self.membership.patience;
-        let Some(peer) = self.membership.peers.get_mut(&node) else { return false };
+        let patience = self.patience;
+        let Some(peer) = self.peers.get_mut(&node) else { return false };
         if peer.second == Some(entry.life.session) {
             // Others may know that one still.
             return false;
@@ -298,17 +308,17 @@ impl Node {
                 if from == node && !differs {
                     peer.speaks = Some(entry.life.session);
                 } else if from == node {
-                    self.tell_what_is_known(node, effects);
+                    self.tell_what_is_known(turn, node);
                 }
                 return false;
             }
             Verdict::OldDisk => {
                 if peer.old_session.replace(entry.life.session) != Some(entry.life.session) {
-                    self.membership.counters.old_disks += 1;
-                    effects.push(Effect::Notice(Notice::OldDisk { node, disk: entry.life.disk }));
+                    self.counters.old_disks += 1;
+                    turn.effects.push(Effect::Notice(Notice::OldDisk { node, disk: entry.life.disk }));
                 }
                 if from == node {
-                    self.tell_what_is_known(node, effects);
+                    self.tell_what_is_known(turn, node);
                 }
                 return false;
             }
@@ -318,71 +328,71 @@ impl Node {
         if from == node {
             peer.speaks = Some(entry.life.session);
         }
-        self.membership.counters.entries += 1;
+        self.counters.entries += 1;
         if before.as_ref().is_none_or(|before| before.life.session != entry.life.session) {
             // It is there, or was: the time for which it has been away does not count against a disk that is new.
             (peer.beat, peer.down_ms) = (0, 0);
             before.iter().for_each(|before| peer.displaces(before, &patience));
         }
         if verdict == Verdict::EmptyDisk {
-            peer.unfilled_ms = self.config.forget_ms;
-            self.forget_proofs_of(node);
-            effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.life.disk }));
+            peer.unfilled_ms = turn.config.forget_ms;
+            self.asks.push(Ask::DiskIsNew(node));
+            turn.effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.life.disk }));
         }
         if let Some(before) = &before
             && before.life.address != entry.life.address
         {
             let address = entry.life.address.clone();
-            effects.push(Effect::Notice(Notice::AddressChanged { node, address }));
+            turn.effects.push(Effect::Notice(Notice::AddressChanged { node, address }));
         }
         let life_is_another = before.is_none_or(|before| before.life != entry.life);
         if life_is_another {
-            self.membership.unkept = true;
-            self.membership.index_dead_actors();
+            self.unkept = true;
+            self.index_dead_actors();
         }
         true
     }
 
     /// A member has spoken as somebody that is not whom this node knows: it judges itself by that.
-    fn tell_what_is_known(&mut self, node: NodeId, effects: &mut Effects) {
-        if let Some(entry) = self.membership.entry(node).cloned() {
+    fn tell_what_is_known(&mut self, turn: &mut Turn, node: NodeId) {
+        if let Some(entry) = self.entry(node).cloned() {
             let gossip = Gossip::News { news: vec![entry] };
-            effects.push(Effect::Send { to: node, message: Message::Gossip(gossip) });
+            turn.send(node, Message::Gossip(gossip));
         }
     }
 
     /// A member that has booted need not wait for its next question.
-    pub(super) fn tell_that_it_is_kept(&mut self, node: NodeId, effects: &mut Effects) {
+    pub(super) fn tell_that_it_is_kept(&mut self, turn: &mut Turn, node: NodeId) {
         let gossip = Gossip::Answer {
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
             wall: self.wall.unwrap_or_default(),
             asked: None,
-            catalog: self.keyspaces.digest(),
+            catalog: self.own.catalog,
             // As far as its own answer to the first question said.
             knows_you: false,
-            keeps_you: self.membership.keeps(node, self.membership.entry(node).map_or(0, |e| e.life.session)),
-            beats: vec![self.membership.own_beat()],
+            keeps_you: self.keeps(node, self.entry(node).map_or(0, |e| e.life.session)),
+            beats: vec![self.own_beat()],
             news: Vec::new(),
             want: Vec::new(),
         };
-        effects.push(Effect::Send { to: node, message: Message::Gossip(gossip) });
+        turn.send(node, Message::Gossip(gossip));
     }
 
     /// A member whose catalog differs is sent this one; what it has more comes back.
-    fn compare_catalogs(&mut self, now: Millis, from: NodeId, theirs: CatalogDigest, effects: &mut Effects) {
-        let mine = self.keyspaces.digest();
+    fn compare_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
+        let mine = self.own.catalog;
         if theirs == mine {
             return;
         }
-        let lived_ms = self.membership.time.lived_ms();
-        let Some(peer) = self.membership.peers.get_mut(&from) else { return };
+        let lived_ms = self.time.lived_ms();
+        let Some(peer) = self.peers.get_mut(&from) else { return };
         // Both digests as one: a change of either is pushed at once.
         let both = CatalogDigest(std::array::from_fn(|index| theirs.0[index] ^ mine.0[index]));
         let again = peer.pushed.is_none_or(|(at, digests)| digests != both || lived_ms - at >= PUSH_AGAIN_MS);
         if again {
             peer.pushed = Some((lived_ms, both));
-            self.push_catalog(now, from, effects);
+            self.asks.push(Ask::PushCatalog(from));
         }
     }
 }

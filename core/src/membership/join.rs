@@ -15,15 +15,16 @@
 use super::life::Remembered;
 use super::own_disk::Words;
 use super::rivals::Rivals;
+use super::{Ask, Membership, Task};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::CatalogDigest;
 use crate::event::{Effect, Effects, Event, Notice, Record, StorageFailure};
-use crate::id::{Millis, NodeId};
+use crate::id::NodeId;
 use crate::message::Message;
 use crate::mutant::Mutant;
-use crate::node::{Node, Purpose};
 use crate::request::{Outcome, Problem};
 use crate::storage_key;
+use crate::turn::Turn;
 use std::collections::BTreeSet;
 
 /// When a client that came too early should come back.
@@ -114,13 +115,13 @@ impl Stage {
     }
 }
 
-impl super::Membership {
+impl Membership {
     pub(crate) fn is_leaving(&self) -> bool {
         self.stage.phase == Phase::Leaving
     }
 
     /// This disk comes after another one: what that one held of the catalog the others have to say.
-    pub(crate) fn catches_up_anew(&mut self) {
+    pub(super) fn catches_up_anew(&mut self) {
         self.stage.caught_up.clear();
     }
 
@@ -131,7 +132,7 @@ impl super::Membership {
 
     /// Whether nobody can know of another boot from a copy of this disk, which may have gone on as the same actor: the one
     /// member that keeps such a boot may be the one that has not answered.
-    pub(crate) fn is_vouched_for(&self) -> bool {
+    pub(super) fn is_vouched_for(&self) -> bool {
         let mut peers = self.peers.keys();
         self.peers.is_empty() || (self.stage.kept && peers.all(|peer| self.stage.recognised.contains(peer)))
     }
@@ -140,69 +141,61 @@ impl super::Membership {
     pub(super) fn patience_is_over(&self, patience_ms: u64) -> bool {
         self.time.lived_ms() >= patience_ms
     }
-}
 
-impl Node {
-    pub(super) fn read_members(&mut self, effects: &mut Effects) {
-        self.membership.stage.read = Reading::UnderWay;
-        let ticket = self.ticket(Purpose::Members);
-        effects.push(Effect::Read { ticket, key: storage_key::members() });
+    pub(super) fn read_members(&mut self, turn: &mut Turn) {
+        self.stage.read = Reading::UnderWay;
+        let ticket = self.tasks.ticket(turn, Task::Members);
+        turn.effects.push(Effect::Read { ticket, key: storage_key::members() });
     }
 
-    pub(super) fn read_members_again(&mut self, effects: &mut Effects) {
-        if self.membership.stage.read == Reading::Wanted {
-            self.read_members(effects);
+    pub(super) fn read_members_again(&mut self, turn: &mut Turn) {
+        if self.stage.read == Reading::Wanted {
+            self.read_members(turn);
         }
     }
 
     /// What was known of the members before this boot has been read.
-    pub(crate) fn members_read(
-        &mut self,
-        now: Millis,
-        result: Result<Option<Record>, StorageFailure>,
-        effects: &mut Effects,
-    ) {
+    pub(super) fn members_read(&mut self, turn: &mut Turn, result: Result<Option<Record>, StorageFailure>) {
         let damaged = |reason: String| Notice::CorruptRecord { key: storage_key::members(), reason };
         let remembered = match result {
             Ok(None) => Remembered::default(),
             Ok(Some(record)) => Remembered::decode(record.body).unwrap_or_else(|error| {
-                effects.push(Effect::Notice(damaged(error.to_string())));
+                turn.effects.push(Effect::Notice(damaged(error.to_string())));
                 Remembered::default()
             }),
             Err(StorageFailure::Corrupt(reason)) => {
-                effects.push(Effect::Notice(damaged(reason)));
+                turn.effects.push(Effect::Notice(damaged(reason)));
                 Remembered::default()
             }
             Err(StorageFailure::Overloaded | StorageFailure::Failed(_)) => {
-                self.membership.stage.read = Reading::Wanted;
+                self.stage.read = Reading::Wanted;
                 return;
             }
         };
-        let m = &mut self.membership;
-        m.stage.read = Reading::Done;
+        self.stage.read = Reading::Done;
         for (node, known) in remembered.members {
-            if let Some(peer) = m.peers.get_mut(&node) {
+            if let Some(peer) = self.peers.get_mut(&node) {
                 peer.entry = Some(known.entry);
                 (peer.down_ms, peer.unfilled_ms) = (known.down_ms, known.unfilled_ms);
             }
         }
-        m.index_dead_actors();
+        self.index_dead_actors();
         self.stamp_bound_read(remembered.stamped_ms);
         let peers: Vec<NodeId> = self.linked().collect();
-        peers.into_iter().for_each(|peer| self.gossip_with(peer, effects));
-        self.try_to_join(now, effects);
+        peers.into_iter().for_each(|peer| self.gossip_with(turn, peer));
+        self.try_to_join(turn);
     }
 
     /// The disk could not give the catalog: this node serves once it has a member's, however long that takes. It would
     /// take hints for hints of nothing, and damage for damage of nothing.
-    pub fn lacks_catalog(&mut self) {
-        self.membership.stage.catalog = Compared::Missing;
+    pub(crate) fn lacks_catalog(&mut self) {
+        self.stage.catalog = Compared::Missing;
     }
 
     /// A member has said what its catalog comes to.
     pub(crate) fn compared_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
-        if theirs == self.keyspaces.digest() {
-            let stage = &mut self.membership.stage;
+        if theirs == self.own.catalog {
+            let stage = &mut self.stage;
             stage.catalog = Compared::Equal;
             stage.caught_up.insert(from);
         }
@@ -211,112 +204,124 @@ impl Node {
     /// Whether this node knows all that a majority may have stored with the disk that this one came after (R18): of any majority that this
     /// node was in, one of so many others was in it, too.
     pub(crate) fn knows_what_was_agreed(&self) -> bool {
-        let m = &self.membership;
-        let needed = (m.peers.len() / 2 + 1).min(m.peers.len());
-        !self.is_refilling() || m.stage.caught_up.len() >= needed
+        let needed = (self.peers.len() / 2 + 1).min(self.peers.len());
+        !self.is_refilling() || self.stage.caught_up.len() >= needed
     }
 
     /// A member has answered, and said whether it knew this node, and keeps that it has booted.
     pub(super) fn answered(&mut self, from: NodeId, knows_me: bool, keeps_me: bool) {
-        let stage = &mut self.membership.stage;
+        let stage = &mut self.stage;
         stage.answered.insert(from);
         stage.recognised.extend(knows_me.then_some(from));
         stage.kept |= keeps_me;
     }
 
-    pub(crate) fn try_to_join(&mut self, now: Millis, effects: &mut Effects) {
+    pub(crate) fn try_to_join(&mut self, turn: &mut Turn) {
         if let Some(reason) = self.must_leave() {
-            return self.rejoin_empty(reason, effects);
+            return self.rejoin_empty(turn, reason);
         }
-        let m = &self.membership;
-        if !m.stage.is_joining() || !m.stage.has_read() || !self.identity.is_durable() {
+        if !self.stage.is_joining() || !self.stage.has_read() || !self.identity.is_durable() {
             return;
         }
-        if m.stage.catalog == Compared::Missing || m.stage.words.are_against() || m.gives_way_to_rival() {
+        if self.stage.catalog == Compared::Missing
+            || self.stage.words.are_against()
+            || self.gives_way_to_rival()
+        {
             return;
         }
-        let is_alone = m.peers.is_empty();
+        let is_alone = self.peers.is_empty();
         let all_answered =
-            !m.stage.answered.is_empty() && self.linked().all(|peer| m.stage.answered.contains(&peer));
-        let patience_is_over = m.patience_is_over(self.config.join_patience_ms);
-        let is_known = m.stage.kept
-            && m.stage.catalog == Compared::Equal
-            && (!m.stage.recognised.is_empty() || all_answered);
+            !self.stage.answered.is_empty() && self.linked().all(|peer| self.stage.answered.contains(&peer));
+        let patience_is_over = self.patience_is_over(turn.config.join_patience_ms);
+        let is_known = self.stage.kept
+            && self.stage.catalog == Compared::Equal
+            && (!self.stage.recognised.is_empty() || all_answered);
         if is_alone || is_known || patience_is_over {
-            let recognised = !m.stage.recognised.is_empty();
-            self.membership.stage.phase = Phase::Serving;
+            let recognised = !self.stage.recognised.is_empty();
+            self.stage.phase = Phase::Serving;
             // An image from before this boot stays an older one, however often it boots unheard.
-            self.bump_tick(effects);
-            effects.push(Effect::Notice(Notice::Joined { recognised }));
+            self.bump_tick(turn);
+            turn.effects.push(Effect::Notice(Notice::Joined { recognised }));
             if self.identity.now().refilling {
-                self.round_at(now);
+                self.asks.push(Ask::Refill);
             }
-            let peers: Vec<NodeId> = self.linked().collect();
-            peers.into_iter().for_each(|peer| self.member_is_reachable(now, peer));
+            self.asks.extend(self.links.iter().copied().map(Ask::Reachable));
         }
     }
 
     /// This disk is to be set aside: at once, or when no other process of this name is heard any more.
-    pub(super) fn rejoin_empty(&mut self, reason: RejoinReason, effects: &mut Effects) {
-        if self.membership.is_leaving() || self.mutant(Mutant::OldDiskServes) || self.waits_for_rival() {
+    pub(super) fn rejoin_empty(&mut self, turn: &mut Turn, reason: RejoinReason) {
+        if self.is_leaving() || turn.mutant(Mutant::OldDiskServes) || self.waits_for_rival() {
             return;
         }
-        self.fall_silent(effects);
-        effects.push(Effect::RejoinEmpty { reason });
+        self.fall_silent(turn);
+        turn.effects.push(Effect::RejoinEmpty { reason });
     }
 
     /// From now on this process says nothing.
-    pub(super) fn fall_silent(&mut self, effects: &mut Effects) {
-        self.membership.stage.phase = Phase::Leaving;
+    pub(super) fn fall_silent(&mut self, turn: &mut Turn) {
+        self.stage.phase = Phase::Leaving;
         // What was decided in this turn must not leave it either.
-        effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Write { .. }));
+        turn.effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Write { .. }));
     }
 
-    /// Whether a node that does not serve lets this event in; clients and operators are told to come
+    /// Whether a node that is drained, or does not serve, lets this event in; clients and operators are told to come
     /// back.
-    pub(crate) fn admits(&mut self, event: &Event, effects: &mut Effects) -> bool {
-        if self.is_drained_of(event, effects) {
+    pub(crate) fn admits(&mut self, turn: &mut Turn, event: &Event) -> bool {
+        if let Event::Client { ticket, .. } = event
+            && self.drain.is_on()
+        {
+            let outcome = Outcome::Failed(Problem::NotServing { node: turn.config.own_name() });
+            turn.effects.push(Effect::Reply { ticket: *ticket, outcome });
             return false;
         }
-        if self.membership.is_serving() || self.mutant(Mutant::ServesWhileJoining) {
+        if self.is_serving() || turn.mutant(Mutant::ServesWhileJoining) {
             return true;
         }
         match event {
             Event::Client { ticket, .. } => {
-                self.membership.counters.refused_joining += 1;
+                self.counters.refused_joining += 1;
                 let problem = Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS };
-                effects.push(Effect::Reply { ticket: *ticket, outcome: Outcome::Failed(problem) });
+                turn.effects.push(Effect::Reply { ticket: *ticket, outcome: Outcome::Failed(problem) });
                 false
             }
-            Event::Admin { ticket, .. } if self.membership.is_leaving() => {
+            Event::Admin { ticket, .. } if self.is_leaving() => {
                 let problem = AdminProblem::Refused("this process is about to stop; see its log".into());
-                effects.push(Effect::AdminReply { ticket: *ticket, reply: AdminReply::Failed(problem) });
+                turn.effects.push(Effect::AdminReply { ticket: *ticket, reply: AdminReply::Failed(problem) });
                 false
             }
-            Event::Message { message, .. } => !self.membership.is_leaving() && is_no_data(message),
-            _ => !self.membership.is_leaving(),
+            Event::Message { message, .. } => !self.is_leaving() && is_no_data(message),
+            _ => !self.is_leaving(),
         }
+    }
+
+    /// Whether a message counts. Nothing about keys counts of a peer that was not judged yet, or whose disk is old or forgotten (R16).
+    pub(crate) fn listens_to(&mut self, from: NodeId, message: &Message) -> bool {
+        let counts =
+            is_no_data(message) || self.may_speak_of_keys(from) || self.mutant(Mutant::UnjudgedSpeaks);
+        self.counters.unjudged += u64::from(!counts);
+        counts
     }
 
     /// A node that does not serve says nothing of keys, whatever it has begun: of `effects` from
     /// `first` on only what is no data leaves it.
-    pub(crate) fn hold_tongue(&self, first: usize, effects: &mut Effects) {
-        if self.membership.is_serving() || self.mutant(Mutant::ServesWhileJoining) {
+    pub(crate) fn hold_tongue(&self, turn: &mut Turn, first: usize) {
+        if self.is_serving() || turn.mutant(Mutant::ServesWhileJoining) {
             return;
         }
         let is_said = |effect: &Effect| match effect {
             Effect::Send { message, .. } => is_no_data(message),
             _ => true,
         };
-        if !effects.iter().skip(first).all(is_said) {
-            let held: Effects = effects.drain(first.min(effects.len())..).filter(is_said).collect();
-            effects.extend(held);
+        if !turn.effects.iter().skip(first).all(is_said) {
+            let held: Effects = turn.effects.drain(first.min(turn.effects.len())..).filter(is_said).collect();
+            turn.effects.extend(held);
         }
     }
 }
 
 /// Whether a message is about the cluster, and not about keys.
-pub(crate) fn is_no_data(message: &Message) -> bool {
+fn is_no_data(message: &Message) -> bool {
     matches!(
         message,
         Message::Gossip(_)

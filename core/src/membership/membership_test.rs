@@ -2,9 +2,12 @@
 
 use super::*;
 use crate::catalog::Policy;
-use crate::event::Event;
+use crate::event::{Effect, Effects, Event, Notice, WriteOp};
+use crate::message::Message;
 use crate::request::{Basis, Level, Outcome, Problem};
+use crate::storage_key;
 use crate::story::*;
+use bytes::Bytes;
 
 fn states(cluster: &Cluster, at: usize) -> Vec<MemberState> {
     cluster.nodes[at].members(cluster.now).iter().map(|member| member.state).collect()
@@ -151,7 +154,8 @@ fn a_new_disk_that_booted_alone_hears_of_the_old_one_before_it_counts_for_anythi
     for speaks_first in [0, 1] {
         let mut effects = Effects::new();
         let newcomer = cluster.id(2);
-        cluster.nodes[speaks_first].gossip_with(newcomer, &mut effects);
+        cluster.nodes[speaks_first]
+            .enter_membership(cluster.now, &mut effects, |room, turn| room.gossip_with(turn, newcomer));
         effects.into_iter().for_each(|effect| cluster.perform(speaks_first, effect));
         cluster.run();
     }
@@ -189,12 +193,12 @@ fn what_a_new_disk_hears_of_former_ones_while_it_writes_who_it_is_is_kept_too() 
     let mut cluster = Cluster::new(3);
     let mut effects = Effects::new();
     let node = &mut cluster.nodes[0];
-    node.bump_tick(&mut effects);
-    let disk = node.identity.now().disk;
+    node.enter_membership(cluster.now, &mut effects, |room, turn| room.bump_tick(turn));
+    let disk = node.membership.identity().now().disk;
     // Fewer boots than this node's own: nothing else of it changes.
     let mut life = crate::membership::life::tests::entry(77, 0, 5, 0).life;
     life.former_disks.clear();
-    node.succeed(&life, &mut effects);
+    node.enter_membership(cluster.now, &mut effects, |room, turn| room.succeed(turn, &life));
     effects.into_iter().for_each(|effect| cluster.perform(0, effect));
     cluster.run();
     cluster.live(500);
@@ -253,7 +257,7 @@ fn a_disk_that_was_taken_back_never_speaks_again() {
 }
 
 fn actor(cluster: &Cluster, at: usize) -> ActorId {
-    cluster.nodes[at].identity.now().incarnation.actor
+    cluster.nodes[at].membership.identity().now().incarnation.actor
 }
 
 /// A shutdown, and what the disk holds after it.
@@ -313,7 +317,7 @@ fn a_clean_shutdown_of_a_node_that_never_served_leaves_no_actor_to_go_on_as() {
     cluster.boot(0);
     assert_eq!(actor(&cluster, 0), first);
     let disk = stop_cleanly(&mut cluster, 0);
-    let owner = cluster.nodes[0].identity.now().owner.clone();
+    let owner = cluster.nodes[0].membership.identity().now().owner.clone();
     let (next, _) = crate::boot::begin(disk.get(&storage_key::identity()), &owner, 9_999, 9_999)
         .expect("it is this node's");
     assert_eq!(next.incarnation.actor, ActorId(9_999));
@@ -388,7 +392,7 @@ fn an_idle_round_of_gossip_costs_a_few_words_for_each_member() {
     let mut cluster = Cluster::new(16);
     cluster.live(5_000);
     let mut effects = Effects::new();
-    cluster.nodes[0].gossip_with_some(&mut effects);
+    cluster.nodes[0].enter_membership(cluster.now, &mut effects, |room, turn| room.gossip_with_some(turn));
     let sizes: Vec<usize> = effects
         .iter()
         .filter_map(|effect| match effect {

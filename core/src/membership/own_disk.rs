@@ -16,13 +16,15 @@
 //! decided, a node that has just booted does not serve. In: lives of this node that members hold, their digests. Out: the end
 //! of this disk, or an identity above the other one. Absent: who is heard under a name (`rivals`).
 
+use super::Membership;
 use super::gossip::Beat;
 use super::join::RejoinReason;
 use super::life::{Entry, Life};
-use crate::event::{Effect, Effects, Notice};
+use crate::catalog::Catalog;
+use crate::event::{Effect, Notice};
 use crate::id::NodeId;
 use crate::mutant::Mutant;
-use crate::node::Node;
+use crate::turn::Turn;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What each member said last.
@@ -60,27 +62,25 @@ impl Words {
     }
 }
 
-impl super::Membership {
+impl Membership {
     /// Whether a majority takes this process for this node.
     pub(super) fn is_known_to_most(&self) -> bool {
         self.stage.words.known.len() >= self.words_needed()
     }
-}
 
-impl Node {
     /// A member holds this for the latest of this node.
-    pub(super) fn learn_of_myself(&mut self, from: NodeId, known: &Entry, effects: &mut Effects) {
+    pub(super) fn learn_of_myself(&mut self, turn: &mut Turn, from: NodeId, known: &Entry) {
         let life = &known.life;
-        if life.session == self.session() || self.membership.is_leaving() {
+        if life.session == self.session() || self.is_leaving() {
             return;
         }
         if self.is_outdated_by(life) {
-            return self.said_to_be_old(from, life, effects);
+            return self.said_to_be_old(turn, from, life);
         }
-        self.membership.stage.words.old.remove(&from);
+        self.stage.words.old.remove(&from);
         let me = self.identity.now();
         if life.disk != me.disk && (life.boots >= me.boots || !me.former_disks.contains(&life.disk)) {
-            self.succeed(life, effects);
+            self.succeed(turn, life);
         }
     }
 
@@ -89,75 +89,75 @@ impl Node {
         let me = self.identity.now();
         if life.disk == me.disk {
             // Boots and ticks were durable here before anybody heard of them.
-            return life.boots >= me.boots || life.tick > self.membership.stage.booted_tick;
+            return life.boots >= me.boots || life.tick > self.stage.booted_tick;
         }
         // Each of two may name the other as its forerunner: then the one with more boots was the last to say so.
         let follows = me.former_disks.contains(&life.disk) && me.boots > life.boots;
         life.former_disks.contains(&me.disk) && !follows
     }
 
-    fn said_to_be_old(&mut self, from: NodeId, life: &Life, effects: &mut Effects) {
-        if self.mutant(Mutant::OldDiskServes) {
+    fn said_to_be_old(&mut self, turn: &mut Turn, from: NodeId, life: &Life) {
+        if turn.mutant(Mutant::OldDiskServes) {
             return;
         }
-        let is_new = self.membership.stage.words.say_old(from, life);
-        self.weigh_words(effects);
-        let (said, needed) = (self.membership.stage.words.old.len(), self.membership.words_needed());
+        let is_new = self.stage.words.say_old(from, life);
+        self.weigh_words(turn);
+        let (said, needed) = (self.stage.words.old.len(), self.words_needed());
         if is_new && (1..needed).contains(&said) {
-            effects.push(Effect::Notice(Notice::SaidToBeOld { by: from, said, needed }));
+            turn.effects.push(Effect::Notice(Notice::SaidToBeOld { by: from, said, needed }));
         }
     }
 
     /// A member tells in its digest whom it takes for this node.
-    pub(super) fn hear_of_myself(&mut self, from: NodeId, beats: &[Beat], effects: &mut Effects) {
-        let own = beats.iter().find(|beat| beat.node == self.config.node);
+    pub(super) fn hear_of_myself(&mut self, turn: &mut Turn, from: NodeId, beats: &[Beat]) {
+        let own = beats.iter().find(|beat| beat.node == self.own.node);
         match own.map(|beat| beat.session == self.session()) {
-            Some(true) => self.membership.stage.words.say_known(from),
-            Some(false) => self.membership.stage.words.known_no_more(from),
+            Some(true) => self.stage.words.say_known(from),
+            Some(false) => self.stage.words.known_no_more(from),
             None => return,
         }
-        self.weigh_words(effects);
+        self.weigh_words(turn);
     }
 
     /// The members may have agreed that a disk is lost: what its member says of keys counts no more.
-    pub(crate) fn follow_lost(&mut self, effects: &mut Effects) {
-        let agreed = self.keyspaces.catalog().lost.as_ref().filter(|lost| lost.is_agreed);
+    pub(crate) fn follow_lost(&mut self, turn: &mut Turn, catalog: &Catalog) {
+        let agreed = catalog.lost.as_ref().filter(|lost| lost.is_agreed);
         let lost = agreed.map(|lost| (lost.node, lost.disk));
-        if self.membership.lost == lost {
+        if self.lost == lost {
             return;
         }
-        self.membership.lost = lost;
+        self.lost = lost;
         if let Some((node, disk)) = lost
-            && node != self.config.node
-            && self.membership.is_forgotten(node)
+            && node != self.own.node
+            && self.is_forgotten(node)
         {
-            effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
+            turn.effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
         }
     }
 
     /// Why this disk is to be given up, if so many say so.
     pub(super) fn must_leave(&self) -> Option<RejoinReason> {
-        if self.membership.lost == Some((self.config.node, self.identity.now().disk)) {
+        if self.lost == Some((self.own.node, self.identity.now().disk)) {
             return Some(RejoinReason::Forgotten);
         }
-        let by = self.membership.stage.words.old.len();
-        let is_said = by >= self.membership.words_needed() || self.mutant(Mutant::MinorityOutdates);
+        let by = self.stage.words.old.len();
+        let is_said = by >= self.words_needed() || self.mutant(Mutant::MinorityOutdates);
         (by > 0 && is_said).then_some(RejoinReason::OldDisk)
     }
 
     /// Something was said of this disk: is anything decided by that?
-    fn weigh_words(&mut self, effects: &mut Effects) {
+    fn weigh_words(&mut self, turn: &mut Turn) {
         if let Some(reason) = self.must_leave() {
-            return self.rejoin_empty(reason, effects);
+            return self.rejoin_empty(turn, reason);
         }
-        let (others, needed) = (self.membership.peers.len(), self.membership.words_needed());
-        let words = &mut self.membership.stage.words;
+        let (others, needed) = (self.peers.len(), self.words_needed());
+        let words = &mut self.stage.words;
         if words.known.len() + needed > others {
             for life in std::mem::take(&mut words.old).into_values() {
-                let stage = &mut self.membership.stage;
+                let stage = &mut self.stage;
                 stage.booted_tick = stage.booted_tick.max(life.tick);
-                self.outlive(&life, effects);
-                effects.push(Effect::Notice(Notice::Outlived { disk: life.disk }));
+                self.outlive(turn, &life);
+                turn.effects.push(Effect::Notice(Notice::Outlived { disk: life.disk }));
             }
         }
     }

@@ -19,11 +19,11 @@ use super::gossip::Gossip;
 use super::life::{ADDRESS_BYTES_MAX, Entry};
 use super::{MemberState, Membership, Peer};
 use crate::catalog::Protocol;
-use crate::event::{Effect, Effects, Notice};
+use crate::event::{Effect, Notice};
 use crate::id::NodeId;
 use crate::message::Message;
 use crate::mutant::Mutant;
-use crate::node::Node;
+use crate::turn::Turn;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::BTreeMap;
@@ -195,22 +195,25 @@ impl Membership {
     pub(super) fn gives_way_to_rival(&self) -> bool {
         self.hears_of_rival() && !self.is_known_to_most()
     }
-}
 
-impl Node {
     /// Whether a process that has proven itself to be `peer`, in that session, and speaks `protocol`, may be linked: asked before
     /// [`crate::event::Event::Link`] says so. If not, this is to be sent to it before the connection is closed, and the link that
     /// there is stays.
-    pub fn may_link(&mut self, peer: NodeId, session: u64, protocol: Protocol) -> Result<(), Box<Message>> {
-        if !self.membership.takes_back(peer, session) {
+    pub(crate) fn may_link(
+        &mut self,
+        peer: NodeId,
+        session: u64,
+        protocol: Protocol,
+    ) -> Result<(), Box<Message>> {
+        if !self.takes_back(peer, session) {
             self.may_speak_as(peer, session)?;
         }
-        self.membership.will_be_linked(peer, session, protocol);
+        self.will_be_linked(peer, session, protocol);
         Ok(())
     }
 
     fn may_speak_as(&self, peer: NodeId, session: u64) -> Result<(), Box<Message>> {
-        match self.membership.rival_of(peer, session) {
+        match self.rival_of(peer, session) {
             Some(rival) if !self.mutant(Mutant::SecondProcessSucceeds) => {
                 Err(Box::new(Message::Gossip(Gossip::InUse(rival))))
             }
@@ -219,7 +222,7 @@ impl Node {
     }
 
     /// Whether gossip comes from a second process of a name that another is heard under; that one is told so.
-    pub(super) fn is_spoken_for(&mut self, from: NodeId, gossip: &Gossip, effects: &mut Effects) -> bool {
+    pub(super) fn is_spoken_for(&mut self, turn: &mut Turn, from: NodeId, gossip: &Gossip) -> bool {
         let session = match gossip {
             Gossip::Digest { beats, .. } | Gossip::Answer { beats, .. } => {
                 beats.iter().find(|beat| beat.node == from).map(|beat| beat.session)
@@ -232,27 +235,27 @@ impl Node {
         let Some(Err(message)) = session.map(|session| self.may_speak_as(from, session)) else {
             return false;
         };
-        self.membership.counters.names_in_use += 1;
-        effects.push(Effect::Send { to: from, message: *message });
+        self.counters.names_in_use += 1;
+        turn.send(from, *message);
         true
     }
 
     /// A member hears another process of this node's name.
-    pub(super) fn told_of_rival(&mut self, from: NodeId, rival: Rival, effects: &mut Effects) {
-        let m = &mut self.membership;
-        let is_other = rival.session != m.own.life.session && m.peers.contains_key(&from);
-        if !is_other || m.is_leaving() {
+    pub(super) fn told_of_rival(&mut self, turn: &mut Turn, from: NodeId, rival: Rival) {
+        let is_other = rival.session != self.own.life.session && self.peers.contains_key(&from);
+        if !is_other || self.is_leaving() {
             return;
         }
-        let (lived_ms, was_heard, needed) = (m.time.lived_ms(), m.hears_of_rival(), m.words_needed());
-        m.stage.words.known_no_more(from);
-        let (is_serving, is_known) = (m.is_serving(), m.is_known_to_most());
-        let word_ms = m.word_ms();
-        let rivals = &mut m.stage.rivals;
+        let (lived_ms, was_heard, needed) =
+            (self.time.lived_ms(), self.hears_of_rival(), self.words_needed());
+        self.stage.words.known_no_more(from);
+        let (is_serving, is_known) = (self.is_serving(), self.is_known_to_most());
+        let word_ms = self.word_ms();
+        let rivals = &mut self.stage.rivals;
         if !was_heard {
             (rivals.first_ms, rivals.had_served) = (lived_ms, false);
             rivals.words.clear();
-            effects.push(Effect::Notice(Notice::NameInUse { by: from, rival: rival.clone() }));
+            turn.effects.push(Effect::Notice(Notice::NameInUse { by: from, rival: rival.clone() }));
         }
         let before = rivals.words.remove(&from).filter(|before| before.rival.session == rival.session);
         let beat_ms = before.and_then(|before| match rival.beat > before.rival.beat {
@@ -270,28 +273,27 @@ impl Node {
         if is_known || (is_serving && words < needed) {
             return;
         }
-        m.stage.serves_no_more();
+        self.stage.serves_no_more();
         if is_over {
-            self.stand_down(rival, effects);
+            self.stand_down(turn, rival);
         }
     }
 
     /// This node's disk is to be set aside, and another process of its name is heard: it waits until either that one is silent, or
     /// the wait ends this process.
     pub(super) fn waits_for_rival(&mut self) -> bool {
-        let m = &mut self.membership;
-        let is_heard = m.hears_of_rival();
+        let is_heard = self.hears_of_rival();
         if is_heard {
-            m.stage.rivals.had_served |= m.is_serving();
-            m.stage.serves_no_more();
+            self.stage.rivals.had_served |= self.is_serving();
+            self.stage.serves_no_more();
         }
         is_heard
     }
 
     /// This process ends; its disk stays as it is.
-    fn stand_down(&mut self, rival: Rival, effects: &mut Effects) {
-        let had_served = self.membership.has_served();
-        self.fall_silent(effects);
-        effects.push(Effect::StandDown(StandDown { rival, had_served }));
+    fn stand_down(&mut self, turn: &mut Turn, rival: Rival) {
+        let had_served = self.has_served();
+        self.fall_silent(turn);
+        turn.effects.push(Effect::StandDown(StandDown { rival, had_served }));
     }
 }

@@ -1,10 +1,11 @@
 //! The members as an operator sees them. In: what the node knows. Out: plain data. Absent: how it
 //! is shown.
 
+use super::Membership;
 use super::clocks::ClockOffset;
 use super::detector::MemberState;
+use crate::config::Config;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
-use crate::node::Node;
 
 /// A member, as this node takes it to be.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,35 +44,34 @@ pub struct MemberView {
     pub clock: Option<ClockOffset>,
 }
 
-impl Node {
+impl Membership {
     /// All members, this one included, in the order of the configuration.
-    pub fn members(&self, now: Millis) -> Vec<MemberView> {
-        self.config.members.iter().map(|member| self.member(now, member.ring.id, &member.name)).collect()
+    pub(crate) fn views(&self, config: &Config, now: Millis) -> Vec<MemberView> {
+        config.members.iter().map(|member| self.member(now, member.ring.id, &member.name)).collect()
     }
 
     /// The multiplier of the own health; how many other members are suspect, and down.
     pub(crate) fn presence(&self) -> (u64, u64, u64) {
         let count = |state| {
             let is_it = |node: &&NodeId| self.state_of(**node) == state;
-            self.membership.peers.keys().filter(is_it).count() as u64
+            self.peers.keys().filter(is_it).count() as u64
         };
-        let multiplier = u64::from(self.membership.time.multiplier());
+        let multiplier = u64::from(self.time.multiplier());
         (multiplier, count(MemberState::Suspect), count(MemberState::Down))
     }
 
     fn member(&self, now: Millis, node: NodeId, name: &str) -> MemberView {
-        let m = &self.membership;
-        let lived_ms = m.time.lived_ms();
+        let lived_ms = self.time.lived_ms();
         let life = self.life_of(node);
-        let peer = m.peers.get(&node);
-        let is_self = node == self.config.node;
+        let peer = self.peers.get(&node);
+        let is_self = node == self.own.node;
         MemberView {
             node,
             name: name.to_owned(),
             state: self.state_of(node),
             linked: is_self || self.is_linked(node),
-            phi: peer.map_or(0.0, |peer| peer.detector.phi(lived_ms, &m.patience)),
-            multiplier: m.time.multiplier(),
+            phi: peer.map_or(0.0, |peer| peer.detector.phi(lived_ms, &self.patience)),
+            multiplier: self.time.multiplier(),
             last_heard_ms: match peer {
                 Some(peer) => peer.detector.last_heard_ms().map(|at| lived_ms.saturating_sub(at)),
                 None => Some(0),
@@ -83,7 +83,7 @@ impl Node {
             address: life.map_or_else(String::new, |life| life.address.clone()),
             down_ms: peer.map_or(0, |peer| peer.down_ms),
             forgotten: self.is_forgotten(node),
-            joining: is_self && !m.is_serving(),
+            joining: is_self && !self.is_serving(),
             clock: if is_self { self.own_offset(now) } else { self.offset_of(now, node) },
         }
     }

@@ -3,10 +3,13 @@
 use super::rivals::Rival;
 use super::*;
 use crate::catalog::{Policy, Protocol};
-use crate::event::Event;
+use crate::event::{Effect, Effects, Event};
 use crate::id::OpId;
+use crate::message::Message;
 use crate::request::{Basis, Level};
+use crate::storage_key;
 use crate::story::*;
+use bytes::Bytes;
 
 const SECOND: u64 = 0x5ec0;
 
@@ -39,7 +42,7 @@ fn what_a_peer_says_of_keys_counts_once_its_disk_was_judged_on_this_link() {
     cluster.live(500);
     assert!(say(&mut cluster, 72), "it was judged");
     // A disk that was forgotten says nothing of keys, however well it is linked.
-    let disk = cluster.nodes[2].identity.now().disk;
+    let disk = cluster.nodes[2].membership.identity().now().disk;
     cluster.nodes[0].membership.lost = Some((from, disk));
     assert!(!say(&mut cluster, 73));
     cluster.nodes[0].membership.lost = None;
@@ -57,7 +60,7 @@ fn a_second_process_of_a_name_is_let_in_once_the_first_has_ended_or_is_silent_an
     let mut cluster = Cluster::new(3);
     cluster.live(1_000);
     let of = cluster.id(0);
-    let own = cluster.nodes[0].session();
+    let own = cluster.nodes[0].membership.session();
     let may = |cluster: &mut Cluster| cluster.nodes[1].may_link(of, SECOND, Protocol::NEWEST).is_ok();
     assert!(cluster.nodes[1].may_link(of, own, Protocol::NEWEST).is_ok(), "the first may come back");
     match cluster.nodes[1].may_link(of, SECOND, Protocol::NEWEST).map_err(|told| *told) {
@@ -95,7 +98,7 @@ fn a_process_that_was_cut_off_for_a_moment_has_its_name_back_from_one_that_came_
     for (away_ms, is_first) in [(0, true), (10_000, false)] {
         let mut cluster = Cluster::new(3);
         cluster.live(1_000);
-        let (of, own) = (cluster.id(0), cluster.nodes[0].session());
+        let (of, own) = (cluster.id(0), cluster.nodes[0].membership.session());
         (1..3).for_each(|other| cluster.link(0, other, false));
         cluster.run();
         cluster.isolate(0);
@@ -133,7 +136,7 @@ fn a_process_that_was_cut_off_for_a_moment_has_its_name_back_from_one_that_came_
 fn a_newcomer_whose_name_is_in_use_does_not_serve_and_ends_with_its_disk_as_it_was() {
     let mut cluster = Cluster::new(3);
     cluster.live(1_000);
-    let (incumbent, disk) = (cluster.nodes[0].session(), std::mem::take(&mut cluster.disks[0]));
+    let (incumbent, disk) = (cluster.nodes[0].membership.session(), std::mem::take(&mut cluster.disks[0]));
     let mut second = cluster.process(0);
     cluster.disks[0] = disk;
     let (name, by) = (cluster.id(0), cluster.id(1));
@@ -143,8 +146,9 @@ fn a_newcomer_whose_name_is_in_use_does_not_serve_and_ends_with_its_disk_as_it_w
     loop {
         cluster.live(250);
         now = now.after(250);
-        let Err(message) =
-            cluster.nodes[1].may_link(name, second.session(), Protocol::NEWEST).map_err(|told| *told)
+        let Err(message) = cluster.nodes[1]
+            .may_link(name, second.membership.session(), Protocol::NEWEST)
+            .map_err(|told| *told)
         else {
             panic!("it is heard")
         };

@@ -5,7 +5,7 @@ use crate::catalog::Policy;
 use crate::event::{Effect, Effects, Event};
 use crate::id::{ClientTicket, RequestId};
 use crate::message::Message;
-use crate::request::{Basis, Level, Operation, Outcome, Request, Sloppiness};
+use crate::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness};
 use crate::story::{Cluster, named};
 use bytes::Bytes;
 

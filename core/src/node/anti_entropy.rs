@@ -5,7 +5,7 @@
 use super::Node;
 use crate::anti_entropy::{AntiEntropy, Ask, RepairView};
 use crate::event::Effects;
-use crate::id::{KeyspaceId, Millis, NodeId};
+use crate::id::{KeyspaceId, Millis};
 use crate::placement::{Members, Placement};
 use crate::replica::Completion;
 use crate::ring::Slot;
@@ -16,11 +16,11 @@ impl Node {
     pub(super) fn members_now(&self) -> Members {
         let all = || self.config.members.iter().map(|member| member.ring.id);
         Members {
-            reachable: self.linked().filter(|node| self.is_reachable(*node)).collect(),
+            reachable: self.membership.linked().filter(|node| self.is_reachable(*node)).collect(),
             forgotten: all().filter(|node| self.is_forgotten(*node)).collect(),
             is_serving: self.membership.is_serving(),
-            is_refilling: self.identity.now().refilling,
-            is_draining: self.maintenance.drains(),
+            is_refilling: self.membership.is_refilling(),
+            is_draining: self.membership.drain.is_on(),
         }
     }
 
@@ -43,7 +43,7 @@ impl Node {
                     let completion = Some(Completion::Taken { id: batch });
                     self.take_in(now, &target, state, record, completion, effects);
                 }
-                Ask::Refilled => self.refilled(effects),
+                Ask::Refilled => self.enter_membership(now, effects, |room, turn| room.refilled(turn)),
             }
         }
     }
@@ -58,16 +58,6 @@ impl Node {
     /// The next round begins then.
     pub(crate) fn round_at(&mut self, at: Millis) {
         self.anti_entropy.begin_round_at(&mut self.desk.timers, at);
-    }
-
-    /// This node's disk is a new one.
-    pub(crate) fn refill_begins(&mut self) {
-        self.anti_entropy.refill_begins();
-    }
-
-    /// A member's disk is a new one.
-    pub(crate) fn forget_proofs_of(&mut self, peer: NodeId) {
-        self.anti_entropy.forget_proofs_of(peer);
     }
 
     /// How equal this node is with each of its peers, and since when.

@@ -66,7 +66,7 @@ impl Node {
             config: &self.config,
             place: Placement { own: self.config.node, ring, keyspaces, copies, members },
             membership: &self.membership,
-            identity: &self.identity,
+            identity: self.membership.identity(),
             hints: &self.hints,
             writes: &writes,
         };
@@ -84,7 +84,7 @@ impl Node {
                 }
                 Ask::Tell(to, message) => effects.push(Effect::Send { to, message: Message::Fence(message) }),
                 Ask::Tick(behind) => {
-                    let tick = self.bump_tick(effects);
+                    let tick = self.enter_membership(now, effects, |room, turn| room.bump_tick(turn));
                     self.fence.ticked(behind, tick);
                 }
                 Ask::Close(target, (owner, round)) => {
@@ -97,7 +97,9 @@ impl Node {
                 }
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
                 Ask::Met(target, state) => self.met_on_disk(now, &target, &state),
-                Ask::Forget(actors) => self.forget_actors(&actors, effects),
+                Ask::Forget(actors) => {
+                    self.enter_membership(now, effects, |room, turn| room.forget_actors(turn, &actors))
+                }
             }
         }
     }
@@ -147,10 +149,10 @@ impl Node {
     /// A closed grave's key is at hand. Whether anything of it went.
     pub(crate) fn let_go(&mut self, active: &mut ActiveKey) -> bool {
         let Some(state) = &active.state else { return false };
-        match self.fence.let_go(self.identity.now().incarnation.actor, &active.target, state) {
+        match self.fence.let_go(self.membership.actor(), &active.target, state) {
             Some(LetGo::Shorter(state)) => active.become_state(state),
             Some(LetGo::Gone { remains, upto }) => {
-                self.identity.let_go_upto(upto);
+                self.membership.let_go_upto(upto);
                 active.become_nothing(remains);
             }
             None => return false,

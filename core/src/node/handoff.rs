@@ -5,7 +5,7 @@
 use super::Node;
 use crate::event::{Effect, Effects};
 use crate::handoff::{Ask, HintView, Hints, Wanted};
-use crate::id::{Millis, NodeId};
+use crate::id::Millis;
 use crate::message::{Message, ReadAnswer, Refusal};
 use crate::placement::Placement;
 use crate::turn::Turn;
@@ -33,7 +33,7 @@ impl Node {
                 Ask::Gathered(wanted, state) => self.hints_gathered(now, wanted, state, effects),
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
                 Ask::PushCatalog(to) => self.push_catalog(now, to, effects),
-                Ask::LookedThrough(target) => self.maintenance.looked_through(target),
+                Ask::LookedThrough(target) => self.membership.drain.looked_through(target),
             }
         }
     }
@@ -58,10 +58,5 @@ impl Node {
                 effects.push(Effect::Send { to, message: Message::ReadReply { op, answer } });
             }
         }
-    }
-
-    /// A member can be reached again.
-    pub(crate) fn hints_may_go_home(&mut self, now: Millis, peer: NodeId) {
-        self.hints.may_go_home(now, &mut self.desk.timers, peer);
     }
 }

@@ -105,7 +105,7 @@ impl Node {
         let stale = LeafRecord { stale: true, ..LeafRecord::default() }.record();
         let leaves = self.anti_entropy.doubt_leaves(&from, &to);
         let leaves = leaves.into_iter().map(|key| WriteOp::Put { key, record: stale.clone() });
-        let held = [self.identity.now().op(false), self.catalog_op(), self.membership.op()];
+        let held = [self.membership.identity().now().op(false), self.catalog_op(), self.membership.op()];
         let held = held.into_iter().chain(self.module_ops());
         let lost = |op: &WriteOp| matches!(op, WriteOp::Put { key, .. } if from <= *key && *key < to);
         let puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();

@@ -32,7 +32,7 @@ impl Node {
     /// A snapshot for operators.
     pub fn status(&self) -> Status {
         let (c, m) = (&self.counters, &self.membership.counters);
-        let (multiplier, suspect, down) = self.presence();
+        let (multiplier, suspect, down) = self.membership.presence();
         let (hints, hint_bytes) = self.hints.totals();
         // Ages are left to the view.
         let collection = self.collection(Millis(0));
@@ -140,14 +140,14 @@ impl Node {
             ("timers", "timers pending", self.desk.timers.len() as u64),
         ];
         // The shell has told what the wall clock says.
-        let clock_ms = self.own_offset(Millis(0)).map_or(0.0, |offset| offset.ahead_ms as f64);
+        let clock_ms = self.membership.own_offset(Millis(0)).map_or(0.0, |offset| offset.ahead_ms as f64);
         let clock = (
             "clock_offset_ms",
             "by how much this node's clock is ahead of the majority's; negative: behind",
             clock_ms,
         );
         Status {
-            incarnation: self.identity.now().incarnation,
+            incarnation: self.membership.identity().now().incarnation,
             in_flight: self.in_flight(),
             metrics: metrics
                 .into_iter()

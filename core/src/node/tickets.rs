@@ -27,16 +27,10 @@ pub(crate) enum Purpose {
         completions: Vec<Completion>,
         leaf: Option<TreeWrite>,
     },
-    /// This node's identity.
-    Identity,
-    /// What was known of the members before this boot.
-    Members,
     /// A range that is written anew, and a leaf with it.
     Refill(Option<TreeWrite>),
     /// Modules on the disk, of which some may be needed no more.
     Modules,
-    /// Boots of members that are to outlive this one.
-    Boots(Vec<(NodeId, u64)>),
     /// Catalog or module: nobody waits.
     Own,
     /// Entries of the catalog that were promised to somebody.
@@ -97,7 +91,7 @@ impl Node {
             Some(Owner::Purge) => {
                 self.enter_purge(now, effects, |room, turn| room.scanned(turn, ticket, result));
             }
-            None => {}
+            Some(Owner::Membership) | None => {}
         }
     }
 
@@ -117,6 +111,9 @@ impl Node {
             Some(Owner::Fence) => {
                 self.enter_fence(now, effects, |room, turn, sight| room.read(turn, sight, ticket, result));
             }
+            Some(Owner::Membership) => {
+                self.enter_membership(now, effects, |room, turn| room.read(turn, ticket, result))
+            }
             Some(Owner::AntiEntropy | Owner::Scans | Owner::Purge) | None => {}
         }
     }
@@ -133,6 +130,9 @@ impl Node {
             }
             Some(Owner::Purge) => {
                 self.enter_purge(now, effects, |room, turn| room.written(turn, ticket, is_ok));
+            }
+            Some(Owner::Membership) => {
+                self.enter_membership(now, effects, |room, turn| room.written(turn, ticket, is_ok))
             }
             Some(Owner::Scrub | Owner::Scans) | None => {}
         }

@@ -117,7 +117,7 @@ impl Node {
 
     /// Whether what this node does not hold says that there is none: it does not while its disk is being refilled (R17).
     pub(crate) fn answers_in_full(&self) -> bool {
-        !self.identity.now().refilling || self.mutant(Mutant::RefillingAnswers)
+        !self.membership.is_refilling() || self.mutant(Mutant::RefillingAnswers)
     }
 
     /// Its copy has been read.

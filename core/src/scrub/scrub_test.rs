@@ -280,7 +280,7 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
         let keyspace = storage_key::keyspace_of(&key);
         let (from, to) = storage_key::objects(keyspace);
         let sound = cluster.disks[0][&key].clone();
-        let named = |node: &crate::Node| node.identity.now().named;
+        let named = |node: &crate::Node| node.membership.identity().now().named;
         let actors: Vec<_> = cluster.nodes.iter().map(|node| (node.actor(), named(node))).collect();
         // Of five keys the first is nowhere but in the range that both lost, the others in some sound place.
         let names: Vec<Bytes> = (0..5).map(|n| storage_key::object(keyspace, &[b'a' + n])).collect();

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 /// The room that knows what a ticket's answer is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
+    Membership,
     AntiEntropy,
     Scrub,
     Hints,

@@ -13,55 +13,15 @@ use super::{Change, Writing};
 use crate::catalog::Policy;
 use crate::coordinator::Admitted;
 use crate::coordinator::get::Goal;
-use crate::event::{Effects, WriteOp};
+use crate::event::Effects;
 use crate::id::{Millis, OpId};
 use crate::mutant::Mutant;
 use crate::node::{Node, Origin};
 use crate::request::Problem;
-use crate::version::{Context, KeyState, Register, Stamp};
+use crate::version::{Context, KeyState, Register};
 use bytes::Bytes;
 
-/// The disk is told of stamps before they come, so that few writes have to tell it.
-const TOLD_AHEAD_MS: u64 = 2_000;
-
-/// What the disk says of the stamps of its registers.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct StampBound {
-    /// None is higher.
-    pub(crate) until_ms: u64,
-    /// That is on the disk, or will be before any register that is written from now on.
-    is_kept: bool,
-}
-
 impl Node {
-    /// A register is about to be stored here; what the disk must be told in the same batch.
-    pub(crate) fn register_stamped(&mut self, stamp: Stamp) -> Option<WriteOp> {
-        if !self.mutant(Mutant::ClockAlone) {
-            self.clock.sees(stamp);
-        }
-        // Until what it says of the members has been read, the record cannot be written anew.
-        let may_write = self.membership.has_read();
-        let bound = &mut self.membership.stamp_bound;
-        if bound.is_kept && stamp.millis <= bound.until_ms {
-            return None;
-        }
-        bound.until_ms = bound.until_ms.max(stamp.millis.saturating_add(TOLD_AHEAD_MS));
-        bound.is_kept = may_write;
-        may_write.then(|| self.membership.op())
-    }
-
-    /// A write has failed: it may have been the one that told the disk.
-    pub(crate) fn stamp_bound_may_be_lost(&mut self) {
-        self.membership.stamp_bound.is_kept = false;
-    }
-
-    /// What the disk said before this boot.
-    pub(crate) fn stamp_bound_read(&mut self, until_ms: u64) {
-        let bound = &mut self.membership.stamp_bound;
-        bound.until_ms = bound.until_ms.max(until_ms);
-        self.clock.sees(Stamp { millis: until_ms, logical: u32::MAX });
-    }
-
     /// Whether a write in an `lww` keyspace has to look at its key first: some register may be stamped from so far ahead that
     /// this node's stamps do not follow.
     pub(super) fn must_look(&self, now: Millis, writing: &Writing) -> bool {
@@ -70,7 +30,7 @@ impl Node {
             return false;
         }
         let wall = self.wall_time(now);
-        self.clock.highest().is_far_ahead(wall) || self.membership.knows_stamp_ahead(wall)
+        self.membership.knows_stamp_ahead(wall)
     }
 
     /// Reads the key at as many replicas as surely hold what was acknowledged, or at those that there are.

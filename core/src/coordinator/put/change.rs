@@ -13,8 +13,7 @@ use crate::node::Node;
 use crate::replica::{ActiveKey, Home};
 use crate::request::Problem;
 use crate::version::context::SPANS_ALARM;
-use crate::version::filled;
-use crate::version::{Content, Context, DotSet, Fragments, KeyState, Stamp, Standing, Version};
+use crate::version::{Content, Context, DotSet, Fragments, KeyState, Stamp, Standing, Version, filled};
 use bytes::Bytes;
 use std::borrow::Cow;
 
@@ -90,7 +89,7 @@ impl Node {
                     return Step::Done;
                 }
                 let Some(dot) = self.mint(effects) else { return Step::NoDot(change) };
-                let stamp = self.clock.issue(wall, Stamp::default());
+                let stamp = self.membership.issue_stamp(wall, Stamp::default());
                 let Some(version) = version_of(change, stamp, request_id) else { return Step::Done };
                 let superseded = if self.mutant(Mutant::ContextIgnored) {
                     DotSet::new()
@@ -134,7 +133,7 @@ impl Node {
                     return Step::Done;
                 }
                 let Some(dot) = self.mint(effects) else { return Step::NoDot(change) };
-                let stamp = self.clock.issue(wall, Stamp::default());
+                let stamp = self.membership.issue_stamp(wall, Stamp::default());
                 let previous = self.previous(active, &known, dot);
                 let Some(KeyState::Lattice(fragments)) = active.state.as_mut() else { return Step::Done };
                 let mut tried = true;

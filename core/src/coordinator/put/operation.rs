@@ -89,7 +89,7 @@ impl Node {
         let state = base.map(|fragment| fragment.value.clone());
         let (base, resets) = (base.map(|fragment| fragment.claim.clone()), fragments.epoch);
         let previous = self.previous(active, &known, dot);
-        let stamp = self.clock.issue(self.wall_time(now), Stamp::default());
+        let stamp = self.membership.issue_stamp(self.wall_time(now), Stamp::default());
         let op_id = request_id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
         let operation = PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen };
         let call = PluginCall::Apply { key: key_info(&active.target), state, operation };
@@ -119,7 +119,7 @@ impl Node {
         let call = self.retire_call(active, actors, &sealing.value);
         let Some(dot) = self.mint(effects) else { return Turn::NoDot(change) };
         let previous = self.previous(active, &known, dot);
-        let stamp = self.clock.issue(self.wall_time(now), Stamp::default());
+        let stamp = self.membership.issue_stamp(self.wall_time(now), Stamp::default());
         let issued = Issued { dot, previous, stamp };
         match call {
             Some(call) => {

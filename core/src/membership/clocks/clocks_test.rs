@@ -153,7 +153,10 @@ fn no_key_is_lost_to_a_clock_that_was_wrong() {
             assert!(values(&cluster.get(0, level)).is_empty(), "{case}");
             // No other stamp was dragged along.
             let now = cluster.wall(node);
-            assert!(!cluster.nodes[node].clock.issue(now, Default::default()).is_far_ahead(now), "{case}");
+            assert!(
+                !cluster.nodes[node].membership.issue_stamp(now, Default::default()).is_far_ahead(now),
+                "{case}"
+            );
         }
     }
 }

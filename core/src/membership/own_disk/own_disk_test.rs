@@ -47,8 +47,8 @@ fn a_disk_is_given_up_where_most_others_hold_a_later_one_and_nowhere_else() {
     {
         let mut cluster = Cluster::new(members);
         cluster.live(1_000);
-        let (id, session) = (cluster.id(0), cluster.nodes[0].session());
-        let disk = cluster.nodes[0].identity.now().disk;
+        let (id, session) = (cluster.id(0), cluster.nodes[0].membership.session());
+        let disk = cluster.nodes[0].membership.identity().now().disk;
         some_let_a_second_one_in(&mut cluster, few);
         heal(&mut cluster);
         let case = format!("{few} of {members}");

@@ -3,13 +3,14 @@
 //!
 //! In: dots of ours that come in, ticks that are asked for, completions of storage. Out: dots, and
 //! one write of the identity record at a time. Absent: who a node is after a start (`boot`), and
-//! what the others make of it (`membership`).
+//! what the others make of it (`own_disk`).
 
+use super::{Ask, Life, Membership, Task};
 use crate::boot;
-use crate::event::{Durability, Effect, Effects, Notice, StorageFailure, WriteOp};
-use crate::fence::Fence;
-use crate::id::{ActorId, Dot, Millis};
-use crate::node::{Node, Purpose};
+use crate::event::{Durability, Effect, Notice, WriteOp};
+use crate::id::{ActorId, Dot};
+use crate::mutant::Mutant;
+use crate::turn::Turn;
 use crate::version::DotSet;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -40,11 +41,6 @@ impl Identity {
         &self.durable
     }
 
-    /// A key was collected that this actor had written, up to that counter: see [`boot::Identity::collected`].
-    pub(crate) fn let_go_upto(&mut self, counter: u64) {
-        self.now.collected = self.now.collected.max(counter);
-    }
-
     /// Whether a dot may be issued that contexts will name.
     fn actor_is_named(&self) -> bool {
         self.actor_is_durable() && self.durable.named
@@ -64,45 +60,58 @@ impl Identity {
     }
 }
 
-impl Node {
-    /// The very last write of a clean shutdown; None while anything is under way. Of a node that never served it proves
+impl Membership {
+    /// The very last write of a clean shutdown; None while the identity is not durable. Of a node that never served it proves
     /// nothing: no member has said that this disk is the newest, and its actor may be another boot's, from the same image.
-    pub fn clean_marker(&self) -> Option<WriteOp> {
-        let idle = self.active.is_empty() && self.writing.is_empty();
-        assert!(self.in_flight() > 0 || self.load.is_idle(), "what was taken on was answered");
-        (idle && self.identity.is_durable() && !self.membership.is_leaving())
-            .then(|| self.identity.now.op(self.membership.is_serving() && !self.actor_is_unvouched()))
+    pub(crate) fn clean_marker(&self) -> Option<WriteOp> {
+        (self.identity.is_durable() && !self.is_leaving())
+            .then(|| self.identity.now.op(self.is_serving() && !self.actor_is_unvouched()))
     }
 
     /// Whether this actor was taken up from a marker that may be an old one, for all this node has heard.
     fn actor_is_unvouched(&self) -> bool {
-        self.identity.now.resumed && !self.membership.is_vouched_for()
+        self.identity.now.resumed && !self.is_vouched_for()
     }
 
     /// Nobody waits for a member that is away: from now on this node is somebody else.
-    pub(crate) fn leave_unvouched_actor(&mut self, effects: &mut Effects) {
+    pub(super) fn leave_unvouched_actor(&mut self, turn: &mut Turn) {
         let is_unvouched = self.actor_is_unvouched();
         // Asked once: what was vouched for stays so.
         self.identity.now.resumed = false;
         if is_unvouched {
-            self.become_another(effects);
+            self.become_another(turn);
         }
     }
 
+    /// As whom this node issues dots.
+    pub(crate) fn actor(&self) -> ActorId {
+        self.identity.now().incarnation.actor
+    }
+
+    /// Who this node is, and how much of that is durable.
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// A key was collected that this actor had written, up to that counter: see [`boot::Identity::collected`].
+    pub(crate) fn let_go_upto(&mut self, counter: u64) {
+        self.identity.now.collected = self.identity.now.collected.max(counter);
+    }
+
     /// The next dot, of a key with a context; None while it is not durable yet that contexts may name this actor.
-    pub(crate) fn mint(&mut self, effects: &mut Effects) -> Option<Dot> {
-        self.leave_unvouched_actor(effects);
+    pub(crate) fn mint(&mut self, turn: &mut Turn) -> Option<Dot> {
+        self.leave_unvouched_actor(turn);
         if !self.identity.now.named {
             self.identity.now.named = true;
-            self.store_identity(effects);
+            self.store_identity(turn);
         }
         self.identity.actor_is_named().then(|| self.next_dot())
     }
 
     /// The next dot, of a register: no context keeps its actor, and a boot that finds no marker takes another in any
     /// case, so nothing need be durable first.
-    pub(crate) fn mint_unnamed(&mut self, effects: &mut Effects) -> Dot {
-        self.leave_unvouched_actor(effects);
+    pub(crate) fn mint_unnamed(&mut self, turn: &mut Turn) -> Dot {
+        self.leave_unvouched_actor(turn);
         self.next_dot()
     }
 
@@ -115,7 +124,7 @@ impl Node {
     }
 
     /// The last dot that was issued; with counter 0 before the first.
-    pub fn last_dot(&self) -> Dot {
+    pub(crate) fn last_dot(&self) -> Dot {
         let incarnation = self.identity.now.incarnation;
         Dot { actor: incarnation.actor, counter: incarnation.issued }
     }
@@ -127,60 +136,60 @@ impl Node {
 
     /// Something names our dots of a key. If it knows a later one than we do, our data is older
     /// than what left us: from now on we are somebody else (riak_kv#679, PR#1094, PR#1643).
-    pub(crate) fn observe(&mut self, incoming: &DotSet, known: &DotSet, effects: &mut Effects) {
+    pub(crate) fn observe(&mut self, turn: &mut Turn, incoming: &DotSet, known: &DotSet) {
         let actor = self.identity.now.incarnation.actor;
         // A key that was collected is not a key that was lost.
         let (seen, mine) = (incoming.last(actor), known.last(actor).max(self.identity.now.collected));
         if seen > mine {
-            self.amnesia(Dot { actor, counter: seen }, effects);
+            self.amnesia(turn, Dot { actor, counter: seen });
         }
     }
 
-    /// As [`Node::observe`], where only the counter of all keys is known.
-    pub(crate) fn observe_dot(&mut self, dot: Dot, effects: &mut Effects) {
+    /// As [`Membership::observe`], where only the counter of all keys is known.
+    pub(crate) fn observe_dot(&mut self, turn: &mut Turn, dot: Dot) {
         let incarnation = self.identity.now.incarnation;
         if dot.actor == incarnation.actor && dot.counter > incarnation.issued {
-            self.amnesia(dot, effects);
+            self.amnesia(turn, dot);
         }
     }
 
-    fn amnesia(&mut self, seen: Dot, effects: &mut Effects) {
-        self.counters.amnesias += 1;
+    fn amnesia(&mut self, turn: &mut Turn, seen: Dot) {
+        turn.counters.amnesias += 1;
         let issued = self.identity.now.incarnation.issued;
-        effects.push(Effect::Notice(Notice::Amnesia { seen, issued }));
-        self.become_another(effects);
+        turn.effects.push(Effect::Notice(Notice::Amnesia { seen, issued }));
+        self.become_another(turn);
     }
 
     /// Dots of this actor may be elsewhere and not here: it never issues one after them. An actor that no context names
     /// issued none.
-    pub(crate) fn renew(&mut self, effects: &mut Effects) {
+    pub(crate) fn renew(&mut self, turn: &mut Turn) {
         if self.identity.now.named {
-            self.become_another(effects);
+            self.become_another(turn);
         }
     }
 
     /// Takes a new actor, durable before its first dot that a context names.
-    fn become_another(&mut self, effects: &mut Effects) {
-        if self.mutant(crate::mutant::Mutant::StableActor) {
+    fn become_another(&mut self, turn: &mut Turn) {
+        if turn.mutant(Mutant::StableActor) {
             return;
         }
-        let actor = ActorId(self.random());
+        let actor = ActorId(turn.random());
         self.identity.now.renew(actor);
-        self.store_identity(effects);
+        self.store_identity(turn);
     }
 
     /// Raises the tick, which the others will remember: an image of this disk from before now is
     /// noticed by whoever has heard of it. Says which tick; it is durable, and told to others, once
-    /// [`Node::durable_tick`] says so.
-    pub(crate) fn bump_tick(&mut self, effects: &mut Effects) -> u64 {
+    /// [`Identity::durable`] says so.
+    pub(crate) fn bump_tick(&mut self, turn: &mut Turn) -> u64 {
         self.identity.now.tick += 1;
-        self.store_identity(effects);
+        self.store_identity(turn);
         self.identity.now.tick
     }
 
     /// This is a new disk of a node that had others: it counts its boots on from theirs, and their
     /// actors are dead.
-    pub(crate) fn succeed(&mut self, life: &crate::membership::Life, effects: &mut Effects) {
+    pub(super) fn succeed(&mut self, turn: &mut Turn, life: &Life) {
         let now = &mut self.identity.now;
         now.boots = now.boots.max(life.boots.saturating_add(1));
         let disks = [life.disk].into_iter().chain(life.former_disks.iter().copied());
@@ -192,79 +201,77 @@ impl Node {
         let disk = now.disk;
         now.former_disks.retain(|former| *former != disk);
         now.refilling = true;
-        self.membership.catches_up_anew();
-        self.refill_begins();
-        self.store_identity(effects);
+        self.catches_up_anew();
+        self.asks.push(Ask::OwnDiskIsNew);
+        self.store_identity(turn);
     }
 
     /// Another process had this node's name for a while, and this one goes on: as its successor, on its own disk. What others made of the
     /// other one they may have made of this actor, too: that it is dead.
-    pub(crate) fn outlive(&mut self, life: &crate::membership::Life, effects: &mut Effects) {
+    pub(super) fn outlive(&mut self, turn: &mut Turn, life: &Life) {
         self.identity.now.tick = self.identity.now.tick.max(life.tick);
-        self.become_another(effects);
-        self.succeed(life, effects);
+        self.become_another(turn);
+        self.succeed(turn, life);
     }
 
     /// Whether this disk came after another one and was not proven equal to the other replicas since (R17).
-    pub fn is_refilling(&self) -> bool {
+    pub(crate) fn is_refilling(&self) -> bool {
         self.identity.now.refilling
     }
 
     /// What others hold of this node's keys is here.
-    pub(crate) fn refilled(&mut self, effects: &mut Effects) {
+    pub(crate) fn refilled(&mut self, turn: &mut Turn) {
         self.identity.now.refilling = false;
-        effects.push(Effect::Notice(Notice::Refilled));
-        self.store_identity(effects);
+        turn.effects.push(Effect::Notice(Notice::Refilled));
+        self.store_identity(turn);
     }
 
     /// No context names these any more.
-    pub(crate) fn forget_actors(&mut self, unnamed: &BTreeSet<ActorId>, effects: &mut Effects) {
+    pub(crate) fn forget_actors(&mut self, turn: &mut Turn, unnamed: &BTreeSet<ActorId>) {
         self.identity.now.former_actors.retain(|actor| !unnamed.contains(actor));
         if !self.identity.is_durable() {
-            self.store_identity(effects);
+            self.store_identity(turn);
         }
     }
 
     /// Writes the identity, unless a write is under way: its end begins the next one.
-    pub(crate) fn store_identity(&mut self, effects: &mut Effects) {
+    pub(super) fn store_identity(&mut self, turn: &mut Turn) {
         if self.identity.writing.is_some() {
             return;
         }
-        let ticket = self.ticket(Purpose::Identity);
+        let ticket = self.tasks.ticket(turn, Task::Identity);
         let ops = vec![self.identity.now.op(false)];
         self.identity.writing = Some(self.identity.now.clone());
-        effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+        turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 
     /// With each of the node's own ticks: what could not be written is written again. No timer is set for that: one
     /// that was set before the clock was put back would come late by as much.
-    pub(crate) fn store_identity_again(&mut self, effects: &mut Effects) {
+    pub(super) fn store_identity_again(&mut self, turn: &mut Turn) {
         if !self.identity.is_durable() {
-            self.store_identity(effects);
+            self.store_identity(turn);
         }
     }
 
-    pub(crate) fn identity_written(
-        &mut self,
-        now: Millis,
-        result: &Result<(), StorageFailure>,
-        effects: &mut Effects,
-    ) {
+    pub(super) fn identity_written(&mut self, turn: &mut Turn, is_ok: bool) {
         let Some(written) = self.identity.writing.take() else { return };
-        if result.is_err() {
+        if !is_ok {
             // Without a durable actor this node coordinates nothing; its next tick tries again.
             return;
         }
         self.identity.durable = written;
         if !self.identity.is_durable() {
-            self.store_identity(effects);
+            self.store_identity(turn);
         }
-        self.own_life_changed(now, effects);
-        self.enter_fence(now, effects, Fence::tick_is_durable);
-        if self.identity.actor_is_named() {
-            for active in std::mem::take(&mut self.identity.held) {
-                self.work(now, active, effects);
-            }
+        self.own_life_changed(turn);
+        self.asks.push(Ask::IdentityIsDurable);
+    }
+
+    /// The keys whose writes have waited for a dot, if dots can be issued now.
+    pub(crate) fn release_held(&mut self) -> BTreeSet<Bytes> {
+        match self.identity.actor_is_named() {
+            true => std::mem::take(&mut self.identity.held),
+            false => BTreeSet::new(),
         }
     }
 }

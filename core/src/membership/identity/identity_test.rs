@@ -13,7 +13,7 @@ fn actor(cluster: &Cluster, at: usize) -> ActorId {
 }
 
 fn former(cluster: &Cluster, at: usize) -> usize {
-    cluster.nodes[at].identity.durable().former_actors.len()
+    cluster.nodes[at].membership.identity().durable().former_actors.len()
 }
 
 /// Actors that the context of the only key names, on one disk.
@@ -146,6 +146,6 @@ fn an_actor_that_a_context_names_stays_on_the_list() {
     }
     cluster.live(30_000);
     let listed: BTreeSet<ActorId> =
-        cluster.nodes[0].identity.durable().former_actors.iter().copied().collect();
+        cluster.nodes[0].membership.identity().durable().former_actors.iter().copied().collect();
     assert!(named(&cluster, 1).iter().filter(|actor| listed.contains(actor)).count() >= 19);
 }
