@@ -140,6 +140,15 @@ impl Config {
         }
     }
 
+    /// How many members are more than half of all.
+    pub(crate) fn majority(&self) -> usize {
+        self.members.len() / 2 + 1
+    }
+
+    pub(crate) fn is_member(&self, node: NodeId) -> bool {
+        self.members.iter().any(|member| member.ring.id == node)
+    }
+
     /// As people call this node.
     pub(crate) fn own_name(&self) -> String {
         let own = self.members.iter().find(|member| member.ring.id == self.node);

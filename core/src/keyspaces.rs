@@ -5,18 +5,22 @@
 //!   gossip   ─▶ digests differ ─▶ push ─▶ join; missing modules are fetched
 //! ```
 //!
+//! The room stands on the membership: it asks who is there, and has the membership say what the catalog comes to.
+//!
 //! In: admin requests (`operators`), what they come to (`wish`), members' agreement (`proposal` here, `promise` there), peers' catalogs
 //! and modules (`modules`). Out: catalog writes, module loads, replies that say which nodes are ready. Absent: what a policy does.
 
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, CatalogDigest, KeyspaceEntry, PluginEntry};
 use crate::config::Config;
-use crate::event::{Durability, Effect, Effects, Notice, Record, WriteOp};
-use crate::id::{KeyspaceId, Millis, NodeId, OpId, PluginHash};
+use crate::event::{Durability, Effect, Notice, Record, ScanPage, StorageFailure, WriteOp};
+use crate::id::{KeyspaceId, NodeId, OpId, PluginHash, Ticket};
+use crate::membership::Membership;
 use crate::message::Message;
-use crate::node::{Node, Purpose};
 use crate::plugin::World;
 use crate::storage_key;
+use crate::turn::{self, Owner, Tasks, Turn};
+use crate::version::Sealer;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,15 +36,27 @@ mod promise;
 mod proposal;
 mod wish;
 
-pub(crate) use promise::StoredFor;
-
-use modules::{Loading, module_record};
+use modules::{Loading, module_op};
 use operators::Wait;
-use promise::Promises;
+use promise::{Promises, StoredFor};
 use proposal::Proposal;
 
 /// Shortest beginning of a hash that is taken for it.
 const SHORT_HASH_MIN: usize = 6;
+
+/// What an answer of storage is for.
+enum Task {
+    /// The catalog, and who was promised its newest entries.
+    Catalog(Option<StoredFor>),
+    /// A module's bytes.
+    Module(PluginHash),
+    /// Modules on the disk, of which some may be needed no more.
+    Modules,
+}
+
+impl turn::Task for Task {
+    const OWNER: Owner = Owner::Keyspaces;
+}
 
 /// The catalog, and who is ready for it.
 pub(crate) struct Keyspaces {
@@ -63,12 +79,17 @@ pub(crate) struct Keyspaces {
     untidy: bool,
     /// Dropped keyspaces that cannot be restored any more.
     gone: BTreeSet<KeyspaceId>,
+    /// With the keys that the catalog names.
+    sealer: Sealer,
+    tasks: Tasks<Task>,
 }
 
 impl Keyspaces {
     pub(crate) fn new(catalog: Catalog, config: &Config) -> Keyspaces {
         let mut keyspaces = Keyspaces {
             digest: catalog.digest(),
+            sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
+            tasks: Tasks::default(),
             catalog,
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
@@ -88,6 +109,55 @@ impl Keyspaces {
         };
         keyspaces.index();
         keyspaces
+    }
+
+    /// Modules that an earlier boot left behind go, and those that the catalog names are read.
+    pub(crate) fn start(&mut self, turn: &mut Turn) {
+        self.look_for_modules(turn);
+        self.load_plugins(turn);
+    }
+
+    /// Storage has read a record for this room.
+    pub(crate) fn read(
+        &mut self,
+        turn: &mut Turn,
+        membership: &Membership,
+        ticket: Ticket,
+        result: Result<Option<Record>, StorageFailure>,
+    ) {
+        if let Some(Task::Module(hash)) = self.tasks.remove(ticket) {
+            self.module_read(turn, membership, hash, result);
+        }
+    }
+
+    /// Storage has read a page for this room.
+    pub(crate) fn scanned(
+        &mut self,
+        turn: &mut Turn,
+        ticket: Ticket,
+        result: Result<ScanPage, StorageFailure>,
+    ) {
+        if let Some(Task::Modules) = self.tasks.remove(ticket) {
+            self.modules_found(turn, result);
+        }
+    }
+
+    /// A write of this room is durable, or has failed.
+    pub(crate) fn written(
+        &mut self,
+        turn: &mut Turn,
+        membership: &mut Membership,
+        ticket: Ticket,
+        is_ok: bool,
+    ) {
+        if let Some(Task::Catalog(Some(waiter))) = self.tasks.remove(ticket) {
+            self.promised_stored(turn, membership, waiter, is_ok);
+        }
+    }
+
+    /// Seals and opens the contexts that clients carry.
+    pub(crate) fn sealer(&self) -> &Sealer {
+        &self.sealer
     }
 
     fn index(&mut self) {
@@ -190,105 +260,91 @@ impl Keyspaces {
     fn former_users(&self, hash: PluginHash) -> Vec<String> {
         self.catalog.former_users(hash).map(|entry| entry.name.clone()).collect()
     }
-}
 
-impl Node {
-    /// The catalog is another: it is indexed, kept, and said; `purpose` hears that it is durable.
-    fn catalog_changed(&mut self, purpose: Purpose, effects: &mut Effects) {
-        self.keyspaces.index();
-        self.follow_context_keys();
-        self.membership.follow_lost(
-            &mut self.desk.turn(Millis(0), &self.config, &mut self.counters, effects),
-            &self.keyspaces.catalog,
-        );
-        self.forget_modules(effects);
+    /// The catalog is another: it is indexed, kept, and said; `waiter` hears that it is durable.
+    fn catalog_changed(&mut self, turn: &mut Turn, membership: &mut Membership, waiter: Option<StoredFor>) {
+        self.index();
+        self.follow_context_keys(turn.config);
+        membership.follow_lost(turn, &self.catalog);
+        self.forget_modules(turn);
         let op = self.catalog_op();
-        let ticket = self.ticket(purpose);
-        effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
-        effects.push(Effect::Notice(Notice::CatalogChanged));
-        self.load_plugins(effects);
-        self.own_catalog_changed(effects);
+        let ticket = self.tasks.ticket(turn, Task::Catalog(waiter));
+        turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
+        turn.effects.push(Effect::Notice(Notice::CatalogChanged));
+        self.load_plugins(turn);
+        self.own_catalog_changed(turn, membership);
     }
 
-    fn own_catalog_changed(&mut self, effects: &mut Effects) {
-        self.membership.own_catalog_changed(
-            &mut self.desk.turn(Millis(0), &self.config, &mut self.counters, effects),
-            self.keyspaces.digest,
-            self.keyspaces.ready(),
-        );
+    /// Members are told what the catalog comes to, and which plugins are ready, if either has changed.
+    fn own_catalog_changed(&self, turn: &mut Turn, membership: &mut Membership) {
+        membership.own_catalog_changed(turn, self.digest, self.ready());
     }
 
     /// The write that keeps the catalog.
     pub(crate) fn catalog_op(&self) -> WriteOp {
-        let record = Record { head: Bytes::new(), body: self.keyspaces.catalog.encode() };
+        let record = Record { head: Bytes::new(), body: self.catalog.encode() };
         WriteOp::Put { key: storage_key::catalog(), record }
     }
 
     /// The writes that keep the modules that are at hand.
     pub(crate) fn module_ops(&self) -> Vec<WriteOp> {
-        let at_hand = self.keyspaces.loading.iter().filter_map(|(hash, loading)| {
-            let module = loading.module.as_ref()?;
-            Some(WriteOp::Put { key: storage_key::module(*hash), record: module_record(module) })
-        });
+        let at_hand = self
+            .loading
+            .iter()
+            .filter_map(|(hash, loading)| Some(module_op(*hash, loading.module.as_ref()?)));
         at_hand.collect()
-    }
-
-    fn write_own(&mut self, op: WriteOp, effects: &mut Effects) {
-        let ticket = self.ticket(Purpose::Own);
-        effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
     }
 
     /// A peer's catalog comes in.
     pub(crate) fn catalog_pushed(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         from: NodeId,
         catalog: Catalog,
-        effects: &mut Effects,
     ) {
         let theirs = catalog.digest();
-        if self.keyspaces.catalog.join(&catalog) {
-            self.catalog_changed(Purpose::Own, effects);
+        if self.catalog.join(&catalog) {
+            self.catalog_changed(turn, membership, None);
         }
-        if self.keyspaces.digest == theirs {
-            self.enter_membership(now, effects, |room, turn| room.tell_own(turn, from));
+        if self.digest == theirs {
+            membership.tell_own(turn, from);
         } else {
-            self.push_catalog(now, from, effects);
+            self.push_catalog(turn, from);
         }
-        self.membership.compared_catalogs(from, theirs);
-        self.enter_membership(now, effects, |room, turn| room.try_to_join(turn));
+        membership.compared_catalogs(from, theirs);
+        membership.try_to_join(turn);
     }
 
     /// Members may have said that they know and hold more: modules that are missing here are asked
     /// for again, and operators who wait are told.
-    pub(crate) fn members_are_ready(&mut self, now: Millis, effects: &mut Effects) {
-        let loading = self.keyspaces.loading.iter();
+    pub(crate) fn members_are_ready(&mut self, turn: &mut Turn, membership: &Membership) {
+        let loading = self.loading.iter();
         let missing: Vec<PluginHash> =
             loading.filter(|(_, loading)| !loading.local).map(|(hash, _)| *hash).collect();
-        missing.into_iter().for_each(|hash| self.fetch(hash, effects));
-        if self.keyspaces.untidy {
-            self.forget_modules(effects);
+        missing.into_iter().for_each(|hash| self.fetch(turn, membership, hash));
+        if self.untidy {
+            self.forget_modules(turn);
         }
-        self.choose_context_key();
-        self.end_waits(now, effects);
+        self.choose_context_key(turn.config, membership);
+        self.end_waits(turn, membership);
     }
 
-    pub(crate) fn push_catalog(&mut self, _now: Millis, to: NodeId, effects: &mut Effects) {
-        let catalog = self.keyspaces.catalog.clone();
-        effects.push(Effect::Send { to, message: Message::CatalogPush { catalog } });
+    pub(crate) fn push_catalog(&self, turn: &mut Turn, to: NodeId) {
+        let catalog = self.catalog.clone();
+        turn.send(to, Message::CatalogPush { catalog });
     }
 
     /// Whether `node` has said that it holds a module, compiled.
-    fn holds(&self, node: NodeId, hash: PluginHash) -> bool {
-        let k = &self.keyspaces;
-        let own = node == self.config.node && k.ready.contains(&hash);
-        let built_in = k.built_in_compiled && k.built_in.iter().any(|plugin| plugin.hash == hash);
-        own || built_in || self.membership.has_ready(node, hash)
+    fn holds(&self, config: &Config, membership: &Membership, node: NodeId, hash: PluginHash) -> bool {
+        let own = node == config.node && self.ready.contains(&hash);
+        let built_in = self.built_in_compiled && self.built_in.iter().any(|plugin| plugin.hash == hash);
+        own || built_in || membership.has_ready(node, hash)
     }
 
     /// Whether `node` has said that its catalog is as this one.
-    fn agrees(&self, node: NodeId) -> bool {
-        self.membership.catalog_of(node) == Some(self.keyspaces.digest)
+    fn agrees(&self, membership: &Membership, node: NodeId) -> bool {
+        membership.catalog_of(node) == Some(self.digest)
     }
 }
 

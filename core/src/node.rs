@@ -26,14 +26,15 @@ use crate::ring::Ring;
 use crate::scan::Scans;
 use crate::scrub::Scrub;
 use crate::turn::Desk;
-use crate::version::Sealer;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
 mod anti_entropy;
 mod fence;
 mod forwarders;
+mod frames;
 mod handoff;
+mod keyspaces;
 mod maintenance;
 mod membership;
 mod origin;
@@ -48,13 +49,12 @@ pub(crate) use origin::Origin;
 pub use status::Status;
 pub(crate) use tickets::Purpose;
 // For rooms that are not apart yet.
-pub(crate) use crate::turn::{PageSize, Timer};
+pub(crate) use crate::turn::Timer;
 
 /// One member of a cluster: all of its decisions.
 pub struct Node {
     pub(crate) config: Config,
     pub(crate) ring: Ring,
-    pub(crate) sealer: Sealer,
     pub(crate) keyspaces: Keyspaces,
     // Boxed, here and below: these are large, and a map moves its values to make and close gaps.
     pub(crate) writing: BTreeMap<OpId, Box<Writing>>,
@@ -99,7 +99,6 @@ impl Node {
         let mut desk = Desk::new(seed);
         let session = desk.random();
         Node {
-            sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
             keyspaces: Keyspaces::new(catalog, &config),
             ring,
             writing: BTreeMap::new(),
@@ -135,8 +134,7 @@ impl Node {
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
         let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
         self.membership.start(turn, self.keyspaces.catalog(), self.keyspaces.ready());
-        self.look_for_modules(effects);
-        self.load_plugins(effects);
+        self.keyspaces.start(turn);
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
         self.enter_hints(now, effects, |hints, turn, _| hints.count(turn, None));
         let first = self.random_below(self.config.anti_entropy_period_ms);
@@ -167,7 +165,11 @@ impl Node {
                 self.desk.client_work.note(now);
                 self.begin(now, Origin::Client { ticket, cost: None }, request, effects)
             }
-            Event::Admin { ticket, request } => self.admin(now, ticket, request, effects),
+            Event::Admin { ticket, request } => {
+                self.enter_keyspaces(now, effects, |room, turn, membership| {
+                    room.admin(turn, membership, ticket, request)
+                })
+            }
             Event::Order(order) => self.obey(now, order),
             Event::Message { from, message } => self.message(now, from, message, effects),
             Event::Link { peer, up } => {
@@ -182,16 +184,11 @@ impl Node {
                 Some(Purpose::PeerRead { to, op, unless }) => {
                     self.peer_read_done(to, op, unless, result, effects)
                 }
-                Some(Purpose::Module(hash)) => self.module_read(hash, result, effects),
                 Some(_) => {}
                 None => self.room_read(now, ticket, result, effects),
             },
             Event::Damaged { ranges } => self.damage_told(now, ranges, effects),
-            Event::ScanDone { ticket, result } => match self.tickets.remove(&ticket) {
-                Some(Purpose::Modules) => self.modules_found(result, effects),
-                Some(_) => {}
-                None => self.room_scanned(now, ticket, result, effects),
-            },
+            Event::ScanDone { ticket, result } => self.room_scanned(now, ticket, result, effects),
             Event::WritesDone { tickets, result } => {
                 if result.is_err() {
                     self.membership.stamp_bound_may_be_lost();
@@ -205,17 +202,6 @@ impl Node {
                             }
                             self.written(now, active, completions, &result, effects);
                         }
-                        Some(Purpose::Stored(stored)) => {
-                            self.promised_stored(now, stored, result.is_ok(), effects);
-                        }
-                        Some(Purpose::Refill(leaf)) => {
-                            if let Some(leaf) = leaf {
-                                self.anti_entropy.written(&self.config, leaf, result.is_ok());
-                            }
-                            self.enter_scrub(now, effects, |scrub, turn, _| {
-                                scrub.written(turn, result.is_ok())
-                            });
-                        }
                         Some(_) => {}
                         None => self.room_stored(now, ticket, result.is_ok(), effects),
                     }
@@ -227,7 +213,11 @@ impl Node {
                 Some(Purpose::View(op)) => self.view_done(now, op, answer, effects),
                 _ => {}
             },
-            Event::PluginLoaded { hash, result } => self.plugin_loaded(now, hash, result, effects),
+            Event::PluginLoaded { hash, result } => {
+                self.enter_keyspaces(now, effects, |room, turn, membership| {
+                    room.plugin_loaded(turn, membership, hash, result)
+                })
+            }
             Event::TimerFired => self.timers_fired(now, effects),
         }
         self.anti_entropy_goes_on(now, effects);
@@ -268,17 +258,26 @@ impl Node {
                 self.enter_scans(now, effects, |scans, turn, place| scans.message(turn, place, from, pages));
             }
             Message::Fence(message) => self.fence_message(now, from, message, effects),
-            Message::CatalogPush { catalog } => self.catalog_pushed(now, from, catalog, effects),
-            Message::Agreement(agreement) => self.agreement(now, from, agreement, effects),
+            Message::CatalogPush { catalog } => {
+                self.enter_keyspaces(now, effects, |room, turn, membership| {
+                    room.catalog_pushed(turn, membership, from, catalog)
+                })
+            }
+            Message::Agreement(agreement) => self.enter_keyspaces(now, effects, |room, turn, membership| {
+                room.agreement(turn, membership, from, agreement)
+            }),
             Message::Gossip(gossip) => {
                 self.enter_membership(now, effects, |room, turn| room.gossip(turn, from, gossip))
             }
             Message::Scrub(check) => {
                 self.enter_scrub(now, effects, |scrub, turn, place| scrub.message(turn, place, from, check))
             }
-            Message::PluginFetch { hash, offset } => self.plugin_fetch(from, hash, offset, effects),
+            Message::PluginFetch { hash, offset } => self
+                .enter_keyspaces(now, effects, |room, turn, _| room.plugin_fetch(turn, from, hash, offset)),
             Message::PluginChunk { hash, offset, size_bytes, bytes } => {
-                self.plugin_chunk(from, hash, offset, size_bytes, bytes, effects);
+                self.enter_keyspaces(now, effects, |room, turn, membership| {
+                    room.plugin_chunk(turn, membership, hash, offset, size_bytes, bytes)
+                });
             }
         }
     }

@@ -82,7 +82,7 @@ enum Task {
     LostLeaves(lost_leaves::LostLeaves),
     /// The keys of leaves that are stale.
     Leaf(upkeep::Rescan),
-    /// What a rescan found is being written.
+    /// A leaf is being written: as a rescan found it, or with a range that the scrub writes anew.
     Settled(TreeWrite),
     /// Own keys of a slot that differs from a peer's.
     Work { id: OpId, scan: slot_work::WorkScan },
@@ -135,6 +135,11 @@ impl AntiEntropy {
         if let Some(Task::Settled(write)) = self.tasks.remove(ticket) {
             self.written(config, write, is_ok);
         }
+    }
+
+    /// A leaf is part of another room's write, of which [`AntiEntropy::stored`] will tell.
+    pub(crate) fn is_written_under(&mut self, ticket: Ticket, write: TreeWrite) {
+        self.tasks.share(ticket, Task::Settled(write));
     }
 }
 

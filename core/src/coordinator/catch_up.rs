@@ -24,7 +24,7 @@ use bytes::Bytes;
 impl Node {
     /// A client's token, opened.
     pub(super) fn opened(&self, target: &Target, token: &Bytes) -> Result<Context, Problem> {
-        self.sealer.open(target.entry.id, &target.key, token)
+        self.keyspaces.sealer().open(target.entry.id, &target.key, token)
     }
 
     /// All that a client's tokens cover.

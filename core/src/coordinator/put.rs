@@ -484,7 +484,7 @@ impl Node {
         let lww = target.entry.settings.policy == Policy::Lww;
         let seen = squeezed(&minted.seen, [minted.dot].into_iter(), SPANS_MAX);
         let context = Context { seen, stamp: lww.then_some(minted.stamp) };
-        self.sealer.seal(target.entry.id, &target.key, &context)
+        self.keyspaces.sealer().seal(target.entry.id, &target.key, &context)
     }
 
     /// W replicas hold it: the client is told.

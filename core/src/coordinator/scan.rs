@@ -103,7 +103,7 @@ impl Node {
         let range = Range { from, to, backwards: scan.backwards };
         let mut left = range.clone();
         if let Some(token) = &scan.page {
-            match self.sealer.open_place(entry.id, token).filter(|place| range.reaches(place)) {
+            match self.keyspaces.sealer().open_place(entry.id, token).filter(|place| range.reaches(place)) {
                 Some(place) => left.go_to(place),
                 None => {
                     let reason = "is no page of this scan; give back what the page before it said".to_owned();
@@ -188,7 +188,7 @@ impl Node {
             return None;
         };
         let context = Context::of(&state.seen(), state);
-        let context = self.sealer.seal(target.entry.id, &target.key, &context);
+        let context = self.keyspaces.sealer().seal(target.entry.id, &target.key, &context);
         Some(GetReply { presence, siblings, context, resolution, acks: Acks::default() })
     }
 
@@ -229,7 +229,8 @@ impl Node {
             bytes += item.size_bytes();
             reply.items.push(item);
         }
-        reply.next = page.rest.map(|rest| self.sealer.seal_place(page.entry.id, rest.beginning()));
+        reply.next =
+            page.rest.map(|rest| self.keyspaces.sealer().seal_place(page.entry.id, rest.beginning()));
         self.answer(page.origin, Outcome::Scanned(reply), effects);
     }
 }

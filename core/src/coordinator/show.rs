@@ -10,8 +10,7 @@
 
 use super::get::{Goal, Reading, Stage};
 use super::view::{self, Shown, View};
-use super::view_cache;
-use super::{key_info, put, reason};
+use super::{key_info, put, reason, view_cache};
 use crate::event::{Effect, Effects};
 use crate::id::{Millis, OpId};
 use crate::node::{Node, Purpose};
@@ -165,7 +164,8 @@ impl Node {
         let apart = siblings.iter_mut().filter(|sibling| sibling.apart.is_some());
         for (sibling, fragment) in apart.zip(fragments.unjoined()) {
             let context = Context::of(&fragment.claim, &reading.merged);
-            sibling.context = self.sealer.seal(reading.target.entry.id, &reading.target.key, &context);
+            sibling.context =
+                self.keyspaces.sealer().seal(reading.target.entry.id, &reading.target.key, &context);
         }
         let epoch = reading.target.entry.epoch;
         let waits = |fragment: &Fragment| fragment.standing.counts(epoch) == Counts::Unvalidated;
@@ -199,6 +199,6 @@ impl Node {
     /// Covers all that was seen, shown or not.
     pub(super) fn context(&self, reading: &Reading) -> Bytes {
         let context = Context::of(&reading.merged.seen(), &reading.merged);
-        self.sealer.seal(reading.target.entry.id, &reading.target.key, &context)
+        self.keyspaces.sealer().seal(reading.target.entry.id, &reading.target.key, &context)
     }
 }

@@ -43,11 +43,11 @@ fn refused(reply: AdminReply) -> String {
 }
 
 fn seal(cluster: &Cluster, node: usize) -> Bytes {
-    cluster.nodes[node].sealer.seal(KeyspaceId(7), b"k", &Context::default())
+    cluster.nodes[node].keyspaces.sealer().seal(KeyspaceId(7), b"k", &Context::default())
 }
 
 fn opens(cluster: &Cluster, token: &Bytes) -> bool {
-    cluster.nodes.iter().all(|node| node.sealer.open(KeyspaceId(7), b"k", token).is_ok())
+    cluster.nodes.iter().all(|node| node.keyspaces.sealer().open(KeyspaceId(7), b"k", token).is_ok())
 }
 
 #[test]

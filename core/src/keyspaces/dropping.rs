@@ -12,9 +12,10 @@ use super::Keyspaces;
 use super::wish::{Plan, within};
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Protocol, Revision};
+use crate::config::Config;
 use crate::id::{KeyspaceId, Millis};
+use crate::membership::Membership;
 use crate::message::Claim;
-use crate::node::Node;
 
 /// A keyspace cannot be restored any more so long before its keys go: clocks of members differ.
 const MARGIN_MS: u64 = 2_000;
@@ -35,34 +36,37 @@ impl Keyspaces {
         let live = self.catalog.keyspaces.get(name).map(|entry| entry.revision);
         live.max(self.catalog.dropped.get(name).map(|dropped| dropped.revision))
     }
-}
 
-impl Node {
     /// Keyspaces of which nothing is to be left here. A member that does not know of a restoration must not take the time to be over: that was stored by a
     /// majority while there was time, and here a majority says, now, that its catalog is as this one.
-    pub(crate) fn gone_keyspaces(&mut self, now: Millis) -> Vec<KeyspaceId> {
-        let peers = self.config.members.iter().map(|member| member.ring.id);
-        let agreeing = peers.filter(|node| *node != self.config.node && self.is_reachable(*node));
-        if agreeing.filter(|node| self.agrees(*node)).count() + 1 < self.majority() {
+    pub(crate) fn gone_keyspaces(
+        &mut self,
+        config: &Config,
+        membership: &Membership,
+        now: Millis,
+    ) -> Vec<KeyspaceId> {
+        let peers = config.members.iter().map(|member| member.ring.id);
+        let agreeing = peers.filter(|node| *node != config.node && membership.is_reachable(*node));
+        if agreeing.filter(|node| self.agrees(membership, *node)).count() + 1 < config.majority() {
             return Vec::new();
         }
-        let gone = self.keyspaces.catalog.gone(self.wall_time(now));
-        self.keyspaces.gone.clone_from(&gone);
+        let gone = self.catalog.gone(membership.wall_time(now));
+        self.gone.clone_from(&gone);
         gone.into_iter().collect()
     }
 
     fn live(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
-        if self.keyspaces.catalog.protocol() < Protocol::NEWEST {
+        if self.catalog.protocol() < Protocol::NEWEST {
             let reason = "dropped keyspaces are kept in words that earlier releases do not read; once no node will go back to one, \
                           `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
-        let entry = self.keyspaces.catalog.keyspaces.get(name);
+        let entry = self.catalog.keyspaces.get(name);
         entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
     }
 
     fn claim_of(&self, name: &str) -> Vec<Claim> {
-        vec![Claim::Keyspace { name: name.to_owned(), seen: self.keyspaces.seen_of(name) }]
+        vec![Claim::Keyspace { name: name.to_owned(), seen: self.seen_of(name) }]
     }
 
     /// `until`: it can be restored before that.
@@ -72,7 +76,7 @@ impl Node {
         until: Millis,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let catalog = &self.keyspaces.catalog;
+        let catalog = &self.catalog;
         // Of one that is dropped already the time can be made shorter.
         let entry = match self.live(name) {
             Err(problem @ AdminProblem::NotFound { .. }) => match catalog.dropped.get(name) {
@@ -92,7 +96,7 @@ impl Node {
         now: Millis,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Some(dropped) = self.keyspaces.catalog.restorable(name, now.after(MARGIN_MS)) else {
+        let Some(dropped) = self.catalog.restorable(name, now.after(MARGIN_MS)) else {
             let what = "dropped keyspace that can be restored, by the name of";
             return Err(AdminProblem::NotFound { what, name: name.to_owned() });
         };
@@ -107,7 +111,7 @@ impl Node {
     /// The keys go at once, on every node that knows.
     pub(super) fn plan_truncation(&self, name: &str, revision: Revision) -> Result<Plan, AdminProblem> {
         let entry = self.live(name)?;
-        let dropped = self.keyspaces.catalog.dropping(entry.clone(), Millis(0), revision);
+        let dropped = self.catalog.dropping(entry.clone(), Millis(0), revision);
         let mut entries = of_dropped(dropped);
         let id = entries.new_id(name, revision);
         self.check_id(id)?;
@@ -117,7 +121,7 @@ impl Node {
 
     /// No other keyspace has, or ever had, this id.
     pub(super) fn check_id(&self, id: KeyspaceId) -> Result<(), AdminProblem> {
-        match self.keyspaces.catalog.user_of(id) {
+        match self.catalog.user_of(id) {
             Some(other) => {
                 let reason = format!("would have the id of {other:?}; choose another name, or try again");
                 Err(AdminProblem::InvalidArgument { field: "name", reason })

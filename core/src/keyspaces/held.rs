@@ -5,12 +5,12 @@
 //! unneeded (a removal, a push that was refused, a crash between two writes), it is found by comparing, not by being told. In: the
 //! catalog, what is under way. Out: removals of records, and the list of what the shell keeps. Absent: how modules come in (`modules`).
 
-use super::Keyspaces;
 use super::proposal::Proposal;
-use crate::event::{Durability, Effect, Effects, ScanPage, StorageFailure, WriteOp};
+use super::{Keyspaces, Task};
+use crate::event::{Durability, Effect, ScanPage, StorageFailure, WriteOp};
 use crate::id::PluginHash;
-use crate::node::{Node, PageSize, Purpose};
 use crate::storage_key;
+use crate::turn::{PageSize, Turn};
 use std::collections::BTreeSet;
 
 /// Records of modules that are looked at once. What is beyond is found at the start after.
@@ -31,56 +31,50 @@ impl Keyspaces {
         let uploads = self.loading.iter().filter(|(_, loading)| loading.is_upload()).map(|(hash, _)| *hash);
         uploads.chain(self.proposals.values().filter_map(Proposal::pushes))
     }
-}
 
-impl Node {
     /// Lets go of modules that are needed no more.
-    pub(super) fn forget_modules(&mut self, effects: &mut Effects) {
-        let k = &mut self.keyspaces;
-        let mut needed = k.named_or_kept();
+    pub(super) fn forget_modules(&mut self, turn: &mut Turn) {
+        let mut needed = self.named_or_kept();
         let before = needed.len();
-        needed.extend(k.arriving());
+        needed.extend(self.arriving());
         // What is being pushed may yet be refused.
-        k.untidy = needed.len() > before;
-        let at_hand = k.ready.iter().chain(k.loading.keys());
+        self.untidy = needed.len() > before;
+        let at_hand = self.ready.iter().chain(self.loading.keys());
         let gone: BTreeSet<PluginHash> = at_hand.filter(|hash| !needed.contains(*hash)).copied().collect();
         if gone.is_empty() {
             return;
         }
-        k.ready.retain(|hash| !gone.contains(hash));
-        k.loading.retain(|hash, _| !gone.contains(hash));
-        self.remove_modules(gone.into_iter().collect(), effects);
-        effects.push(Effect::KeepPlugins { hashes: needed });
+        self.ready.retain(|hash| !gone.contains(hash));
+        self.loading.retain(|hash, _| !gone.contains(hash));
+        self.remove_modules(turn, gone.into_iter().collect());
+        turn.effects.push(Effect::KeepPlugins { hashes: needed });
     }
 
-    fn remove_modules(&mut self, gone: Vec<PluginHash>, effects: &mut Effects) {
+    fn remove_modules(&mut self, turn: &mut Turn, gone: Vec<PluginHash>) {
         let ops = gone.into_iter().map(|hash| WriteOp::Remove { key: storage_key::module(hash) }).collect();
-        let ticket = self.ticket(Purpose::Own);
-        effects.push(Effect::Write { ticket, ops, durability: Durability::Interval });
+        turn.write(ops, Durability::Interval);
     }
 
     /// At the start: what an earlier boot left behind goes.
-    pub(crate) fn look_for_modules(&mut self, effects: &mut Effects) {
-        effects.push(Effect::KeepPlugins { hashes: self.keyspaces.named_or_kept() });
+    pub(super) fn look_for_modules(&mut self, turn: &mut Turn) {
+        turn.effects.push(Effect::KeepPlugins { hashes: self.named_or_kept() });
         // A cluster to which nothing was ever pushed has none.
-        if !self.keyspaces.catalog.plugins.is_empty() {
+        if !self.catalog.plugins.is_empty() {
             let page = PageSize::heads(RECORDS_MAX, HEAD_BYTES_MAX);
-            let ticket = self.ticket(Purpose::Modules);
-            effects.push(page.of(ticket, storage_key::modules()));
+            self.tasks.scan(turn, Task::Modules, storage_key::modules(), page);
         }
     }
 
     /// Modules that are on the disk.
-    pub(crate) fn modules_found(&mut self, result: Result<ScanPage, StorageFailure>, effects: &mut Effects) {
+    pub(super) fn modules_found(&mut self, turn: &mut Turn, result: Result<ScanPage, StorageFailure>) {
         // Where it cannot be read, the next start looks again.
         let Ok(page) = result else { return };
-        let k = &self.keyspaces;
-        let mut needed = k.named_or_kept();
-        needed.extend(k.arriving());
+        let mut needed = self.named_or_kept();
+        needed.extend(self.arriving());
         let found = page.entries.iter().filter_map(|(key, _)| storage_key::module_of(key));
         let gone: Vec<PluginHash> = found.filter(|hash| !needed.contains(hash)).collect();
         if !gone.is_empty() {
-            self.remove_modules(gone, effects);
+            self.remove_modules(turn, gone);
         }
     }
 }

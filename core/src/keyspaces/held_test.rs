@@ -26,6 +26,11 @@ fn attach(cluster: &mut Cluster, keyspace: &str, hash: PluginHash) {
     one(ask(cluster, 1, update(keyspace, Change { policy, ..Change::default() })));
 }
 
+/// Whether `node` has heard that a member holds a module.
+fn hears_of(node: &crate::Node, member: crate::id::NodeId, hash: PluginHash) -> bool {
+    node.keyspaces.holds(&node.config, &node.membership, member, hash)
+}
+
 #[test]
 fn a_module_that_is_removed_goes_from_every_node() {
     let mut cluster = Cluster::new(3);
@@ -157,7 +162,9 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
     }
     let mut effects = Effects::new();
     let from = cluster.id(1);
-    cluster.nodes[0].catalog_pushed(cluster.now, from, catalog, &mut effects);
+    cluster.nodes[0].enter_keyspaces(cluster.now, &mut effects, |room, turn, membership| {
+        room.catalog_pushed(turn, membership, from, catalog)
+    });
     effects.into_iter().for_each(|effect| cluster.perform(0, effect));
     cluster.live(2_000);
     for (node, hash) in (0..2).flat_map(|node| hashes.iter().map(move |hash| (node, *hash))) {
@@ -166,7 +173,7 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
     }
     cluster.live(2_000);
     for (node, other) in [(0, cluster.id(1)), (1, cluster.id(0))] {
-        let known = hashes.iter().filter(|hash| cluster.nodes[node].holds(other, **hash)).count();
+        let known = hashes.iter().filter(|hash| hears_of(&cluster.nodes[node], other, **hash)).count();
         assert_eq!(known, hashes.len());
     }
     let refused = ask(
@@ -193,19 +200,21 @@ fn of_modules_that_become_ready_together_the_others_hear_together() {
     let (other, mut lists) = (cluster.id(1), Vec::new());
     for (index, hash) in hashes.iter().enumerate() {
         let mut effects = Effects::new();
-        cluster.nodes[1].plugin_loaded(cluster.now, *hash, Ok(facts(World::Resolver)), &mut effects);
+        cluster.nodes[1].enter_keyspaces(cluster.now, &mut effects, |room, turn, membership| {
+            room.plugin_loaded(turn, membership, *hash, Ok(facts(World::Resolver)))
+        });
         let is_list = |effect: &&Effect| matches!(effect, Effect::Send { message: Message::Gossip(_), .. });
         lists.push(effects.iter().filter(is_list).count());
         effects.into_iter().for_each(|effect| cluster.perform(1, effect));
         if index == 3 {
             cluster.live(2_000);
-            let known = hashes.iter().filter(|hash| cluster.nodes[0].holds(other, **hash)).count();
+            let known = hashes.iter().filter(|hash| hears_of(&cluster.nodes[0], other, **hash)).count();
             assert_eq!(known, 4, "what is ready is not held back for what is not");
         }
     }
     assert_eq!(lists, [0, 0, 0, 0, 0, 0, 0, 1]);
     cluster.run();
-    assert!(hashes.iter().all(|hash| cluster.nodes[0].holds(other, *hash)));
+    assert!(hashes.iter().all(|hash| hears_of(&cluster.nodes[0], other, *hash)));
 }
 
 #[test]
@@ -218,10 +227,10 @@ fn a_module_that_does_not_compile_here_holds_back_no_news_of_others() {
     // Whichever is done first.
     cluster.queue.push_back((1, Event::PluginLoaded { hash: good, result: Ok(facts(World::Resolver)) }));
     cluster.run();
-    assert!(!cluster.nodes[0].holds(other, good));
+    assert!(!hears_of(&cluster.nodes[0], other, good));
     cluster.queue.push_back((1, Event::PluginLoaded { hash: bad, result: Err("no room".into()) }));
     cluster.run();
-    assert!(cluster.nodes[0].holds(other, good) && !cluster.nodes[0].holds(other, bad));
+    assert!(hears_of(&cluster.nodes[0], other, good) && !hears_of(&cluster.nodes[0], other, bad));
     let next = PluginHash(*blake3::hash(b"3").as_bytes());
     send(
         &mut cluster,
@@ -230,5 +239,5 @@ fn a_module_that_does_not_compile_here_holds_back_no_news_of_others() {
     );
     cluster.module_says = Some(facts(World::Resolver));
     cluster.run();
-    assert!(cluster.nodes[0].holds(other, next), "at once, without a period");
+    assert!(hears_of(&cluster.nodes[0], other, next), "at once, without a period");
 }

@@ -4,13 +4,15 @@
 //! which modules there should be.
 
 use super::wish::Wish;
+use super::{Keyspaces, Task};
 use crate::admin::{AdminProblem, AdminReply};
-use crate::event::{Effect, Effects, Record, StorageFailure, WriteOp};
-use crate::id::{ClientTicket, Millis, NodeId, PluginHash};
+use crate::event::{Durability, Effect, Record, StorageFailure, WriteOp};
+use crate::id::{ClientTicket, NodeId, PluginHash};
+use crate::membership::Membership;
 use crate::message::Message;
-use crate::node::{Node, Purpose};
 use crate::plugin::{MODULE_BYTES_MAX, PluginFacts};
 use crate::storage_key;
+use crate::turn::Turn;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 
@@ -40,87 +42,80 @@ impl Loading {
     }
 }
 
-impl Node {
+impl Keyspaces {
     /// Modules of the catalog that are not at hand yet are read from the disk.
-    pub(crate) fn load_plugins(&mut self, effects: &mut Effects) {
-        let k = &self.keyspaces;
-        let missing = |hash: &&PluginHash| !k.loading.contains_key(*hash);
+    pub(super) fn load_plugins(&mut self, turn: &mut Turn) {
+        let missing = |hash: &&PluginHash| !self.loading.contains_key(*hash);
         // What keyspaces ask is compiled before what nothing uses yet.
-        let used = k.catalog.keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
-        let built_in = |hash: &&PluginHash| k.built_in.iter().any(|plugin| plugin.hash == **hash);
+        let used = self.catalog.keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
+        let built_in = |hash: &&PluginHash| self.built_in.iter().any(|plugin| plugin.hash == **hash);
         let used = used.map(|plugin| &plugin.hash).filter(|hash| !built_in(hash));
-        let live = used.chain(k.catalog.live_plugins().map(|plugin| &plugin.hash));
+        let live = used.chain(self.catalog.live_plugins().map(|plugin| &plugin.hash));
         let mut seen = BTreeSet::new();
         let hashes: Vec<PluginHash> =
             live.filter(missing).filter(|hash| seen.insert(**hash)).copied().collect();
         for hash in hashes {
-            self.keyspaces.loading.insert(hash, Loading::new(true));
-            let ticket = self.ticket(Purpose::Module(hash));
-            effects.push(Effect::Read { ticket, key: storage_key::module(hash) });
+            self.loading.insert(hash, Loading::new(true));
+            let ticket = self.tasks.ticket(turn, Task::Module(hash));
+            turn.effects.push(Effect::Read { ticket, key: storage_key::module(hash) });
         }
     }
 
     /// A module has been read from the disk, or is not there.
-    pub(crate) fn module_read(
+    pub(super) fn module_read(
         &mut self,
+        turn: &mut Turn,
+        membership: &Membership,
         hash: PluginHash,
         result: Result<Option<Record>, StorageFailure>,
-        effects: &mut Effects,
     ) {
-        let Some(loading) = self.keyspaces.loading.get_mut(&hash) else { return };
+        let Some(loading) = self.loading.get_mut(&hash) else { return };
         match result {
             Ok(Some(record)) if blake3::hash(&record.body).as_bytes() == &hash.0 => {
                 loading.module = Some(record.body.clone());
-                effects.push(Effect::LoadPlugin { hash, module: record.body });
+                turn.effects.push(Effect::LoadPlugin { hash, module: record.body });
             }
             _ => {
                 loading.local = false;
-                self.fetch(hash, effects);
+                self.fetch(turn, membership, hash);
             }
         }
     }
 
     /// Asks the peers that have a module for its next bytes.
-    pub(super) fn fetch(&mut self, hash: PluginHash, effects: &mut Effects) {
-        let Some(loading) = self.keyspaces.loading.get(&hash).filter(|loading| !loading.local) else {
+    pub(super) fn fetch(&mut self, turn: &mut Turn, membership: &Membership, hash: PluginHash) {
+        let Some(loading) = self.loading.get(&hash).filter(|loading| !loading.local) else {
             return;
         };
         let offset = loading.bytes.len() as u64;
-        if let Some(to) = self.linked().find(|node| self.membership.has_ready(*node, hash)) {
-            effects.push(Effect::Send { to, message: Message::PluginFetch { hash, offset } });
+        if let Some(to) = membership.linked().find(|node| membership.has_ready(*node, hash)) {
+            turn.send(to, Message::PluginFetch { hash, offset });
         }
     }
 
     /// A peer lacks a module.
-    pub(crate) fn plugin_fetch(
-        &mut self,
-        from: NodeId,
-        hash: PluginHash,
-        offset: u64,
-        effects: &mut Effects,
-    ) {
-        let Some(module) = self.keyspaces.loading.get(&hash).and_then(|loading| loading.module.clone())
-        else {
+    pub(crate) fn plugin_fetch(&mut self, turn: &mut Turn, from: NodeId, hash: PluginHash, offset: u64) {
+        let Some(module) = self.loading.get(&hash).and_then(|loading| loading.module.clone()) else {
             return;
         };
         let Some(start) = usize::try_from(offset).ok().filter(|start| *start < module.len()) else { return };
         let end = module.len().min(start + CHUNK_BYTES);
         let size_bytes = module.len() as u64;
         let message = Message::PluginChunk { hash, offset, size_bytes, bytes: module.slice(start..end) };
-        effects.push(Effect::Send { to: from, message });
+        turn.send(from, message);
     }
 
     /// Some bytes of a module that this node lacks.
     pub(crate) fn plugin_chunk(
         &mut self,
-        _from: NodeId,
+        turn: &mut Turn,
+        membership: &Membership,
         hash: PluginHash,
         offset: u64,
         size_bytes: u64,
         bytes: Bytes,
-        effects: &mut Effects,
     ) {
-        let Some(loading) = self.keyspaces.loading.get_mut(&hash).filter(|loading| !loading.local) else {
+        let Some(loading) = self.loading.get_mut(&hash).filter(|loading| !loading.local) else {
             return;
         };
         if size_bytes > MODULE_BYTES_MAX || offset != loading.bytes.len() as u64 {
@@ -128,7 +123,7 @@ impl Node {
         }
         loading.bytes.extend_from_slice(&bytes);
         if (loading.bytes.len() as u64) < size_bytes {
-            return self.fetch(hash, effects);
+            return self.fetch(turn, membership, hash);
         }
         let module = std::mem::take(&mut loading.bytes).freeze();
         if blake3::hash(&module).as_bytes() != &hash.0 {
@@ -137,53 +132,49 @@ impl Node {
         }
         loading.local = true;
         loading.module = Some(module.clone());
-        self.write_own(
-            WriteOp::Put { key: storage_key::module(hash), record: module_record(&module) },
-            effects,
-        );
-        effects.push(Effect::LoadPlugin { hash, module });
+        turn.write(vec![module_op(hash, &module)], Durability::Sync);
+        turn.effects.push(Effect::LoadPlugin { hash, module });
     }
 
     /// A module was compiled here, or refused.
     pub(crate) fn plugin_loaded(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         hash: PluginHash,
         result: Result<PluginFacts, String>,
-        effects: &mut Effects,
     ) {
-        let uploads =
-            self.keyspaces.loading.get_mut(&hash).map(|loading| std::mem::take(&mut loading.uploads));
+        let uploads = self.loading.get_mut(&hash).map(|loading| std::mem::take(&mut loading.uploads));
         match result {
             Ok(facts) => {
-                let is_new = self.keyspaces.ready.insert(hash);
+                let is_new = self.ready.insert(hash);
                 // It may have been removed meanwhile, or be refused now.
-                self.keyspaces.untidy = true;
+                self.untidy = true;
                 for (ticket, name) in uploads.unwrap_or_default() {
-                    self.uploaded(now, ticket, hash, name, &facts, effects);
+                    self.uploaded(turn, membership, ticket, hash, name, &facts);
                 }
                 if is_new {
                     // What is said is the whole list. While more is to come, as at a start, a period's news go together.
-                    if !self.keyspaces.is_loading() {
-                        self.own_catalog_changed(effects);
+                    if !self.is_loading() {
+                        self.own_catalog_changed(turn, membership);
                     }
-                    self.end_waits(now, effects);
+                    self.end_waits(turn, membership);
                 }
             }
             Err(reason) => {
                 // Kept among the loading ones where the catalog names it: not tried again.
-                if self.keyspaces.catalog.names_of(hash).next().is_none() {
-                    self.keyspaces.loading.remove(&hash);
-                } else if let Some(loading) = self.keyspaces.loading.get_mut(&hash) {
+                if self.catalog.names_of(hash).next().is_none() {
+                    self.loading.remove(&hash);
+                } else if let Some(loading) = self.loading.get_mut(&hash) {
                     loading.refused = true;
                 }
                 // Others may have waited for it to be said.
-                if !self.keyspaces.is_loading() {
-                    self.own_catalog_changed(effects);
+                if !self.is_loading() {
+                    self.own_catalog_changed(turn, membership);
                 }
                 for (ticket, _) in uploads.unwrap_or_default() {
                     let problem = AdminProblem::InvalidArgument { field: "module", reason: reason.clone() };
-                    effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
+                    turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
                 }
             }
         }
@@ -191,25 +182,26 @@ impl Node {
 
     fn uploaded(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         ticket: ClientTicket,
         hash: PluginHash,
         name: String,
         facts: &PluginFacts,
-        effects: &mut Effects,
     ) {
         let name = if name.is_empty() { facts.name.clone() } else { name };
         let wish = Wish::Push { hash, name, facts: facts.clone() };
-        if let Some(module) = self.keyspaces.loading.get(&hash).and_then(|loading| loading.module.clone()) {
-            self.write_own(
-                WriteOp::Put { key: storage_key::module(hash), record: module_record(&module) },
-                effects,
-            );
+        if let Some(module) = self.loading.get(&hash).and_then(|loading| loading.module.clone()) {
+            turn.write(vec![module_op(hash, &module)], Durability::Sync);
         }
-        self.propose(now, Some(ticket), wish, effects);
+        self.propose(turn, membership, Some(ticket), wish);
     }
 }
 
-pub(super) fn module_record(module: &Bytes) -> Record {
-    Record { head: Bytes::new(), body: module.clone() }
+/// The write that keeps a module.
+pub(super) fn module_op(hash: PluginHash, module: &Bytes) -> WriteOp {
+    WriteOp::Put {
+        key: storage_key::module(hash),
+        record: Record { head: Bytes::new(), body: module.clone() },
+    }
 }

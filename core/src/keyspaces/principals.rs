@@ -4,6 +4,7 @@
 //! From then on there is always an operator: whoever removes the last one would lock everybody out. In: a change. Out: a plan, or
 //! why it cannot be. Absent: tokens, which the shell makes; requests, which it judges.
 
+use super::Keyspaces;
 use super::wish::{Plan, within};
 use crate::admin::{AdminProblem, PrincipalChange};
 use crate::catalog::{
@@ -11,7 +12,6 @@ use crate::catalog::{
     Principals, Revision, Right, TOKENS_MAX,
 };
 use crate::message::Claim;
-use crate::node::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a principal takes besides its name and rights, about.
@@ -19,21 +19,21 @@ const PRINCIPAL_BYTES: usize = 128;
 /// The same of a right: its word, and the name of a keyspace.
 const GRANT_BYTES: usize = 74;
 
-impl Node {
+impl Keyspaces {
     pub(super) fn plan_principal(
         &self,
         name: &str,
         change: &PrincipalChange,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let known = self.keyspaces.catalog.principals.as_ref();
+        let known = self.catalog.principals.as_ref();
         let mut by_name = known.map(|known| known.by_name.clone()).unwrap_or_default();
         apply(&mut by_name, name, change)?;
         within("principals", by_name.len(), PRINCIPALS_MAX)?;
         if let Some(principal) = by_name.get(name) {
             within("rights of a principal", principal.grants.len(), GRANTS_MAX)?;
             let bytes = PRINCIPAL_BYTES + name.len() + GRANT_BYTES * principal.grants.len();
-            within("bytes of the catalog", self.keyspaces.bytes + bytes, CATALOG_BYTES_MAX)?;
+            within("bytes of the catalog", self.bytes + bytes, CATALOG_BYTES_MAX)?;
         }
         let is_operator = |principal: &Principal| principal.may(Right::Operator, "");
         if by_name.get(ANYONE).is_some_and(|anyone| is_operator(anyone) || !anyone.tokens.is_empty()) {

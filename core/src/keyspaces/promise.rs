@@ -14,10 +14,10 @@
 
 use super::Keyspaces;
 use crate::catalog::{COUNTER_MAX, Catalog};
-use crate::event::{Effect, Effects};
-use crate::id::{Millis, NodeId, OpId, PluginHash};
+use crate::id::{NodeId, OpId, PluginHash};
+use crate::membership::Membership;
 use crate::message::{Agreement, Claim, Message, NotHeld};
-use crate::node::{Node, Purpose};
+use crate::turn::Turn;
 use std::collections::BTreeMap;
 
 /// How long a promise stands without a word of its holder.
@@ -40,9 +40,9 @@ struct Promise {
 
 /// Who waits for entries to be durable here.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StoredFor {
-    pub(crate) node: NodeId,
-    pub(crate) op: OpId,
+pub(super) struct StoredFor {
+    node: NodeId,
+    op: OpId,
 }
 
 impl Keyspaces {
@@ -148,86 +148,85 @@ fn plugin_of(claim: &Claim) -> Option<PluginHash> {
     }
 }
 
-impl Node {
+impl Keyspaces {
     /// A node asks for a promise, or this node does of itself.
     pub(super) fn promise(
         &mut self,
+        membership: &Membership,
         to: NodeId,
         op: OpId,
         counter: u64,
         claims: Vec<Claim>,
     ) -> Result<(), NotHeld> {
-        let now_ms = self.membership.running_ms();
-        let may_promise = self.membership.is_serving() && self.membership.knows_what_was_agreed();
-        let membership = &self.membership;
-        let is_heard = |node| !membership.is_down(node);
-        let k = &mut self.keyspaces;
-        k.promises.given.retain(|_, promise| promise.until_ms > now_ms);
+        let now_ms = membership.running_ms();
+        let may_promise = membership.is_serving() && membership.knows_what_was_agreed();
+        self.promises.given.retain(|_, promise| promise.until_ms > now_ms);
         let mut entries = Catalog::default();
-        for against in claims.iter().filter_map(|claim| k.against(claim)) {
+        for against in claims.iter().filter_map(|claim| self.against(claim)) {
             entries.join(&against);
         }
         if !claims.contains(&Claim::Judged) {
-            entries.principals.clone_from(&k.catalog.principals);
+            entries.principals.clone_from(&self.catalog.principals);
         }
         if entries != Catalog::default() {
             return Err(NotHeld::Known { entries: Box::new(entries) });
         }
         let is_heard = |claim: &Claim| match claim {
-            Claim::Lost { away: Some(node), .. } => is_heard(*node),
+            Claim::Lost { away: Some(node), .. } => !membership.is_down(*node),
             _ => false,
         };
         // Of its catalog a node that has just booted, or has a new disk, does not know whether it is the latest it had.
-        if !may_promise || claims.iter().any(is_heard) || k.promises.given.len() >= PROMISES_MAX {
+        if !may_promise || claims.iter().any(is_heard) || self.promises.given.len() >= PROMISES_MAX {
             return Err(NotHeld::Busy);
         }
-        if k.promises.is_in_the_way((to, op), &claims) {
+        if self.promises.is_in_the_way((to, op), &claims) {
             return Err(NotHeld::Busy);
         }
-        let highest = k.known_counter();
+        let highest = self.known_counter();
         if counter <= highest || counter > COUNTER_MAX {
             return Err(NotHeld::Behind { counter: highest });
         }
-        k.promises.counter = counter;
-        k.promises.given.insert((to, op), Promise { claims, until_ms: now_ms.saturating_add(STANDS_MS) });
+        self.promises.counter = counter;
+        self.promises.given.insert((to, op), Promise { claims, until_ms: now_ms.saturating_add(STANDS_MS) });
         Ok(())
     }
 
     /// Entries are to be stored under a promise; false: it does not stand any more.
     pub(super) fn store_promised(
         &mut self,
+        turn: &mut Turn,
+        membership: &mut Membership,
         of: NodeId,
         op: OpId,
         entries: &Catalog,
-        effects: &mut Effects,
     ) -> bool {
-        let now_ms = self.membership.running_ms();
-        let promise = self.keyspaces.promises.given.remove(&(of, op));
+        let now_ms = membership.running_ms();
+        let promise = self.promises.given.remove(&(of, op));
         if promise.is_none_or(|promise| promise.until_ms <= now_ms) {
             return false;
         }
-        self.keyspaces.catalog.join(entries);
-        self.catalog_changed(Purpose::Stored(StoredFor { node: of, op }), effects);
+        self.catalog.join(entries);
+        self.catalog_changed(turn, membership, Some(StoredFor { node: of, op }));
         true
     }
 
     pub(super) fn release(&mut self, of: NodeId, op: OpId) {
-        self.keyspaces.promises.given.remove(&(of, op));
+        self.promises.given.remove(&(of, op));
     }
 
     /// Entries that were stored under a promise are durable, or could not be written.
-    pub(crate) fn promised_stored(
+    pub(super) fn promised_stored(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         stored: StoredFor,
         is_stored: bool,
-        effects: &mut Effects,
     ) {
         let StoredFor { node, op } = stored;
-        if node == self.config.node {
-            return self.stored_by(now, node, op, is_stored, effects);
+        if node == turn.config.node {
+            return self.stored_by(turn, membership, node, op, is_stored);
         }
         let message = Message::Agreement(Agreement::Stored { op, is_stored });
-        effects.push(Effect::Send { to: node, message });
+        turn.send(node, message);
     }
 }

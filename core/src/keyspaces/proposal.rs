@@ -10,15 +10,18 @@
 //! a majority has on its disks and above which only somebody can write who has seen it. Absent: what a
 //! member promises (`promise`).
 
+use super::Keyspaces;
 use super::operators::What;
 use super::wish::{Plan, Wish};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::{Catalog, Revision};
-use crate::event::{Effect, Effects};
+use crate::config::Config;
+use crate::event::Effect;
 use crate::id::{ClientTicket, Millis, NodeId, OpId, PluginHash};
+use crate::membership::Membership;
 use crate::message::{Agreement, Claim, Message, NotHeld};
 use crate::mutant::Mutant;
-use crate::node::{Node, Purpose, Timer};
+use crate::turn::{Timer, Turn};
 use crate::version::Stamp;
 use std::collections::BTreeSet;
 
@@ -88,132 +91,131 @@ impl Proposal {
     }
 }
 
-impl Node {
-    pub(super) fn majority(&self) -> usize {
-        self.config.members.len() / 2 + 1
-    }
-
+impl Keyspaces {
     /// Begins to carry a change to the members.
     pub(super) fn propose(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         ticket: Option<ClientTicket>,
         wish: Wish,
-        effects: &mut Effects,
     ) {
-        if self.keyspaces.proposals.len() >= PROPOSALS_MAX {
+        if self.proposals.len() >= PROPOSALS_MAX {
             let (what, limit) = ("changes at a time", PROPOSALS_MAX as u64);
-            return failed(ticket, AdminProblem::LimitReached { what, limit, unused: Vec::new() }, effects);
+            return failed(turn, ticket, AdminProblem::LimitReached { what, limit, unused: Vec::new() });
         }
-        let until = now.after(PATIENCE_MS);
-        let unjudged = self.keyspaces.catalog.principals.is_none();
+        let until = turn.now.after(PATIENCE_MS);
+        let unjudged = self.catalog.principals.is_none();
         let proposal =
-            Proposal { ticket, wish, unjudged, attempts: 0, until, due: now, phase: Phase::Pausing };
-        self.attempt(now, proposal, effects);
+            Proposal { ticket, wish, unjudged, attempts: 0, until, due: turn.now, phase: Phase::Pausing };
+        self.attempt(turn, membership, proposal);
     }
 
     /// One attempt, under an op of its own, so that answers to an earlier one do not count.
-    fn attempt(&mut self, now: Millis, mut proposal: Proposal, effects: &mut Effects) {
-        let op = self.op();
-        let revision = self.next_revision(now);
-        let is_open = self.keyspaces.catalog.principals.is_none();
+    fn attempt(&mut self, turn: &mut Turn, membership: &mut Membership, mut proposal: Proposal) {
+        let op = turn.op();
+        let revision = self.next_revision(turn, membership);
+        let is_open = self.catalog.principals.is_none();
         if proposal.unjudged && !is_open {
-            return failed(proposal.ticket, AdminProblem::Unjudged, effects);
+            return failed(turn, proposal.ticket, AdminProblem::Unjudged);
         }
-        let mut plan = match self.plan(&proposal.wish, revision) {
+        let mut plan = match self.plan(turn.config, membership, &proposal.wish, revision) {
             Ok(plan) => plan,
-            Err(problem) => return failed(proposal.ticket, problem, effects),
+            Err(problem) => return failed(turn, proposal.ticket, problem),
         };
         plan.claims.extend((!is_open).then_some(Claim::Judged));
-        if self.mutant(Mutant::BothCreatesSayOk) {
+        if turn.mutant(Mutant::BothCreatesSayOk) {
             let entries = plan.at(revision);
-            self.keyspaces.catalog.join(&entries);
-            self.catalog_changed(Purpose::Own, effects);
-            let linked: Vec<NodeId> = self.linked().collect();
-            linked.into_iter().for_each(|to| self.push_catalog(now, to, effects));
-            return self.agreed(now, proposal.ticket, &entries, effects);
+            self.catalog.join(&entries);
+            self.catalog_changed(turn, membership, None);
+            let linked: Vec<NodeId> = membership.linked().collect();
+            linked.into_iter().for_each(|to| self.push_catalog(turn, to));
+            return self.agreed(turn, membership, proposal.ticket, &entries);
         }
-        let peers: Vec<NodeId> = self.linked().filter(|peer| self.is_member(*peer)).collect();
-        if peers.len() + 1 < self.majority() {
-            return failed(proposal.ticket, self.no_majority(peers.len() + 1), effects);
+        let peers: Vec<NodeId> = membership.linked().filter(|peer| turn.config.is_member(*peer)).collect();
+        if peers.len() + 1 < turn.config.majority() {
+            return failed(turn, proposal.ticket, no_majority(turn.config, peers.len() + 1));
         }
         proposal.attempts += 1;
         let (counter, claims) = (revision.counter, plan.claims.clone());
         proposal.phase = Phase::Holding { plan, revision, held: BTreeSet::new(), refused: BTreeSet::new() };
-        proposal.due = now.after(ATTEMPT_MS);
-        self.set_timer(proposal.due, Timer::Proposal(op));
-        self.keyspaces.proposals.insert(op, proposal);
+        proposal.due = turn.now.after(ATTEMPT_MS);
+        turn.set_timer(proposal.due, Timer::Proposal(op));
+        self.proposals.insert(op, proposal);
         // Itself first: where it cannot, nobody else is kept from anything.
-        let own = self.config.node;
-        let held = self.promise(own, op, counter, claims.clone());
+        let own = turn.config.node;
+        let held = self.promise(membership, own, op, counter, claims.clone());
         let is_held = held.is_ok();
-        self.answered_hold(now, own, op, held, effects);
+        self.answered_hold(turn, membership, own, op, held);
         if is_held {
             for to in peers {
                 let message = Agreement::Hold { op, counter, claims: claims.clone() };
-                effects.push(Effect::Send { to, message: Message::Agreement(message) });
+                turn.send(to, Message::Agreement(message));
             }
         }
-    }
-
-    fn is_member(&self, node: NodeId) -> bool {
-        self.config.members.iter().any(|member| member.ring.id == node)
-    }
-
-    fn no_majority(&self, reachable: usize) -> AdminProblem {
-        let members = self.config.members.len() as u32;
-        AdminProblem::NoMajority { reachable: reachable as u32, members }
     }
 
     /// Above all that this node knows, whatever its clock says.
-    fn next_revision(&mut self, now: Millis) -> Revision {
-        let stamp = self.membership.issue_stamp(self.wall_time(now), Stamp::default());
-        let counter = match self.mutant(Mutant::RevisionBelow) {
+    fn next_revision(&self, turn: &mut Turn, membership: &mut Membership) -> Revision {
+        let stamp = membership.issue_stamp(membership.wall_time(turn.now), Stamp::default());
+        let counter = match turn.mutant(Mutant::RevisionBelow) {
             true => stamp.millis,
-            false => self.keyspaces.known_counter() + 1,
+            false => self.known_counter() + 1,
         };
-        Revision { counter, stamp, node: self.config.node }
+        Revision { counter, stamp, node: turn.config.node }
     }
 
     /// A word of a member about a change, or a question.
-    pub(crate) fn agreement(&mut self, now: Millis, from: NodeId, message: Agreement, effects: &mut Effects) {
-        if !self.is_member(from) {
+    pub(crate) fn agreement(
+        &mut self,
+        turn: &mut Turn,
+        membership: &mut Membership,
+        from: NodeId,
+        message: Agreement,
+    ) {
+        if !turn.config.is_member(from) {
             return;
         }
         let reply = match message {
-            Agreement::Hold { op, counter, claims } => match self.promise(from, op, counter, claims) {
-                Ok(()) => Agreement::Held { op },
-                Err(reason) => Agreement::NotHeld { op, reason },
-            },
-            Agreement::Store { op, entries } => match self.store_promised(from, op, &entries, effects) {
-                // Answered once it is durable.
-                true => return,
-                false => Agreement::Stored { op, is_stored: false },
-            },
-            Agreement::Release { op } => return self.release(from, op),
-            Agreement::Held { op } => return self.answered_hold(now, from, op, Ok(()), effects),
-            Agreement::NotHeld { op, reason } => {
-                return self.answered_hold(now, from, op, Err(reason), effects);
+            Agreement::Hold { op, counter, claims } => {
+                match self.promise(membership, from, op, counter, claims) {
+                    Ok(()) => Agreement::Held { op },
+                    Err(reason) => Agreement::NotHeld { op, reason },
+                }
             }
-            Agreement::Stored { op, is_stored } => return self.stored_by(now, from, op, is_stored, effects),
+            Agreement::Store { op, entries } => {
+                match self.store_promised(turn, membership, from, op, &entries) {
+                    // Answered once it is durable.
+                    true => return,
+                    false => Agreement::Stored { op, is_stored: false },
+                }
+            }
+            Agreement::Release { op } => return self.release(from, op),
+            Agreement::Held { op } => return self.answered_hold(turn, membership, from, op, Ok(())),
+            Agreement::NotHeld { op, reason } => {
+                return self.answered_hold(turn, membership, from, op, Err(reason));
+            }
+            Agreement::Stored { op, is_stored } => {
+                return self.stored_by(turn, membership, from, op, is_stored);
+            }
         };
-        effects.push(Effect::Send { to: from, message: Message::Agreement(reply) });
+        turn.send(from, Message::Agreement(reply));
     }
 
     fn answered_hold(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         from: NodeId,
         op: OpId,
         answer: Result<(), NotHeld>,
-        effects: &mut Effects,
     ) {
-        let (majority, members) = (self.majority(), self.config.members.len());
-        let Some(proposal) = self.keyspaces.proposals.get_mut(&op) else {
+        let (majority, members) = (turn.config.majority(), turn.config.members.len());
+        let Some(proposal) = self.proposals.get_mut(&op) else {
             // Done with, or given up: what it holds it may let go of.
-            if answer.is_ok() && from != self.config.node {
+            if answer.is_ok() && from != turn.config.node {
                 let message = Message::Agreement(Agreement::Release { op });
-                effects.push(Effect::Send { to: from, message });
+                turn.send(from, message);
             }
             return;
         };
@@ -230,31 +232,31 @@ impl Node {
                     stored: BTreeSet::new(),
                     refused: BTreeSet::new(),
                 };
-                let before = std::mem::replace(&mut proposal.due, now.after(ATTEMPT_MS));
-                self.clear_timer(before, Timer::Proposal(op));
-                self.set_timer(now.after(ATTEMPT_MS), Timer::Proposal(op));
-                held.into_iter().for_each(|to| self.store_at(now, to, op, entries.clone(), effects));
+                let before = std::mem::replace(&mut proposal.due, turn.now.after(ATTEMPT_MS));
+                turn.clear_timer(before, Timer::Proposal(op));
+                turn.set_timer(turn.now.after(ATTEMPT_MS), Timer::Proposal(op));
+                held.into_iter().for_each(|to| self.store_at(turn, membership, to, op, entries.clone()));
             }
             // One more that can have it at once.
             (Phase::Storing { entries, .. }, Ok(())) => {
                 let entries = entries.clone();
-                self.store_at(now, from, op, entries, effects);
+                self.store_at(turn, membership, from, op, entries);
             }
             (Phase::Holding { refused, .. }, Err(reason)) => {
                 refused.insert(from);
-                let hopeless = members - refused.len() < needed || from == self.config.node;
+                let hopeless = members - refused.len() < needed || from == turn.config.node;
                 match reason {
                     NotHeld::Known { entries } => {
-                        if self.keyspaces.catalog.join(&entries) {
-                            self.catalog_changed(Purpose::Own, effects);
+                        if self.catalog.join(&entries) {
+                            self.catalog_changed(turn, membership, None);
                         }
-                        self.pause(now, op, 0, effects);
+                        self.pause(turn, membership, op, 0);
                     }
                     NotHeld::Behind { counter } => {
-                        self.keyspaces.promises_behind(counter);
-                        self.pause(now, op, 0, effects);
+                        self.promises_behind(counter);
+                        self.pause(turn, membership, op, 0);
                     }
-                    NotHeld::Busy if hopeless => self.pause(now, op, PAUSE_MS, effects),
+                    NotHeld::Busy if hopeless => self.pause(turn, membership, op, PAUSE_MS),
                     NotHeld::Busy => {}
                 }
             }
@@ -262,43 +264,50 @@ impl Node {
         }
     }
 
-    fn store_at(&mut self, now: Millis, to: NodeId, op: OpId, entries: Catalog, effects: &mut Effects) {
-        if to != self.config.node {
+    fn store_at(
+        &mut self,
+        turn: &mut Turn,
+        membership: &mut Membership,
+        to: NodeId,
+        op: OpId,
+        entries: Catalog,
+    ) {
+        if to != turn.config.node {
             let message = Message::Agreement(Agreement::Store { op, entries: Box::new(entries) });
-            effects.push(Effect::Send { to, message });
-        } else if !self.store_promised(to, op, &entries, effects) {
-            self.stored_by(now, to, op, false, effects);
+            turn.send(to, message);
+        } else if !self.store_promised(turn, membership, to, op, &entries) {
+            self.stored_by(turn, membership, to, op, false);
         }
     }
 
     /// This attempt is over; another one follows after about `pause_ms` times the number of those before.
-    fn pause(&mut self, now: Millis, op: OpId, pause_ms: u64, effects: &mut Effects) {
-        let Some(mut proposal) = self.take_back(op, effects) else { return };
+    fn pause(&mut self, turn: &mut Turn, membership: &Membership, op: OpId, pause_ms: u64) {
+        let Some(mut proposal) = self.take_back(turn, membership, op) else { return };
         let pause_ms = pause_ms * proposal.attempts.min(10);
         // Never none: whatever a member says, time passes.
-        let pause_ms = 1 + pause_ms + self.random_below(pause_ms + 1);
-        if now.after(pause_ms) >= proposal.until {
+        let pause_ms = 1 + pause_ms + turn.random_below(pause_ms + 1);
+        if turn.now.after(pause_ms) >= proposal.until {
             let problem = conflict_of(&proposal.wish);
-            return failed(proposal.ticket, problem, effects);
+            return failed(turn, proposal.ticket, problem);
         }
-        let op = self.op();
+        let op = turn.op();
         proposal.phase = Phase::Pausing;
-        proposal.due = now.after(pause_ms);
-        self.set_timer(proposal.due, Timer::Proposal(op));
-        self.keyspaces.proposals.insert(op, proposal);
+        proposal.due = turn.now.after(pause_ms);
+        turn.set_timer(proposal.due, Timer::Proposal(op));
+        self.proposals.insert(op, proposal);
     }
 
     /// Takes an attempt out, and lets all go of what they hold for it.
-    fn take_back(&mut self, op: OpId, effects: &mut Effects) -> Option<Proposal> {
-        let proposal = self.keyspaces.proposals.remove(&op)?;
-        self.clear_timer(proposal.due, Timer::Proposal(op));
-        self.release(self.config.node, op);
+    fn take_back(&mut self, turn: &mut Turn, membership: &Membership, op: OpId) -> Option<Proposal> {
+        let proposal = self.proposals.remove(&op)?;
+        turn.clear_timer(proposal.due, Timer::Proposal(op));
+        self.release(turn.config.node, op);
         if let Phase::Holding { .. } = &proposal.phase {
             // Also those whose answer has not come: it may have got lost.
-            let asked: Vec<NodeId> = self.linked().collect();
+            let asked: Vec<NodeId> = membership.linked().collect();
             for to in asked {
                 let message = Message::Agreement(Agreement::Release { op });
-                effects.push(Effect::Send { to, message });
+                turn.send(to, message);
             }
         }
         Some(proposal)
@@ -307,14 +316,14 @@ impl Node {
     /// A member has stored the entries, or has not.
     pub(super) fn stored_by(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         from: NodeId,
         op: OpId,
         is_stored: bool,
-        effects: &mut Effects,
     ) {
-        let (majority, members) = (self.majority(), self.config.members.len());
-        let Some(proposal) = self.keyspaces.proposals.get_mut(&op) else { return };
+        let (majority, members) = (turn.config.majority(), turn.config.members.len());
+        let Some(proposal) = self.proposals.get_mut(&op) else { return };
         let Phase::Storing { entries, stored, refused } = &mut proposal.phase else { return };
         if is_stored {
             stored.insert(from)
@@ -323,34 +332,34 @@ impl Node {
         };
         if stored.len() >= majority {
             let (ticket, entries) = (proposal.ticket, std::mem::take(entries));
-            self.take_back(op, effects);
-            self.agreed(now, ticket, &entries, effects);
+            self.take_back(turn, membership, op);
+            self.agreed(turn, membership, ticket, &entries);
         } else if members - refused.len() < majority {
-            self.leave_uncertain(op, effects);
+            self.leave_uncertain(turn, membership, op);
         }
     }
 
-    fn leave_uncertain(&mut self, op: OpId, effects: &mut Effects) {
-        let Some(proposal) = self.take_back(op, effects) else { return };
+    fn leave_uncertain(&mut self, turn: &mut Turn, membership: &Membership, op: OpId) {
+        let Some(proposal) = self.take_back(turn, membership, op) else { return };
         let Phase::Storing { stored, .. } = proposal.phase else { return };
-        let (stored, members) = (stored.len() as u32, self.config.members.len() as u32);
+        let (stored, members) = (stored.len() as u32, turn.config.members.len() as u32);
         let problem = AdminProblem::Uncertain { name: name_of(&proposal.wish), stored, members };
-        failed(proposal.ticket, problem, effects);
+        failed(turn, proposal.ticket, problem);
     }
 
     /// A change is due: its pause is over, or nobody has answered for long.
-    pub(crate) fn proposal_due(&mut self, now: Millis, op: OpId, effects: &mut Effects) {
-        let Some(proposal) = self.keyspaces.proposals.get(&op) else { return };
+    pub(crate) fn proposal_due(&mut self, turn: &mut Turn, membership: &mut Membership, op: OpId) {
+        let Some(proposal) = self.proposals.get(&op) else { return };
         match &proposal.phase {
             Phase::Pausing => {
-                if let Some(proposal) = self.keyspaces.proposals.remove(&op) {
-                    self.attempt(now, proposal, effects);
+                if let Some(proposal) = self.proposals.remove(&op) {
+                    self.attempt(turn, membership, proposal);
                 }
             }
-            Phase::Holding { held, .. } if now.after(ATTEMPT_MS) >= proposal.until => {
-                let members = self.config.members.len();
+            Phase::Holding { held, .. } if turn.now.after(ATTEMPT_MS) >= proposal.until => {
+                let members = turn.config.members.len();
                 let problem = match proposal.phase.needed(0, members) {
-                    0 => self.no_majority(held.len()),
+                    0 => no_majority(turn.config, held.len()),
                     _ => {
                         let held = held.len();
                         AdminProblem::Refused(format!(
@@ -358,49 +367,60 @@ impl Node {
                         ))
                     }
                 };
-                if let Some(proposal) = self.take_back(op, effects) {
-                    failed(proposal.ticket, problem, effects);
+                if let Some(proposal) = self.take_back(turn, membership, op) {
+                    failed(turn, proposal.ticket, problem);
                 }
             }
-            Phase::Holding { .. } => self.pause(now, op, SILENCE_PAUSE_MS, effects),
-            Phase::Storing { .. } => self.leave_uncertain(op, effects),
+            Phase::Holding { .. } => self.pause(turn, membership, op, SILENCE_PAUSE_MS),
+            Phase::Storing { .. } => self.leave_uncertain(turn, membership, op),
         }
     }
 
     /// The members have agreed; the operator is told once they are ready.
     fn agreed(
         &mut self,
-        now: Millis,
+        turn: &mut Turn,
+        membership: &mut Membership,
         ticket: Option<ClientTicket>,
         entries: &Catalog,
-        effects: &mut Effects,
     ) {
         if let Some(lost) = &entries.lost {
-            return self.agreed_to_forget(lost, effects);
+            return self.agreed_to_forget(turn, membership, lost);
         }
         let Some(ticket) = ticket else { return };
         let gone = entries.dropped.values().map(|dropped| &dropped.entry);
         if let Some(entry) = entries.keyspaces.values().chain(gone).next() {
-            return self.wait(now, ticket, What::Keyspace(Box::new(entry.clone())), effects);
+            return self.wait(turn, membership, ticket, What::Keyspace(Box::new(entry.clone())));
         }
         if let Some(principals) = &entries.principals {
-            return self.wait(now, ticket, What::Principals(principals.clone()), effects);
+            return self.wait(turn, membership, ticket, What::Principals(principals.clone()));
         }
         match (entries.plugins.values().next(), &entries.basics) {
-            (Some(entry), _) if !entry.removed => self.wait(now, ticket, What::Plugin(entry.hash), effects),
-            (None, Some(basics)) => self.wait(now, ticket, What::Basics(basics.clone()), effects),
+            (Some(entry), _) if !entry.removed => {
+                self.wait(turn, membership, ticket, What::Plugin(entry.hash))
+            }
+            (None, Some(basics)) => self.wait(turn, membership, ticket, What::Basics(basics.clone())),
             _ => {
-                let views = entries.plugins.values().map(|entry| self.plugin_view(entry.clone())).collect();
-                effects.push(Effect::AdminReply { ticket, reply: AdminReply::Plugins(views) });
+                let views = entries
+                    .plugins
+                    .values()
+                    .map(|entry| self.plugin_view(turn.config, membership, entry.clone()))
+                    .collect();
+                turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Plugins(views) });
             }
         }
     }
 }
 
-fn failed(ticket: Option<ClientTicket>, problem: AdminProblem, effects: &mut Effects) {
+fn failed(turn: &mut Turn, ticket: Option<ClientTicket>, problem: AdminProblem) {
     if let Some(ticket) = ticket {
-        effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
+        turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
     }
+}
+
+fn no_majority(config: &Config, reachable: usize) -> AdminProblem {
+    let members = config.members.len() as u32;
+    AdminProblem::NoMajority { reachable: reachable as u32, members }
 }
 
 fn name_of(wish: &Wish) -> String {

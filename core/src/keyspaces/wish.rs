@@ -4,15 +4,17 @@
 //! In: wishes. Out: a [`Plan`], or a problem. A wish is looked at again each time the catalog turns out to be
 //! another. Absent: whether the members agree (`proposal`).
 
+use super::Keyspaces;
 use crate::admin::{AdminProblem, PrincipalChange};
 use crate::catalog::{
     CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
     PLUGINS_MAX, PluginEntry, PluginRef, Policy, Revision, Settings,
 };
+use crate::config::Config;
 use crate::id::{DiskId, Millis, NodeId, PluginHash};
+use crate::membership::Membership;
 use crate::message::Claim;
 use crate::mutant::Mutant;
-use crate::node::Node;
 use crate::plugin::{PluginFacts, World};
 
 /// Plugins that are named where there is room for no other.
@@ -97,26 +99,36 @@ impl Plan {
     }
 }
 
-impl Node {
-    pub(super) fn plan(&self, wish: &Wish, revision: Revision) -> Result<Plan, AdminProblem> {
-        let founding = self.founding(revision);
+impl Keyspaces {
+    pub(super) fn plan(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        wish: &Wish,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let founding = self.founding(config, membership, revision);
         let mut plan = match wish {
-            Wish::Create { name, settings, at } => self.plan_creation(name, settings.clone(), *at, revision),
-            Wish::Update { name, change, seen } => self.plan_update(name, change, *seen, revision),
+            Wish::Create { name, settings, at } => {
+                self.plan_creation(config, name, settings.clone(), *at, revision)
+            }
+            Wish::Update { name, change, seen } => self.plan_update(config, name, change, *seen, revision),
             Wish::Drop { name, until } => self.plan_drop(name, *until, revision),
             Wish::Restore { name, at } => self.plan_restoration(name, *at, revision),
             Wish::Truncate { name } => self.plan_truncation(name, revision),
             Wish::Push { hash, name, facts } => self.plan_push(*hash, name, facts, revision),
             Wish::Remove { plugin } => self.plan_removal(plugin, revision),
-            Wish::Principal { .. } if founding.is_none() && self.keyspaces.catalog.basics.is_none() => {
+            Wish::Principal { .. } if founding.is_none() && self.catalog.basics.is_none() => {
                 let reason = "rights are kept in words that earlier releases do not read; once no node will go back to one, \
                               `merganser cluster finalize`";
                 Err(AdminProblem::Refused(reason.to_owned()))
             }
             Wish::Principal { name, change } => self.plan_principal(name, change, revision),
-            Wish::Finalize => self.plan_finalization(revision),
-            Wish::RenewContextKey { forget_former } => self.plan_context_key(*forget_former, revision),
-            Wish::Forget { node, disk } => self.plan_forgetting(*node, *disk, revision),
+            Wish::Finalize => self.plan_finalization(config, membership, revision),
+            Wish::RenewContextKey { forget_former } => {
+                self.plan_context_key(config, *forget_former, revision)
+            }
+            Wish::Forget { node, disk } => self.plan_forgetting(config, membership, *node, *disk, revision),
         }?;
         if let Some(basics) = founding.filter(|_| plan.entries.basics.is_none()) {
             plan.claims.push(Claim::Founds);
@@ -127,6 +139,7 @@ impl Node {
 
     fn plan_creation(
         &self,
+        config: &Config,
         name: &str,
         settings: Settings,
         at: Millis,
@@ -134,24 +147,23 @@ impl Node {
     ) -> Result<Plan, AdminProblem> {
         KeyspaceEntry::check_name(name)
             .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
-        let k = &self.keyspaces;
-        if k.catalog.keyspaces.contains_key(name) {
+        if self.catalog.keyspaces.contains_key(name) {
             return Err(AdminProblem::AlreadyExists { what: "keyspace", name: name.to_owned() });
         }
-        if k.catalog.restorable(name, at).is_some() {
+        if self.catalog.restorable(name, at).is_some() {
             let reason = format!(
                 "{name:?} was dropped and can be restored still: `merganser keyspace restore {name}`, or drop it once more with `--keep 0`"
             );
             return Err(AdminProblem::Refused(reason));
         }
-        let id = k.catalog.new_id(name, revision);
+        let id = self.catalog.new_id(name, revision);
         self.check_id(id)?;
-        within("keyspaces", k.catalog.keyspaces.len() + 1, KEYSPACES_MAX)?;
+        within("keyspaces", self.catalog.keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
-        self.check_quorums(&settings, None)?;
+        self.check_quorums(config, &settings, None)?;
         self.check_plugin(&settings.policy)?;
-        within("bytes of the catalog", k.bytes + entry_bytes(name, &settings), CATALOG_BYTES_MAX)?;
-        let mut claims = vec![Claim::Keyspace { name: name.to_owned(), seen: k.seen_of(name) }];
+        within("bytes of the catalog", self.bytes + entry_bytes(name, &settings), CATALOG_BYTES_MAX)?;
+        let mut claims = vec![Claim::Keyspace { name: name.to_owned(), seen: self.seen_of(name) }];
         claims.extend(settings.policy.plugin().map(|plugin| Claim::Uses(plugin.hash)));
         let name = name.to_owned();
         let entry = KeyspaceEntry { id, name, settings, epoch: 1, former: Vec::new(), revision };
@@ -160,13 +172,13 @@ impl Node {
 
     fn plan_update(
         &self,
+        config: &Config,
         name: &str,
         change: &Change,
         seen: Option<Revision>,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let k = &self.keyspaces;
-        let Some(entry) = k.catalog.keyspaces.get(name).cloned() else {
+        let Some(entry) = self.catalog.keyspaces.get(name).cloned() else {
             return Err(AdminProblem::NotFound { what: "keyspace", name: name.to_owned() });
         };
         if seen != Some(entry.revision) {
@@ -175,7 +187,7 @@ impl Node {
         }
         let before = &entry.settings;
         let mut settings = change.apply(before.clone());
-        if self.mutant(Mutant::SetMovesPin) {
+        if config.has(Mutant::SetMovesPin) {
             settings.policy = self.pinned_anew(settings.policy);
         }
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
@@ -188,7 +200,7 @@ impl Node {
             let reason = format!("is fixed when a keyspace is created ({})", before.n);
             return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
-        self.check_quorums(&settings, Some(before))?;
+        self.check_quorums(config, &settings, Some(before))?;
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
         let mut claims = vec![Claim::Keyspace { name: name.to_owned(), seen }];
         if change.policy.is_some() {
@@ -202,7 +214,7 @@ impl Node {
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
         let grown = settings.plugin_config.len().saturating_sub(before.plugin_config.len());
-        within("bytes of the catalog", k.bytes + grown, CATALOG_BYTES_MAX)?;
+        within("bytes of the catalog", self.bytes + grown, CATALOG_BYTES_MAX)?;
         let same = hash_of(&settings) == hash_of(before)
             && std::mem::discriminant(&settings.policy) == std::mem::discriminant(&before.policy)
             && settings.plugin_config == before.plugin_config
@@ -224,8 +236,7 @@ impl Node {
     ) -> Result<Plan, AdminProblem> {
         PluginEntry::check_name(name)
             .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
-        let k = &self.keyspaces;
-        if k.built_in.iter().any(|plugin| plugin.name == name || plugin.hash == hash) {
+        if self.built_in.iter().any(|plugin| plugin.name == name || plugin.hash == hash) {
             let reason = format!("{name:?} is built in; push yours under another name");
             return Err(AdminProblem::Refused(reason));
         }
@@ -242,24 +253,23 @@ impl Node {
             revision,
         };
         let bytes = 128 + name.len() + entry.version.len() + entry.summary.len();
-        within("bytes of the catalog", k.bytes + bytes, CATALOG_BYTES_MAX)?;
+        within("bytes of the catalog", self.bytes + bytes, CATALOG_BYTES_MAX)?;
         let mut entries = Catalog::default();
         entries.plugins.insert((hash, name.to_owned()), entry);
         Ok(Plan::new(vec![Claim::Pushes(hash)], entries))
     }
 
     fn plan_removal(&self, plugin: &str, revision: Revision) -> Result<Plan, AdminProblem> {
-        let k = &self.keyspaces;
-        let named = k.plugin(plugin)?.clone();
+        let named = self.plugin(plugin)?.clone();
         if named.built_in {
             return Err(AdminProblem::Refused(format!("{:?} is built in", named.name)));
         }
-        let all = k.catalog.names_of(named.hash).filter(|entry| !entry.removed);
+        let all = self.catalog.names_of(named.hash).filter(|entry| !entry.removed);
         // By its name only this name goes; by its hash they all do.
         let by_name = plugin == named.name;
         let (gone, left): (Vec<&PluginEntry>, Vec<&PluginEntry>) =
             all.partition(|entry| !by_name || entry.name == named.name);
-        let (users, former) = (k.users(named.hash), k.former_users(named.hash));
+        let (users, former) = (self.users(named.hash), self.former_users(named.hash));
         if left.is_empty() && !users.is_empty() {
             let reason =
                 format!("{:?} is in use by {}; change their policy first", named.name, users.join(", "));
@@ -289,7 +299,7 @@ impl Node {
 
     /// The cluster may hold one more module of this size, or holds this one.
     pub(super) fn check_room(&self, hash: PluginHash, size_bytes: u64) -> Result<(), AdminProblem> {
-        let modules = self.keyspaces.catalog.live_modules();
+        let modules = self.catalog.live_modules();
         if modules.contains_key(&hash) {
             return Ok(());
         }
@@ -304,7 +314,7 @@ impl Node {
 
     /// Some plugins that are kept for no keyspace, oldest first, each by what `RemovePlugin` takes for it.
     fn unused_plugins(&self) -> Vec<String> {
-        let catalog = &self.keyspaces.catalog;
+        let catalog = &self.catalog;
         let kept = catalog.kept();
         let mut unused: Vec<&PluginEntry> =
             catalog.live_plugins().filter(|plugin| !kept.contains(&plugin.hash)).collect();
@@ -314,8 +324,13 @@ impl Node {
     }
 
     /// Quorums that more members must meet than there are can never be met, with stand-ins neither.
-    fn check_quorums(&self, settings: &Settings, before: Option<&Settings>) -> Result<(), AdminProblem> {
-        let members = self.config.members.len() as u32;
+    fn check_quorums(
+        &self,
+        config: &Config,
+        settings: &Settings,
+        before: Option<&Settings>,
+    ) -> Result<(), AdminProblem> {
+        let members = config.members.len() as u32;
         let quorums = [("r", settings.r, before.map(|b| b.r)), ("w", settings.w, before.map(|b| b.w))];
         match quorums.into_iter().find(|(_, now, before)| *now > members && Some(*now) != *before) {
             Some((field, value, _)) => {
@@ -330,7 +345,7 @@ impl Node {
     /// A policy's module is there, and of its kind.
     pub(super) fn check_plugin(&self, policy: &Policy) -> Result<(), AdminProblem> {
         let Some(pinned) = policy.plugin() else { return Ok(()) };
-        let Some(plugin) = self.keyspaces.plugin_of_hash(pinned.hash) else {
+        let Some(plugin) = self.plugin_of_hash(pinned.hash) else {
             return Err(AdminProblem::NotFound { what: "plugin", name: pinned.name.clone() });
         };
         match (policy, plugin.world) {
@@ -346,7 +361,7 @@ impl Node {
     /// The policy with what its plugin's name means now.
     fn pinned_anew(&self, mut policy: Policy) -> Policy {
         if let Policy::Resolver(plugin) | Policy::Lattice(plugin) = &mut policy
-            && let Ok(named) = self.keyspaces.plugin(&plugin.name)
+            && let Ok(named) = self.plugin(&plugin.name)
         {
             plugin.hash = named.hash;
         }

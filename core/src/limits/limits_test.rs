@@ -3,8 +3,10 @@
 use super::*;
 use crate::anti_entropy::Exchange;
 use crate::catalog::{Policy, Settings};
-use crate::event::{Event, Notice};
-use crate::request::{Basis, GetReply, Level, Operation, Want};
+use crate::event::{Effect, Event, Notice};
+use crate::id::{Millis, OpId};
+use crate::message::{Message, ReadAnswer, Refusal};
+use crate::request::{Basis, GetReply, Level, Operation, Outcome, Problem, Want};
 use crate::story::{Cluster, values};
 use crate::version::codec;
 use bytes::Bytes;

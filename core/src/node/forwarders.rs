@@ -5,10 +5,16 @@ use crate::event::{Effects, WriteOp};
 use crate::id::{ActorId, Dot, Millis, NodeId, OpId};
 use crate::moment::Moment;
 use crate::request::Problem;
+use crate::target::Target;
 use crate::version::{DotSet, Stamp};
 use bytes::Bytes;
 
 impl Node {
+    /// See [`Reports::key_too_large`](crate::turn::Reports::key_too_large).
+    pub(crate) fn key_too_large(&mut self, target: &Target, size_bytes: usize, effects: &mut Effects) {
+        self.desk.reports.key_too_large(target, size_bytes, &mut self.counters, effects);
+    }
+
     pub(crate) fn linked(&self) -> impl Iterator<Item = NodeId> {
         self.membership.linked()
     }

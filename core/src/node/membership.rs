@@ -8,6 +8,7 @@ use crate::catalog::Protocol;
 use crate::event::{Effects, WriteOp};
 use crate::fence::Fence;
 use crate::id::{ActorId, Dot, Millis, NodeId};
+use crate::keyspaces::Keyspaces;
 use crate::membership::{Ask, Life, MemberState, MemberView, Membership};
 use crate::message::Message;
 use crate::moment::Moment;
@@ -50,7 +51,7 @@ impl Node {
     /// A period of gossip.
     pub(super) fn gossip_period(&mut self, now: Millis, effects: &mut Effects) {
         if self.enter_membership(now, effects, Membership::begin_period) {
-            self.forget_one(now, effects);
+            self.enter_keyspaces(now, effects, Keyspaces::forget_one);
         }
         self.enter_membership(now, effects, Membership::look_after_itself);
         self.members_are_ready(now, effects);

@@ -21,7 +21,7 @@ impl Node {
 
     /// Looks which keyspaces are gone by now.
     pub(super) fn purge_due(&mut self, now: Millis, effects: &mut Effects) {
-        let gone = self.gone_keyspaces(now);
+        let gone = self.keyspaces.gone_keyspaces(&self.config, &self.membership, now);
         gone.iter().for_each(|keyspace| self.anti_entropy.forget(*keyspace));
         self.enter_purge(now, effects, |purge, turn| purge.woken(turn, &gone));
     }

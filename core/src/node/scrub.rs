@@ -7,7 +7,7 @@
 //! In: events for the scrub. Out: what it sees of the cluster, and its asks to whom they concern. Absent: what is damaged, and when it
 //! is repaired; a damaged record that is met at the start, when nothing of it is in memory: the shell refuses to start.
 
-use super::{Node, Purpose};
+use super::Node;
 use crate::anti_entropy::TreeWrite;
 use crate::anti_entropy::leaf::LeafRecord;
 use crate::event::{Durability, Effect, Effects, WriteOp};
@@ -64,14 +64,14 @@ impl Node {
                     self.fence.graves.touch(&target.storage_key);
                     let (leaf_op, leaf) = self.anti_entropy.change_unread(&target);
                     let merge = WriteOp::Merge { key: target.storage_key, record };
-                    self.refill_write(Some(leaf), [merge].into_iter().chain(leaf_op).collect(), effects);
+                    self.refill_write(now, Some(leaf), [merge].into_iter().chain(leaf_op).collect(), effects);
                 }
                 Ask::RewriteOwn { from, to } => self.rewrite_own(now, from, to, effects),
                 Ask::DoubtLeaves { keyspace, first, last } => {
                     let (upto, leaves) = self.anti_entropy.doubt_some(keyspace, first, last);
                     let some = !leaves.is_empty();
                     for (op, leaf) in leaves {
-                        self.refill_write(Some(leaf), vec![op], effects);
+                        self.refill_write(now, Some(leaf), vec![op], effects);
                     }
                     self.enter_scrub(now, effects, |scrub, turn, place| {
                         scrub.leaves_doubted(turn, place, upto, some);
@@ -79,7 +79,7 @@ impl Node {
                 }
                 Ask::Excise { from, to, seen, renews } => {
                     if renews {
-                        self.renew(effects);
+                        self.enter_membership(now, effects, |room, turn| room.renew(turn));
                     }
                     if storage_key::keyspace_of(&from).0 != 0 {
                         self.fence.walk_repaired(&from, &to);
@@ -94,9 +94,18 @@ impl Node {
     }
 
     /// Writes something of a range that is written anew, and perhaps a leaf with it.
-    fn refill_write(&mut self, leaf: Option<TreeWrite>, ops: Vec<WriteOp>, effects: &mut Effects) {
-        let ticket = self.ticket(Purpose::Refill(leaf));
-        self.scrub.write_begun();
+    fn refill_write(
+        &mut self,
+        now: Millis,
+        leaf: Option<TreeWrite>,
+        ops: Vec<WriteOp>,
+        effects: &mut Effects,
+    ) {
+        let ticket =
+            self.scrub.write_begun(&mut self.desk.turn(now, &self.config, &mut self.counters, effects));
+        if let Some(leaf) = leaf {
+            self.anti_entropy.is_written_under(ticket, leaf);
+        }
         effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 
@@ -105,8 +114,9 @@ impl Node {
         let stale = LeafRecord { stale: true, ..LeafRecord::default() }.record();
         let leaves = self.anti_entropy.doubt_leaves(&from, &to);
         let leaves = leaves.into_iter().map(|key| WriteOp::Put { key, record: stale.clone() });
-        let held = [self.membership.identity().now().op(false), self.catalog_op(), self.membership.op()];
-        let held = held.into_iter().chain(self.module_ops());
+        let held =
+            [self.membership.identity().now().op(false), self.keyspaces.catalog_op(), self.membership.op()];
+        let held = held.into_iter().chain(self.keyspaces.module_ops());
         let lost = |op: &WriteOp| matches!(op, WriteOp::Put { key, .. } if from <= *key && *key < to);
         let puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();
         let (first, end) = storage_key::hints_all();
@@ -116,7 +126,7 @@ impl Node {
             report_damaged(&mut turn, vec![(first, end)]);
         }
         for puts in puts.chunks(OPS_MAX) {
-            self.refill_write(None, puts.to_vec(), effects);
+            self.refill_write(now, None, puts.to_vec(), effects);
         }
     }
 

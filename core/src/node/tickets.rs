@@ -5,8 +5,7 @@
 use super::Node;
 use crate::anti_entropy::TreeWrite;
 use crate::event::{Effects, Record, ScanPage, StorageFailure};
-use crate::id::{Millis, NodeId, OpId, PluginHash, Ticket};
-use crate::keyspaces::StoredFor;
+use crate::id::{Millis, NodeId, OpId, Ticket};
 use crate::replica::Completion;
 use crate::turn::Owner;
 use crate::version::Digest;
@@ -27,16 +26,6 @@ pub(crate) enum Purpose {
         completions: Vec<Completion>,
         leaf: Option<TreeWrite>,
     },
-    /// A range that is written anew, and a leaf with it.
-    Refill(Option<TreeWrite>),
-    /// Modules on the disk, of which some may be needed no more.
-    Modules,
-    /// Catalog or module: nobody waits.
-    Own,
-    /// Entries of the catalog that were promised to somebody.
-    Stored(StoredFor),
-    /// A module's bytes.
-    Module(PluginHash),
     /// A put's value before it is accepted.
     Validate(OpId),
     /// An active key's question.
@@ -91,6 +80,9 @@ impl Node {
             Some(Owner::Purge) => {
                 self.enter_purge(now, effects, |room, turn| room.scanned(turn, ticket, result));
             }
+            Some(Owner::Keyspaces) => {
+                self.enter_keyspaces(now, effects, |room, turn, _| room.scanned(turn, ticket, result))
+            }
             Some(Owner::Membership) | None => {}
         }
     }
@@ -114,6 +106,9 @@ impl Node {
             Some(Owner::Membership) => {
                 self.enter_membership(now, effects, |room, turn| room.read(turn, ticket, result))
             }
+            Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
+                room.read(turn, membership, ticket, result)
+            }),
             Some(Owner::AntiEntropy | Owner::Scans | Owner::Purge) | None => {}
         }
     }
@@ -134,7 +129,14 @@ impl Node {
             Some(Owner::Membership) => {
                 self.enter_membership(now, effects, |room, turn| room.written(turn, ticket, is_ok))
             }
-            Some(Owner::Scrub | Owner::Scans) | None => {}
+            Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
+                room.written(turn, membership, ticket, is_ok)
+            }),
+            Some(Owner::Scrub) => {
+                self.anti_entropy.stored(&self.config, ticket, is_ok);
+                self.enter_scrub(now, effects, |room, turn, _| room.written(turn, is_ok));
+            }
+            Some(Owner::Scans) | None => {}
         }
     }
 }

@@ -67,7 +67,9 @@ fn a_damaged_range_is_given_up_once_it_is_written_anew_and_its_leaves_are_doubte
     let answer = fetched(fetch(&effects), &target.storage_key);
     alone.turn(|turn, place| scrub.message(turn, place, PEER, answer));
     assert!(matches!(scrub.asks()[..], [Ask::Merge { .. }]));
-    scrub.write_begun();
+    alone.turn(|turn, _| {
+        scrub.write_begun(turn);
+    });
     alone.turn(|turn, place| scrub.go_on(turn, place));
     alone.now = alone.now.after(1_000);
     alone.turn(|turn, place| scrub.woken(turn, place, true));

@@ -31,13 +31,13 @@ use super::replace::fetch_range;
 use super::{Ask, Scrub, Task, Then, look_ms};
 use crate::budget::KEY_COST_BYTES;
 use crate::event::{Effect, Notice, Record, ScanPage, StorageFailure};
-use crate::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
+use crate::turn::{Owner, PageSize, Turn};
 use crate::version::codec;
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -256,10 +256,11 @@ impl Scrub {
     }
 
     /// The disk is being told something for the range that is written anew.
-    pub(crate) fn write_begun(&mut self) {
+    pub(crate) fn write_begun(&mut self, turn: &mut Turn) -> Ticket {
         if let Some(refill) = &mut self.refill {
             refill.writes += 1;
         }
+        turn.ticket(Owner::Scrub)
     }
 
     /// Storage is done with such a write.

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Owner {
     Membership,
+    Keyspaces,
     AntiEntropy,
     Scrub,
     Hints,

@@ -32,6 +32,11 @@ impl<T: Task> Tasks<T> {
         ticket
     }
 
+    /// The answer to another room's ticket concerns this room, too.
+    pub(crate) fn share(&mut self, ticket: Ticket, task: T) {
+        self.0.insert(ticket, task);
+    }
+
     /// Asks for the first page of a range: from, inclusive, and to, exclusive.
     pub(crate) fn scan(&mut self, turn: &mut Turn, task: T, range: (Bytes, Bytes), page: PageSize) {
         let ticket = self.ticket(turn, task);

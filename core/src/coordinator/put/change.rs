@@ -81,7 +81,8 @@ impl Node {
                 if let Some((siblings, size_bytes)) = self.too_many(wall, active, &seen, &change) {
                     let Some(state) = &active.state else { return Step::Done };
                     let all = Context::of(&known, state);
-                    let context = self.sealer.seal(active.target.entry.id, &active.target.key, &all);
+                    let context =
+                        self.keyspaces.sealer().seal(active.target.entry.id, &active.target.key, &all);
                     let limit = active.target.entry.settings.siblings_max;
                     let limit_bytes = CLIENT_STATE_BYTES_MAX as u64;
                     let problem = Problem::SiblingLimit { siblings, limit, size_bytes, limit_bytes, context };
@@ -206,7 +207,7 @@ impl Node {
             return None;
         }
         let all = Context::of(&fragments.seen(), &KeyState::Lattice(fragments.clone()));
-        let context = self.sealer.seal(active.target.entry.id, &active.target.key, &all);
+        let context = self.keyspaces.sealer().seal(active.target.entry.id, &active.target.key, &all);
         let (size_bytes, size_bytes_max) = (size_bytes as u64, CLIENT_STATE_BYTES_MAX as u64);
         Some(Problem::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context })
     }

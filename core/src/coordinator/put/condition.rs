@@ -134,6 +134,6 @@ impl Node {
     /// The key is not as a condition says.
     pub(super) fn changed_since(&self, target: &crate::target::Target, found: &KeyState) -> Problem {
         let context = Context::of(&found.seen(), found);
-        Problem::Changed { context: self.sealer.seal(target.entry.id, &target.key, &context) }
+        Problem::Changed { context: self.keyspaces.sealer().seal(target.entry.id, &target.key, &context) }
     }
 }

@@ -1,0 +1,35 @@
+//! Opens the door of the keyspaces.
+//!
+//! In: operators' requests, and what members say of the catalog. Out: the membership, on which the room stands. Absent: what may
+//! be changed, and who has to agree.
+
+use super::Node;
+use crate::event::Effects;
+use crate::id::{Millis, NodeId};
+use crate::keyspaces::Keyspaces;
+use crate::membership::Membership;
+use crate::turn::Turn;
+
+impl Node {
+    /// Lets the keyspaces do something. Another catalog may let this node serve: what the membership asks then is carried out.
+    pub(crate) fn enter_keyspaces(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        visit: impl FnOnce(&mut Keyspaces, &mut Turn, &mut Membership),
+    ) {
+        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        visit(&mut self.keyspaces, &mut turn, &mut self.membership);
+        self.carry_out_of_membership(now, effects);
+    }
+
+    /// A member is sent this node's catalog.
+    pub(crate) fn push_catalog(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
+        self.keyspaces.push_catalog(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), to);
+    }
+
+    /// Members may have said that they know and hold more.
+    pub(super) fn members_are_ready(&mut self, now: Millis, effects: &mut Effects) {
+        self.enter_keyspaces(now, effects, |room, turn, membership| room.members_are_ready(turn, membership));
+    }
+}
