@@ -12,8 +12,8 @@
 //! to be used. Absent: the disk; what becomes of the identity while the node runs (`identity`); whether the disk is an old
 //! one, which the members know.
 
-use crate::event::{Record, WriteOp};
 use crate::id::{ActorId, DiskId};
+use crate::record::{Record, WriteOp};
 use crate::storage_key;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};

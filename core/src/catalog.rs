@@ -9,6 +9,7 @@
 mod basics;
 mod change;
 pub(crate) mod codec;
+mod context_keys;
 mod dropped;
 mod lost;
 mod principal;

@@ -14,14 +14,16 @@
 use crate::admin::{AdminReply, AdminRequest};
 use crate::id::{ClientTicket, DiskId, Dot, KeyspaceId, NodeId, PluginHash, Ticket};
 use crate::maintenance::Order;
-use crate::membership::{MemberState, RejoinReason, Rival, StandDown};
 use crate::message::Message;
 use crate::plugin::{PluginAnswer, PluginCall, PluginFacts};
+use crate::presence::{MemberState, RejoinReason, Rival, StandDown};
 use crate::request::{Outcome, Request};
 use crate::ring::Slot;
 use crate::version::Digest;
 use bytes::Bytes;
 use std::collections::BTreeSet;
+
+pub use crate::record::{Durability, Record, WriteOp};
 
 /// Something happened.
 #[derive(Clone, Debug)]
@@ -98,15 +100,6 @@ pub enum Event {
     },
     /// The time asked for by [`crate::Node::next_deadline`] has come (or any other).
     TimerFired,
-}
-
-/// What storage keeps for one key.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
-    /// Clock and metadata.
-    pub head: Bytes,
-    /// Values.
-    pub body: Bytes,
 }
 
 /// What of a range is wanted at once. The page ends at whichever bound is met first, and holds at least one record if there is any.
@@ -244,42 +237,6 @@ pub enum Effect {
     StandDown(StandDown),
     /// Something an operator or a metric wants to know.
     Notice(Notice),
-}
-
-/// One change of one storage key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WriteOp {
-    /// Replaces everything older.
-    Put {
-        /// The storage key.
-        key: Bytes,
-        /// The whole state.
-        record: Record,
-    },
-    /// Folds with what is there (see [`crate::fold`]).
-    Merge {
-        /// The storage key.
-        key: Bytes,
-        /// A fragment.
-        record: Record,
-    },
-    /// Removes it.
-    Remove {
-        /// The storage key.
-        key: Bytes,
-    },
-}
-
-/// When a write counts as done.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Durability {
-    /// Synced.
-    #[default]
-    Sync,
-    /// Written; synced every few milliseconds.
-    Interval,
-    /// Written.
-    None,
 }
 
 /// What happened that nobody asked for.

@@ -4,13 +4,14 @@
 //! here, operands are kept (semantics §4: on a trap keep the operands; the plugin is asked when
 //! the key is next read or written). Absent: storage itself, which calls this behind its seam.
 
-use crate::anti_entropy::leaf;
 use crate::event::Record;
+use crate::handoff;
 use crate::id::Millis;
+use crate::leaf;
+use crate::storage_key;
 use crate::version::codec;
 use crate::version::expiry::EXPIRED_KEPT_MS;
 use crate::wire::Malformed;
-use crate::{handoff, storage_key};
 use bytes::Bytes;
 use std::cmp::Ordering;
 

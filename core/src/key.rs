@@ -8,7 +8,6 @@
 //! A token is made of the partition key, so that all keys of a partition have one. The separator is eight bytes that no text holds; a key that has
 //! them by chance is such a pair, and nothing is wrong with that. In: parts, or a key. Out: the other. Absent: tokens (`ring`), limits on lengths.
 
-use crate::storage_key;
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// What stands between the partition key and the sort key. Its first byte is in no UTF-8, and nowhere else in it: whatever is
@@ -91,22 +90,6 @@ impl SortRange {
     pub fn is_empty(&self) -> bool {
         !self.to.is_empty() && self.from >= self.to
     }
-
-    /// Where its keys are in storage: from, inclusive, and to, exclusive. `alone` is where the partition key itself is.
-    pub fn storage_keys(&self, alone: &Bytes) -> (Bytes, Bytes) {
-        let at = |sort: &[u8]| [&alone[..], &SEPARATOR, sort].concat().into();
-        let from = if self.from.is_empty() { alone.clone() } else { at(&self.from) };
-        let to = match self.to.is_empty() {
-            true => {
-                let mut to = [&alone[..], &SEPARATOR].concat();
-                to.last_mut().into_iter().for_each(|last| *last += 1);
-                to.into()
-            }
-            false => at(&self.to),
-        };
-        debug_assert!(from < storage_key::end() && to < storage_key::end());
-        (from, to)
-    }
 }
 
 #[cfg(test)]
@@ -114,6 +97,7 @@ mod tests {
     use super::*;
     use crate::id::KeyspaceId;
     use crate::ring::token;
+    use crate::storage_key;
 
     #[test]
     fn a_key_comes_apart_as_it_was_put_together() {

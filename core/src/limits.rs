@@ -8,8 +8,12 @@
 //! Absent: what becomes of a message that is too large (`node/frames`); the bounds of
 //! storage and of the links, which the server holds against these.
 
-use crate::request::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
-
+/// Longest key in bytes, with its sort key.
+pub const KEY_BYTES_MAX: usize = 256;
+/// Largest value that a client may put, in bytes.
+pub const VALUE_BYTES_MAX: usize = 1 << 20;
+/// Largest stored result of a merge, in bytes (research: a union may exceed what was put).
+pub const MERGED_BYTES_MAX: usize = 4 << 20;
 /// What the values of one key may come to after a client's put, byte-equal ones counted once. A put that makes it less is taken.
 pub const CLIENT_STATE_BYTES_MAX: usize = 16 << 20;
 /// Sides of a partition of which each may take so much, and that still become one record.

@@ -4,22 +4,21 @@
 //! Replication always carries raw states (R6). In: bytes of a peer, never trusted. Out: typed
 //! messages. Absent: framing and authentication, which are the link's.
 
-use crate::anti_entropy::Exchange;
 use crate::catalog::Catalog;
-use crate::event::Record;
-use crate::fence::FenceMessage;
 use crate::id::{KeyspaceId, NodeId, OpId, PluginHash, RequestId};
-use crate::membership::Gossip;
+use crate::record::Record;
 use crate::request::{
     Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Presence, Problem, QueryReply, Request,
     Resolution, Scan, ScanReply, Show, SiblingView, Sloppiness, Want, WriteReply,
 };
-use crate::scan::Pages;
-use crate::scrub;
 use crate::storage_key;
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
+use exchange::Exchange;
+use fence::FenceMessage;
+use gossip::Gossip;
+use pages::Pages;
 
 /// One message.
 #[derive(Clone, Debug, PartialEq)]
@@ -446,6 +445,11 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
 }
 
 mod agreement;
+pub(crate) mod exchange;
+pub(crate) mod fence;
+pub(crate) mod gossip;
+pub(crate) mod pages;
+pub(crate) mod scrub;
 pub use agreement::{Agreement, Claim, NotHeld};
 mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

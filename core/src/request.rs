@@ -4,17 +4,14 @@
 //! outcomes, each problem a decision for the caller. Absent: wire formats and gRPC codes.
 
 use crate::catalog::MissingRight;
-use crate::id::{Dot, Millis, NodeId, PluginHash, RequestId};
+use crate::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
 use crate::key::SortRange;
 use crate::moment::Moment;
+use crate::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, Sealer};
 use bytes::Bytes;
 
-/// Longest key in bytes, with its sort key.
-pub const KEY_BYTES_MAX: usize = 256;
-/// Largest value that a client may put, in bytes.
-pub const VALUE_BYTES_MAX: usize = 1 << 20;
-/// Largest stored result of a merge, in bytes (research: a union may exceed what was put).
-pub const MERGED_BYTES_MAX: usize = 4 << 20;
+pub use crate::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
+
 /// Longest content type in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 /// Most contexts that a read may say it is to cover.
@@ -607,5 +604,20 @@ fn being_refilled(replicas: u32) -> String {
         _ => {
             format!(", {replicas} more are being refilled after their disk was replaced and do not count yet")
         }
+    }
+}
+
+impl Sealer {
+    /// What a client's token says, if the token is one of this key; otherwise what the client is told.
+    pub fn open(&self, keyspace: KeyspaceId, key: &[u8], token: &Bytes) -> Result<Context, Problem> {
+        self.unseal(keyspace, key, token).map_err(|bad| match bad {
+            BadToken::TooLong => Problem::TooLarge {
+                what: "context",
+                size_bytes: token.len() as u64,
+                limit_bytes: CONTEXT_BYTES_MAX as u64,
+            },
+            BadToken::Malformed => Problem::InvalidContext { forged: false },
+            BadToken::Forged => Problem::InvalidContext { forged: true },
+        })
     }
 }

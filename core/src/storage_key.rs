@@ -9,8 +9,8 @@
 //! ```
 
 use crate::id::{KeyspaceId, NodeId, PluginHash};
-use crate::key::SEPARATOR;
-use crate::request::KEY_BYTES_MAX;
+use crate::key::{SEPARATOR, SortRange};
+use crate::limits::KEY_BYTES_MAX;
 use crate::ring::{Slot, Token, token};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -72,6 +72,24 @@ pub fn after(storage_key: &Bytes) -> Bytes {
     next.put_slice(storage_key);
     next.put_u8(0);
     next.freeze()
+}
+
+impl SortRange {
+    /// Where its keys are in storage: from, inclusive, and to, exclusive. `alone` is where the partition key itself is.
+    pub fn storage_keys(&self, alone: &Bytes) -> (Bytes, Bytes) {
+        let at = |sort: &[u8]| [&alone[..], &SEPARATOR, sort].concat().into();
+        let from = if self.from.is_empty() { alone.clone() } else { at(&self.from) };
+        let to = match self.to.is_empty() {
+            true => {
+                let mut to = [&alone[..], &SEPARATOR].concat();
+                to.last_mut().into_iter().for_each(|last| *last += 1);
+                to.into()
+            }
+            false => at(&self.to),
+        };
+        debug_assert!(from < end() && to < end());
+        (from, to)
+    }
 }
 
 /// Above all storage keys.

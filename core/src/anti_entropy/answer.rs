@@ -3,19 +3,19 @@
 //! In: questions of a peer, never trusted: ranges lie within a stretch of slots that both hold. Out: answers, each bounded in
 //! keys and bytes. Absent: the asking side, see `round` and `slot_work`.
 
-use super::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
-use super::leaf::{Share, Sum};
 use super::rescans::Then;
 use super::round::{branch_sums, leaf_sums, root_sum, send};
 use super::schedule::weight;
-use super::shared::Stretch;
 use super::take::Whom;
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId, OpId};
+use crate::leaf::{Share, Sum};
+use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::storage_key;
+use crate::stretch::Stretch;
 use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use bytes::Bytes;

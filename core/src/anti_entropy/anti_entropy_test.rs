@@ -1,10 +1,10 @@
 //! Stories of replicas that differ without anybody having said so.
 
-use super::leaf::{Share, Sum};
 use super::*;
 use crate::catalog::Policy;
 use crate::event::{Event, Notice, Record};
 use crate::id::{ActorId, ClientTicket, Dot, RequestId};
+use crate::leaf::{Share, Sum};
 use crate::message::Message;
 use crate::request::{Basis, Level, Operation, Request};
 use crate::ring::{Slot, token};

@@ -14,8 +14,6 @@
 
 mod answer;
 mod compare;
-mod exchange;
-pub mod leaf;
 mod lost_leaves;
 mod rescans;
 mod round;
@@ -26,9 +24,10 @@ mod take;
 mod tree;
 mod upkeep;
 
-pub use exchange::Exchange;
+pub use crate::leaf;
+pub use crate::message::exchange::Exchange;
+pub use crate::stretch::Stretch;
 pub use schedule::RepairView;
-pub use shared::Stretch;
 pub(crate) use upkeep::TreeWrite;
 
 use crate::budget::Budget;

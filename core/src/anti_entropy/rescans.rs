@@ -9,10 +9,11 @@
 //! its keys are then compared one by one. Absent: how a leaf is settled; see `upkeep`.
 
 use super::AntiEntropy;
-use super::shared::{SlotSet, Stretch};
+use super::shared::SlotSet;
 use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::stretch::Stretch;
 use crate::turn::{Timer, Turn};
 use std::collections::{BTreeSet, VecDeque};
 

@@ -11,16 +11,17 @@
 //! begins, see `schedule`; what a slot's keys lead to, see `slot_work`.
 
 use super::AntiEntropy;
-use super::exchange::{Exchange, Sums};
-use super::leaf::Sum;
 use super::rescans::Then;
-use super::shared::{SlotSet, Stretch};
+use super::shared::SlotSet;
 use super::slot_work::SlotWork;
 use super::tree::Tree;
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::leaf::Sum;
 use crate::message::Message;
+use crate::message::exchange::{Exchange, Sums};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::stretch::Stretch;
 use crate::turn::{Timer, Turn};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -3,7 +3,6 @@
 //! A round begins every period, jittered, with the peer that was asked longest ago, unless one is under way: a round goes on for as
 //! long as it finds much to repair. In: time, links. Out: rounds, paced messages, the view of operators. Absent: what a round does.
 
-use super::exchange::Exchange;
 use super::round::{Round, send};
 use super::shared::SlotSet;
 use super::{AntiEntropy, Ask};
@@ -11,6 +10,7 @@ use crate::budget::KEY_COST_BYTES;
 use crate::counters::Counters;
 use crate::event::Record;
 use crate::id::{KeyspaceId, Millis, NodeId};
+use crate::message::exchange::Exchange;
 use crate::placement::Placement;
 use crate::turn::{Timer, Timers, Turn};
 use bytes::Bytes;

@@ -3,53 +3,11 @@
 //! In: the ring. Out: a set of slots for each peer and number of replicas, worked out once. Absent: what is in them.
 
 use super::tree::slots_of;
-use crate::id::{KeyspaceId, NodeId};
+use crate::id::NodeId;
 use crate::ring::{Ring, Slot};
-use crate::storage_key;
-use bytes::Bytes;
+use crate::stretch::Stretch;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// Slots that follow one another: what is compared at once where much differs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stretch {
-    /// The first of them.
-    pub first: Slot,
-    /// The last, included.
-    pub last: Slot,
-}
-
-/// Slots of a stretch.
-pub(super) const STRETCH_SLOTS_MAX: u16 = 16;
-
-impl Stretch {
-    /// A single one.
-    pub(crate) fn one(slot: Slot) -> Stretch {
-        Stretch { first: slot, last: slot }
-    }
-
-    /// From one to another; None: not in that order, or too many.
-    pub(crate) fn between(first: Slot, last: Slot) -> Option<Stretch> {
-        let more = last.0.checked_sub(first.0)?;
-        (more < STRETCH_SLOTS_MAX).then_some(Stretch { first, last })
-    }
-
-    /// The slot, if it is only one.
-    pub(crate) fn only(self) -> Option<Slot> {
-        (self.first == self.last).then_some(self.first)
-    }
-
-    /// One slot longer, if that is its next and there is room.
-    pub(crate) fn and(self, next: Slot) -> Option<Stretch> {
-        let follows = self.last.0.checked_add(1) == Some(next.0);
-        Stretch::between(self.first, next).filter(|_| follows)
-    }
-
-    /// The storage keys of its objects: from the first to before the second.
-    pub(crate) fn objects(self, keyspace: KeyspaceId) -> (Bytes, Bytes) {
-        (storage_key::object_range(keyspace, self.first).0, storage_key::object_range(keyspace, self.last).1)
-    }
-}
 
 /// Words of a set.
 const WORDS: usize = 1 << 10;

@@ -13,18 +13,18 @@
 //! disk cannot read, which are written anew by `scrub::refill` and by nobody else.
 
 use super::compare::lack;
-use super::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
-use super::leaf::{Share, Sum};
 use super::round::About;
 use super::schedule::weight;
-use super::shared::Stretch;
 use super::take::Whom;
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::OpId;
+use crate::leaf::{Share, Sum};
+use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::storage_key;
+use crate::stretch::Stretch;
 use crate::target::Target;
 use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};

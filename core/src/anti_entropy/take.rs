@@ -2,11 +2,11 @@
 //!
 //! In: keys with raw states. Out: each is asked to be taken in as replication does it (R6), and how many are stored. Absent: which, and why.
 
-use super::exchange::Exchange;
 use super::round::send;
 use super::{AntiEntropy, Ask};
 use crate::event::Record;
 use crate::id::{KeyspaceId, NodeId, OpId};
+use crate::message::exchange::Exchange;
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::target::Target;

@@ -11,13 +11,9 @@
 //!
 //! In: writes, outcomes, rescans. Out: records for the disk, sums. Absent: keys, tickets, peers.
 
-use super::leaf::{LeafRecord, Sum};
+use crate::leaf::{LeafRecord, Sum};
 use crate::ring::Slot;
-
-/// Leaves under one branch.
-pub(crate) const LEAVES: usize = 256;
-/// Branches under the root.
-pub(crate) const BRANCHES: usize = 256;
+use crate::stretch::{BRANCHES, LEAVES};
 
 /// One keyspace's tree.
 pub(crate) struct Tree {

@@ -1,8 +1,8 @@
 //! A tree against a model that knows every key, through random histories.
 
 use super::*;
-use crate::anti_entropy::leaf::{self, Share};
 use crate::event::Record;
+use crate::leaf::{self, Share};
 use crate::version::Digest;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::{BTreeMap, VecDeque};

@@ -4,17 +4,17 @@
 //! In: writes of objects and what became of them, pages of scans. Out: the records of leaves that go with
 //! the objects. Absent: what is compared with whom; see `exchange`.
 
-use super::leaf::{LeafRecord, Share, Sum};
-use super::shared::Stretch;
 use super::tree::{LeafWrite, Settled, Tree};
 use super::{AntiEntropy, Task};
 use crate::config::Config;
 use crate::event::{Durability, Effect, Notice, ScanPage, StorageFailure, WriteOp};
 use crate::id::KeyspaceId;
+use crate::leaf::{LeafRecord, Share, Sum};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::storage_key;
+use crate::stretch::Stretch;
 use crate::target::Target;
 use crate::turn::{PageSize, Timer, Turn};
 use crate::version::codec;

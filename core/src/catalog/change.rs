@@ -3,7 +3,7 @@
 //! In: fields. Out: the settings with them. Absent: whether the change may be made.
 
 use super::{DeleteSemantics, OnUnvalidated, Policy, Settings};
-use crate::event::Durability;
+use crate::record::Durability;
 use bytes::Bytes;
 
 /// A field that is None stays as it is.

@@ -8,9 +8,9 @@ use super::{
     PRINCIPALS_MAX, PluginEntry, PluginRef, Policy, Principal, Principals, Revision, Settings, TOKENS_MAX,
     Token, TokenHash,
 };
-use crate::event::Durability;
 use crate::id::{NodeId, PluginHash};
 use crate::plugin::World;
+use crate::record::Durability;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -3,8 +3,8 @@
 //! In: what operators say. Out: settings that can be, or the field that cannot. Absent: whether the cluster
 //! has a plugin, or enough members.
 
-use crate::event::Durability;
 use crate::id::PluginHash;
+use crate::record::Durability;
 use crate::version::Kind;
 use bytes::Bytes;
 

@@ -1,12 +1,12 @@
 //! Collection told as stories: what is deleted goes everywhere, and nothing brings it back.
 
 use super::CollectionView;
-use super::message::{Fate, FenceMessage, Subject};
 use super::walk::PAGE_RECORDS_MAX;
 use crate::catalog::{DeleteSemantics, Policy, Settings};
 use crate::event::{Effect, Effects, Event, Record};
 use crate::id::{NodeId, OpId, RequestId};
 use crate::message::Message;
+use crate::message::fence::{Fate, FenceMessage, Subject};
 use crate::node::Node;
 use crate::request::{Basis, Level, Operation, Outcome, Presence};
 use crate::storage_key;

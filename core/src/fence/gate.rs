@@ -6,10 +6,10 @@
 
 use super::grave::Sifted;
 use super::graves::Graves;
-use super::message::{FenceMessage, Subject};
 use crate::event::{Effect, Effects, Record};
 use crate::id::{KeyspaceId, OpId};
 use crate::message::Message;
+use crate::message::fence::{FenceMessage, Subject};
 use crate::storage_key;
 use crate::target::Target;
 use crate::version::{DotSet, KeyState, Stamp, codec};

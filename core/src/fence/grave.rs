@@ -3,9 +3,9 @@
 //! In: an agreed state, a state that comes in or is about to leave. Out: what of it is news. Pure.
 //! Absent: when a grave is dug and when it is forgotten (`graves`).
 
-use super::message::Fate;
 use crate::event::Record;
 use crate::id::{Dot, OpId};
+use crate::message::fence::Fate;
 use crate::version::{Departure, Digest, DotSet, Fragments, KeyState, Kind, Siblings};
 use std::sync::Arc;
 

@@ -4,12 +4,12 @@
 //! slots that were looked at. Absent: values; they are never read for this.
 
 use super::index::{Noted, Place};
-use super::message::{Fate, KEYS_MAX, Subject};
 use super::owner::Stage;
 use super::{Fence, Sight, Task, to_retire};
 use crate::catalog::KeyspaceEntry;
 use crate::event::{ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis};
+use crate::message::fence::{Fate, KEYS_MAX, Subject};
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::{PageSize, Turn};

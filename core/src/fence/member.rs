@@ -9,11 +9,11 @@
 //! In: an owner's messages. Out: answers, graves, keys that are no more. Absent: which keys.
 
 use super::grave::Grave;
-use super::message::{Fate, FenceMessage, KEYS_MAX, Subject};
 use super::{Ask, Behind, Fence, Sight, Task};
 use crate::catalog::KeyspaceEntry;
 use crate::event::{Durability, Effect, Record, StorageFailure};
 use crate::id::{ActorId, KeyspaceId, NodeId, OpId};
+use crate::message::fence::{Fate, FenceMessage, KEYS_MAX, Subject};
 use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::turn::Turn;

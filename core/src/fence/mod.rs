@@ -20,14 +20,13 @@ mod graves;
 mod index;
 mod look;
 mod member;
-mod message;
 mod owner;
 mod roll;
 mod seals;
 mod view;
 mod walk;
 
-pub use message::{Fate, FenceMessage, Subject};
+pub use crate::message::fence::{Fate, FenceMessage, Subject};
 pub use view::{CollectionProgress, CollectionView};
 
 use crate::config::Config;

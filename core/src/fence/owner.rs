@@ -12,9 +12,9 @@
 
 use super::index::Place;
 use super::look::Looking;
-use super::message::{Fate, FenceMessage, Subject};
 use super::{Fence, Sight};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::message::fence::{Fate, FenceMessage, Subject};
 use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::turn::Turn;

@@ -10,10 +10,9 @@
 //! Nothing hangs on it but length: an actor that a late message brings into a context after it left the list stays in that context, as
 //! one span. In: calls, pages of heads. Out: answers, a shorter list. Absent: retirement itself (`owner`), the pages (`walk`).
 
-use super::message::FenceMessage;
 use super::{Ask, Fence, Sight};
-use crate::boot::FORMER_ACTORS_MAX;
 use crate::id::{ActorId, Millis, NodeId, OpId};
+use crate::message::fence::FenceMessage;
 use crate::turn::Turn;
 use crate::version::KeyState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,6 +154,3 @@ impl Fence {
         }
     }
 }
-
-/// Actors of one call at most.
-pub(super) const ACTORS_MAX: usize = FORMER_ACTORS_MAX;

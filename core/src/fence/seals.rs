@@ -10,9 +10,9 @@
 //! costs a write and loses nothing. A seal that did not come about is tried again later and later. In: keys to look at, agreed
 //! keys. Out: the next step, writes. Absent: why a seal is needed (`version::seal`), what the write does (`coordinator/put/seal`).
 
-use super::message::{Fate, Subject};
 use super::{Ask, Fence, Sight, to_retire};
 use crate::id::{ActorId, Dot, KeyspaceId, Millis};
+use crate::message::fence::{Fate, Subject};
 use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::turn::Turn;

@@ -16,17 +16,7 @@
 //! In: heartbeats, own time. Out: a state. Absent: who says that a heartbeat came.
 
 use crate::id::Millis;
-
-/// What a node takes a member to be.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum MemberState {
-    /// There.
-    Up,
-    /// Late, or its link is down: ask others first.
-    Suspect,
-    /// Not there.
-    Down,
-}
+use crate::presence::MemberState;
 
 /// Spacings remembered of each member.
 const SPACINGS: usize = 64;

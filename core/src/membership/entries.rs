@@ -3,11 +3,11 @@
 //! In: a durable identity, another catalog, boots of members. Out: the own entry, told to the members; the record of the members.
 //! Absent: which entry is believed (`life`, `exchange`).
 
-use super::life::{Known, Remembered};
 use super::{Gossip, Membership, Peer, Task};
 use crate::catalog::CatalogDigest;
 use crate::event::{Durability, Effect, Record, WriteOp};
 use crate::id::{NodeId, PluginHash};
+use crate::life::{Known, Remembered};
 use crate::message::Message;
 use crate::storage_key;
 use crate::turn::Turn;

@@ -5,13 +5,13 @@
 //! itself (`join` judges what others know of this node). What is said of nodes that are no members
 //! is dropped. Absent: bytes (`gossip`), verdicts (`life`).
 
-use super::gossip::{Beat, Gossip};
-use super::life::{Entry, Verdict};
 use super::{Ask, Membership};
 use crate::catalog::CatalogDigest;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
+use crate::life::{Entry, Verdict};
 use crate::message::Message;
+use crate::message::gossip::{Beat, Gossip};
 use crate::moment::{Moment, Told};
 use crate::turn::Turn;
 use std::collections::BTreeMap;

@@ -12,7 +12,6 @@
 //! at all; the shell sets its data directory aside and starts anew with an empty one. In: what
 //! members know of this node. Out: the stage. Absent: what they make of its disk; setting aside.
 
-use super::life::Remembered;
 use super::own_disk::Words;
 use super::rivals::Rivals;
 use super::{Ask, Membership, Task};
@@ -20,8 +19,10 @@ use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::CatalogDigest;
 use crate::event::{Effect, Effects, Event, Notice, Record, StorageFailure};
 use crate::id::NodeId;
+use crate::life::Remembered;
 use crate::message::Message;
 use crate::mutant::Mutant;
+use crate::presence::RejoinReason;
 use crate::request::{Outcome, Problem};
 use crate::storage_key;
 use crate::turn::Turn;
@@ -29,15 +30,6 @@ use std::collections::BTreeSet;
 
 /// When a client that came too early should come back.
 const RETRY_AFTER_MS: u32 = 50;
-
-/// Why a node must go on with an empty disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RejoinReason {
-    /// Its disk is older than what left it, or was replaced by another.
-    OldDisk,
-    /// It was away for longer than the members wait.
-    Forgotten,
-}
 
 /// How far a node has come since its boot.
 pub(super) struct Stage {

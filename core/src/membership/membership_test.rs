@@ -196,7 +196,7 @@ fn what_a_new_disk_hears_of_former_ones_while_it_writes_who_it_is_is_kept_too() 
     node.enter_membership(cluster.now, &mut effects, |room, turn| room.bump_tick(turn));
     let disk = node.membership.identity().now().disk;
     // Fewer boots than this node's own: nothing else of it changes.
-    let mut life = crate::membership::life::tests::entry(77, 0, 5, 0).life;
+    let mut life = crate::life::tests::entry(77, 0, 5, 0).life;
     life.former_disks.clear();
     node.enter_membership(cluster.now, &mut effects, |room, turn| room.succeed(turn, &life));
     effects.into_iter().for_each(|effect| cluster.perform(0, effect));

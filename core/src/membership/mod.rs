@@ -17,10 +17,8 @@ pub(crate) mod detector;
 mod drain;
 mod entries;
 mod exchange;
-mod gossip;
 mod identity;
 mod join;
-mod life;
 mod own_disk;
 mod period;
 mod questions;
@@ -28,19 +26,18 @@ mod rivals;
 mod stamps;
 mod view;
 
+pub use crate::life::{Entry, Life};
+pub use crate::message::gossip::{Beat, Gossip};
+pub use crate::presence::{MemberState, RejoinReason, Rival, StandDown};
 pub use clocks::ClockOffset;
-pub use detector::MemberState;
-pub use gossip::{Beat, Gossip};
 pub(crate) use identity::Identity;
-pub use join::RejoinReason;
-pub use life::{Entry, Life};
-pub use rivals::{Rival, StandDown};
 pub use view::MemberView;
 
 use crate::catalog::{Catalog, CatalogDigest, Protocol};
 use crate::config::Config;
 use crate::event::{Record, StorageFailure};
 use crate::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
+use crate::life::ADDRESS_BYTES_MAX;
 use crate::moment::Told;
 use crate::mutant::Mutant;
 use crate::turn::{self, Owner, Tasks, Turn};
@@ -185,7 +182,7 @@ pub(crate) struct Counters {
 
 impl Membership {
     pub(crate) fn new(config: &Config, identity: crate::boot::Identity, session: u64) -> Membership {
-        let address = match config.address.len() <= life::ADDRESS_BYTES_MAX {
+        let address = match config.address.len() <= ADDRESS_BYTES_MAX {
             true => config.address.clone(),
             false => String::new(),
         };

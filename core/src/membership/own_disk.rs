@@ -17,13 +17,13 @@
 //! of this disk, or an identity above the other one. Absent: who is heard under a name (`rivals`).
 
 use super::Membership;
-use super::gossip::Beat;
-use super::join::RejoinReason;
-use super::life::{Entry, Life};
 use crate::catalog::Catalog;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
+use crate::life::{Entry, Life};
+use crate::message::gossip::Beat;
 use crate::mutant::Mutant;
+use crate::presence::RejoinReason;
 use crate::turn::Turn;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -15,17 +15,16 @@
 //! disk is older (`life`, `join`).
 
 use super::detector::Patience;
-use super::gossip::Gossip;
-use super::life::{ADDRESS_BYTES_MAX, Entry};
 use super::{MemberState, Membership, Peer};
 use crate::catalog::Protocol;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
+use crate::life::Entry;
 use crate::message::Message;
+use crate::message::gossip::Gossip;
 use crate::mutant::Mutant;
+use crate::presence::{Rival, StandDown};
 use crate::turn::Turn;
-use crate::wire::{Malformed, Reader, Writer};
-use bytes::{BufMut, BytesMut};
 use std::collections::BTreeMap;
 
 /// How long a member's word that another process is heard counts: longer than a pause between two attempts to link …
@@ -39,33 +38,11 @@ const PATIENCE_ONCE_SERVED_MS: u64 = 7_000;
 /// A heartbeat of a process whose link is down, passed on by others, proves nothing until so many periods after that.
 const PASSED_ON_PERIODS: u64 = 4;
 
-/// The process that is heard under a name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rival {
-    /// Drawn when it started.
-    pub session: u64,
-    /// Where it says that peers find it.
-    pub address: String,
-    /// Its latest heartbeat that was heard …
-    pub beat: u64,
-    /// … and how long ago.
-    pub heard_ms_ago: u64,
-}
-
 /// Who had a name until another process came under it.
 pub(super) struct Displaced {
     entry: Entry,
     /// Until then it may come back, in own time: it has been silent for less than the detector takes.
     until_ms: u64,
-}
-
-/// Why a process must end, and leave its disk as it is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StandDown {
-    /// Who goes on.
-    pub rival: Rival,
-    /// Whether this process had served, and was succeeded while it stood still.
-    pub had_served: bool,
 }
 
 /// What members have said of other processes of this node's name.
@@ -100,25 +77,6 @@ impl Rivals {
         let words = self.words.values().filter(|word| is_recent(word.at_ms));
         let tells_of_life = |word: &&Word| word.beat_ms.is_some_and(is_recent);
         (words.clone().count(), words.filter(tells_of_life).count())
-    }
-}
-
-impl Rival {
-    pub(super) fn put(&self, b: &mut BytesMut) {
-        b.put_u64(self.session);
-        b.varint(self.beat);
-        b.varint(self.heard_ms_ago);
-        b.bytes(self.address.as_bytes());
-    }
-
-    pub(super) fn read(r: &mut Reader) -> Result<Rival, Malformed> {
-        let session = r.u64("session")?;
-        let (beat, heard_ms_ago) = (r.varint("beat")?, r.varint("heard")?);
-        let address = r.string("address")?;
-        if address.len() > ADDRESS_BYTES_MAX {
-            return Err(Malformed("address"));
-        }
-        Ok(Rival { session, address, beat, heard_ms_ago })
     }
 }
 

@@ -3,9 +3,9 @@
 
 use super::Membership;
 use super::clocks::ClockOffset;
-use super::detector::MemberState;
 use crate::config::Config;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
+use crate::presence::MemberState;
 
 /// A member, as this node takes it to be.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,11 +1,11 @@
 //! Whose word counts (R16): a majority's, that of a peer that was judged, and of two processes of one name the one that is heard.
 
-use super::rivals::Rival;
 use super::*;
 use crate::catalog::{Policy, Protocol};
 use crate::event::{Effect, Effects, Event};
 use crate::id::OpId;
 use crate::message::Message;
+use crate::presence::Rival;
 use crate::request::{Basis, Level};
 use crate::storage_key;
 use crate::story::*;

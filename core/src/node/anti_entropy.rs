@@ -68,7 +68,7 @@ impl Node {
     }
 
     /// What this node's tree says of a slot; None if it does not know at this moment. For checks.
-    pub fn leaf(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::anti_entropy::leaf::Sum> {
+    pub fn leaf(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::leaf::Sum> {
         self.anti_entropy.leaf(keyspace, slot)
     }
 }

@@ -9,10 +9,10 @@
 
 use super::Node;
 use crate::anti_entropy::TreeWrite;
-use crate::anti_entropy::leaf::LeafRecord;
 use crate::event::{Durability, Effect, Effects, WriteOp};
 use crate::handoff::report_damaged;
 use crate::id::Millis;
+use crate::leaf::LeafRecord;
 use crate::placement::Placement;
 use crate::scrub::{Ask, Scrub, ScrubView};
 use crate::storage_key;

@@ -12,9 +12,7 @@
 //! snapshot. What only stand-ins hold is not found. In: questions, records of replicas. Out: pages of states. Absent: what a reader is shown
 //! (`coordinator::scan`).
 
-mod pages;
-
-pub use pages::{Pages, Range};
+pub use crate::message::pages::{Pages, Range};
 
 use crate::catalog::KeyspaceEntry;
 use crate::event::{Record, ScanPage, StorageFailure};

@@ -7,12 +7,12 @@
 //! In: keys with the asker's digests, pages of own heads. Out: those that differ, fetches, notices. Absent: the
 //! replacement (`replace`).
 
-use super::message::{Check, KeyContent};
 use super::replace::Reason;
 use super::{SERVED_MAX, Scrub, Task};
 use crate::event::{Effect, Notice, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId};
 use crate::message::Message;
+use crate::message::scrub::{Check, KeyContent};
 use crate::placement::Placement;
 use crate::storage_key;
 use crate::target::Target;

@@ -19,7 +19,6 @@ mod compare;
 #[cfg(test)]
 mod door_test;
 mod evidence;
-mod message;
 mod page;
 mod progress;
 mod ranges;
@@ -28,8 +27,8 @@ mod replace;
 #[cfg(test)]
 mod scrub_test;
 
+pub use crate::message::scrub::{Check, Found, KeyContent};
 pub use evidence::{Evidence, Loss};
-pub use message::{Check, Found, KeyContent};
 
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};

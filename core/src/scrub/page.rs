@@ -3,12 +3,12 @@
 //! In: pages of the walk. Out: what does not match, ranges that could not be read, and for each peer the keys that
 //! it is to compare. Absent: what comes of those; see `compare`, `replace`, `refill`.
 
-use super::message::{Check, KEYS_MAX, KeyContent};
 use super::replace::Reason;
 use super::{RETRY_MS, Scrub, Task, pace_ms};
 use crate::event::{ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId};
 use crate::message::Message;
+use crate::message::scrub::{Check, KEYS_MAX, KeyContent};
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::storage_key;

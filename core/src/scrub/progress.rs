@@ -7,8 +7,8 @@
 //!
 //! In: what peers told. Out: the next question. Absent: messages, records and writes, see `refill`.
 
-use super::message::KEYS_MAX;
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::message::scrub::KEYS_MAX;
 use crate::version::Digest;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};

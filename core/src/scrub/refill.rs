@@ -25,13 +25,13 @@
 //! node's own records (`own`); which bytes are damaged, which is storage's.
 
 use super::evidence::Loss;
-use super::message::Found;
 use super::progress::{Refill, Section};
 use super::replace::fetch_range;
 use super::{Ask, Scrub, Task, Then, look_ms};
 use crate::budget::KEY_COST_BYTES;
 use crate::event::{Effect, Notice, Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
+use crate::message::scrub::Found;
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Slot;

@@ -4,11 +4,11 @@
 //! Absent: whole ranges (`refill`) and which content wins (`compare`).
 
 use super::evidence::Evidence;
-use super::message::{Check, Found};
 use super::{Ask, SERVED_MAX, Scrub, Task};
 use crate::event::{Effect, Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::message::Message;
+use crate::message::scrub::{Check, Found};
 use crate::placement::Placement;
 use crate::storage_key;
 use crate::target::Target;

@@ -251,7 +251,7 @@ fn damaged_leaves_turn_stale_and_their_range_is_given_up() {
     cluster.run();
     (0..5).for_each(|_| cluster.pass(1_000));
     assert_eq!(cluster.damage[0], []);
-    let record = crate::anti_entropy::leaf::LeafRecord::decode(&cluster.disks[0][&leaf]).unwrap();
+    let record = crate::leaf::LeafRecord::decode(&cluster.disks[0][&leaf]).unwrap();
     assert!(record.stale || cluster.nodes[0].leaf(keyspace, slot).is_some());
 }
 

@@ -5,7 +5,7 @@
 
 use super::{Owner, PageSize, Turn};
 use crate::id::Ticket;
-use crate::scan::Range;
+use crate::message::pages::Range;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 

@@ -21,8 +21,8 @@ use super::{
     Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, Siblings, Stamp,
     Standing, Version,
 };
-use crate::event::Record;
 use crate::id::{ActorId, Dot, Millis, PluginHash, RequestId};
+use crate::record::Record;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 

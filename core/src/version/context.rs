@@ -12,9 +12,7 @@
 
 use super::fill::squeezed;
 use super::{DotSet, KeyState, Kind, Span, Stamp};
-use crate::catalog::{Basics, ContextKey};
 use crate::id::{ActorId, KeyspaceId};
-use crate::request::Problem;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -67,20 +65,11 @@ impl Context {
     }
 }
 
-impl ContextKey {
-    /// The one that a cluster has before it has any of its own.
-    pub fn of_secret(cluster_secret: &[u8]) -> ContextKey {
-        ContextKey { id: 0, secret: blake3::derive_key("merganser 2026-11 context seal v1", cluster_secret) }
-    }
-
-    /// What it keys seals with, in the cluster of this name.
-    fn seal_key(&self, cluster: &str) -> [u8; 32] {
-        if self.id == 0 {
-            return self.secret;
-        }
-        let material = [&self.secret[..], cluster.as_bytes()].concat();
-        blake3::derive_key("merganser 2026-12 context seal v2", &material)
-    }
+/// Why a token does not open.
+pub(crate) enum BadToken {
+    TooLong,
+    Malformed,
+    Forged,
 }
 
 /// Makes and opens tokens of one cluster.
@@ -93,21 +82,10 @@ pub struct Sealer {
 }
 
 impl Sealer {
-    /// With these keys, the newest first; the oldest of them seals, until all members know the newest.
-    ///
-    /// Panics if there is none.
-    pub fn new(keys: &[ContextKey], cluster: &str) -> Sealer {
+    /// With these keys and their ids, the newest first.
+    pub(crate) fn with_keys(keys: Vec<(u32, [u8; 32])>) -> Sealer {
         assert!(!keys.is_empty(), "nothing could be sealed");
-        let keys: Vec<_> = keys.iter().map(|key| (key.id, key.seal_key(cluster))).collect();
         Sealer { used: keys.len() - 1, keys }
-    }
-
-    /// With the keys that a catalog says, or else with the one that follows from the cluster's secret.
-    pub fn of(basics: Option<&Basics>, cluster: &str, cluster_secret: &[u8]) -> Sealer {
-        match basics {
-            Some(basics) => Sealer::new(&basics.context_keys, cluster),
-            None => Sealer::new(&[ContextKey::of_secret(cluster_secret)], cluster),
-        }
     }
 
     /// Takes another's keys, where they are others.
@@ -151,15 +129,16 @@ impl Sealer {
     }
 
     /// What the token says, if it is one of this key.
-    pub fn open(&self, keyspace: KeyspaceId, key: &[u8], token: &Bytes) -> Result<Context, Problem> {
+    pub(crate) fn unseal(
+        &self,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        token: &Bytes,
+    ) -> Result<Context, BadToken> {
         if token.len() > CONTEXT_BYTES_MAX {
-            return Err(Problem::TooLarge {
-                what: "context",
-                size_bytes: token.len() as u64,
-                limit_bytes: CONTEXT_BYTES_MAX as u64,
-            });
+            return Err(BadToken::TooLong);
         }
-        let malformed = |_| Problem::InvalidContext { forged: false };
+        let malformed = |_| BadToken::Malformed;
         let end = token.len().checked_sub(SEAL_BYTES).ok_or(Malformed("context")).map_err(malformed)?;
         let body = token.slice(..end);
         let mut seal = [0; SEAL_BYTES];
@@ -170,7 +149,7 @@ impl Sealer {
         let seal_key = self.keys.iter().find(|(known, _)| u64::from(*known) == id).map(|(_, key)| key);
         // blake3::Hash compares in constant time; pad both to its length.
         if seal_key.is_none_or(|seal_key| padded(mac(seal_key, keyspace, key, &body)) != padded(seal)) {
-            return Err(Problem::InvalidContext { forged: true });
+            return Err(BadToken::Forged);
         }
         read_context(reader).map_err(malformed)
     }
@@ -268,7 +247,9 @@ pub(crate) fn read_stamp(reader: &mut Reader) -> Result<Stamp, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalog::ContextKey;
     use crate::id::Dot;
+    use crate::request::Problem;
     use crate::version::{Content, Siblings, Version};
 
     fn context(actors: u64) -> Context {

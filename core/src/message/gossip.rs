@@ -10,13 +10,13 @@
 //! entry travels only to those who lack it. Heartbeats are part of the digest. `News` also goes out
 //! unasked when a member's own entry changes in what others wait for. All of them may be lost,
 //! repeated, reordered. In: bytes of a peer, bounded before anything is allocated. Out: typed
-//! messages. Absent: what is believed (`exchange`).
+//! messages. Absent: what is believed (`membership`).
 
-use super::life::{self, Entry};
-use super::rivals::Rival;
 use crate::catalog::CatalogDigest;
 use crate::id::{Millis, NodeId};
+use crate::life::{self, Entry};
 use crate::moment::Moment;
+use crate::presence::Rival;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 
@@ -213,7 +213,7 @@ fn read_news(r: &mut Reader) -> Result<Vec<Entry>, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::life::tests::{entry, shortest};
+    use crate::life::tests::{entry, shortest};
     use bytes::Bytes;
 
     fn all() -> Vec<Gossip> {

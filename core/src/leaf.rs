@@ -13,7 +13,7 @@
 //!
 //! In: states, records. Out: sums, records. Absent: when a leaf is written or read; see `upkeep`.
 
-use crate::event::Record;
+use crate::record::Record;
 use crate::version::{Digest, KeyState};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};

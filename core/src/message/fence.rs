@@ -14,10 +14,9 @@
 //! Every message is safe to lose, to receive twice and late. In: bytes of a peer, never trusted.
 //! Out: typed messages. Absent: what they lead to.
 
-use super::roll::ACTORS_MAX;
-use crate::boot::words;
-use crate::event::Record;
+use crate::boot::{FORMER_ACTORS_MAX, words};
 use crate::id::{ActorId, KeyspaceId, NodeId, OpId};
+use crate::record::Record;
 use crate::version::codec;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -213,7 +212,7 @@ fn put_actors(b: &mut BytesMut, actors: &[ActorId]) {
 }
 
 fn read_actors(r: &mut Reader) -> Result<Vec<ActorId>, Malformed> {
-    Ok(words(r, ACTORS_MAX, "actors")?.into_iter().map(ActorId).collect())
+    Ok(words(r, FORMER_ACTORS_MAX, "actors")?.into_iter().map(ActorId).collect())
 }
 
 fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {

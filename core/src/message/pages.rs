@@ -2,8 +2,8 @@
 //!
 //! In: bytes of a peer, never trusted. Out: messages. Absent: what the records come to.
 
-use crate::event::Record;
 use crate::id::OpId;
+use crate::record::Record;
 use crate::version::codec::{put_record, read_record};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};

@@ -3,7 +3,7 @@
 //! Only a member itself makes an [`Entry`]; others pass it on. Entries of one member are ordered by
 //! (boots, revision). A *session* is random for each boot, so that two boots that count alike, the
 //! second from an image of the disk before the first, are told apart. In: what was known, what came.
-//! Out: verdicts; bytes. Absent: who is told (`exchange`), what the node does about itself (`join`).
+//! Out: verdicts; bytes. Absent: who is told and what the node does about itself (`membership`).
 
 use crate::boot::{self, FORMER_ACTORS_MAX, FORMER_DISKS_MAX};
 use crate::catalog::CatalogDigest;

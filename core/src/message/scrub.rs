@@ -9,14 +9,14 @@
 //! Every message is safe to lose, repeat and reorder. In: bytes of a peer, never trusted. Out: typed messages, every
 //! list bounded. Absent: what they lead to.
 
-use crate::event::Record;
 use crate::id::{KeyspaceId, OpId};
+use crate::record::Record;
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Keys or records in one message.
-pub(super) const KEYS_MAX: usize = 1024;
+pub(crate) const KEYS_MAX: usize = 1024;
 
 /// A key and what one replica holds of it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,20 +14,19 @@
 //! is answered all the same, an answer that finds nobody is dropped. In: bytes of a peer, never trusted. Out: typed messages,
 //! every list bounded. Absent: what they lead to; see `round` (the asker) and `answer`.
 
-use super::leaf::Sum;
-use super::shared::Stretch;
-use super::tree::{BRANCHES, LEAVES};
-use crate::event::Record;
 use crate::id::{KeyspaceId, OpId};
+use crate::leaf::Sum;
+use crate::record::Record;
 use crate::ring::Slot;
+use crate::stretch::{BRANCHES, LEAVES, Stretch};
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Keys in one message.
-pub(super) const KEYS_MAX: usize = if cfg!(test) { 16 } else { 1024 };
+pub(crate) const KEYS_MAX: usize = if cfg!(test) { 16 } else { 1024 };
 /// Bytes of heads or states in one message, but for a single one that is larger.
-pub(super) const BYTES_MAX: usize = 256 << 10;
+pub(crate) const BYTES_MAX: usize = 256 << 10;
 
 /// One message of an exchange.
 #[derive(Clone, Debug, PartialEq)]
@@ -147,16 +146,16 @@ pub struct Sums(Box<[Option<u64>; 256]>);
 
 impl Sums {
     /// All alike.
-    pub(super) fn new() -> Sums {
+    pub(crate) fn new() -> Sums {
         Sums(Box::new([Some(0); 256]))
     }
 
-    pub(super) fn set(&mut self, index: u8, sum: Option<Sum>) {
+    pub(crate) fn set(&mut self, index: u8, sum: Option<Sum>) {
         self.0[usize::from(index)] = sum.map(|sum| sum.0 as u64);
     }
 
     /// Whether both are known and equal.
-    pub(super) fn is_same(&self, other: &Sums, index: u8) -> bool {
+    pub(crate) fn is_same(&self, other: &Sums, index: u8) -> bool {
         let (mine, theirs) = (self.0[usize::from(index)], other.0[usize::from(index)]);
         mine.is_some() && mine == theirs
     }
