@@ -37,7 +37,7 @@ mod proposal;
 mod wish;
 
 use modules::{Loading, module_op};
-use operators::Wait;
+use operators::WaitingOperator;
 use promise::{Promises, StoredFor};
 use proposal::Proposal;
 
@@ -68,7 +68,7 @@ pub(crate) struct Keyspaces {
     built_in_compiled: bool,
     ready: BTreeSet<PluginHash>,
     loading: BTreeMap<PluginHash, Loading>,
-    waits: Vec<Wait>,
+    waits: Vec<WaitingOperator>,
     /// Changes that this node carries to the members.
     proposals: BTreeMap<OpId, Proposal>,
     /// What this node has promised to whom.
@@ -319,6 +319,10 @@ impl Keyspaces {
     /// Members may have said that they know and hold more: modules that are missing here are asked
     /// for again, and operators who wait are told.
     pub(crate) fn members_are_ready(&mut self, turn: &mut Turn, membership: &Membership) {
+        debug_assert!(
+            self.agrees(membership, turn.config.node),
+            "gossip tells of the catalog that holds here"
+        );
         let loading = self.loading.iter();
         let missing: Vec<PluginHash> =
             loading.filter(|(_, loading)| !loading.local).map(|(hash, _)| *hash).collect();
@@ -350,6 +354,8 @@ impl Keyspaces {
 
 #[cfg(test)]
 mod basics_test;
+#[cfg(test)]
+mod door_test;
 #[cfg(test)]
 mod dropping_test;
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Only a member itself makes an [`Entry`]; others pass it on. Entries of one member are ordered by
 //! (boots, revision). A *session* is random for each boot, so that two boots that count alike, the
 //! second from an image of the disk before the first, are told apart. In: what was known, what came.
-//! Out: verdicts; bytes. Absent: who is told and what the node does about itself (`membership`).
+//! Out: how new an entry is; bytes. Absent: who is told and what the node does about itself (`membership`).
 
 use crate::boot::{self, FORMER_ACTORS_MAX, FORMER_DISKS_MAX};
 use crate::catalog::CatalogDigest;
@@ -56,7 +56,7 @@ pub struct Entry {
 
 /// What an entry is, next to the one that is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Novelty {
     /// The same, or older: a message that was late. Or of a disk that does not name the known one as its forerunner: the
     /// member must first hear whom it follows (R17).
     Stale,
@@ -75,22 +75,22 @@ impl Entry {
     pub(crate) const BYTES_MIN: usize = 55;
 
     /// Judges an entry of the same member against this one, which is known.
-    pub(crate) fn judge(&self, theirs: &Entry) -> Verdict {
+    pub(crate) fn judge(&self, theirs: &Entry) -> Novelty {
         let (mine, new) = (&self.life, &theirs.life);
         if mine.session == new.session {
             let newer = (new.boots, theirs.revision) > (mine.boots, self.revision);
-            return if newer { Verdict::Newer } else { Verdict::Stale };
+            return if newer { Novelty::Newer } else { Novelty::Stale };
         }
         // An entry of an earlier boot may just be late; the member itself judges what it is.
         if new.boots < mine.boots {
-            return Verdict::Stale;
+            return Novelty::Stale;
         }
         match (new.disk == mine.disk, new.boots > mine.boots) {
-            (true, true) if new.tick >= mine.tick => Verdict::Rebooted,
-            (true, _) => Verdict::OldDisk,
-            (false, true) if new.former_disks.contains(&mine.disk) => Verdict::EmptyDisk,
-            (false, _) if mine.former_disks.contains(&new.disk) => Verdict::OldDisk,
-            (false, _) => Verdict::Stale,
+            (true, true) if new.tick >= mine.tick => Novelty::Rebooted,
+            (true, _) => Novelty::OldDisk,
+            (false, true) if new.former_disks.contains(&mine.disk) => Novelty::EmptyDisk,
+            (false, _) if mine.former_disks.contains(&new.disk) => Novelty::OldDisk,
+            (false, _) => Novelty::Stale,
         }
     }
 
@@ -153,7 +153,7 @@ impl Life {
 
 /// What a node keeps of another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Known {
+pub(crate) struct KeptMember {
     /// What it said last.
     pub(crate) entry: Entry,
     /// For how long it has been down.
@@ -166,7 +166,7 @@ pub(crate) struct Known {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Remembered {
     /// Each by its id.
-    pub(crate) members: BTreeMap<NodeId, Known>,
+    pub(crate) members: BTreeMap<NodeId, KeptMember>,
     /// No register on this disk has a higher stamp, in milliseconds.
     pub(crate) stamped_ms: u64,
 }
@@ -176,7 +176,7 @@ impl Remembered {
         let mut b = BytesMut::new();
         b.put_u8(FORMAT);
         b.varint(self.members.len() as u64);
-        for Known { entry, down_ms, unfilled_ms } in self.members.values() {
+        for KeptMember { entry, down_ms, unfilled_ms } in self.members.values() {
             entry.put(&mut b);
             b.varint(*down_ms);
             b.varint(*unfilled_ms);
@@ -194,7 +194,7 @@ impl Remembered {
         for _ in 0..count(&mut r, Entry::BYTES_MIN)? {
             let entry = Entry::read(&mut r)?;
             let (down_ms, unfilled_ms) = (r.varint("down")?, r.varint("unfilled")?);
-            remembered.members.insert(entry.node, Known { entry, down_ms, unfilled_ms });
+            remembered.members.insert(entry.node, KeptMember { entry, down_ms, unfilled_ms });
         }
         remembered.stamped_ms = r.varint("stamped")?;
         r.end("members")?;
@@ -244,35 +244,38 @@ pub(crate) mod tests {
             new
         };
         let cases = [
-            (entry(1, 10, 100, 50), Verdict::Stale, "the same"),
-            (Entry { revision: 3, ..entry(1, 10, 100, 51) }, Verdict::Newer, "a change within a boot"),
-            (Entry { revision: 1, ..entry(1, 10, 100, 50) }, Verdict::Stale, "a change that was late"),
-            (entry(1, 11, 100, 50), Verdict::Newer, "counts on from the boots of a former disk"),
-            (entry(1, 11, 101, 50), Verdict::Rebooted, "another boot"),
-            (entry(1, 9, 99, 50), Verdict::Stale, "an earlier boot, late"),
-            (entry(1, 10, 101, 50), Verdict::OldDisk, "two boots that count alike"),
-            (entry(1, 11, 101, 49), Verdict::OldDisk, "an image from before the last tick"),
-            (follows(2, 11, 1), Verdict::EmptyDisk, "a new disk that follows the known one"),
-            (entry(2, 11, 101, 0), Verdict::Stale, "a new disk that has not heard of the known one"),
-            (entry(2, 1, 101, 0), Verdict::Stale, "a new disk that has not heard of its boots"),
-            (entry(9, 12, 101, 0), Verdict::OldDisk, "a disk that was replaced"),
+            (entry(1, 10, 100, 50), Novelty::Stale, "the same"),
+            (Entry { revision: 3, ..entry(1, 10, 100, 51) }, Novelty::Newer, "a change within a boot"),
+            (Entry { revision: 1, ..entry(1, 10, 100, 50) }, Novelty::Stale, "a change that was late"),
+            (entry(1, 11, 100, 50), Novelty::Newer, "counts on from the boots of a former disk"),
+            (entry(1, 11, 101, 50), Novelty::Rebooted, "another boot"),
+            (entry(1, 9, 99, 50), Novelty::Stale, "an earlier boot, late"),
+            (entry(1, 10, 101, 50), Novelty::OldDisk, "two boots that count alike"),
+            (entry(1, 11, 101, 49), Novelty::OldDisk, "an image from before the last tick"),
+            (follows(2, 11, 1), Novelty::EmptyDisk, "a new disk that follows the known one"),
+            (entry(2, 11, 101, 0), Novelty::Stale, "a new disk that has not heard of the known one"),
+            (entry(2, 1, 101, 0), Novelty::Stale, "a new disk that has not heard of its boots"),
+            (entry(9, 12, 101, 0), Novelty::OldDisk, "a disk that was replaced"),
             (
                 follows(9, 11, 1),
-                Verdict::EmptyDisk,
+                Novelty::EmptyDisk,
                 "a disk that was replaced for a while, and outlived that",
             ),
-            (follows(9, 10, 1), Verdict::OldDisk, "the same before it has counted on"),
+            (follows(9, 10, 1), Novelty::OldDisk, "the same before it has counted on"),
         ];
-        for (new, verdict, what) in cases {
-            assert_eq!(known.judge(&new), verdict, "{what}");
+        for (new, novelty, what) in cases {
+            assert_eq!(known.judge(&new), novelty, "{what}");
         }
     }
 
     #[test]
     fn what_is_remembered_comes_back_and_truncated_records_are_refused() {
         let remembered = Remembered {
-            members: [(NodeId(4), Known { entry: entry(1, 2, 3, 4), down_ms: 77, unfilled_ms: 1 << 30 })]
-                .into(),
+            members: [(
+                NodeId(4),
+                KeptMember { entry: entry(1, 2, 3, 4), down_ms: 77, unfilled_ms: 1 << 30 },
+            )]
+            .into(),
             stamped_ms: 1 << 40,
         };
         let bytes = remembered.encode();
@@ -287,7 +290,7 @@ pub(crate) mod tests {
         let mut b = BytesMut::new();
         shortest().put(&mut b);
         assert_eq!(b.len(), Entry::BYTES_MIN);
-        let members = [(NodeId(4), Known { entry: shortest(), down_ms: 0, unfilled_ms: 0 })].into();
+        let members = [(NodeId(4), KeptMember { entry: shortest(), down_ms: 0, unfilled_ms: 0 })].into();
         let remembered = Remembered { members, ..Remembered::default() };
         assert_eq!(Remembered::decode(remembered.encode()), Ok(remembered));
     }

@@ -91,6 +91,7 @@ fn sets(ring: &Ring, own: NodeId, n: usize) -> BTreeMap<NodeId, Arc<SlotSet>> {
 mod tests {
     use super::*;
     use crate::ring::RingNode;
+    use crate::stretch::STRETCH_SLOTS_MAX;
 
     #[test]
     fn a_stretch_grows_by_its_next_slot_only_and_not_for_ever() {

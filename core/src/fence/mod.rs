@@ -33,7 +33,7 @@ use crate::config::Config;
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::handoff::Hints;
 use crate::id::{ActorId, KeyspaceId, Millis, NodeId, Ticket};
-use crate::membership::{Identity, Membership};
+use crate::membership::{Membership, RunningIdentity};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Ring;
@@ -61,7 +61,7 @@ pub(crate) struct Sight<'a> {
     pub(crate) config: &'a Config,
     pub(crate) place: Placement<'a>,
     pub(crate) membership: &'a Membership,
-    pub(crate) identity: &'a Identity,
+    pub(crate) identity: &'a RunningIdentity,
     pub(crate) hints: &'a Hints,
     pub(crate) writes: &'a dyn Writes,
 }

@@ -22,14 +22,14 @@ const KEEP_MS_MAX: u64 = 365 * 24 * 3_600_000;
 const WAITS_MAX: usize = 256;
 
 /// An operator who waits for the other nodes.
-pub(super) struct Wait {
+pub(super) struct WaitingOperator {
     ticket: ClientTicket,
     until: Millis,
-    what: What,
+    what: Awaited,
 }
 
 /// What everybody is to be ready for.
-pub(super) enum What {
+pub(super) enum Awaited {
     /// A keyspace as a majority has stored it for this operator.
     Keyspace(Box<KeyspaceEntry>),
     /// A module.
@@ -142,7 +142,7 @@ impl Keyspaces {
         let is_latest = name.is_empty() || self.plugin(&name).is_ok_and(means_it);
         if is_named && is_latest && self.ready.contains(&hash) {
             // The same bytes under the same name: done before.
-            return self.wait(turn, membership, ticket, What::Plugin(hash));
+            return self.wait(turn, membership, ticket, Awaited::Plugin(hash));
         }
         if let Err(problem) = self.check_room(hash, module.len() as u64) {
             return turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
@@ -159,9 +159,9 @@ impl Keyspaces {
         turn: &mut Turn,
         membership: &Membership,
         ticket: ClientTicket,
-        what: What,
+        what: Awaited,
     ) {
-        self.waits.push(Wait { ticket, until: turn.now.after(READY_PATIENCE_MS), what });
+        self.waits.push(WaitingOperator { ticket, until: turn.now.after(READY_PATIENCE_MS), what });
         if self.waits.len() > WAITS_MAX
             && let Some(first) = self.waits.first_mut()
         {
@@ -174,24 +174,24 @@ impl Keyspaces {
     pub(super) fn end_waits(&mut self, turn: &mut Turn, membership: &Membership) {
         for wait in std::mem::take(&mut self.waits) {
             let reply = match &wait.what {
-                What::Plugin(hash) => match self.plugin_of_hash(*hash).cloned() {
+                Awaited::Plugin(hash) => match self.plugin_of_hash(*hash).cloned() {
                     Some(entry) => {
                         Ok(AdminReply::Plugins(vec![self.plugin_view(turn.config, membership, entry)]))
                     }
                     None => Err(("plugin", hash.to_string())),
                 },
                 // As it was agreed, whatever others have changed since: that is what this operator asked for.
-                What::Keyspace(entry) => Ok(AdminReply::Keyspaces(vec![self.keyspace_view(
+                Awaited::Keyspace(entry) => Ok(AdminReply::Keyspaces(vec![self.keyspace_view(
                     turn.config,
                     membership,
                     KeyspaceEntry::clone(entry),
                 )])),
-                What::Principals(principals) => Ok(AdminReply::Principals(self.principals_view(
+                Awaited::Principals(principals) => Ok(AdminReply::Principals(self.principals_view(
                     turn.config,
                     membership,
                     Some(principals.clone()),
                 ))),
-                What::Basics(basics) => {
+                Awaited::Basics(basics) => {
                     Ok(AdminReply::Basics(self.basics_view(turn.config, membership, basics)))
                 }
             };

@@ -81,8 +81,11 @@ fn through_a_node_that_has_not_heard_of_principals_nobody_changes_anything() {
         let mut cluster = Cluster::new(3);
         assert!(is_done(&ask(&mut cluster, 0, add("ada", &["read:*"]))));
         // As it is on a new disk, before the first gossip.
-        cluster.nodes[2].keyspaces.catalog.principals = None;
-        cluster.nodes[2].keyspaces.index();
+        cluster.nodes[2].enter_keyspaces(cluster.now, &mut Vec::new(), |room, turn, membership| {
+            room.catalog.principals = None;
+            room.index();
+            room.own_catalog_changed(turn, membership);
+        });
         send(&mut cluster, 2, request);
         let replies = replies(&mut cluster);
         assert!(!replies.iter().any(is_done), "{replies:?}");

@@ -202,9 +202,13 @@ impl Keyspaces {
     ) -> bool {
         let now_ms = membership.running_ms();
         let promise = self.promises.given.remove(&(of, op));
-        if promise.is_none_or(|promise| promise.until_ms <= now_ms) {
+        if promise.as_ref().is_none_or(|promise| promise.until_ms <= now_ms) {
             return false;
         }
+        debug_assert!(
+            promise.is_some_and(|promise| !self.promises.is_in_the_way((of, op), &promise.claims)),
+            "R18: no promise against this one was given while it stood"
+        );
         self.catalog.join(entries);
         self.catalog_changed(turn, membership, Some(StoredFor { node: of, op }));
         true

@@ -11,7 +11,7 @@
 //! member promises (`promise`).
 
 use super::Keyspaces;
-use super::operators::What;
+use super::operators::Awaited;
 use super::wish::{Plan, Wish};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::{Catalog, Revision};
@@ -136,6 +136,7 @@ impl Keyspaces {
         if peers.len() + 1 < turn.config.majority() {
             return failed(turn, proposal.ticket, no_majority(turn.config, peers.len() + 1));
         }
+        debug_assert!(matches!(proposal.phase, Phase::Pausing), "a change has one attempt at a time");
         proposal.attempts += 1;
         let (counter, claims) = (revision.counter, plan.claims.clone());
         proposal.phase = Phase::Holding { plan, revision, held: BTreeSet::new(), refused: BTreeSet::new() };
@@ -226,6 +227,8 @@ impl Keyspaces {
                 if held.len() < needed {
                     return;
                 }
+                assert!(held.len() >= majority, "R18: nothing is stored before a majority has promised");
+                debug_assert!(held.contains(&turn.config.node), "R18: the node that asks has promised first");
                 let (entries, held) = (plan.clone().at(*revision), std::mem::take(held));
                 proposal.phase = Phase::Storing {
                     entries: entries.clone(),
@@ -331,6 +334,10 @@ impl Keyspaces {
             refused.insert(from)
         };
         if stored.len() >= majority {
+            assert!(
+                stored.iter().all(|node| turn.config.is_member(*node)),
+                "R18: only members make a majority"
+            );
             let (ticket, entries) = (proposal.ticket, std::mem::take(entries));
             self.take_back(turn, membership, op);
             self.agreed(turn, membership, ticket, &entries);
@@ -342,6 +349,7 @@ impl Keyspaces {
     fn leave_uncertain(&mut self, turn: &mut Turn, membership: &Membership, op: OpId) {
         let Some(proposal) = self.take_back(turn, membership, op) else { return };
         let Phase::Storing { stored, .. } = proposal.phase else { return };
+        assert!(stored.len() < turn.config.majority(), "R18: what a majority has stored is not uncertain");
         let (stored, members) = (stored.len() as u32, turn.config.members.len() as u32);
         let problem = AdminProblem::Uncertain { name: name_of(&proposal.wish), stored, members };
         failed(turn, proposal.ticket, problem);
@@ -350,6 +358,7 @@ impl Keyspaces {
     /// A change is due: its pause is over, or nobody has answered for long.
     pub(crate) fn proposal_due(&mut self, turn: &mut Turn, membership: &mut Membership, op: OpId) {
         let Some(proposal) = self.proposals.get(&op) else { return };
+        debug_assert!(proposal.due <= turn.now, "a change has one wake-up, at the time when it is due");
         match &proposal.phase {
             Phase::Pausing => {
                 if let Some(proposal) = self.proposals.remove(&op) {
@@ -390,16 +399,16 @@ impl Keyspaces {
         let Some(ticket) = ticket else { return };
         let gone = entries.dropped.values().map(|dropped| &dropped.entry);
         if let Some(entry) = entries.keyspaces.values().chain(gone).next() {
-            return self.wait(turn, membership, ticket, What::Keyspace(Box::new(entry.clone())));
+            return self.wait(turn, membership, ticket, Awaited::Keyspace(Box::new(entry.clone())));
         }
         if let Some(principals) = &entries.principals {
-            return self.wait(turn, membership, ticket, What::Principals(principals.clone()));
+            return self.wait(turn, membership, ticket, Awaited::Principals(principals.clone()));
         }
         match (entries.plugins.values().next(), &entries.basics) {
             (Some(entry), _) if !entry.removed => {
-                self.wait(turn, membership, ticket, What::Plugin(entry.hash))
+                self.wait(turn, membership, ticket, Awaited::Plugin(entry.hash))
             }
-            (None, Some(basics)) => self.wait(turn, membership, ticket, What::Basics(basics.clone())),
+            (None, Some(basics)) => self.wait(turn, membership, ticket, Awaited::Basics(basics.clone())),
             _ => {
                 let views = entries
                     .plugins

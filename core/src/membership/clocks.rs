@@ -70,17 +70,17 @@ impl Lead {
 
 /// What is known of a clock since some moment of own time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Known {
+pub(super) struct HeardClock {
     lead: Lead,
     at_ms: u64,
     /// When that was asked for.
     asked_ms: u64,
 }
 
-impl Known {
+impl HeardClock {
     /// A member's clock says `wall`, as this node hears at its own `at_ms`, having asked at `asked_ms`. What was known before makes it more
     /// exact, unless the two exclude one another: then one of the clocks was set meanwhile.
-    fn hear(known: &mut Option<Known>, wall: Millis, asked_ms: u64, at_ms: u64) {
+    fn hear(known: &mut Option<HeardClock>, wall: Millis, asked_ms: u64, at_ms: u64) {
         if asked_ms > at_ms || known.is_some_and(|known| asked_ms < known.asked_ms) {
             return;
         }
@@ -91,7 +91,7 @@ impl Known {
             most_ms: heard.most_ms.min(before.most_ms),
         };
         let lead = if both.least_ms <= both.most_ms { both } else { heard };
-        *known = Some(Known { lead, at_ms, asked_ms });
+        *known = Some(HeardClock { lead, at_ms, asked_ms });
     }
 
     fn at(&self, at_ms: u64) -> Lead {
@@ -103,7 +103,7 @@ impl Known {
 #[derive(Default)]
 pub(super) struct Clocks {
     /// Their median, whatever the own clock says.
-    majority: Option<Known>,
+    majority: Option<HeardClock>,
     /// It was said that the own clock is off.
     is_told_off: bool,
 }
@@ -134,7 +134,7 @@ impl Membership {
     /// Takes the median of all members' clocks anew. The own one may say anything: it is the one that is judged.
     fn take_majority(&mut self, at_ms: u64) {
         let lead = self.median_beside(Lead::UNKNOWN, at_ms);
-        self.clocks.majority = Some(Known { lead, at_ms, asked_ms: at_ms });
+        self.clocks.majority = Some(HeardClock { lead, at_ms, asked_ms: at_ms });
     }
 
     /// The median of the own clock, which says `own`, and all others.
@@ -159,7 +159,7 @@ impl Membership {
         let (session, at_ms) = (self.session(), self.running_ms);
         let Some(asked) = asked.filter(|asked| asked.session == session) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        Known::hear(&mut peer.clock, wall, asked.running_ms, at_ms);
+        HeardClock::hear(&mut peer.clock, wall, asked.running_ms, at_ms);
         self.judge_clocks(turn);
     }
 

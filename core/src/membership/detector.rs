@@ -33,7 +33,7 @@ pub(crate) struct OwnTime {
     lived_ms: u64,
     looked: Option<Millis>,
     doubt: u32,
-    /// Nothing was late since the last tick.
+    /// Nothing was late in this period.
     calm: bool,
 }
 
@@ -63,8 +63,8 @@ impl OwnTime {
         self.calm = false;
     }
 
-    /// One of the node's own ticks: doubt goes where nothing was late since the last one.
-    pub(crate) fn tick(&mut self) {
+    /// A period is over: doubt goes where nothing was late in that period.
+    pub(crate) fn period_is_over(&mut self) {
         if self.calm {
             self.doubt = self.doubt.saturating_sub(1);
         }

@@ -7,7 +7,7 @@ use super::{Gossip, Membership, Peer, Task};
 use crate::catalog::CatalogDigest;
 use crate::event::{Durability, Effect, Record, WriteOp};
 use crate::id::{NodeId, PluginHash};
-use crate::life::{Known, Remembered};
+use crate::life::{KeptMember, Remembered};
 use crate::message::Message;
 use crate::storage_key;
 use crate::turn::Turn;
@@ -18,6 +18,10 @@ impl Membership {
     pub(super) fn own_life_changed(&mut self, turn: &mut Turn) {
         let durable = self.identity.durable();
         let life = &mut self.own.life;
+        assert!(
+            life.boots <= durable.boots && life.tick <= durable.tick,
+            "R16: members never hear of a step back"
+        );
         life.boots = durable.boots;
         life.tick = durable.tick;
         life.actor = durable.incarnation.actor;
@@ -47,7 +51,7 @@ impl Membership {
 
     /// Tells a member what this node says of itself.
     pub(crate) fn tell_own(&self, turn: &mut Turn, to: NodeId) {
-        if self.stage.has_read() {
+        if self.arrival.has_read() {
             let gossip = Gossip::News { news: vec![self.own.clone()] };
             turn.send(to, Message::Gossip(gossip));
         }
@@ -56,6 +60,7 @@ impl Membership {
     /// Boots that have been heard of are kept at once: should that member come back with an older image of its disk,
     /// and this node have been started again meanwhile, it is still told.
     pub(super) fn keep_boots(&mut self, turn: &mut Turn) {
+        assert!(self.arrival.has_read(), "R16: the record of the members is read before it is replaced");
         let mut boots = Vec::new();
         for (node, peer) in &mut self.peers {
             let session = peer.entry.as_ref().map(|entry| entry.life.session);
@@ -95,7 +100,7 @@ impl Membership {
     fn remembered(&self) -> Remembered {
         let known = |(node, peer): (&NodeId, &Peer)| {
             let (entry, down_ms, unfilled_ms) = (peer.entry.clone()?, peer.down_ms, peer.unfilled_ms);
-            Some((*node, Known { entry, down_ms, unfilled_ms }))
+            Some((*node, KeptMember { entry, down_ms, unfilled_ms }))
         };
         Remembered {
             members: self.peers.iter().filter_map(known).collect(),

@@ -2,14 +2,14 @@
 //!
 //! In: [`Gossip`] of members, by links that prove who speaks. Out: answers, heartbeats for the
 //! detector, entries. A member passes on what others said of themselves; of itself it believes only
-//! itself (`join` judges what others know of this node). What is said of nodes that are no members
-//! is dropped. Absent: bytes (`gossip`), verdicts (`life`).
+//! itself (`own_disk` judges what others know of this node). What is said of nodes that are no members
+//! is dropped. Absent: bytes (`message::gossip`), how new an entry is (`life`).
 
 use super::{Ask, Membership};
 use crate::catalog::CatalogDigest;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
-use crate::life::{Entry, Verdict};
+use crate::life::{Entry, Novelty};
 use crate::message::Message;
 use crate::message::gossip::{Beat, Gossip};
 use crate::moment::{Moment, Told};
@@ -34,6 +34,12 @@ pub(crate) struct RestOfAnswer {
 
 impl Membership {
     fn own_beat(&self) -> Beat {
+        let (told, durable) = (&self.own.life, self.identity.durable());
+        assert_eq!(
+            (told.boots, told.tick),
+            (durable.boots, durable.tick),
+            "R16: members hear only what is durable"
+        );
         beat_of(&self.own, self.beat)
     }
 
@@ -74,12 +80,12 @@ impl Membership {
 
     /// Tells one member how far it knows all of them.
     pub(crate) fn gossip_with(&mut self, turn: &mut Turn, to: NodeId) {
-        if !self.stage.has_read() {
+        if !self.arrival.has_read() {
             return;
         }
         self.counters.rounds += 1;
         let gossip = Gossip::Digest {
-            joining: self.stage.is_joining(),
+            joining: self.arrival.is_joining(),
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
             catalog: self.own.catalog,
@@ -94,7 +100,7 @@ impl Membership {
             return self.told_of_rival(turn, from, rival);
         }
         // Until it has read what it knew before its boot, a node has nothing to compare with.
-        if !self.stage.has_read() || !self.peers.contains_key(&from) {
+        if !self.arrival.has_read() || !self.peers.contains_key(&from) {
             return;
         }
         if self.is_spoken_for(turn, from, &gossip) {
@@ -127,7 +133,7 @@ impl Membership {
             } => {
                 self.hear_time(from, running_ms, stamped_ms, &beats);
                 self.hear_clock(turn, from, wall, asked);
-                self.stage.rivals.word_is_over(from);
+                self.arrival.rivals.word_is_over(from);
                 self.learn_all(turn, from, news);
                 self.asks.push(Ask::GoOn(RestOfAnswer { from, catalog, knows_you, keeps_you, beats, want }));
             }
@@ -290,6 +296,7 @@ impl Membership {
     /// What another member says of itself, perhaps passed on; whether it was new.
     fn learn(&mut self, turn: &mut Turn, from: NodeId, entry: Entry) -> bool {
         let node = entry.node;
+        assert_ne!(node, self.own.node, "R16: of itself a node believes only itself");
         if self.rival_of(node, entry.life.session).is_some() {
             // Another process of that name is heard: this one does not take its place.
             return false;
@@ -300,9 +307,9 @@ impl Membership {
             // Others may know that one still.
             return false;
         }
-        let verdict = peer.entry.as_ref().map_or(Verdict::Newer, |known| known.judge(&entry));
-        match verdict {
-            Verdict::Stale => {
+        let novelty = peer.entry.as_ref().map_or(Novelty::Newer, |known| known.judge(&entry));
+        match novelty {
+            Novelty::Stale => {
                 let differs =
                     peer.entry.as_ref().is_some_and(|known| known.life.session != entry.life.session);
                 if from == node && !differs {
@@ -312,7 +319,7 @@ impl Membership {
                 }
                 return false;
             }
-            Verdict::OldDisk => {
+            Novelty::OldDisk => {
                 if peer.old_session.replace(entry.life.session) != Some(entry.life.session) {
                     self.counters.old_disks += 1;
                     turn.effects.push(Effect::Notice(Notice::OldDisk { node, disk: entry.life.disk }));
@@ -322,7 +329,7 @@ impl Membership {
                 }
                 return false;
             }
-            Verdict::Newer | Verdict::Rebooted | Verdict::EmptyDisk => {}
+            Novelty::Newer | Novelty::Rebooted | Novelty::EmptyDisk => {}
         }
         let before = peer.entry.replace(entry.clone());
         if from == node {
@@ -334,7 +341,7 @@ impl Membership {
             (peer.beat, peer.down_ms) = (0, 0);
             before.iter().for_each(|before| peer.displaces(before, &patience));
         }
-        if verdict == Verdict::EmptyDisk {
+        if novelty == Novelty::EmptyDisk {
             peer.unfilled_ms = turn.config.forget_ms;
             self.asks.push(Ask::DiskIsNew(node));
             turn.effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.life.disk }));

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 
 /// Who this node is now, and how much of that is durable.
-pub(crate) struct Identity {
+pub(crate) struct RunningIdentity {
     /// Ahead of the disk while a write is under way.
     now: boot::Identity,
     durable: boot::Identity,
@@ -26,10 +26,10 @@ pub(crate) struct Identity {
     held: BTreeSet<Bytes>,
 }
 
-impl Identity {
+impl RunningIdentity {
     /// As the shell has synced it.
-    pub(crate) fn new(identity: boot::Identity) -> Identity {
-        Identity { durable: identity.clone(), now: identity, writing: None, held: BTreeSet::new() }
+    pub(crate) fn new(identity: boot::Identity) -> RunningIdentity {
+        RunningIdentity { durable: identity.clone(), now: identity, writing: None, held: BTreeSet::new() }
     }
 
     pub(crate) fn now(&self) -> &boot::Identity {
@@ -44,6 +44,11 @@ impl Identity {
     /// Whether a dot may be issued that contexts will name.
     fn actor_is_named(&self) -> bool {
         self.actor_is_durable() && self.durable.named
+    }
+
+    /// Whether `next` is of the same disk as the durable identity, with no fewer boots and ticks.
+    fn is_followed_by(&self, next: &boot::Identity) -> bool {
+        next.disk == self.durable.disk && next.boots >= self.durable.boots && next.tick >= self.durable.tick
     }
 
     fn actor_is_durable(&self) -> bool {
@@ -89,7 +94,7 @@ impl Membership {
     }
 
     /// Who this node is, and how much of that is durable.
-    pub(crate) fn identity(&self) -> &Identity {
+    pub(crate) fn identity(&self) -> &RunningIdentity {
         &self.identity
     }
 
@@ -175,12 +180,16 @@ impl Membership {
         }
         let actor = ActorId(turn.random());
         self.identity.now.renew(actor);
+        debug_assert!(
+            !self.identity.actor_is_named(),
+            "no context names a new actor before the actor is durable"
+        );
         self.store_identity(turn);
     }
 
     /// Raises the tick, which the others will remember: an image of this disk from before now is
     /// noticed by whoever has heard of it. Says which tick; it is durable, and told to others, once
-    /// [`Identity::durable`] says so.
+    /// [`RunningIdentity::durable`] says so.
     pub(crate) fn bump_tick(&mut self, turn: &mut Turn) -> u64 {
         self.identity.now.tick += 1;
         self.store_identity(turn);
@@ -239,13 +248,14 @@ impl Membership {
         if self.identity.writing.is_some() {
             return;
         }
+        assert!(self.identity.is_followed_by(&self.identity.now), "R16: no older identity is written");
         let ticket = self.tasks.ticket(turn, Task::Identity);
         let ops = vec![self.identity.now.op(false)];
         self.identity.writing = Some(self.identity.now.clone());
         turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 
-    /// With each of the node's own ticks: what could not be written is written again. No timer is set for that: one
+    /// In each period: what could not be written is written again. No timer is set for that: one
     /// that was set before the clock was put back would come late by as much.
     pub(super) fn store_identity_again(&mut self, turn: &mut Turn) {
         if !self.identity.is_durable() {
@@ -254,11 +264,13 @@ impl Membership {
     }
 
     pub(super) fn identity_written(&mut self, turn: &mut Turn, is_ok: bool) {
+        debug_assert!(self.identity.writing.is_some(), "a ticket of the identity has its write");
         let Some(written) = self.identity.writing.take() else { return };
         if !is_ok {
-            // Without a durable actor this node coordinates nothing; its next tick tries again.
+            // Without a durable actor this node coordinates nothing; the next period tries again.
             return;
         }
+        assert!(self.identity.is_followed_by(&written), "R16: what is durable never goes back");
         self.identity.durable = written;
         if !self.identity.is_durable() {
             self.store_identity(turn);

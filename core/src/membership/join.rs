@@ -10,7 +10,7 @@
 //!
 //! A joining node answers no data message and coordinates nothing. One that is leaving says nothing
 //! at all; the shell sets its data directory aside and starts anew with an empty one. In: what
-//! members know of this node. Out: the stage. Absent: what they make of its disk; setting aside.
+//! members know of this node. Out: whether this node serves. Absent: what they make of its disk; setting aside.
 
 use super::own_disk::Words;
 use super::rivals::Rivals;
@@ -32,10 +32,10 @@ use std::collections::BTreeSet;
 const RETRY_AFTER_MS: u32 = 50;
 
 /// How far a node has come since its boot.
-pub(super) struct Stage {
-    phase: Phase,
-    /// Whether what it knew of the members before is read, or being read.
-    read: Reading,
+pub(super) struct Arrival {
+    service: Service,
+    /// How far the node has read what it knew of the members before this boot.
+    read: Recall,
     /// The tick with which it booted: nobody can rightly know a later one of an earlier boot.
     pub(super) booted_tick: u64,
     answered: BTreeSet<NodeId>,
@@ -53,7 +53,7 @@ pub(super) struct Stage {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum Service {
     Joining,
     Serving,
     Leaving,
@@ -71,17 +71,17 @@ enum Compared {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Reading {
+enum Recall {
     Wanted,
     UnderWay,
     Done,
 }
 
-impl Stage {
-    pub(super) fn booted(tick: u64) -> Stage {
-        Stage {
-            phase: Phase::Joining,
-            read: Reading::Wanted,
+impl Arrival {
+    pub(super) fn booted(tick: u64) -> Arrival {
+        Arrival {
+            service: Service::Joining,
+            read: Recall::Wanted,
             booted_tick: tick,
             answered: BTreeSet::new(),
             recognised: BTreeSet::new(),
@@ -94,39 +94,41 @@ impl Stage {
     }
 
     pub(super) fn is_joining(&self) -> bool {
-        self.phase == Phase::Joining
+        self.service == Service::Joining
     }
 
-    /// Back to where it was before it served; it serves again once nothing speaks against it.
+    /// The node is joining again, until nothing speaks against this process.
     pub(super) fn serves_no_more(&mut self) {
-        self.phase = Phase::Joining;
+        debug_assert!(self.service != Service::Leaving, "R16: a process that has fallen silent stays silent");
+        self.service = Service::Joining;
     }
 
     pub(super) fn has_read(&self) -> bool {
-        self.read == Reading::Done
+        self.read == Recall::Done
     }
 }
 
 impl Membership {
     pub(crate) fn is_leaving(&self) -> bool {
-        self.stage.phase == Phase::Leaving
+        self.arrival.service == Service::Leaving
     }
 
     /// This disk comes after another one: what that one held of the catalog the others have to say.
     pub(super) fn catches_up_anew(&mut self) {
-        self.stage.caught_up.clear();
+        self.arrival.caught_up.clear();
     }
 
-    /// Whether it serves.
+    /// Whether this node serves keys.
     pub(crate) fn is_serving(&self) -> bool {
-        self.stage.phase == Phase::Serving
+        self.arrival.service == Service::Serving
     }
 
     /// Whether nobody can know of another boot from a copy of this disk, which may have gone on as the same actor: the one
     /// member that keeps such a boot may be the one that has not answered.
     pub(super) fn is_vouched_for(&self) -> bool {
         let mut peers = self.peers.keys();
-        self.peers.is_empty() || (self.stage.kept && peers.all(|peer| self.stage.recognised.contains(peer)))
+        self.peers.is_empty()
+            || (self.arrival.kept && peers.all(|peer| self.arrival.recognised.contains(peer)))
     }
 
     /// Whether nobody who has not answered since the boot is waited for any longer.
@@ -135,19 +137,21 @@ impl Membership {
     }
 
     pub(super) fn read_members(&mut self, turn: &mut Turn) {
-        self.stage.read = Reading::UnderWay;
+        debug_assert!(self.arrival.read == Recall::Wanted, "the record of the members is read once");
+        self.arrival.read = Recall::UnderWay;
         let ticket = self.tasks.ticket(turn, Task::Members);
         turn.effects.push(Effect::Read { ticket, key: storage_key::members() });
     }
 
     pub(super) fn read_members_again(&mut self, turn: &mut Turn) {
-        if self.stage.read == Reading::Wanted {
+        if self.arrival.read == Recall::Wanted {
             self.read_members(turn);
         }
     }
 
     /// What was known of the members before this boot has been read.
     pub(super) fn members_read(&mut self, turn: &mut Turn, result: Result<Option<Record>, StorageFailure>) {
+        debug_assert!(self.arrival.read == Recall::UnderWay, "the record of the members was asked for");
         let damaged = |reason: String| Notice::CorruptRecord { key: storage_key::members(), reason };
         let remembered = match result {
             Ok(None) => Remembered::default(),
@@ -160,11 +164,11 @@ impl Membership {
                 Remembered::default()
             }
             Err(StorageFailure::Overloaded | StorageFailure::Failed(_)) => {
-                self.stage.read = Reading::Wanted;
+                self.arrival.read = Recall::Wanted;
                 return;
             }
         };
-        self.stage.read = Reading::Done;
+        self.arrival.read = Recall::Done;
         for (node, known) in remembered.members {
             if let Some(peer) = self.peers.get_mut(&node) {
                 peer.entry = Some(known.entry);
@@ -181,15 +185,15 @@ impl Membership {
     /// The disk could not give the catalog: this node serves once it has a member's, however long that takes. It would
     /// take hints for hints of nothing, and damage for damage of nothing.
     pub(crate) fn lacks_catalog(&mut self) {
-        self.stage.catalog = Compared::Missing;
+        self.arrival.catalog = Compared::Missing;
     }
 
     /// A member has said what its catalog comes to.
     pub(crate) fn compared_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
         if theirs == self.own.catalog {
-            let stage = &mut self.stage;
-            stage.catalog = Compared::Equal;
-            stage.caught_up.insert(from);
+            let arrival = &mut self.arrival;
+            arrival.catalog = Compared::Equal;
+            arrival.caught_up.insert(from);
         }
     }
 
@@ -197,40 +201,40 @@ impl Membership {
     /// node was in, one of so many others was in it, too.
     pub(crate) fn knows_what_was_agreed(&self) -> bool {
         let needed = (self.peers.len() / 2 + 1).min(self.peers.len());
-        !self.is_refilling() || self.stage.caught_up.len() >= needed
+        !self.is_refilling() || self.arrival.caught_up.len() >= needed
     }
 
     /// A member has answered, and said whether it knew this node, and keeps that it has booted.
     pub(super) fn answered(&mut self, from: NodeId, knows_me: bool, keeps_me: bool) {
-        let stage = &mut self.stage;
-        stage.answered.insert(from);
-        stage.recognised.extend(knows_me.then_some(from));
-        stage.kept |= keeps_me;
+        let arrival = &mut self.arrival;
+        arrival.answered.insert(from);
+        arrival.recognised.extend(knows_me.then_some(from));
+        arrival.kept |= keeps_me;
     }
 
     pub(crate) fn try_to_join(&mut self, turn: &mut Turn) {
         if let Some(reason) = self.must_leave() {
             return self.rejoin_empty(turn, reason);
         }
-        if !self.stage.is_joining() || !self.stage.has_read() || !self.identity.is_durable() {
+        if !self.arrival.is_joining() || !self.arrival.has_read() || !self.identity.is_durable() {
             return;
         }
-        if self.stage.catalog == Compared::Missing
-            || self.stage.words.are_against()
+        if self.arrival.catalog == Compared::Missing
+            || self.arrival.words.are_against()
             || self.gives_way_to_rival()
         {
             return;
         }
         let is_alone = self.peers.is_empty();
-        let all_answered =
-            !self.stage.answered.is_empty() && self.linked().all(|peer| self.stage.answered.contains(&peer));
+        let all_answered = !self.arrival.answered.is_empty()
+            && self.linked().all(|peer| self.arrival.answered.contains(&peer));
         let patience_is_over = self.patience_is_over(turn.config.join_patience_ms);
-        let is_known = self.stage.kept
-            && self.stage.catalog == Compared::Equal
-            && (!self.stage.recognised.is_empty() || all_answered);
+        let is_known = self.arrival.kept
+            && self.arrival.catalog == Compared::Equal
+            && (!self.arrival.recognised.is_empty() || all_answered);
         if is_alone || is_known || patience_is_over {
-            let recognised = !self.stage.recognised.is_empty();
-            self.stage.phase = Phase::Serving;
+            let recognised = !self.arrival.recognised.is_empty();
+            self.arrival.service = Service::Serving;
             // An image from before this boot stays an older one, however often it boots unheard.
             self.bump_tick(turn);
             turn.effects.push(Effect::Notice(Notice::Joined { recognised }));
@@ -252,7 +256,8 @@ impl Membership {
 
     /// From now on this process says nothing.
     pub(super) fn fall_silent(&mut self, turn: &mut Turn) {
-        self.stage.phase = Phase::Leaving;
+        debug_assert!(!self.is_leaving(), "R16: a process ends for one reason");
+        self.arrival.service = Service::Leaving;
         // What was decided in this turn must not leave it either.
         turn.effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Write { .. }));
     }

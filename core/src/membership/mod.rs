@@ -30,7 +30,7 @@ pub use crate::life::{Entry, Life};
 pub use crate::message::gossip::{Beat, Gossip};
 pub use crate::presence::{MemberState, RejoinReason, Rival, StandDown};
 pub use clocks::ClockOffset;
-pub(crate) use identity::Identity;
+pub(crate) use identity::RunningIdentity;
 pub use view::MemberView;
 
 use crate::catalog::{Catalog, CatalogDigest, Protocol};
@@ -43,7 +43,7 @@ use crate::mutant::Mutant;
 use crate::turn::{self, Owner, Tasks, Turn};
 use crate::version::Clock;
 use detector::{Detector, OwnTime, Patience};
-use join::Stage;
+use join::Arrival;
 use stamps::StampBound;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,7 +84,7 @@ impl turn::Task for Task {
 
 /// All that a node knows of itself and of the other members.
 pub(crate) struct Membership {
-    identity: Identity,
+    identity: RunningIdentity,
     /// Peers to which a link is up.
     links: BTreeSet<NodeId>,
     /// See [`crate::moment`].
@@ -93,7 +93,7 @@ pub(crate) struct Membership {
     wall: Option<Millis>,
     time: OwnTime,
     patience: Patience,
-    stage: Stage,
+    arrival: Arrival,
     /// What this node says of itself; its life only as far as it is durable.
     own: Entry,
     beat: u64,
@@ -105,7 +105,7 @@ pub(crate) struct Membership {
     dead_actors: BTreeSet<ActorId>,
     /// How often this node has learned of more of them since its boot.
     deaths: u64,
-    /// When the next tick of the own heart is due.
+    /// When the own heart beats next.
     due: Millis,
     /// Something that must outlive a boot is not kept yet.
     unkept: bool,
@@ -122,7 +122,7 @@ pub(crate) struct Membership {
     tasks: Tasks<Task>,
     asks: Vec<Ask>,
     pub(crate) drain: drain::Drain,
-    pub(crate) counters: Counters,
+    pub(crate) counters: MemberCounts,
 }
 
 /// Another member.
@@ -136,7 +136,7 @@ struct Peer {
     /// Its own time.
     time: Option<Told>,
     /// Its wall clock.
-    clock: Option<clocks::Known>,
+    clock: Option<clocks::HeardClock>,
     /// The highest stamp of any register that it has stored, in milliseconds.
     stamped_ms: u64,
     /// Its latest heartbeat in the session of its entry.
@@ -170,7 +170,7 @@ struct Peer {
 
 /// Counts since the start.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counters {
+pub(crate) struct MemberCounts {
     pub(crate) rounds: u64,
     pub(crate) entries: u64,
     pub(crate) downs: u64,
@@ -205,7 +205,7 @@ impl Membership {
                 phi_suspect: config.phi_suspect,
                 phi_down: config.phi_down,
             },
-            stage: Stage::booted(identity.tick),
+            arrival: Arrival::booted(identity.tick),
             own: Entry { node: config.node, revision: 1, life, catalog, ready: Vec::new() },
             beat: 1,
             peers: others.map(|id| (id, Peer::default())).collect(),
@@ -219,8 +219,8 @@ impl Membership {
             stored: false,
             clocks: clocks::Clocks::default(),
             stamp_bound: StampBound::default(),
-            counters: Counters::default(),
-            identity: Identity::new(identity),
+            counters: MemberCounts::default(),
+            identity: RunningIdentity::new(identity),
             links: BTreeSet::new(),
             running_ms: 0,
             wall: None,
@@ -282,7 +282,7 @@ impl Membership {
             (peer.speaks, peer.link_changed_ms) = (None, lived_ms);
             peer.linked = if up { peer.let_in.take() } else { None };
         }
-        self.stage.words.known_no_more(node);
+        self.arrival.words.known_no_more(node);
         if up {
             self.links.insert(node);
             self.gossip_with(turn, node);
@@ -334,6 +334,8 @@ impl Membership {
     }
 }
 
+#[cfg(test)]
+mod door_test;
 #[cfg(test)]
 mod membership_test;
 #[cfg(test)]

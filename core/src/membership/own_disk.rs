@@ -65,7 +65,7 @@ impl Words {
 impl Membership {
     /// Whether a majority takes this process for this node.
     pub(super) fn is_known_to_most(&self) -> bool {
-        self.stage.words.known.len() >= self.words_needed()
+        self.arrival.words.known.len() >= self.words_needed()
     }
 
     /// A member holds this for the latest of this node.
@@ -77,7 +77,7 @@ impl Membership {
         if self.is_outdated_by(life) {
             return self.said_to_be_old(turn, from, life);
         }
-        self.stage.words.old.remove(&from);
+        self.arrival.words.old.remove(&from);
         let me = self.identity.now();
         if life.disk != me.disk && (life.boots >= me.boots || !me.former_disks.contains(&life.disk)) {
             self.succeed(turn, life);
@@ -89,7 +89,7 @@ impl Membership {
         let me = self.identity.now();
         if life.disk == me.disk {
             // Boots and ticks were durable here before anybody heard of them.
-            return life.boots >= me.boots || life.tick > self.stage.booted_tick;
+            return life.boots >= me.boots || life.tick > self.arrival.booted_tick;
         }
         // Each of two may name the other as its forerunner: then the one with more boots was the last to say so.
         let follows = me.former_disks.contains(&life.disk) && me.boots > life.boots;
@@ -100,9 +100,9 @@ impl Membership {
         if turn.mutant(Mutant::OldDiskServes) {
             return;
         }
-        let is_new = self.stage.words.say_old(from, life);
+        let is_new = self.arrival.words.say_old(from, life);
         self.weigh_words(turn);
-        let (said, needed) = (self.stage.words.old.len(), self.words_needed());
+        let (said, needed) = (self.arrival.words.old.len(), self.words_needed());
         if is_new && (1..needed).contains(&said) {
             turn.effects.push(Effect::Notice(Notice::SaidToBeOld { by: from, said, needed }));
         }
@@ -112,8 +112,8 @@ impl Membership {
     pub(super) fn hear_of_myself(&mut self, turn: &mut Turn, from: NodeId, beats: &[Beat]) {
         let own = beats.iter().find(|beat| beat.node == self.own.node);
         match own.map(|beat| beat.session == self.session()) {
-            Some(true) => self.stage.words.say_known(from),
-            Some(false) => self.stage.words.known_no_more(from),
+            Some(true) => self.arrival.words.say_known(from),
+            Some(false) => self.arrival.words.known_no_more(from),
             None => return,
         }
         self.weigh_words(turn);
@@ -140,7 +140,7 @@ impl Membership {
         if self.lost == Some((self.own.node, self.identity.now().disk)) {
             return Some(RejoinReason::Forgotten);
         }
-        let by = self.stage.words.old.len();
+        let by = self.arrival.words.old.len();
         let is_said = by >= self.words_needed() || self.mutant(Mutant::MinorityOutdates);
         (by > 0 && is_said).then_some(RejoinReason::OldDisk)
     }
@@ -151,11 +151,12 @@ impl Membership {
             return self.rejoin_empty(turn, reason);
         }
         let (others, needed) = (self.peers.len(), self.words_needed());
-        let words = &mut self.stage.words;
+        let words = &mut self.arrival.words;
+        debug_assert!(words.old.keys().all(|node| !words.known.contains(node)), "R16: a member has one word");
         if words.known.len() + needed > others {
             for life in std::mem::take(&mut words.old).into_values() {
-                let stage = &mut self.stage;
-                stage.booted_tick = stage.booted_tick.max(life.tick);
+                let arrival = &mut self.arrival;
+                arrival.booted_tick = arrival.booted_tick.max(life.tick);
                 self.outlive(turn, &life);
                 turn.effects.push(Effect::Notice(Notice::Outlived { disk: life.disk }));
             }

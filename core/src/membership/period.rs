@@ -40,7 +40,7 @@ impl Membership {
     /// The own heart beats. Says whether this node hears so many members that it may have an absent one forgotten (R16).
     pub(crate) fn begin_period(&mut self, turn: &mut Turn) -> bool {
         self.beat_at(turn, turn.now.after(turn.config.gossip_period_ms));
-        self.time.tick();
+        self.time.period_is_over();
         self.beat += 1;
         self.look_at_members(turn)
     }
@@ -61,12 +61,12 @@ impl Membership {
         // Plugins that became ready since the last period, while others were still on their way.
         self.own_catalog_changed(turn, self.own.catalog, ready);
         self.gossip_with_some(turn);
-        if self.stored && self.time.lived_ms() - self.ticked_ms >= TICK_MS && !self.stage.is_joining() {
+        if self.stored && self.time.lived_ms() - self.ticked_ms >= TICK_MS && !self.arrival.is_joining() {
             self.stored = false;
             self.ticked_ms = self.time.lived_ms();
             self.bump_tick(turn);
         }
-        if self.unkept && self.stage.has_read() {
+        if self.unkept && self.arrival.has_read() {
             self.unkept = false;
             turn.write(vec![self.op()], Durability::Interval);
         }

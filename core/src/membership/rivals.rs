@@ -49,7 +49,7 @@ pub(super) struct Displaced {
 #[derive(Default)]
 pub(super) struct Rivals {
     /// By who said so.
-    words: BTreeMap<NodeId, Word>,
+    words: BTreeMap<NodeId, Sighting>,
     /// When the first of them came without a pause since.
     first_ms: u64,
     /// This process served, until a majority said so, or it was found that its disk is an old one.
@@ -57,7 +57,7 @@ pub(super) struct Rivals {
 }
 
 /// What one member has said.
-struct Word {
+struct Sighting {
     rival: Rival,
     /// When it last said so, in own time.
     at_ms: u64,
@@ -75,7 +75,7 @@ impl Rivals {
     fn count(&self, lived_ms: u64, word_ms: u64) -> (usize, usize) {
         let is_recent = |at_ms: u64| lived_ms - at_ms < word_ms;
         let words = self.words.values().filter(|word| is_recent(word.at_ms));
-        let tells_of_life = |word: &&Word| word.beat_ms.is_some_and(is_recent);
+        let tells_of_life = |word: &&Sighting| word.beat_ms.is_some_and(is_recent);
         (words.clone().count(), words.filter(tells_of_life).count())
     }
 }
@@ -132,7 +132,7 @@ impl Membership {
     /// Another process of this node's name, as a member has said lately.
     fn rival_heard(&self) -> Option<Rival> {
         let (lived_ms, word_ms) = (self.time.lived_ms(), self.word_ms());
-        let words = self.stage.rivals.words.values().filter(|word| lived_ms - word.at_ms < word_ms);
+        let words = self.arrival.rivals.words.values().filter(|word| lived_ms - word.at_ms < word_ms);
         words.max_by_key(|word| word.at_ms).map(|word| word.rival.clone())
     }
 
@@ -142,7 +142,7 @@ impl Membership {
 
     /// Whether this process serves, or did until a majority named another.
     fn has_served(&self) -> bool {
-        self.is_serving() || self.stage.rivals.had_served
+        self.is_serving() || self.arrival.rivals.had_served
     }
 
     pub(super) fn hears_of_rival(&self) -> bool {
@@ -206,10 +206,10 @@ impl Membership {
         }
         let (lived_ms, was_heard, needed) =
             (self.time.lived_ms(), self.hears_of_rival(), self.words_needed());
-        self.stage.words.known_no_more(from);
+        self.arrival.words.known_no_more(from);
         let (is_serving, is_known) = (self.is_serving(), self.is_known_to_most());
         let word_ms = self.word_ms();
-        let rivals = &mut self.stage.rivals;
+        let rivals = &mut self.arrival.rivals;
         if !was_heard {
             (rivals.first_ms, rivals.had_served) = (lived_ms, false);
             rivals.words.clear();
@@ -220,7 +220,7 @@ impl Membership {
             true => Some(lived_ms),
             false => before.beat_ms,
         });
-        rivals.words.insert(from, Word { rival: rival.clone(), at_ms: lived_ms, beat_ms });
+        rivals.words.insert(from, Sighting { rival: rival.clone(), at_ms: lived_ms, beat_ms });
         let (words, of_life) = rivals.count(lived_ms, word_ms);
         rivals.had_served |= is_serving && words >= needed;
         let (patience_ms, ends_at) = match rivals.had_served {
@@ -231,7 +231,7 @@ impl Membership {
         if is_known || (is_serving && words < needed) {
             return;
         }
-        self.stage.serves_no_more();
+        self.arrival.serves_no_more();
         if is_over {
             self.stand_down(turn, rival);
         }
@@ -242,8 +242,8 @@ impl Membership {
     pub(super) fn waits_for_rival(&mut self) -> bool {
         let is_heard = self.hears_of_rival();
         if is_heard {
-            self.stage.rivals.had_served |= self.is_serving();
-            self.stage.serves_no_more();
+            self.arrival.rivals.had_served |= self.is_serving();
+            self.arrival.serves_no_more();
         }
         is_heard
     }

@@ -40,7 +40,7 @@ impl Membership {
             self.clock.sees(stamp);
         }
         // Until what it says of the members has been read, the record cannot be written anew.
-        let may_write = self.stage.has_read();
+        let may_write = self.arrival.has_read();
         let bound = &mut self.stamp_bound;
         if bound.is_kept && stamp.millis <= bound.until_ms {
             return None;

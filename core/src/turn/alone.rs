@@ -4,12 +4,14 @@
 //! stories of whole clusters have them (`story`).
 
 use super::{Desk, Turn};
+use crate::boot::{Identity, Owner};
 use crate::catalog::Catalog;
 use crate::config::{Config, Member};
 use crate::counters::Counters;
-use crate::event::Effects;
-use crate::id::{ActorId, Dot, Millis, NodeId};
+use crate::event::{Effect, Effects};
+use crate::id::{ActorId, DiskId, Dot, Millis, NodeId, Ticket};
 use crate::keyspaces::Keyspaces;
+use crate::membership::Membership;
 use crate::placement::{Copies, Members, Placement};
 use crate::ring::{Ring, RingNode};
 use crate::target::Target;
@@ -80,6 +82,29 @@ impl Alone {
         };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(1), counter: 1 }, 0, version);
         KeyState::Causal(siblings)
+    }
+
+    /// The membership of a first boot, which has found its disk empty and has heard of nobody.
+    pub(crate) fn booted(&mut self) -> Membership {
+        let own = self.config.node.0;
+        let identity = Identity::first(Owner::default(), ActorId(own), DiskId(own));
+        let mut membership = Membership::new(&self.config, identity, own);
+        let asked = self.turn(|turn, _| membership.start(turn, &Catalog::default(), Vec::new()));
+        let joined = self.turn(|turn, _| membership.read(turn, Alone::tickets(&asked)[0], Ok(None)));
+        for ticket in Alone::tickets(&joined) {
+            self.turn(|turn, _| membership.written(turn, ticket, true));
+        }
+        membership.asks();
+        membership
+    }
+
+    /// The tickets of the reads and writes among `effects`.
+    pub(crate) fn tickets(effects: &Effects) -> Vec<Ticket> {
+        let ticket = |effect: &Effect| match effect {
+            Effect::Read { ticket, .. } | Effect::Write { ticket, .. } => Some(*ticket),
+            _ => None,
+        };
+        effects.iter().filter_map(ticket).collect()
     }
 
     /// A turn: what came of it.

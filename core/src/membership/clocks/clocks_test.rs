@@ -49,7 +49,7 @@ fn answers_that_agree_make_a_clock_known_more_exactly_and_one_that_excludes_them
     ];
     let mut known = None;
     for (wall, asked_ms, at_ms, (least_ms, most_ms)) in rows {
-        Known::hear(&mut known, Millis(wall), asked_ms, at_ms);
+        HeardClock::hear(&mut known, Millis(wall), asked_ms, at_ms);
         assert_eq!(known.unwrap().lead, Lead { least_ms, most_ms }, "{wall} at {at_ms}");
     }
     assert_eq!(known.unwrap().at(61_500).most_ms, -239, "clocks drift");

@@ -114,7 +114,7 @@ fn a_node_that_stood_still_or_whose_clock_jumped_doubts_itself_and_not_its_peers
         let (mut detector, mut now) = (Detector::default(), 1_000_000u64);
         let mut beat = |now: u64, time: &mut OwnTime| {
             time.look(Millis(now), 250);
-            time.tick();
+            time.period_is_over();
             detector.heard(time.lived_ms(), &PATIENCE);
         };
         for _ in 0..50 {
@@ -133,7 +133,7 @@ fn a_node_that_stood_still_or_whose_clock_jumped_doubts_itself_and_not_its_peers
         for _ in 0..20 {
             now += 250;
             time.look(Millis(now), 250);
-            time.tick();
+            time.period_is_over();
         }
         assert_eq!(time.multiplier(), 1, "{what}: health comes back");
     }
@@ -147,7 +147,7 @@ fn an_overloaded_node_is_slower_to_call_others_down() {
         // Its ticks come every two seconds instead of four times a second.
         now += 2_000;
         time.look(Millis(now), 250);
-        time.tick();
+        time.period_is_over();
     }
     assert_eq!(time.multiplier(), 1 + DOUBT_MAX);
     assert_eq!(time.lived_ms(), 19 * 500);
