@@ -84,7 +84,7 @@ pub struct Config {
     /// What requests in flight may weigh together, in bytes: beyond, new ones are shed.
     pub cost_in_flight_max: u64,
     /// Reads a second from which on the reads of a key that are under way at once share a flight
-    /// (see `coordinator::flights`); 0: those of every key.
+    /// (see `reads::flights`); 0: those of every key.
     pub shared_reads_per_s: u32,
     /// Bytes of plugins' answers that are kept for further reads.
     pub view_cache_bytes: usize,

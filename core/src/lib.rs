@@ -6,7 +6,7 @@
 //!
 //! In reading order: [`id`] · [`key`] · [`ring`] (who holds a key) · [`version`] (what a key holds) ·
 //! [`request`], [`message`], [`event`], [`plugin`], [`admin`] (what is said at the door) · [`Node`] (who routes it)
-//! · `coordinator` (puts and gets at a quorum) · `replica` (a node's own copy) · [`fence`] (what deletes
+//! · `coordinator` (where a request arrives) · `writes`, `reads`, `quorum` (puts and gets) · `replica` (a node's own copy) · [`fence`] (what deletes
 //! leave) · [`membership`] (who is there) · [`maintenance`] (what operators want of one node) · [`handoff`] (what is kept for a node that is away) · [`scan`] (which keys there are, in order) · `purge` (what dropped keyspaces leave) · [`catalog`], `keyspaces` (policies and
 //! plugins) · [`boot`] (who this node is after a start) · [`storage_key`], [`fold`], [`wire`].
 //!
@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+mod admitted;
 pub mod anti_entropy;
 pub mod boot;
 mod budget;
@@ -22,6 +23,7 @@ pub mod catalog;
 pub mod config;
 mod coordinator;
 mod counters;
+mod draft;
 pub mod event;
 pub mod fence;
 pub mod fold;
@@ -39,10 +41,14 @@ pub mod message;
 pub mod moment;
 pub mod mutant;
 mod node;
+mod origin;
 mod placement;
 pub mod plugin;
+mod plugin_calls;
 mod presence;
 mod purge;
+mod quorum;
+mod reads;
 mod recent;
 mod record;
 mod replica;
@@ -52,6 +58,7 @@ pub mod ring;
 mod rooms_test;
 pub mod scan;
 pub mod scrub;
+mod sight;
 pub mod storage_key;
 #[cfg(test)]
 mod story;
@@ -59,6 +66,8 @@ mod stretch;
 mod target;
 mod turn;
 pub mod version;
+mod view;
 pub mod wire;
+mod writes;
 
 pub use node::{Node, Status};

@@ -1,454 +1,258 @@
-//! A node's own copy of its keys.
+//! The room of a node's own copies of keys.
 //!
-//! Work on one key goes through one [`ActiveKey`], in order, and storage writes what the active key holds;
-//! work on different keys goes side by side. An active key exists while its key has work under way:
+//! All work on one key goes through one [`ActiveKey`], in order. Work on different keys goes side by side. An active key exists
+//! while its key has work under way:
 //!
 //! ```text
 //!   job ─▶ read state (once) ─▶ run every waiting job ─▶ join, if a lattice, for a moment ─▶ one write ─▶ acks
 //!                                  ▲────────── jobs that came meanwhile, together ──────────┘
 //! ```
 //!
-//! So N puts that meet at one key cost one join and one write; a join that takes longer is written by itself (`tend`). A replica never resolves
-//! siblings (semantics §4). Registers need no active key: storage keeps the maximum without reading.
+//! So N puts that meet at one key cost one join and one write. A join that takes longer is written by itself (`tend`). A replica
+//! never resolves siblings (semantics §4). A register takes the same way without the read: storage keeps the maximum.
 //!
-//! In: states of peers, local writes, answers of storage (`read`, `store`) and plugins (`join`). Out: writes, and
-//! acknowledgements once what is held *durably* covers what they acknowledge. Absent: quorums.
+//! In: states of peers (`take`), this node's own writes, answers of storage (`read`, `store`) and of plugins (`join`). Out: writes
+//! to storage; acknowledgements, once what is held *durably* covers what they acknowledge. Absent: quorums, and what a client's
+//! write does to a state (`writes`).
 
-use crate::anti_entropy::leaf::Share;
-use crate::coordinator::{self, Applying, Change};
-use crate::event::{Effect, Effects, Notice, Record, WriteOp};
-use crate::handoff::{Wanted, stand_in_key};
-use crate::id::{Dot, KeyspaceId, Millis, NodeId, OpId, Ticket};
-use crate::limits::RECORD_BYTES_MAX;
-use crate::message::{Message, Refusal};
-use crate::mutant::Mutant;
-use crate::node::{Node, Purpose};
-use crate::placement::Copies;
-use crate::ring::Primaries;
-use crate::target::Target;
-use crate::version::{DotSet, KeyState, codec};
-use bytes::Bytes;
-use std::collections::{BTreeMap, VecDeque};
-
+mod active;
 mod jobs;
 mod join;
+mod neighbours;
 mod read;
-mod replace;
+mod rests;
 mod sorting;
 mod stand_in;
 mod store;
+mod take;
 mod tend;
+#[cfg(test)]
+mod tend_test;
 
-use jobs::Jobs;
-pub(crate) use jobs::{Completion, Job};
-pub(crate) use join::within_limit;
-pub(crate) use tend::Tending;
+pub(crate) use jobs::Completion;
+pub(crate) use neighbours::Neighbours;
+pub(crate) use read::PeerRead;
+pub(crate) use take::Sent;
 
-/// One key with work under way.
-pub(crate) struct ActiveKey {
-    pub(crate) target: Target,
-    pub(crate) home: Home,
-    /// None until read.
-    pub(crate) state: Option<KeyState>,
-    /// The state's bytes, if they are at hand.
-    pub(crate) record: Option<Record>,
-    /// What the key adds to its leaf: as of the last write submitted, or as read.
-    share: Share,
-    jobs: Jobs,
-    is_reading: bool,
-    /// What the plugin was asked.
-    asked: Option<Asked>,
-    /// Operations that wait for their turn with the plugin.
-    pub(crate) operations: VecDeque<(OpId, Change)>,
-    /// The search for what makes a join fail.
-    sorting: Option<sorting::Sorting>,
-    /// The last join did not come in time for the write that waited for it.
-    slow: bool,
-    /// The state has changed since the last write.
-    pub(crate) dirty: bool,
-    /// The key was collected: the next write removes it.
-    removed: bool,
-    /// Wait for the next write, or for the last one if there is nothing to write.
-    completions: Vec<Completion>,
-    /// Local writes whose state goes to the other replicas with the next write.
-    pub(crate) replicate: Vec<OpId>,
-    writes: u32,
-    last_write: Option<Ticket>,
+use crate::draft::{Applied, Draft, Home, Phase};
+use crate::fence::LetGo;
+use crate::handoff::{Wanted, stand_in_key};
+use crate::id::{NodeId, OpId};
+use crate::placement::Copies;
+use crate::target::Target;
+use crate::turn::{Asks, Owner, Tasks, Turn};
+use crate::version::{KeyState, Stamp};
+use active::{ActiveKey, Grace};
+use bytes::Bytes;
+use jobs::Job;
+use rests::Rests;
+use std::collections::BTreeMap;
+use store::Batch;
+
+/// What the replica wants of other rooms once it is done. What it needs in the middle of its work is in [`Neighbours`].
+pub(crate) enum Ask {
+    /// This node stands in: gather its hints of a key.
+    Gather(Target, Wanted),
+    /// A key holds siblings; the latest has this stamp.
+    Conflict(Target, Stamp),
 }
 
-/// As rooms may look at them, by their names in the node's map.
-impl Copies for BTreeMap<Bytes, Box<ActiveKey>> {
+/// What an answer of storage or of a plugin is for.
+enum Task {
+    /// The state of the active key of this name.
+    Load(Bytes),
+    Show(PeerRead),
+    Store(Batch),
+    /// An active key's call of its plugin.
+    Call {
+        name: Bytes,
+        id: OpId,
+    },
+}
+
+impl crate::turn::Task for Task {
+    const OWNER: Owner = Owner::Replica;
+}
+
+/// See the head of this file.
+#[derive(Default)]
+pub(crate) struct Replica {
+    /// By name: the storage key of an own copy, or [`stand_in_key`]. Boxed: a map moves its values to make and close gaps.
+    active: BTreeMap<Bytes, Box<ActiveKey>>,
+    /// The active key that waits for each call of a plugin.
+    calls: BTreeMap<OpId, Bytes>,
+    rests: Rests,
+    tasks: Tasks<Task>,
+    pub(crate) asks: Asks<Ask>,
+}
+
+impl Copies for Replica {
     fn is_busy(&self, storage_key: &Bytes) -> bool {
-        self.contains_key(storage_key)
+        self.active.contains_key(storage_key)
     }
 
     fn state(&self, storage_key: &Bytes) -> Option<&KeyState> {
-        self.get(storage_key).and_then(|active| active.state.as_ref())
+        self.active.get(storage_key)?.draft.state()
     }
 }
 
-impl ActiveKey {
-    fn new(target: &Target, home: Home) -> ActiveKey {
-        ActiveKey {
-            target: target.clone(),
-            home,
-            state: None,
-            record: None,
-            share: Share::NONE,
-            jobs: Jobs::default(),
-            is_reading: false,
-            asked: None,
-            operations: VecDeque::new(),
-            sorting: None,
-            slow: false,
-            dirty: false,
-            removed: false,
-            completions: Vec::new(),
-            replicate: Vec::new(),
-            writes: 0,
-            last_write: None,
-        }
-    }
-}
-
-impl ActiveKey {
-    /// The operation that the plugin was asked to apply.
-    pub(crate) fn applying(&self) -> Option<&Applying> {
-        match &self.asked.as_ref()?.question {
-            Question::Apply(applying) => Some(applying),
-            Question::Validate(_) | Question::Join(_) => None,
-        }
-    }
-
-    /// Nothing is left to do: it can be forgotten.
-    fn is_idle(&self) -> bool {
-        let waits = self.is_reading || self.asked.is_some() || self.writes > 0;
-        !waits && self.jobs.is_empty() && self.operations.is_empty()
-    }
-
-    /// Its state is another now, though nobody wrote.
-    pub(crate) fn become_state(&mut self, next: KeyState) {
-        (self.state, self.record, self.dirty) = (Some(next), None, true);
-    }
-
-    /// It is collected; `next` is what it counts as while work is under way.
-    pub(crate) fn become_nothing(&mut self, next: KeyState) {
-        self.become_state(next);
-        self.removed = true;
-    }
-}
-
-/// Where an active key's state is kept.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Home {
-    /// As this node's own copy.
-    Object,
-    /// As hints for the key's primaries: this node stands in.
-    Hints(Primaries),
-}
-
-/// A question to the plugin that is not answered yet: one at a time for each key.
-struct Asked {
-    id: OpId,
-    question: Question,
-    /// The policy's, for which its answer holds.
-    epoch: u64,
-    /// When it is no longer waited for.
-    at: Millis,
-    /// The next write waits for it, for a moment.
-    holds: bool,
-}
-
-/// About what.
-enum Question {
-    /// May this operand be joined?
-    Validate(DotSet),
-    /// The join of these.
-    Join(Vec<DotSet>),
-    /// The state after an operation.
-    Apply(Box<Applying>),
-}
-
-impl Node {
-    /// A peer's state comes in: replication, repair.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(crate) fn replicate(
+impl Replica {
+    /// One of this node's own writes is lent its key's draft, and the draft is stored. A write that needs no state waits for nothing.
+    pub(crate) fn write(
         &mut self,
-        now: Millis,
-        from: NodeId,
-        op: Option<OpId>,
-        keyspace: KeyspaceId,
-        key: Bytes,
-        record: Record,
-        effects: &mut Effects,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        op: OpId,
+        target: Target,
+        home: Home,
+        needs_state: bool,
     ) {
-        let refusal = match (self.keyspaces.by_id(keyspace), codec::state(&record)) {
-            (_, Err(_)) => Err(Refusal::Malformed),
-            (Some(entry), Ok(state)) if state.kind() == entry.settings.policy.kind() && !key.is_empty() => {
-                Ok((entry, state))
-            }
-            _ => Err(Refusal::UnknownKeyspace),
-        };
-        let (entry, state) = match refusal {
-            Ok(known) => known,
-            Err(refusal) => {
-                if let Some(op) = op {
-                    let message = Message::Replicated { op, result: Err(refusal) };
-                    effects.push(Effect::Send { to: from, message });
-                }
-                return;
-            }
-        };
-        let completion = op.map(|op| Completion::Peer { to: from, op });
-        if self.mutant(Mutant::LateHintOverwrites) {
-            let of = Target::new(entry.clone(), &key);
-            let primaries = self.ring.primaries(of.token, of.n());
-            if !primaries.contains(&from) {
-                let (leaf_op, leaf) = self.anti_entropy.change_unread(&of);
-                let put = WriteOp::Put { key: of.storage_key.clone(), record };
-                let ops = [put].into_iter().chain(leaf_op).collect();
-                let (completions, leaf) = (completion.into_iter().collect(), Some(leaf));
-                let ticket = self.ticket(Purpose::Write { active: None, register: None, completions, leaf });
-                effects.push(Effect::Write { ticket, ops, durability: entry.settings.durability });
-                return;
-            }
+        if needs_state {
+            return self.enqueue(turn, rooms, target, home, Job::Write(op));
         }
-        let target = Target::new(entry, &key);
-        self.tell_of_grave(from, &target, &state, effects);
-        self.take_in(now, &target, state, record, completion, effects);
+        let mut register = ActiveKey::of_register(target, home);
+        let applied = rooms.apply(turn, &mut register.draft, op, None);
+        debug_assert!(matches!(applied, Applied::Done), "R15: a register's write waits for nothing");
+        self.store(turn, rooms, &mut register);
     }
 
-    /// A peer that still holds what was collected here is told.
-    pub(crate) fn tell_of_grave(
+    /// All members have agreed that a key is collected. The owner of the round is told once that is durable.
+    pub(crate) fn close(
         &mut self,
-        to: NodeId,
-        target: &Target,
-        state: &KeyState,
-        effects: &mut Effects,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        target: Target,
+        (owner, round): (NodeId, OpId),
     ) {
-        if let Some(message) = self.fence.graves.news_for(target, state).filter(|_| to != self.config.node) {
-            effects.push(Effect::Send { to, message });
-        }
+        self.enqueue(turn, rooms, target, Home::Object, Job::Close(Completion::Closed { owner, round }));
     }
 
-    /// A state from elsewhere joins this node's own.
-    pub(crate) fn take_in(
+    /// Adds a job to a key's active key, and does what can be done.
+    fn enqueue(
         &mut self,
-        now: Millis,
-        target: &Target,
-        state: KeyState,
-        record: Record,
-        completion: Option<Completion>,
-        effects: &mut Effects,
-    ) {
-        let Some((state, record)) = self.fence.graves.sift(target, state, record) else {
-            // Covered by what was agreed to be gone.
-            return self.complete(completion.into_iter().collect(), Ok(()), effects);
-        };
-        if let KeyState::Lww(_) = &state {
-            self.note_collectable(now, target, &state);
-        }
-        if let KeyState::Lww(register) = &state {
-            if let Some((dot, _)) = &register.winner {
-                self.observe_dot(*dot, effects);
-            }
-            let completions = completion.into_iter().collect();
-            self.merge_register(target, register.stamp(), record, Vec::new(), completions, effects);
-            return;
-        }
-        let completions = completion.into_iter().collect();
-        self.enqueue(now, target, Job::Sync { state, record: Some(record), completions }, effects);
-    }
-
-    /// Adds a job to an active key and does what can be done.
-    pub(crate) fn enqueue(&mut self, now: Millis, target: &Target, job: Job, effects: &mut Effects) {
-        self.enqueue_at(now, target.storage_key.clone(), target, Home::Object, job, effects);
-    }
-
-    /// As [`Node::enqueue`], where this node is no primary of the key.
-    pub(crate) fn enqueue_as_stand_in(
-        &mut self,
-        now: Millis,
-        target: &Target,
-        primaries: Primaries,
-        job: Job,
-        effects: &mut Effects,
-    ) {
-        let storage_key = stand_in_key(target, &primaries);
-        self.enqueue_at(now, storage_key, target, Home::Hints(primaries), job, effects);
-    }
-
-    fn enqueue_at(
-        &mut self,
-        now: Millis,
-        storage_key: Bytes,
-        target: &Target,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        target: Target,
         home: Home,
         job: Job,
-        effects: &mut Effects,
     ) {
-        let active =
-            self.active.entry(storage_key.clone()).or_insert_with(|| Box::new(ActiveKey::new(target, home)));
-        active.target.entry.clone_from(&target.entry);
-        let reused = active.jobs.push(job);
-        self.report_reused(reused, &storage_key, effects);
-        self.work(now, storage_key, effects);
+        let name = match &home {
+            Home::Object => target.storage_key.clone(),
+            Home::Hints(primaries) => stand_in_key(&target, primaries),
+        };
+        let mut active = match self.active.remove(&name) {
+            Some(mut active) => {
+                active.draft.target.entry = target.entry;
+                active
+            }
+            None => Box::new(ActiveKey::new(name, Draft::unread(target, home))),
+        };
+        turn.dots_reused(active.jobs.push(job), &active.name);
+        self.go_on(turn, rooms, active);
     }
 
-    /// Dots that carry one value here and another there: never merged, and reported.
-    pub(crate) fn report_reused(&mut self, dots: Vec<Dot>, storage_key: &Bytes, effects: &mut Effects) {
-        for dot in dots {
-            self.counters.dots_reused += 1;
-            effects.push(Effect::Notice(Notice::DotReused { dot, key: storage_key.clone() }));
+    /// Does what can be done for the active key of this name.
+    pub(crate) fn work(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, name: &Bytes) {
+        if let Some(active) = self.active.remove(name) {
+            self.go_on(turn, rooms, active);
         }
     }
 
-    /// What an active key holds, if it is loaded: newer than storage.
-    pub(crate) fn loaded(&self, storage_key: &Bytes) -> Option<&KeyState> {
-        self.active.state(storage_key)
-    }
-
-    /// Does what can be done for an active key, and forgets it when nothing is left.
-    pub(crate) fn work(&mut self, now: Millis, storage_key: Bytes, effects: &mut Effects) {
-        // Taken out, so that jobs may use the rest of the node.
-        let Some(mut active) = self.active.remove(&storage_key) else { return };
-        self.advance(now, &storage_key, &mut active, effects);
+    /// Does what can be done for an active key that was taken out of the map. The key goes back unless nothing is left to do.
+    fn go_on(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, mut active: Box<ActiveKey>) {
+        match active.draft.phase() {
+            _ if active.grace == Grace::Running => {}
+            // A read would not show a batch that is under way, and the next batch would replace that one.
+            Phase::Unread if active.has_work() && active.batches == 0 => self.load(turn, &mut active),
+            Phase::Unread | Phase::Reading => {}
+            Phase::Clean | Phase::Changed | Phase::Removed => {
+                self.run_jobs(turn, rooms, &mut active);
+                self.call_next(turn, rooms, &mut active);
+                if active.grace != Grace::Running {
+                    self.store(turn, rooms, &mut active);
+                    self.note_conflict(&active.draft);
+                }
+            }
+        }
+        debug_assert!(
+            !active.draft.is_dirty() || active.grace == Grace::Running,
+            "a changed state goes to the disk at once, unless it waits for a join"
+        );
+        debug_assert!(
+            active.grace != Grace::Running || active.call.is_some(),
+            "a state waits only for a join under way"
+        );
         if !active.is_idle() {
-            self.active.insert(storage_key, active);
+            let other = self.active.insert(active.name.clone(), active);
+            assert!(other.is_none(), "all work on a key goes through one active key");
         }
     }
 
-    fn advance(&mut self, now: Millis, storage_key: &Bytes, active: &mut ActiveKey, effects: &mut Effects) {
-        if active.is_reading || active.asked.as_ref().is_some_and(|asked| asked.holds) {
-            return;
-        }
-        if active.state.is_none() {
-            // A read would not show what is under way, and the next write would replace it.
-            if (active.jobs.is_empty() && active.operations.is_empty()) || active.writes > 0 {
-                return;
-            }
-            active.is_reading = true;
-            if active.home != Home::Object {
-                let target = active.target.clone();
-                return self.enter_hints(now, effects, |hints, turn, place| {
-                    hints.gather(turn, place, &target, Wanted::Active(storage_key.clone()))
-                });
-            }
-            let ticket = self.ticket(Purpose::ActiveRead(storage_key.clone()));
-            effects.push(Effect::Read { ticket, key: storage_key.clone() });
-            return;
-        }
+    /// Runs a key's jobs in their order, until one has to wait.
+    fn run_jobs(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, active: &mut ActiveKey) {
         while let Some(job) = active.jobs.pop() {
+            let applying = active.call.as_ref().and_then(|call| call.applying());
             match job {
                 Job::Sync { state, record, completions } => {
-                    self.sync(active, storage_key, state, record, completions, effects)
+                    active.sync(turn, rooms, state, record, completions)
                 }
                 Job::Replace { state, record } => {
-                    let own = active.state.as_mut().filter(|own| own.digest() == state.digest());
-                    if let Some(own) = own {
-                        *own = state;
-                        (active.record, active.dirty) = (Some(record), true);
+                    if active.draft.state().is_some_and(|own| own.digest() == state.digest()) {
+                        active.draft.replace(state, Some(record));
                     }
                 }
-                Job::Write { op, change } => match self.apply_change(now, active, op, change, effects) {
-                    coordinator::Step::Done => {}
-                    coordinator::Step::NoDot(change) => {
-                        active.jobs.push_front(Job::Write { op, change });
-                        self.hold(storage_key.clone());
-                        break;
+                Job::Write(op) => match rooms.apply(turn, &mut active.draft, op, applying) {
+                    Applied::Done => {}
+                    Applied::Shrunk => self.rests.end(&active.draft.target.storage_key),
+                    Applied::NeedsPlugin => active.operations.push_back(op),
+                    Applied::NoDot => {
+                        rooms.membership().hold(active.name.clone());
+                        return active.jobs.push_front(job);
                     }
-                    coordinator::Step::AskPlugin(change) => active.operations.push_back((op, change)),
                 },
-                // See below.
+                // Operands are looked at after the last job in any case.
                 Job::Tend => {}
                 // What the plugin was shown would come back with its answer.
-                Job::Close { completion } if active.applying().is_some() => {
-                    active.jobs.push_front(Job::Close { completion });
-                    break;
-                }
-                Job::Close { completion } => {
+                Job::Close(_) if applying.is_some() => return active.jobs.push_front(job),
+                Job::Close(completion) => {
                     active.completions.push(completion);
-                    // What comes after it begins from what is left.
-                    if self.let_go(active) {
-                        break;
+                    // Later jobs begin from what is left, with the next batch.
+                    match active.draft.state().and_then(|state| rooms.let_go(&active.draft.target, state)) {
+                        Some(LetGo::Shorter(state)) => return active.draft.replace(state, None),
+                        Some(LetGo::Gone { remains, upto }) => {
+                            rooms.membership().let_go_upto(upto);
+                            return active.draft.remove(remains);
+                        }
+                        None => {}
                     }
                 }
             }
         }
-        self.ask_next(now, storage_key, active, effects);
-        if active.asked.as_ref().is_some_and(|asked| asked.holds) {
-            return;
-        }
-        self.write(now, storage_key, active, effects);
-        if active.writes > 0 || active.state.is_some() {
-            self.schedule_write_back(now, active);
+    }
+
+    /// A state may hold siblings that this node is to settle.
+    fn note_conflict(&mut self, draft: &Draft) {
+        if let Some(state @ KeyState::Causal(siblings)) = draft.state()
+            && siblings.len() > 1
+            && draft.target.write_back_delay_ms().is_some()
+        {
+            self.asks.push(Ask::Conflict(draft.target.clone(), state.stamp()));
         }
     }
 
-    /// Takes a peer's state into the active key's.
-    fn sync(
-        &mut self,
-        active: &mut ActiveKey,
-        storage_key: &Bytes,
-        incoming: KeyState,
-        record: Option<Record>,
-        completions: Vec<Completion>,
-        effects: &mut Effects,
-    ) {
-        let Some(state) = active.state.as_mut() else { return };
-        self.observe(&incoming.seen(), &state.seen(), effects);
-        let overwrite = match incoming {
-            KeyState::Lattice(_) => self.mutant(Mutant::LatticeOverwrite),
-            _ => self.mutant(Mutant::OverwriteInsteadOfSync),
-        };
-        if overwrite || state.is_empty() {
-            *state = incoming;
-            (active.record, active.dirty) = (record, true);
-        } else {
-            let before = state.clone();
-            let reused = state.sync(&incoming);
-            if *state != before {
-                let mut record = record.filter(|_| *state == incoming);
-                if state.may_be_too_large() {
-                    let joined = record.get_or_insert_with(|| codec::record(state));
-                    let size_bytes = joined.head.len() + joined.body.len();
-                    if size_bytes > RECORD_BYTES_MAX {
-                        *state = before;
-                        let target = active.target.clone();
-                        self.key_too_large(&target, size_bytes, effects);
-                        return self.complete(completions, Err(Refusal::TooLarge), effects);
-                    }
-                }
-                (active.record, active.dirty) = (record, true);
-            }
-            self.report_reused(reused, storage_key, effects);
-        }
-        if self.mutant(Mutant::CollapseEqualBytes)
-            && let KeyState::Causal(siblings) = state
-        {
-            siblings.collapse_equal();
-        }
-        jobs::extend(&mut active.completions, completions);
-        self.resolve_on_replica(active, effects);
+    /// How many keys are active.
+    pub(crate) fn under_way(&self) -> usize {
+        self.active.len()
     }
 
-    /// The bug of resolving on every replica (see `Mutant::MergeOnEveryReplica`).
-    fn resolve_on_replica(&mut self, active: &mut ActiveKey, effects: &mut Effects) {
-        if !self.mutant(Mutant::MergeOnEveryReplica) || active.target.entry.settings.policy.plugin().is_none()
-        {
-            return;
-        }
-        let Some(dot) = self.mint(effects) else { return };
-        if let Some(KeyState::Causal(siblings)) = active.state.as_mut()
-            && siblings.len_distinct(Millis(0)) > 1
-            && let Some((_, version)) = siblings.values().last().cloned()
-        {
-            let seen = siblings.seen().clone();
-            siblings.write(&seen, dot, seen.last(dot.actor), version);
-            (active.record, active.dirty) = (None, true);
-        }
+    /// The storage keys that have work under way, as own copies or as a stand-in's.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.active.values().map(|active| &active.draft.target.storage_key).chain(self.registers())
+    }
+
+    /// Whether work is under way in a range of storage: from, inclusive, and to, exclusive.
+    pub(crate) fn is_busy_within(&self, from: &Bytes, to: &Bytes) -> bool {
+        let is_active = self.active.range(from.clone()..to.clone()).next().is_some();
+        is_active || self.registers().any(|key| from <= key && key < to)
     }
 }
-
-#[cfg(test)]
-mod tend_test;

@@ -3,7 +3,7 @@
 //! In: a keyspace and a key. Out: its token and storage key, with the key's bytes shared between
 //! them. Absent: who holds it; that is the ring's.
 
-use crate::catalog::KeyspaceEntry;
+use crate::catalog::{KeyspaceEntry, Policy};
 use crate::ring::{Token, token};
 use crate::storage_key;
 use bytes::Bytes;
@@ -35,6 +35,12 @@ impl Target {
     pub(crate) fn at(entry: Arc<KeyspaceEntry>, storage_key: Bytes) -> Option<Target> {
         let (_, key) = storage_key::parse_object(&storage_key)?;
         Some(Target { entry, key, token: storage_key::token_of(&storage_key)?, storage_key })
+    }
+
+    /// How long after the last client write the key's resolution is stored (R3). None: never.
+    pub(crate) fn write_back_delay_ms(&self) -> Option<u32> {
+        let settings = &self.entry.settings;
+        settings.write_back_delay_ms.filter(|_| matches!(settings.policy, Policy::Resolver(_)))
     }
 
     /// The most primaries that it can have.

@@ -12,21 +12,24 @@
 
 #[cfg(test)]
 mod alone;
+mod asks;
 mod desk;
+pub(crate) mod load;
 mod reports;
 mod tasks;
 mod timer;
 
 #[cfg(test)]
 pub(crate) use alone::Alone;
+pub(crate) use asks::Asks;
 pub(crate) use desk::{Desk, Owner};
 pub(crate) use tasks::{Task, Tasks};
 pub(crate) use timer::{Timer, Timers};
 
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::event::{Durability, Effect, Effects, PageWanted, Record, StorageFailure, WriteOp};
-use crate::id::{Millis, NodeId, OpId, Ticket};
+use crate::event::{Durability, Effect, Effects, Notice, PageWanted, Record, StorageFailure, WriteOp};
+use crate::id::{Dot, Millis, NodeId, OpId, Ticket};
 use crate::message::Message;
 use crate::message::pages::Range;
 use crate::mutant::Mutant;
@@ -120,6 +123,11 @@ impl Turn<'_> {
         self.desk.timers.clear(at, timer);
     }
 
+    /// What clients have under way: the coordinator takes a request on, and whichever room answers makes room again.
+    pub(crate) fn load(&mut self) -> &mut load::Load {
+        &mut self.desk.load
+    }
+
     /// What of a rate is left for work that nobody waits for.
     pub(crate) fn unhurried(&self, bytes_per_s: u64) -> u64 {
         self.desk.client_work.leaves(self.now, bytes_per_s)
@@ -155,6 +163,14 @@ impl Turn<'_> {
         };
         self.corrupt_record(storage_key.clone(), reason.clone());
         Err(reason)
+    }
+
+    /// These dots carry one value in one copy of a key and another value in another copy. They are reported, never merged.
+    pub(crate) fn dots_reused(&mut self, dots: Vec<Dot>, storage_key: &Bytes) {
+        for dot in dots {
+            self.counters.dots_reused += 1;
+            self.effects.push(Effect::Notice(Notice::DotReused { dot, key: storage_key.clone() }));
+        }
     }
 
     /// A range was repaired: whatever is wrong there from now on is something else.

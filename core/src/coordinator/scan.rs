@@ -8,20 +8,22 @@
 //! A page begins so many gets at most; it ends before the next key that would need one. In: a checked request, what was found, outcomes of gets. Out: one
 //! page. Absent: which keys there are (`scan`).
 
-use super::view::{self, Shown, View};
+use super::{Ask, Coordinator};
 use crate::catalog::KeyspaceEntry;
-use crate::event::Effects;
 use crate::id::{Millis, OpId};
 use crate::key;
-use crate::node::{Node, Origin};
+use crate::origin::Origin;
 use crate::request::{
     Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, Operation, Outcome, Presence, Problem, Request,
     SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan, ScanReply, Show, Sloppiness, Want,
 };
 use crate::scan::{Ended, Found, Held, Range, Wanted};
+use crate::sight::Sight;
 use crate::storage_key;
 use crate::target::Target;
-use crate::version::{Context, KeyState};
+use crate::turn::Turn;
+use crate::version::KeyState;
+use crate::view::{self, Shown, View};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,12 +91,12 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     if scan.sort.is_empty() {
         return invalid("sort_to", "the range ends before it begins".into());
     }
-    super::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
+    super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
 }
 
-impl Node {
+impl Coordinator {
     /// A checked scan.
-    pub(super) fn scan(&mut self, now: Millis, origin: Origin, asked: Asked, effects: &mut Effects) {
+    pub(super) fn scan(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, asked: Asked) {
         let Asked { entry, partition, scan, needed, deadline } = asked;
         let (from, to) = match partition.is_empty() {
             true => storage_key::objects(entry.id),
@@ -103,15 +105,20 @@ impl Node {
         let range = Range { from, to, backwards: scan.backwards };
         let mut left = range.clone();
         if let Some(token) = &scan.page {
-            match self.keyspaces.sealer().open_place(entry.id, token).filter(|place| range.reaches(place)) {
+            match sight.keyspaces.sealer().open_place(entry.id, token).filter(|place| range.reaches(place)) {
                 Some(place) => left.go_to(place),
                 None => {
                     let reason = "is no page of this scan; give back what the page before it said".to_owned();
-                    return self.refuse(origin, Problem::InvalidArgument { field: "page", reason }, effects);
+                    return self.refuse(
+                        turn,
+                        sight,
+                        origin,
+                        Problem::InvalidArgument { field: "page", reason },
+                    );
                 }
             }
         }
-        let (wall, page) = (self.wall_time(now), self.op());
+        let (wall, page) = (sight.membership.wall_time(turn.now), turn.op());
         let wanted = Wanted {
             entry: entry.clone(),
             range: left,
@@ -124,18 +131,18 @@ impl Node {
         let (rest, items, counts) = (None, Vec::new(), Counts::default());
         let made = Page { origin, entry, range, needed, wall, deadline, rest, items, awaited: 1, counts };
         self.pages.insert(page, made);
-        self.enter_scans(now, effects, |scans, turn, place| scans.begin(turn, place, page, wanted));
+        self.asks.push(Ask::Scan(page, wanted));
     }
 
     /// Which keys there are is known.
-    pub(crate) fn page_found(&mut self, now: Millis, op: OpId, ended: Ended, effects: &mut Effects) {
+    pub(crate) fn page_found(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, ended: Ended) {
         let Some(mut page) = self.pages.remove(&op) else { return };
         let found = match ended {
             Ended::Page { found, counts, rest } => {
                 (page.rest, page.counts) = (rest, counts);
                 found
             }
-            Ended::Failed(problem) => return self.refuse(page.origin, problem, effects),
+            Ended::Failed(problem) => return self.refuse(turn, sight, page.origin, problem),
         };
         let mut gets = Vec::new();
         for Found { storage_key, held } in found {
@@ -143,7 +150,7 @@ impl Node {
             let key = target.key.clone();
             let got = match held {
                 Held::Unsaid => Some(None),
-                Held::State(state) => self.shown_at_once(&target, &state, page.wall).map(Some),
+                Held::State(state) => Self::shown_at_once(sight, &target, &state, page.wall).map(Some),
                 Held::Apart => None,
             };
             match got {
@@ -172,13 +179,13 @@ impl Node {
                 retry_of_ms_ago: None,
                 operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
             };
-            self.coordinate(now, Origin::Scan { page: op, place }, request, deadline, effects);
+            self.asks.push(Ask::Get { origin: Origin::Scan { page: op, place }, request, deadline });
         }
-        self.page_goes_on(op, effects);
+        self.asks.push(Ask::PageGoesOn(op));
     }
 
     /// What a get would answer whose replicas hold this; None: it would ask a plugin, or have more to do.
-    fn shown_at_once(&self, target: &Target, state: &KeyState, wall: Millis) -> Option<GetReply> {
+    fn shown_at_once(sight: &Sight, target: &Target, state: &KeyState, wall: Millis) -> Option<GetReply> {
         if matches!(state, KeyState::Lattice(fragments) if fragments.unjoined().next().is_some()) {
             return None;
         }
@@ -187,13 +194,19 @@ impl Node {
         else {
             return None;
         };
-        let context = Context::of(&state.seen(), state);
-        let context = self.keyspaces.sealer().seal(target.entry.id, &target.key, &context);
+        let context = sight.token_of_all(target, state);
         Some(GetReply { presence, siblings, context, resolution, acks: Acks::default() })
     }
 
     /// A get that a page has begun has ended.
-    pub(crate) fn item_got(&mut self, op: OpId, place: usize, outcome: Outcome, effects: &mut Effects) {
+    pub(super) fn item_got(
+        &mut self,
+        turn: &mut Turn,
+        sight: &Sight,
+        op: OpId,
+        place: usize,
+        outcome: Outcome,
+    ) {
         let Some(page) = self.pages.get_mut(&op) else { return };
         page.items[place].got = match outcome {
             Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply })),
@@ -201,11 +214,11 @@ impl Node {
             // Nothing else answers a get.
             Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) => None,
         };
-        self.page_goes_on(op, effects);
+        self.page_goes_on(turn, sight, op);
     }
 
     /// Answers once nothing of the page is awaited.
-    fn page_goes_on(&mut self, op: OpId, effects: &mut Effects) {
+    pub(crate) fn page_goes_on(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
         let Some(page) = self.pages.get_mut(&op) else { return };
         page.awaited -= 1;
         if page.awaited > 0 {
@@ -230,7 +243,7 @@ impl Node {
             reply.items.push(item);
         }
         reply.next =
-            page.rest.map(|rest| self.keyspaces.sealer().seal_place(page.entry.id, rest.beginning()));
-        self.answer(page.origin, Outcome::Scanned(reply), effects);
+            page.rest.map(|rest| sight.keyspaces.sealer().seal_place(page.entry.id, rest.beginning()));
+        self.answer(turn, sight, page.origin, Outcome::Scanned(reply));
     }
 }

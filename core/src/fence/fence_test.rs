@@ -68,7 +68,11 @@ fn views(cluster: &Cluster) -> Vec<CollectionView> {
 /// The node that collects the key's slot.
 fn owner(cluster: &Cluster) -> usize {
     let target = target(&cluster.nodes[0]);
-    cluster.nodes.iter().position(|node| node.collects(&target)).expect("somebody does")
+    cluster
+        .nodes
+        .iter()
+        .position(|node| super::collector(&node.ring, &node.membership, &target) == Some(node.config.node))
+        .expect("somebody does")
 }
 
 fn target(node: &Node) -> crate::target::Target {

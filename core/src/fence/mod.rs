@@ -41,11 +41,12 @@ use crate::target::Target;
 use crate::turn::{self, Owner as RoomOf, Tasks, Timer, Turn};
 use crate::version::{DotSet, KeyState};
 use bytes::Bytes;
-use graves::Graves;
+pub(crate) use graves::Graves;
 use index::{Index, Place};
 pub(crate) use member::LetGo;
 use member::{Member, RoundOf};
 use owner::Owner;
+pub(crate) use seals::Seals;
 use std::collections::BTreeSet;
 use walk::Walk;
 

@@ -86,7 +86,11 @@ fn retire_calls(cluster: &Cluster) -> u64 {
 fn owner(cluster: &Cluster) -> usize {
     let entry = cluster.nodes[0].keyspaces.by_name("k").expect("the keyspace is there");
     let target = crate::target::Target::new(entry, b"key");
-    cluster.nodes.iter().position(|node| node.collects(&target)).expect("somebody does")
+    cluster
+        .nodes
+        .iter()
+        .position(|node| super::collector(&node.ring, &node.membership, &target) == Some(node.config.node))
+        .expect("somebody does")
 }
 
 /// Time passes until a replica holds a seal.

@@ -8,7 +8,7 @@
 //!
 //! Only the owner remembers which seal stands for whom. One that is started again, or another owner, seals the key once more: that
 //! costs a write and loses nothing. A seal that did not come about is tried again later and later. In: keys to look at, agreed
-//! keys. Out: the next step, writes. Absent: why a seal is needed (`version::seal`), what the write does (`coordinator/put/seal`).
+//! keys. Out: the next step, writes. Absent: why a seal is needed (`version::seal`), what the write does (`writes/operation`).
 
 use super::{Ask, Fence, Sight, to_retire};
 use crate::id::{ActorId, Dot, KeyspaceId, Millis};

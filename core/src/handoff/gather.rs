@@ -4,19 +4,14 @@
 //! key. Absent: who asks a stand-in, and when.
 
 use super::{Ask, Hints, Task, record};
-use crate::config::Config;
 use crate::event::{Effect, Record, StorageFailure};
-use crate::id::{Dot, NodeId, OpId};
-use crate::mutant::Mutant;
+use crate::id::{NodeId, OpId};
 use crate::placement::Placement;
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::Turn;
-use crate::version::{Digest, DotSet, KeyState, codec};
+use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
-
-/// Keys of which the last own dot is remembered.
-const LAST_DOTS_MAX: usize = 10_000;
 
 /// Who wants the state.
 pub(crate) enum Wanted {
@@ -101,25 +96,5 @@ impl Hints {
             }
         };
         self.asks.push(Ask::Gathered(wanted, result));
-    }
-
-    /// The dot of this key that a stand-in's new `dot` follows, as far as what it holds proves it.
-    ///
-    /// A stand-in forgets a key when its hints have gone home. A span that began at what it still
-    /// knows would claim its own dots that went home, and sync would take them for overwritten
-    /// (R13). Only where the last dot is remembered and held does the span begin there; otherwise it is the
-    /// one dot.
-    pub(crate) fn previous(&mut self, config: &Config, object: &Bytes, known: &DotSet, dot: Dot) -> u64 {
-        let held = known.last(dot.actor);
-        if config.has(Mutant::StandInVouchesForAll) {
-            return held;
-        }
-        if self.last_dots.len() >= LAST_DOTS_MAX {
-            self.last_dots.clear();
-        }
-        match self.last_dots.insert(object.clone(), dot.counter) {
-            Some(last) if held >= last && held < dot.counter => held,
-            _ => dot.counter - 1,
-        }
     }
 }

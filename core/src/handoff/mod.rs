@@ -59,8 +59,6 @@ pub(crate) struct Hints {
     budget: Budget,
     wake_at: Option<Millis>,
     gathers: BTreeMap<OpId, Gather>,
-    /// The last dots issued as a stand-in, by object: see [`Hints::previous`].
-    last_dots: BTreeMap<Bytes, u64>,
     /// Hints that their target cannot take in with what it holds, and until when they are not sent again.
     too_large: BTreeMap<(NodeId, HintId), Millis>,
     /// What it waits for from storage.

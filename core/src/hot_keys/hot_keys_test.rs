@@ -56,7 +56,7 @@ fn reads_that_come_together_share_one_flight_after_the_first() {
     }
     // One flew, one boarded, 48 went with it.
     assert_eq!(reads(&cluster), 48);
-    assert!(cluster.nodes[0].reading.is_empty());
+    assert_eq!(cluster.nodes[0].reads.under_way(), 0);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn who_waits_for_another_s_read_keeps_its_own_patience() {
         Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 1, refilling: 0 }))
     ));
     assert_eq!(shown(&mut cluster, patient), Vec::<String>::new());
-    assert!(cluster.nodes[0].reading.is_empty());
+    assert_eq!(cluster.nodes[0].reads.under_way(), 0);
 }
 
 #[test]

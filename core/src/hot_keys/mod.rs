@@ -2,7 +2,7 @@
 //!
 //! In: what clients ask this node to coordinate. Out: the keys that are asked for most, reads and
 //! writes apart; whether a key is so hot that its reads are worth sharing; refusals beyond
-//! `key_rate_max`. Absent: what sharing is (`coordinator::flights`). All of it is of bounded size, and
+//! `key_rate_max`. Absent: what sharing is (`reads::flights`). All of it is of bounded size, and
 //! of this node alone: a key has N coordinators.
 
 mod limit;

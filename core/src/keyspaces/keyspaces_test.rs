@@ -231,7 +231,7 @@ fn another_budget_is_another_policy_epoch_and_comes_with_every_call() {
         let entry = one(ask(&mut cluster, 1, update("k", change))).entry;
         assert_eq!((entry.epoch, entry.settings.plugin_budget), (epoch, plugin_budget));
         let target = Target::new(Arc::new(entry), b"key");
-        assert_eq!(crate::coordinator::key_info(&target).budget, plugin_budget);
+        assert_eq!(crate::plugin_calls::key_info(&target).budget, plugin_budget);
     }
     for wrong in [0, PLUGIN_BUDGET_MAX + 1] {
         let change = Change { plugin_budget: Some(Some(wrong)), ..Change::default() };

@@ -13,7 +13,7 @@
 //! counts until something else is heard, ever less exactly, for clocks drift; so a node that is alone judges by what it last knew.
 //!
 //! In: the shell's clocks, what members say of theirs. Out: offsets with their errors, the time by which versions are stamped and expire,
-//! notices. Absent: what is refused (`coordinator::put`), stamps (`version::stamp`).
+//! notices. Absent: what is refused (`writes::begin`), stamps (`version::stamp`).
 
 use super::Membership;
 use crate::event::{Effect, Notice};

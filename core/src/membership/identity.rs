@@ -158,6 +158,12 @@ impl Membership {
         }
     }
 
+    /// As [`Membership::observe_dot`], for all dots of a set. A stand-in can check no more: its own dots may have gone home.
+    pub(crate) fn observe_all(&mut self, turn: &mut Turn, seen: &DotSet) {
+        let actor = self.actor();
+        self.observe_dot(turn, Dot { actor, counter: seen.last(actor) });
+    }
+
     fn amnesia(&mut self, turn: &mut Turn, seen: Dot) {
         turn.counters.amnesias += 1;
         let issued = self.identity.now.incarnation.issued;

@@ -2,7 +2,7 @@
 //!
 //! The highest stamp travels with gossip. A bound above that stamp is kept in the record of the members, and outlives a boot. In:
 //! stamps of registers that are stored here. Out: new stamps; whether some stamp is far ahead. Absent: what a write does about a
-//! stamp that is far ahead (`coordinator`).
+//! stamp that is far ahead (`writes::look`).
 
 use super::Membership;
 use crate::event::WriteOp;

@@ -7,7 +7,7 @@ use crate::anti_entropy::{AntiEntropy, Ask, RepairView};
 use crate::event::Effects;
 use crate::id::{KeyspaceId, Millis};
 use crate::placement::{Members, Placement};
-use crate::replica::Completion;
+use crate::replica::{Completion, Neighbours, Replica};
 use crate::ring::Slot;
 use crate::turn::Turn;
 
@@ -32,16 +32,24 @@ impl Node {
         visit: impl FnOnce(&mut AntiEntropy, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.active);
+        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
         visit(&mut self.anti_entropy, &mut turn, &place);
         for ask in self.anti_entropy.asks() {
             match ask {
                 Ask::TakeIn { from, target, state, record, batch } => {
-                    self.tell_of_grave(from, &target, &state, effects);
-                    let completion = Some(Completion::Taken { id: batch });
-                    self.take_in(now, &target, state, record, completion, effects);
+                    self.enter_replica(now, effects, |room, turn, rooms| {
+                        Replica::tell_of_grave(turn, rooms.graves(), from, &target, &state);
+                        room.take_in(
+                            turn,
+                            rooms,
+                            target,
+                            state,
+                            record,
+                            vec![Completion::Taken { id: batch }],
+                        );
+                    });
                 }
                 Ask::Refilled => self.enter_membership(now, effects, |room, turn| room.refilled(turn)),
             }
@@ -62,7 +70,7 @@ impl Node {
 
     /// How equal this node is with each of its peers, and since when.
     pub fn repair_views(&mut self, now: Millis) -> Vec<RepairView> {
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.active);
+        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members: Members::default() };
         self.anti_entropy.views(now, &place)
     }

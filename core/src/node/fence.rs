@@ -1,52 +1,29 @@
 //! Opens the door of the fence, and carries out what that asks of other rooms.
 //!
-//! In: events for it, states that are about to be written. Out: what it sees of the cluster, and its asks to whom they concern. Absent: what
-//! is collected, and when.
+//! In: events for the fence. Out: what it sees of the cluster, and its asks to whom they concern. Absent: what is collected, and when.
 
-use super::{Node, Purpose};
-use crate::coordinator::{Change, Replication, Writing};
+use super::Node;
 use crate::event::{Effect, Effects};
-use crate::fence::{Ask, CollectionView, Fence, FenceMessage, LetGo, Sight, Writes, collector};
-use crate::id::{Millis, NodeId, OpId, Ticket};
+use crate::fence::{self, Ask, CollectionView, Fence, FenceMessage, Sight};
+use crate::id::{Millis, NodeId};
 use crate::message::Message;
 use crate::placement::Placement;
-use crate::replica::{ActiveKey, Completion, Job};
-use crate::target::Target;
+use crate::replica::Replica;
 use crate::turn::Turn;
-use crate::version::{Context, KeyState};
+use crate::writes::Writes;
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-/// What of a node tells which keys are being written.
-struct UnderWay<'a> {
-    active: &'a BTreeMap<Bytes, Box<ActiveKey>>,
-    writing: &'a BTreeMap<OpId, Box<Writing>>,
-    replications: &'a BTreeMap<OpId, Box<Replication>>,
-    tickets: &'a BTreeMap<Ticket, Purpose>,
-}
+/// The rooms that know which keys are being written.
+struct UnderWay<'a>(&'a Replica, &'a Writes);
 
-impl UnderWay<'_> {
-    /// Registers, which are written without becoming active.
-    fn registers(&self) -> impl Iterator<Item = &Bytes> {
-        self.tickets.values().filter_map(|purpose| match purpose {
-            Purpose::Write { register, .. } => register.as_ref(),
-            _ => None,
-        })
-    }
-}
-
-impl Writes for UnderWay<'_> {
+impl fence::Writes for UnderWay<'_> {
     fn among(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
-        let active = self.active.values().map(|active| &active.target.storage_key);
-        let writing = self.writing.values().map(|writing| &writing.target.storage_key);
-        let replicated = self.replications.values().map(|replication| &replication.target.storage_key);
-        let all = active.chain(writing).chain(replicated).chain(self.registers());
-        all.filter(|object| objects.contains(*object)).cloned().collect()
+        self.0.keys().chain(self.1.keys()).filter(|object| objects.contains(*object)).cloned().collect()
     }
 
     fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
-        let is_active = self.active.range(from.clone()..to.clone()).next().is_some();
-        is_active || self.registers().any(|key| from <= key && key < to)
+        self.0.is_busy_within(from, to)
     }
 }
 
@@ -59,9 +36,8 @@ impl Node {
         visit: impl FnOnce(&mut Fence, &mut Turn, &Sight) -> T,
     ) -> T {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.active);
-        let (writing, replications) = (&self.writing, &self.replications);
-        let writes = UnderWay { active: copies, writing, replications, tickets: &self.tickets };
+        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let writes = UnderWay(&self.replica, &self.writes);
         let sight = Sight {
             config: &self.config,
             place: Placement { own: self.config.node, ring, keyspaces, copies, members },
@@ -87,16 +63,15 @@ impl Node {
                     let tick = self.enter_membership(now, effects, |room, turn| room.bump_tick(turn));
                     self.fence.ticked(behind, tick);
                 }
-                Ask::Close(target, (owner, round)) => {
-                    let completion = Completion::Closed { owner, round };
-                    self.enqueue(now, &target, Job::Close { completion }, effects);
-                }
-                Ask::Seal { target, actors, did } => {
-                    let change = Change::Seal { actors, did };
-                    self.begin_owner_write(now, target, Context::default(), change, effects);
-                }
+                Ask::Close(target, round) => self
+                    .enter_replica(now, effects, |room, turn, rooms| room.close(turn, rooms, target, round)),
+                Ask::Seal { target, actors, did } => self.enter_writes(now, effects, |room, turn, sight| {
+                    room.seal(turn, sight, target, actors, did)
+                }),
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
-                Ask::Met(target, state) => self.met_on_disk(now, &target, &state),
+                Ask::Met(target, state) => self.enter_replica(now, effects, |room, turn, rooms| {
+                    room.met_on_disk(turn, rooms, &target, &state)
+                }),
                 Ask::Forget(actors) => {
                     self.enter_membership(now, effects, |room, turn| room.forget_actors(turn, &actors))
                 }
@@ -124,42 +99,6 @@ impl Node {
         }
     }
 
-    /// Whether this node collects a key, and folds what dead actors did there.
-    pub(crate) fn collects(&self, target: &Target) -> bool {
-        collector(&self.ring, &self.membership, target) == Some(self.config.node)
-    }
-
-    /// A key's state is about to be written.
-    pub(crate) fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState) {
-        let (config, ring, membership) = (&self.config, &self.ring, &self.membership);
-        let collects =
-            || config.collect_period_ms > 0 && collector(ring, membership, target) == Some(config.node);
-        self.fence.note(now, target, state, membership, collects);
-    }
-
-    /// A key is on the disk, and the write path did not see it, or not with what is known now.
-    pub(crate) fn met_on_disk(&mut self, now: Millis, target: &Target, state: &KeyState) {
-        self.note_collectable(now, target, state);
-        // Whoever was to join them may have forgotten that with its process.
-        if matches!(state, KeyState::Lattice(fragments) if fragments.len() > 1) {
-            self.tend_later(now, target);
-        }
-    }
-
-    /// A closed grave's key is at hand. Whether anything of it went.
-    pub(crate) fn let_go(&mut self, active: &mut ActiveKey) -> bool {
-        let Some(state) = &active.state else { return false };
-        match self.fence.let_go(self.membership.actor(), &active.target, state) {
-            Some(LetGo::Shorter(state)) => active.become_state(state),
-            Some(LetGo::Gone { remains, upto }) => {
-                self.membership.let_go_upto(upto);
-                active.become_nothing(remains);
-            }
-            None => return false,
-        }
-        true
-    }
-
     #[cfg(test)]
     pub(crate) fn walk_all(&mut self) {
         self.enter_fence(Millis(0), &mut Effects::new(), |fence, _, sight| fence.walk_all(sight));
@@ -167,8 +106,7 @@ impl Node {
 
     #[cfg(test)]
     pub(crate) fn writes_under_way(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
-        let (writing, replications) = (&self.writing, &self.replications);
-        UnderWay { active: &self.active, writing, replications, tickets: &self.tickets }.among(objects)
+        fence::Writes::among(&UnderWay(&self.replica, &self.writes), objects)
     }
 
     /// How collection goes.

@@ -25,7 +25,7 @@ impl Node {
         visit: impl FnOnce(&mut Hints, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.active);
+        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         visit(&mut self.hints, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
         for ask in self.hints.asks() {
@@ -47,8 +47,11 @@ impl Node {
         effects: &mut Effects,
     ) {
         match wanted {
-            Wanted::Active(active) => self.active_decoded(now, active, result, effects),
-            Wanted::Read(op) => self.own_copy_read(now, op, result, effects),
+            Wanted::Active(active) => self
+                .enter_replica(now, effects, |room, turn, rooms| room.loaded(turn, rooms, &active, result)),
+            Wanted::Read(op) => {
+                self.enter_reads(now, effects, |room, turn, sight| room.own_copy(turn, sight, op, result))
+            }
             Wanted::Peer { to, op, unless } => {
                 let answer = match result {
                     Ok(state) if unless == Some(state.digest()) => ReadAnswer::Same,

@@ -40,7 +40,7 @@ impl Node {
                 Ask::IdentityIsDurable => {
                     self.enter_fence(now, effects, Fence::tick_is_durable);
                     for active in self.membership.release_held() {
-                        self.work(now, active, effects);
+                        self.enter_replica(now, effects, |room, turn, rooms| room.work(turn, rooms, &active));
                     }
                 }
                 Ask::GoOn(rest) => self.enter_membership(now, effects, |room, turn| room.go_on(turn, rest)),
@@ -62,8 +62,8 @@ impl Node {
     /// The very last write of a clean shutdown; None while anything is under way. Of a node that never served it proves
     /// nothing: no member has said that this disk is the newest, and its actor may be another boot's, from the same image.
     pub fn clean_marker(&self) -> Option<WriteOp> {
-        let idle = self.active.is_empty() && self.writing.is_empty();
-        assert!(self.in_flight() > 0 || self.load.is_idle(), "what was taken on was answered");
+        let idle = self.replica.under_way() == 0 && self.writes.under_way() == 0;
+        assert!(self.in_flight() > 0 || self.desk.load.is_idle(), "what was taken on was answered");
         self.membership.clean_marker().filter(|_| idle)
     }
 

@@ -8,6 +8,7 @@ use crate::membership::MemberState;
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Resolution, Want};
 use crate::story::*;
 use crate::target::Target;
+use bytes::Bytes;
 
 #[test]
 fn a_put_with_the_context_of_a_read_supersedes_what_was_read() {

@@ -36,7 +36,7 @@ impl Node {
         visit: impl FnOnce(&mut Scrub, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.active);
+        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         visit(&mut self.scrub, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
         self.do_for_scrub(now, effects);
@@ -54,7 +54,9 @@ impl Node {
                     }
                 }
                 Ask::Replace { target, state, record, is_equal } => {
-                    self.replace_copy(now, &target, state, record, is_equal, effects);
+                    self.enter_replica(now, effects, |room, turn, rooms| {
+                        room.replace(turn, rooms, target, state, record, is_equal)
+                    });
                 }
                 Ask::Sent { peer, keyspace, keys, bytes } => {
                     self.anti_entropy.count_sent(&mut self.counters, peer, keyspace, keys, bytes);

@@ -21,12 +21,12 @@ pub struct Status {
 impl Node {
     /// Requests that this node coordinates or forwards at this moment.
     pub(crate) fn in_flight(&self) -> usize {
-        self.writing.len() + self.reading.len() + self.forwarding.len() + self.scans.len()
+        self.writes.under_way() + self.reads.under_way() + self.coordinator.under_way() + self.scans.len()
     }
 
     /// The keys that are asked for most at this node, the hottest first.
     pub fn hot_keys(&self, now: Millis) -> Vec<HotKeyView> {
-        self.hot_keys.top(now)
+        self.coordinator.hot_keys(now)
     }
 
     /// A snapshot for operators.
@@ -49,7 +49,7 @@ impl Node {
                 "writes refused because this node's clock is off and would have ordered or ended them",
                 c.clock_refused,
             ),
-            ("cost_in_flight_bytes", "what requests in flight weigh", self.load.cost()),
+            ("cost_in_flight_bytes", "what requests in flight weigh", self.desk.load.cost()),
             ("read_repairs", "states sent to replicas that lagged", c.read_repairs),
             ("hedged_reads", "reads that asked one more replica", c.hedges),
             (
@@ -62,7 +62,11 @@ impl Node {
             ("reads_shared", "reads of hot keys answered by another's flight", c.reads_shared),
             ("views", "conflicts shown to a plugin for a read", c.views),
             ("view_cache_hits", "conflicts shown to a reader as the plugin answered before", c.view_hits),
-            ("view_cache_bytes", "plugins' answers kept for further reads", self.view_cache.bytes() as u64),
+            (
+                "view_cache_bytes",
+                "plugins' answers kept for further reads",
+                self.reads.view_cache_bytes() as u64,
+            ),
             ("joins", "lattice states joined by a plugin", c.joins),
             ("plugin_failures", "plugin calls without an answer; the siblings stayed", c.plugin_failures),
             ("unvalidated", "puts kept though the plugin did not look at their value in time", c.unvalidated),
@@ -136,7 +140,7 @@ impl Node {
             ("hints_malformed", "hints that did not decode or are of no keyspace", c.hints_malformed),
             ("hints", "hints kept now", hints),
             ("hint_bytes", "what they take", hint_bytes),
-            ("keys_active", "keys with work under way", self.active.len() as u64),
+            ("keys_active", "keys with work under way", self.replica.under_way() as u64),
             ("timers", "timers pending", self.desk.timers.len() as u64),
         ];
         // The shell has told what the wall clock says.

@@ -1,51 +1,33 @@
-//! What a node waits for from storage and plugins: each question has a ticket, and a purpose.
+//! Brings each answer of storage or of a plugin to the room that holds its ticket.
 //!
-//! In: purposes. Out: tickets, and the room that a page of a scan belongs to. Absent: what is done with the answers.
+//! In: answers. Out: visits to rooms. Absent: what a ticket is for, which only its room knows.
 
 use super::Node;
-use crate::anti_entropy::TreeWrite;
 use crate::event::{Effects, Record, ScanPage, StorageFailure};
-use crate::id::{Millis, NodeId, OpId, Ticket};
-use crate::replica::Completion;
+use crate::id::{Millis, Ticket};
+use crate::plugin::PluginAnswer;
 use crate::turn::Owner;
-use crate::version::Digest;
-use bytes::Bytes;
-
-/// What a ticket's answer is for.
-pub(crate) enum Purpose {
-    /// The state of an active key.
-    ActiveRead(Bytes),
-    /// A coordinated read's local part.
-    LocalRead(OpId),
-    /// A peer's read.
-    PeerRead { to: NodeId, op: OpId, unless: Option<Digest> },
-    /// Completions that wait for a write: of an active key, or a register's, or hints; and an object's leaf.
-    Write {
-        active: Option<Bytes>,
-        register: Option<Bytes>,
-        completions: Vec<Completion>,
-        leaf: Option<TreeWrite>,
-    },
-    /// A put's value before it is accepted.
-    Validate(OpId),
-    /// An active key's question.
-    Active { key: Bytes, ask: OpId },
-    /// A read's view.
-    View(OpId),
-}
 
 impl Node {
-    pub(crate) fn ticket(&mut self, purpose: Purpose) -> Ticket {
-        let ticket = self.desk.ticket();
-        self.tickets.insert(ticket, purpose);
-        ticket
-    }
-
-    /// Those that wait for a write under way.
-    pub(crate) fn completions_of(&mut self, ticket: Ticket) -> Option<&mut Vec<Completion>> {
-        match self.tickets.get_mut(&ticket) {
-            Some(Purpose::Write { completions, .. }) => Some(completions),
-            _ => None,
+    /// A plugin has answered a room's call.
+    pub(super) fn room_answered(
+        &mut self,
+        now: Millis,
+        ticket: Ticket,
+        answer: PluginAnswer,
+        effects: &mut Effects,
+    ) {
+        match self.desk.take_owner(ticket) {
+            Some(Owner::Reads) => self
+                .enter_reads(now, effects, |room, turn, sight| room.plugin_done(turn, sight, ticket, answer)),
+            Some(Owner::Writes) => self.enter_writes(now, effects, |room, turn, sight| {
+                room.plugin_done(turn, sight, ticket, answer)
+            }),
+            Some(Owner::Replica) => self.enter_replica(now, effects, |room, turn, rooms| {
+                room.plugin_done(turn, rooms, ticket, answer)
+            }),
+            // No other room calls plugins.
+            _ => {}
         }
     }
 
@@ -83,7 +65,7 @@ impl Node {
             Some(Owner::Keyspaces) => {
                 self.enter_keyspaces(now, effects, |room, turn, _| room.scanned(turn, ticket, result))
             }
-            Some(Owner::Membership) | None => {}
+            Some(Owner::Membership | Owner::Reads | Owner::Writes | Owner::Replica) | None => {}
         }
     }
 
@@ -109,7 +91,13 @@ impl Node {
             Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
                 room.read(turn, membership, ticket, result)
             }),
-            Some(Owner::AntiEntropy | Owner::Scans | Owner::Purge) | None => {}
+            Some(Owner::Reads) => {
+                self.enter_reads(now, effects, |room, turn, sight| room.read(turn, sight, ticket, result))
+            }
+            Some(Owner::Replica) => {
+                self.enter_replica(now, effects, |room, turn, rooms| room.read(turn, rooms, ticket, result))
+            }
+            Some(Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge) | None => {}
         }
     }
 
@@ -136,7 +124,10 @@ impl Node {
                 self.anti_entropy.stored(&self.config, ticket, is_ok);
                 self.enter_scrub(now, effects, |room, turn, _| room.written(turn, is_ok));
             }
-            Some(Owner::Scans) | None => {}
+            Some(Owner::Replica) => {
+                self.enter_replica(now, effects, |room, turn, rooms| room.written(turn, rooms, ticket, is_ok))
+            }
+            Some(Owner::Reads | Owner::Writes | Owner::Scans) | None => {}
         }
     }
 }

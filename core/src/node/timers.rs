@@ -19,15 +19,28 @@ impl Node {
     pub(super) fn timers_fired(&mut self, now: Millis, effects: &mut Effects) {
         while let Some(timer) = self.desk.timers.take_due(now) {
             match timer {
-                Timer::Plugin(ask) => self.plugin_timed_out(now, ask, effects),
-                Timer::Validate(op) => self.validation_timed_out(now, op, effects),
-                Timer::Tend => self.tend_due(now, effects),
-                Timer::Write(op) => self.write_timed_out(now, op, effects),
-                Timer::Read(op) => self.read_timed_out(now, op, effects),
-                Timer::Hedge(op) => self.hedge(now, op, effects),
-                Timer::StandIn(op) => self.stand_ins_due(now, op, effects),
+                Timer::Plugin(op) => self
+                    .enter_replica(now, effects, |room, turn, rooms| room.plugin_timed_out(turn, rooms, op)),
+                Timer::Validate(op) => self.enter_writes(now, effects, |room, turn, sight| {
+                    room.validation_timed_out(turn, sight, op)
+                }),
+                Timer::Tend => {
+                    self.enter_replica(now, effects, |room, turn, rooms| room.tend_due(turn, rooms))
+                }
+                Timer::Write(op) => {
+                    self.enter_writes(now, effects, |room, turn, sight| room.give_up(turn, sight, op))
+                }
+                Timer::Read(op) => {
+                    self.enter_reads(now, effects, |room, turn, sight| room.timed_out(turn, sight, op))
+                }
+                Timer::Hedge(op) => self.enter_reads(now, effects, |room, turn, _| room.hedge(turn, op)),
+                Timer::StandIn(op) => {
+                    self.enter_writes(now, effects, |room, turn, sight| room.stand_ins_due(turn, sight, op))
+                }
                 Timer::Hints => self.enter_hints(now, effects, Hints::woken),
-                Timer::Forward(op) => self.forward_timed_out(op, effects),
+                Timer::Forward(op) => self.enter_coordinator(now, effects, |room, turn, sight| {
+                    room.forward_timed_out(turn, sight, op)
+                }),
                 Timer::Gossip => self.gossip_period(now, effects),
                 Timer::WriteBack => self.write_backs_due(now, effects),
                 Timer::LoadLeaves => self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn)),
@@ -52,13 +65,5 @@ impl Node {
                 Timer::Collect => self.collect_period(now, effects),
             }
         }
-    }
-
-    pub(crate) fn set_timer(&mut self, at: Millis, timer: Timer) {
-        self.desk.timers.set(at, timer);
-    }
-
-    pub(crate) fn clear_timer(&mut self, at: Millis, timer: Timer) {
-        self.desk.timers.clear(at, timer);
     }
 }

@@ -6,7 +6,6 @@
 //! bounded by forgetting the oldest peers' requests: no acknowledgement is always an honest answer, and
 //! whoever waited so long has given up. In: jobs. Out: the next one. Absent: doing them.
 
-use crate::coordinator::Change;
 use crate::event::Record;
 use crate::handoff::Kept;
 use crate::id::{ActorId, Dot, NodeId, OpId};
@@ -19,20 +18,20 @@ const APART_MAX: usize = 8;
 const COMPLETIONS_MAX: usize = 1_024;
 
 /// Something to do with a key's state.
-pub(crate) enum Job {
+pub(super) enum Job {
     /// Take in a peer's state.
     Sync { state: KeyState, record: Option<Record>, completions: Vec<Completion> },
     /// Take a peer's bytes for one's own, if causality is equal: the scrub has judged.
     Replace { state: KeyState, record: Record },
-    /// Do a local write.
-    Write { op: OpId, change: Change },
+    /// Lend the draft to one of this node's own writes.
+    Write(OpId),
     /// Look whether operands can be validated or joined.
     Tend,
-    /// Its collection was agreed upon.
-    Close { completion: Completion },
+    /// Let go of what all members have agreed to collect.
+    Close(Completion),
 }
 
-/// Who is told once it is durable.
+/// Who is told once a state is durable.
 pub(crate) enum Completion {
     /// A peer's coordinator.
     Peer { to: NodeId, op: OpId },
@@ -53,7 +52,7 @@ pub(super) struct Jobs {
 }
 
 impl Jobs {
-    /// Behind all others. Answers dots that carry one value in one peer's state and another in another's.
+    /// Puts a job behind all others. Answers dots that carry one value in one peer's state and another in another's.
     pub(super) fn push(&mut self, job: Job) -> Vec<Dot> {
         let crowded = self.waiting.len() >= APART_MAX;
         match (job, self.waiting.back_mut()) {
@@ -72,7 +71,7 @@ impl Jobs {
         }
     }
 
-    /// Before all others: it was begun.
+    /// Puts a job back that was begun and has to wait.
     pub(super) fn push_front(&mut self, job: Job) {
         self.waiting.push_front(job);
     }
@@ -146,10 +145,10 @@ mod tests {
     fn a_write_keeps_its_place_between_states() {
         let mut jobs = Jobs::default();
         (1..=20).for_each(|counter| assert!(jobs.push(sync(counter)).is_empty()));
-        jobs.push(Job::Write { op: OpId(1), change: Change::Delete { receipt: None } });
+        jobs.push(Job::Write(OpId(1)));
         (1..=20).for_each(|counter| assert!(jobs.push(sync(counter)).is_empty()));
         let order: Vec<bool> =
-            std::iter::from_fn(|| jobs.pop()).map(|job| matches!(job, Job::Write { .. })).collect();
+            std::iter::from_fn(|| jobs.pop()).map(|job| matches!(job, Job::Write(_))).collect();
         assert_eq!(order.iter().position(|is_write| *is_write), Some(APART_MAX));
         assert_eq!(order.len(), APART_MAX + 2);
     }

@@ -2,153 +2,163 @@
 //!
 //! In: answers of storage, peers' questions. Out: states, decoded or raw. Absent: quorums.
 
-use super::{Home, Job};
-use crate::anti_entropy::leaf::Share;
-use crate::event::{Effect, Effects, Record, StorageFailure};
+use super::{ActiveKey, Ask, Job, Neighbours, Replica, Task};
+use crate::draft::Home;
+use crate::event::{Effect, Record, StorageFailure};
 use crate::handoff::Wanted;
-use crate::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::id::{KeyspaceId, NodeId, OpId, Ticket};
+use crate::leaf::Share;
 use crate::message::{Message, ReadAnswer, Refusal};
-use crate::mutant::Mutant;
-use crate::node::{Node, Purpose};
+use crate::placement::Copies;
 use crate::request::Problem;
+use crate::sight::Sight;
 use crate::storage_key;
 use crate::target::Target;
+use crate::turn::Turn;
 use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
 
-impl Node {
-    /// An active key's state has been read.
-    pub(crate) fn active_loaded(
+/// A peer's question for a key's state, unless the state has this digest.
+#[derive(Clone, Copy)]
+pub(crate) struct PeerRead {
+    pub(crate) from: NodeId,
+    pub(crate) op: OpId,
+    pub(crate) unless: Option<Digest>,
+}
+
+impl Replica {
+    /// Asks for an active key's state.
+    pub(super) fn load(&mut self, turn: &mut Turn, active: &mut ActiveKey) {
+        active.draft.begin_reading();
+        let name = active.name.clone();
+        if active.draft.home != Home::Object {
+            return self.asks.push(Ask::Gather(active.draft.target.clone(), Wanted::Active(name)));
+        }
+        let ticket = self.tasks.ticket(turn, Task::Load(name.clone()));
+        turn.effects.push(Effect::Read { ticket, key: name });
+    }
+
+    /// Storage has read a record.
+    pub(crate) fn read(
         &mut self,
-        now: Millis,
-        storage_key: Bytes,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
-        effects: &mut Effects,
     ) {
-        let Some(active) = self.active.get(&storage_key) else { return };
-        let kind = active.target.entry.settings.policy.kind();
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
-        let result = turn.state_of(kind, &storage_key, result);
-        self.active_decoded(now, storage_key, result, effects);
+        match self.tasks.remove(ticket) {
+            Some(Task::Load(name)) => {
+                let Some(active) = self.active.get(&name) else { return };
+                let state = turn.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
+                self.loaded(turn, rooms, &name, state);
+            }
+            Some(Task::Show(read)) => read.answer_from_disk(turn, &rooms.sight(), result),
+            Some(Task::Store(_) | Task::Call { .. }) | None => {}
+        }
     }
 
     /// An active key's state is known, or why not.
-    pub(crate) fn active_decoded(
+    pub(crate) fn loaded(
         &mut self,
-        now: Millis,
-        storage_key: Bytes,
-        result: Result<KeyState, String>,
-        effects: &mut Effects,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        name: &Bytes,
+        state: Result<KeyState, String>,
     ) {
-        if result.is_err() {
-            self.tend_after_failure(now, &storage_key);
-        }
-        let Some(mut active) = self.active.remove(&storage_key) else { return };
-        active.is_reading = false;
-        match result {
-            Ok(state) => {
-                active.share = Share::of(&active.target.key, &state);
-                active.state = Some(match active.home {
-                    Home::Object => self.fence.graves.unless_buried(&storage_key, state),
-                    Home::Hints(_) => state,
-                });
-                self.active.insert(storage_key.clone(), active);
-                self.work(now, storage_key, effects);
-            }
-            // Never "not found": nothing is done with a key whose state cannot be read.
-            Err(reason) => {
-                for (op, _) in std::mem::take(&mut active.operations) {
-                    self.write_failed(op, Problem::Storage { reason: reason.clone() }, effects);
-                }
-                while let Some(job) = active.jobs.pop() {
-                    match job {
-                        Job::Close { completion } => {
-                            self.complete(vec![completion], Err(Refusal::Storage), effects);
-                        }
-                        Job::Sync { completions, .. } => {
-                            self.complete(completions, Err(Refusal::Storage), effects);
-                        }
-                        Job::Replace { .. } | Job::Tend => {}
-                        Job::Write { op, .. } => {
-                            self.write_failed(op, Problem::Storage { reason: reason.clone() }, effects);
-                        }
-                    }
-                }
+        let Some(mut active) = self.active.remove(name) else { return };
+        assert_eq!(active.batches, 0, "a key is read only while no batch of the key is under way");
+        let state = match state {
+            Ok(state) => state,
+            Err(reason) => return self.unreadable(turn, rooms, &mut active, &reason),
+        };
+        active.share = Some(Share::of(&active.draft.target.key, &state));
+        active.draft.load(match active.draft.home {
+            Home::Object => rooms.graves().unless_buried(name, state),
+            Home::Hints(_) => state,
+        });
+        self.go_on(turn, rooms, active);
+    }
+
+    /// Damaged is never "not found": nothing is done with a key whose state cannot be read.
+    fn unreadable(
+        &mut self,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        active: &mut ActiveKey,
+        reason: &str,
+    ) {
+        self.tend_after_failure(turn, active);
+        let operations = active.operations.drain(..).map(Job::Write);
+        for job in operations.chain(std::iter::from_fn(|| active.jobs.pop())) {
+            match job {
+                Job::Write(op) => rooms.refuse(turn, op, Problem::Storage { reason: reason.to_owned() }),
+                Job::Close(completion) => rooms.complete(turn, vec![completion], Err(Refusal::Storage)),
+                Job::Sync { completions, .. } => rooms.complete(turn, completions, Err(Refusal::Storage)),
+                Job::Replace { .. } | Job::Tend => {}
             }
         }
     }
 
-    /// A peer asks for this node's copy, or, `as_stand_in`, for what it keeps as hints.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(crate) fn peer_read(
+    /// A peer asks for this node's copy, or, `as_stand_in`, for what this node keeps as hints.
+    pub(crate) fn show(
         &mut self,
-        now: Millis,
-        from: NodeId,
-        op: OpId,
+        turn: &mut Turn,
+        sight: &Sight,
+        read: PeerRead,
         keyspace: KeyspaceId,
-        key: Bytes,
-        unless: Option<Digest>,
+        key: &[u8],
         as_stand_in: bool,
-        effects: &mut Effects,
     ) {
-        let Some(entry) = self.keyspaces.by_id(keyspace).filter(|_| !key.is_empty()) else {
-            let answer = ReadAnswer::Refused(Refusal::UnknownKeyspace);
-            effects.push(Effect::Send { to: from, message: Message::ReadReply { op, answer } });
-            return;
+        let Some(entry) = sight.keyspaces.by_id(keyspace).filter(|_| !key.is_empty()) else {
+            return read.reply(turn, ReadAnswer::Refused(Refusal::UnknownKeyspace));
         };
         if as_stand_in {
-            let target = Target::new(entry, &key);
-            return self.enter_hints(now, effects, |hints, turn, place| {
-                hints.gather(turn, place, &target, Wanted::Peer { to: from, op, unless })
-            });
+            let PeerRead { from: to, op, unless } = read;
+            return self.asks.push(Ask::Gather(Target::new(entry, key), Wanted::Peer { to, op, unless }));
         }
-        let storage_key = storage_key::object(keyspace, &key);
-        if let Some(state) = self.loaded(&storage_key) {
-            let answer = match self.answers_in_full() {
-                true => read_answer(state, unless, || codec::record(state)),
+        let storage_key = storage_key::object(keyspace, key);
+        if let Some(state) = self.state(&storage_key) {
+            let answer = match sight.answers_in_full() {
+                true => read.answer(state, || codec::record(state)),
                 false => ReadAnswer::Refilling((!state.is_empty()).then(|| codec::record(state))),
             };
-            effects.push(Effect::Send { to: from, message: Message::ReadReply { op, answer } });
-            return;
+            return read.reply(turn, answer);
         }
-        let ticket = self.ticket(Purpose::PeerRead { to: from, op, unless });
-        effects.push(Effect::Read { ticket, key: storage_key });
+        let ticket = self.tasks.ticket(turn, Task::Show(read));
+        turn.effects.push(Effect::Read { ticket, key: storage_key });
     }
+}
 
-    /// Whether what this node does not hold says that there is none: it does not while its disk is being refilled (R17).
-    pub(crate) fn answers_in_full(&self) -> bool {
-        !self.membership.is_refilling() || self.mutant(Mutant::RefillingAnswers)
-    }
-
-    /// Its copy has been read.
-    pub(crate) fn peer_read_done(
-        &mut self,
-        to: NodeId,
-        op: OpId,
-        unless: Option<Digest>,
+impl PeerRead {
+    fn answer_from_disk(
+        self,
+        turn: &mut Turn,
+        sight: &Sight,
         result: Result<Option<Record>, StorageFailure>,
-        effects: &mut Effects,
     ) {
-        let in_full = self.answers_in_full();
         let answer = match result {
-            Ok(record) if !in_full => match record.as_ref().map(codec::state) {
+            Ok(record) if !sight.answers_in_full() => match record.as_ref().map(codec::state) {
                 Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
                 _ => ReadAnswer::Refilling(record),
             },
             Ok(None) => ReadAnswer::State(None),
             Ok(Some(record)) => match codec::state(&record) {
-                Ok(state) => read_answer(&state, unless, || record),
+                Ok(state) => self.answer(&state, || record),
                 Err(_) => ReadAnswer::Refused(Refusal::Storage),
             },
             Err(_) => ReadAnswer::Refused(Refusal::Storage),
         };
-        effects.push(Effect::Send { to, message: Message::ReadReply { op, answer } });
+        self.reply(turn, answer);
     }
-}
 
-fn read_answer(state: &KeyState, unless: Option<Digest>, record: impl FnOnce() -> Record) -> ReadAnswer {
-    if unless.is_some_and(|digest| digest == state.digest()) {
-        return ReadAnswer::Same;
+    fn answer(self, state: &KeyState, record: impl FnOnce() -> Record) -> ReadAnswer {
+        if self.unless.is_some_and(|digest| digest == state.digest()) {
+            return ReadAnswer::Same;
+        }
+        ReadAnswer::State((!state.is_empty()).then(record))
     }
-    ReadAnswer::State((!state.is_empty()).then(record))
+
+    fn reply(self, turn: &mut Turn, answer: ReadAnswer) {
+        turn.send(self.from, Message::ReadReply { op: self.op, answer });
+    }
 }

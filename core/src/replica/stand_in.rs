@@ -3,131 +3,104 @@
 //! In: states of coordinators whose target cannot be reached. Out: their writes, acknowledged once they are durable. Absent: how hints are
 //! kept, and their way home (`handoff`).
 
-use super::Completion;
-use crate::event::{Effect, Effects, Record};
-use crate::id::{Dot, KeyspaceId, Millis, NodeId, OpId};
+use super::{Batch, Completion, Job, Neighbours, Replica, Sent};
+use crate::draft::Home;
+use crate::id::{NodeId, OpId};
 use crate::message::{Message, Refusal};
 use crate::mutant::Mutant;
-use crate::node::{Node, Purpose};
+use crate::sight::Sight;
 use crate::target::Target;
-use crate::version::{DotSet, KeyState, codec};
-use bytes::Bytes;
+use crate::turn::Turn;
+use crate::version::{KeyState, Register, codec};
 
-impl Node {
-    /// A coordinator asks this node to stand in for `target`.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    pub(crate) fn hint_received(
+impl Replica {
+    /// A coordinator asks this node to stand in for `primary`.
+    pub(crate) fn stand_in(
         &mut self,
-        now: Millis,
-        from: NodeId,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        sent: Sent,
         op: OpId,
-        target: NodeId,
-        keyspace: KeyspaceId,
-        key: Bytes,
-        record: Record,
-        effects: &mut Effects,
+        primary: NodeId,
     ) {
-        let result = self.take_hint(now, from, op, target, keyspace, &key, record, effects);
-        if let Err(refusal) = result {
-            let message = Message::Replicated { op, result: Err(refusal) };
-            effects.push(Effect::Send { to: from, message });
+        let from = sent.from;
+        if let Err(refusal) = self.take_hint(turn, rooms, sent, op, primary) {
+            turn.send(from, Message::Replicated { op, result: Err(refusal) });
         }
     }
 
-    /// The one place where a state from elsewhere becomes a hint.
-    #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     fn take_hint(
         &mut self,
-        now: Millis,
-        from: NodeId,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        sent: Sent,
         op: OpId,
-        target: NodeId,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        record: Record,
-        effects: &mut Effects,
+        primary: NodeId,
     ) -> Result<(), Refusal> {
-        let state = codec::state(&record).map_err(|_| Refusal::Malformed)?;
-        let entry = self.keyspaces.by_id(keyspace).ok_or(Refusal::UnknownKeyspace)?;
-        if key.is_empty() || state.kind() != entry.settings.policy.kind() {
-            return Err(Refusal::UnknownKeyspace);
-        }
-        let of = Target::new(entry, key);
-        let primaries = self.ring.primaries(of.token, of.n());
-        let stands_in = self.stands_in(&of, primaries);
-        if !stands_in || !primaries.contains(&target) {
+        let (of, state) = sent.decode(rooms.sight().keyspaces)?;
+        if !may_stand_in(&rooms.sight(), &of, primary) {
             return Err(Refusal::NotStandIn);
         }
-        let Some((state, record)) = self.fence.graves.sift(&of, state, record) else {
-            if !self.fence.graves.is_collected(&of) {
-                // It may yet be needed, and this node has promised to keep nothing of it.
+        let Some((state, record)) = rooms.graves().sift(&of, state, sent.record) else {
+            if !rooms.graves().is_collected(&of) {
+                // The state may yet be needed, and this node has promised to keep nothing of it.
                 return Err(Refusal::Collecting);
             }
-            // There is nothing to keep: every primary had it durably, and let go of it.
-            effects.push(Effect::Send { to: from, message: Message::Replicated { op, result: Ok(()) } });
+            // There is nothing to keep: every primary had the state durably, and let go of it.
+            turn.send(sent.from, Message::Replicated { op, result: Ok(()) });
             return Ok(());
         };
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
-        if self.hints.with_room(&mut turn, &of, &[target], &record).is_empty() {
-            return Err(Refusal::HintsFull);
+        let (ops, kept) = rooms.keep_hints(turn, &of, &[primary], &record).ok_or(Refusal::HintsFull)?;
+        match &state {
+            KeyState::Lww(Register { winner: Some((dot, _)) }) => rooms.membership().observe_dot(turn, *dot),
+            KeyState::Lww(_) => {}
+            _ => rooms.membership().observe_all(turn, &state.seen()),
         }
-        self.observe_issued(&state, effects);
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
-        let (ops, kept) = self.hints.keep(&mut turn, &of, &[target], Some(&record));
-        let mut completions: Vec<Completion> = kept.into_iter().map(Completion::HintStored).collect();
-        if self.mutant(Mutant::HintCountedBeforeDurable) {
-            effects.push(Effect::Send { to: from, message: Message::Replicated { op, result: Ok(()) } });
+        let mut batch = Batch::of_hints(kept);
+        if turn.mutant(Mutant::HintCountedBeforeDurable) {
+            turn.send(sent.from, Message::Replicated { op, result: Ok(()) });
         } else {
-            completions.push(Completion::Peer { to: from, op });
+            batch.completions.push(Completion::Peer { to: sent.from, op });
         }
-        let ticket = self.ticket(Purpose::Write { active: None, register: None, completions, leaf: None });
-        effects.push(Effect::Write { ticket, ops, durability: of.entry.settings.durability });
+        self.send_to_disk(turn, batch, ops, of.entry.settings.durability);
         Ok(())
     }
 
-    /// Whether this node is one of those that stand in for a key's primaries.
-    pub(crate) fn stands_in(&self, of: &Target, primaries: &[NodeId]) -> bool {
-        let own = self.config.node;
-        !primaries.contains(&own) && self.ring.preference(of.token, of.n(), usize::MAX).contains(&own)
-    }
-
-    /// Keeps markers by a write of their own.
-    pub(crate) fn keep_markers(
+    /// A coordinator that stands in joins what other replicas hold into its own draft of a key.
+    pub(crate) fn learn(
         &mut self,
-        now: Millis,
-        of: &Target,
-        targets: &[NodeId],
-        effects: &mut Effects,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        target: Target,
+        home: Home,
+        state: KeyState,
     ) {
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
-        let (ops, kept) = self.hints.keep_markers(&mut turn, of, targets);
+        let record = codec::record(&state);
+        if let Some((state, record)) = rooms.graves().sift(&target, state, record) {
+            let job = Job::Sync { state, record: Some(record), completions: Vec::new() };
+            self.enqueue(turn, rooms, target, home, job);
+        }
+    }
+
+    /// Keeps markers for these primaries by a batch of their own.
+    pub(crate) fn mark(
+        &mut self,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        of: &Target,
+        primaries: &[NodeId],
+    ) {
+        let (ops, kept) = rooms.keep_markers(turn, of, primaries);
         if !ops.is_empty() {
-            let completions = kept.into_iter().map(Completion::HintStored).collect();
-            let ticket =
-                self.ticket(Purpose::Write { active: None, register: None, completions, leaf: None });
-            effects.push(Effect::Write { ticket, ops, durability: of.entry.settings.durability });
+            self.send_to_disk(turn, Batch::of_hints(kept), ops, of.entry.settings.durability);
         }
     }
+}
 
-    /// A state that comes to a stand-in: it may lack dots of its own that have gone home, but none of
-    /// them is above what it issued.
-    fn observe_issued(&mut self, state: &KeyState, effects: &mut Effects) {
-        match state {
-            KeyState::Lww(register) => {
-                if let Some((dot, _)) = &register.winner {
-                    self.observe_dot(*dot, effects);
-                }
-            }
-            _ => self.observe_all(&state.seen(), effects),
-        }
-    }
-
-    /// As [`Node::observe_dot`], for all dots of a set.
-    pub(crate) fn observe_all(&mut self, seen: &DotSet, effects: &mut Effects) {
-        let actor = self.actor();
-        let counter = seen.last(actor);
-        if counter > 0 {
-            self.observe_dot(Dot { actor, counter }, effects);
-        }
-    }
+/// Whether `primary` is a primary of the key, and this node comes after the primaries.
+fn may_stand_in(sight: &Sight, of: &Target, primary: NodeId) -> bool {
+    let (own, primaries) = (sight.config.node, sight.primaries(of));
+    primaries.contains(&primary)
+        && !primaries.contains(&own)
+        && sight.ring.preference(of.token, of.n(), usize::MAX).contains(&own)
 }

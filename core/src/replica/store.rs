@@ -1,249 +1,264 @@
-//! What a replica has written, and who hears of it once it is durable.
+//! A draft goes to the disk, and those who wait hear once it is durable.
 //!
-//! In: active keys that changed, registers unread. Out: batches with their leaf, acknowledgements. Absent: what a state
-//! becomes.
+//! Siblings, lattices and registers take this one way, as own copies or as a stand-in's hints. In: drafts that changed, answers of
+//! storage. Out: batches, each with its leaf and markers; acknowledgements. Absent: what a state becomes.
 
-use super::{ActiveKey, Asked, Completion, Home, Question, jobs};
+use super::{ActiveKey, Completion, Neighbours, Replica, Task, jobs};
 use crate::anti_entropy::TreeWrite;
-use crate::anti_entropy::leaf::Share;
-use crate::event::{Durability, Effect, Effects, Record, StorageFailure, WriteOp};
-use crate::fence::FenceMessage;
+use crate::draft::{Draft, Home, Phase};
+use crate::event::{Durability, Effect, Record, WriteOp};
 use crate::handoff::Kept;
-use crate::id::{Millis, NodeId, OpId};
-use crate::message::{Message, Refusal};
+use crate::id::{Millis, NodeId, Ticket};
+use crate::leaf::Share;
+use crate::message::Refusal;
 use crate::mutant::Mutant;
-use crate::node::{Node, Purpose};
+use crate::sight::Sight;
 use crate::target::Target;
-use crate::version::{Stamp, codec};
+use crate::turn::Turn;
+use crate::version::KeyState;
 use bytes::Bytes;
 
-impl Node {
-    /// Stores a register's write, stamped so, without reading what is there, `with` others.
-    pub(crate) fn merge_register(
-        &mut self,
-        target: &Target,
-        stamp: Stamp,
-        record: Record,
-        with: Vec<WriteOp>,
-        completions: Vec<Completion>,
-        effects: &mut Effects,
-    ) {
-        let storage_key = target.storage_key.clone();
-        self.fence.graves.touch(&storage_key);
-        let op = if self.mutant(Mutant::LastArrivalWins) {
-            WriteOp::Put { key: storage_key, record }
-        } else {
-            WriteOp::Merge { key: storage_key, record }
-        };
-        let completions = self.complete_early(completions, effects);
-        let register = Some(target.storage_key.clone());
-        let (leaf_op, leaf) = self.anti_entropy.change_unread(target);
-        let ticket = self.ticket(Purpose::Write { active: None, register, completions, leaf: Some(leaf) });
-        let ops = [op].into_iter().chain(leaf_op).chain(self.register_stamped(stamp)).chain(with).collect();
-        effects.push(Effect::Write { ticket, ops, durability: target.entry.settings.durability });
-    }
+/// A write to storage that is under way.
+pub(super) struct Batch {
+    of: Of,
+    pub(super) completions: Vec<Completion>,
+    leaf: Option<TreeWrite>,
+}
 
-    /// Writes an active key's state if it changed, and sees to all that wait for it.
-    pub(super) fn write(
-        &mut self,
-        now: Millis,
-        storage_key: &Bytes,
-        active: &mut ActiveKey,
-        effects: &mut Effects,
-    ) {
-        let wall = self.wall_time(now);
-        let Some(state) = &mut active.state else { return };
-        if active.dirty && state.drop_expired(wall) {
-            active.record = None;
+/// Which key a batch keeps busy.
+enum Of {
+    /// The active key of this name.
+    Active(Bytes),
+    /// The register under this storage key, which was not read.
+    Unread(Bytes),
+    Nobody,
+}
+
+impl Batch {
+    pub(super) fn of_hints(kept: Vec<Kept>) -> Batch {
+        Batch {
+            of: Of::Nobody,
+            completions: kept.into_iter().map(Completion::HintStored).collect(),
+            leaf: None,
         }
-        if active.dirty
-            && let Some(shorter) = self.fence.graves.shortened(&active.target.storage_key, state)
+    }
+}
+
+impl Replica {
+    /// Sends a draft's own writes to the other replicas, stores the draft if it changed, and sees to all who wait for it.
+    pub(super) fn store(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, active: &mut ActiveKey) {
+        let draft = &mut active.draft;
+        if draft.is_dirty() && active.share.is_some() {
+            prune(turn.now, &rooms.sight(), draft);
+        }
+        if let (Phase::Changed, Some(state)) = (draft.phase(), draft.state()) {
+            rooms.note_collectable(turn.now, &draft.target, state);
+        }
+        if (draft.is_dirty() || !draft.unsent.is_empty())
+            && let Some(record) = draft.record()
         {
-            (*state, active.record) = (shorter, None);
-        }
-        if active.dirty && !active.removed {
-            self.note_collectable(now, &active.target, state);
-        }
-        let replicate = std::mem::take(&mut active.replicate);
-        if active.dirty || !replicate.is_empty() {
-            let record = active.record.get_or_insert_with(|| codec::record(state)).clone();
             let mut markers = Vec::new();
-            if !replicate.is_empty() {
-                let (replication, away) =
-                    self.send_to_replicas(now, &active.target, &record, replicate, effects);
-                active.completions.push(Completion::Own { replication, actor: self.actor() });
-                markers = away;
+            if !draft.unsent.is_empty() {
+                let replication;
+                (replication, markers) = rooms.replicate(turn, draft, &record);
+                draft.unsent.clear();
+                active.completions.push(Completion::Own { replication, actor: rooms.membership().actor() });
             }
-            if active.dirty {
-                let Some((ops, completions, leaf)) =
-                    self.ops_of(now, storage_key, active, record, &markers, effects)
-                else {
-                    return;
-                };
-                active.dirty = false;
-                active.writes += 1;
-                active.completions.extend(completions);
-                let completions = std::mem::take(&mut active.completions);
-                let completions = self.complete_early(completions, effects);
-                let active_key = Some(storage_key.clone());
-                self.fence.graves.touch(storage_key);
-                let removed = std::mem::take(&mut active.removed);
-                let ticket =
-                    self.ticket(Purpose::Write { active: active_key, register: None, completions, leaf });
-                active.last_write = Some(ticket);
-                let durability = match removed {
-                    true => Durability::Sync,
-                    false => active.target.entry.settings.durability,
-                };
-                effects.push(Effect::Write { ticket, ops, durability });
-            } else if !markers.is_empty() {
-                self.keep_markers(now, &active.target, &markers, effects);
+            if draft.is_dirty() {
+                return self.submit(turn, rooms, active, record, &markers);
             }
+            self.mark(turn, rooms, &draft.target, &markers);
         }
-        // Nothing to write: what they wait for is durable, or is in the write before.
+        assert_eq!(draft.phase(), Phase::Clean, "nothing is acknowledged that storage was not handed");
+        // What the completions wait for is durable, or is in the last batch.
         let waiting = std::mem::take(&mut active.completions);
-        if waiting.is_empty() {
-            return;
-        }
-        let last = active.last_write.filter(|_| active.writes > 0);
-        match last.and_then(|ticket| self.completions_of(ticket)) {
-            Some(completions) => jobs::extend(completions, waiting),
-            None => self.complete(waiting, Ok(()), effects),
+        match active.last_batch.filter(|_| !waiting.is_empty()).and_then(|ticket| self.tasks.get_mut(ticket))
+        {
+            Some(Task::Store(batch)) => jobs::extend(&mut batch.completions, waiting),
+            _ => rooms.complete(turn, waiting, Ok(())),
         }
     }
 
-    /// What is written of an active key's state, and who is told besides. None: a stand-in has no room
-    /// for it; then it does not count itself, and forgets it.
-    fn ops_of(
+    /// Hands storage a changed draft, whose bytes are `record`, with markers for these primaries.
+    pub(super) fn submit(
         &mut self,
-        now: Millis,
-        storage_key: &Bytes,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
         active: &mut ActiveKey,
         record: Record,
         markers: &[NodeId],
-        effects: &mut Effects,
-    ) -> Option<(Vec<WriteOp>, Vec<Completion>, Option<TreeWrite>)> {
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
-        let stored = |kept: Vec<Kept>| kept.into_iter().map(Completion::HintStored).collect();
-        match active.home.clone() {
+    ) {
+        let (ops, kept, leaf) = match &active.draft.home {
             Home::Object => {
-                let state = active.state.as_ref().filter(|_| !active.removed);
-                let share = state.map_or(Share::NONE, |state| Share::of(&active.target.key, state));
-                let (leaf_op, leaf) = self.anti_entropy.change(&active.target, active.share, share);
-                active.share = share;
-                let (markers, kept) = self.hints.keep_markers(&mut turn, &active.target, markers);
-                let key = storage_key.clone();
-                let op = match active.removed {
-                    true => WriteOp::Remove { key },
-                    false => WriteOp::Put { key, record },
-                };
-                let ops = [op].into_iter().chain(leaf_op).chain(markers).collect();
-                Some((ops, stored(kept), Some(leaf)))
+                let (mut ops, leaf) = active.ops_of_object(turn, rooms, record);
+                let (markers, kept) = rooms.keep_markers(turn, &active.draft.target, markers);
+                ops.extend(markers);
+                (ops, kept, Some(leaf))
             }
             Home::Hints(primaries) => {
-                let targets = self.hints.with_room(&mut turn, &active.target, &primaries, &record);
-                if targets.is_empty() {
-                    (active.state, active.record, active.dirty) = (None, None, false);
+                debug_assert!(markers.is_empty(), "only a primary keeps markers");
+                let Some((ops, kept)) = rooms.keep_hints(turn, &active.draft.target, primaries, &record)
+                else {
+                    // A stand-in without room does not count itself, and forgets the state.
                     active.completions.clear();
-                    return None;
-                }
-                let (ops, kept) = self.hints.keep(&mut turn, &active.target, &targets, Some(&record));
-                Some((ops, stored(kept), None))
+                    return active.draft.lose();
+                };
+                (ops, kept, None)
             }
+        };
+        let mut completions = std::mem::take(&mut active.completions);
+        completions.extend(kept.into_iter().map(Completion::HintStored));
+        let of = match (active.share, &active.draft.home) {
+            (Some(_), _) => Of::Active(active.name.clone()),
+            (None, Home::Object) => Of::Unread(active.draft.target.storage_key.clone()),
+            (None, Home::Hints(_)) => Of::Nobody,
+        };
+        if turn.mutant(Mutant::AckBeforeDurable) && !matches!(of, Of::Nobody) {
+            rooms.complete(turn, std::mem::take(&mut completions), Ok(()));
         }
+        let durability = match active.draft.phase() {
+            Phase::Removed => Durability::Sync,
+            _ => active.draft.target.entry.settings.durability,
+        };
+        active.draft.submitted();
+        active.batches += 1;
+        active.last_batch = Some(self.send_to_disk(turn, Batch { of, completions, leaf }, ops, durability));
     }
 
-    /// The bug of acknowledging before the write is durable (see `Mutant::AckBeforeDurable`).
-    fn complete_early(&mut self, completions: Vec<Completion>, effects: &mut Effects) -> Vec<Completion> {
-        if self.mutant(Mutant::AckBeforeDurable) {
-            self.complete(completions, Ok(()), effects);
-            return Vec::new();
-        }
-        completions
+    /// Puts a record in the place of an own copy that was not read.
+    pub(super) fn overwrite(
+        &mut self,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        target: &Target,
+        record: Record,
+        completions: Vec<Completion>,
+        durability: Durability,
+    ) {
+        let (leaf_op, leaf) = rooms.change_leaf(target, None);
+        let ops =
+            [WriteOp::Put { key: target.storage_key.clone(), record }].into_iter().chain(leaf_op).collect();
+        self.send_to_disk(turn, Batch { of: Of::Nobody, completions, leaf: Some(leaf) }, ops, durability);
     }
 
-    /// Storage has written.
+    pub(super) fn send_to_disk(
+        &mut self,
+        turn: &mut Turn,
+        batch: Batch,
+        ops: Vec<WriteOp>,
+        durability: Durability,
+    ) -> Ticket {
+        debug_assert!(!ops.is_empty(), "an acknowledgement waits for a batch that holds something");
+        let ticket = self.tasks.ticket(turn, Task::Store(batch));
+        turn.effects.push(Effect::Write { ticket, ops, durability });
+        ticket
+    }
+
+    /// A batch is durable, or has failed.
     pub(crate) fn written(
         &mut self,
-        now: Millis,
-        storage_key: Option<Bytes>,
-        completions: Vec<Completion>,
-        result: &Result<(), StorageFailure>,
-        effects: &mut Effects,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        ticket: Ticket,
+        is_ok: bool,
     ) {
-        let (mut lost, mut unsent, mut dropped) = (Vec::new(), Vec::new(), None);
-        let keeps_waiting = self.mutant(Mutant::LostWritesAcknowledged);
-        if let Some(active) = storage_key.as_ref().and_then(|key| self.active.get_mut(key)) {
-            active.writes -= 1;
-            if result.is_err() {
-                // What the active key holds is not what the disk holds. What was to be told once this
-                // state is durable, or sent with it, goes with it: the next state lacks it.
-                (active.state, active.record, active.dirty) = (None, None, false);
-                // The dot of an operation that the plugin was shown follows one that may be lost: it is asked anew.
-                let applying = |asked: &mut Asked| matches!(asked.question, Question::Apply(_));
-                dropped = active.asked.take_if(applying);
-                if !keeps_waiting {
-                    lost = std::mem::take(&mut active.completions);
-                    unsent = std::mem::take(&mut active.replicate);
-                }
-            }
+        let Some(Task::Store(Batch { of, completions, leaf })) = self.tasks.remove(ticket) else { return };
+        rooms.membership().state_stored();
+        if let Some(leaf) = leaf {
+            rooms.leaf_written(leaf, is_ok);
         }
-        if let (Some(asked), Some(key)) = (dropped, &storage_key) {
-            self.question_over(&asked);
-            if let (Question::Apply(applying), Some(active)) = (asked.question, self.active.get_mut(key)) {
-                active.operations.push_front(applying.again());
-            }
+        let Of::Active(name) = of else {
+            return rooms.complete(turn, completions, if is_ok { Ok(()) } else { Err(Refusal::Storage) });
+        };
+        let mut active =
+            self.active.remove(&name).expect("a key stays active while its batches are under way");
+        assert!(active.batches > 0, "an active key counts each of its batches");
+        active.batches -= 1;
+        match is_ok {
+            true => rooms.complete(turn, completions, Ok(())),
+            false => self.batch_failed(turn, rooms, &mut active, completions),
         }
-        if result.is_err() && storage_key.is_some() && self.may_have_lost_dots(&completions, &lost, &unsent) {
-            self.renew(effects);
-        }
-        self.complete(completions, result.clone().map_err(|_| Refusal::Storage), effects);
-        self.complete(lost, Err(Refusal::Storage), effects);
-        for op in unsent {
-            self.write_timed_out(now, op, effects);
-        }
-        if let Some(key) = storage_key {
-            if result.is_err() {
-                self.tend_after_failure(now, &key);
-            }
-            self.work(now, key, effects);
-        }
+        self.go_on(turn, rooms, active);
     }
 
-    /// Whether dots of this actor may be elsewhere, or were shown, and are not on the disk: of writes in a batch that
-    /// failed, or in the state that went with the batch. What peers sent, hints and registers have none such.
-    fn may_have_lost_dots(&self, batch: &[Completion], lost: &[Completion], unsent: &[OpId]) -> bool {
-        let own = self.actor();
+    /// The disk does not hold what the draft holds. The draft goes, and with the draft all that waited to be told or sent.
+    fn batch_failed(
+        &mut self,
+        turn: &mut Turn,
+        rooms: &mut impl Neighbours,
+        active: &mut ActiveKey,
+        mut completions: Vec<Completion>,
+    ) {
+        active.draft.lose();
+        // The dot of an operation that the plugin was shown follows one that may be lost: the plugin is asked anew.
+        if let Some(applying) = active.call.as_ref().and_then(|call| call.applying()) {
+            active.operations.push_front(applying.op);
+            self.end_call(turn, active);
+        }
+        let mut unsent = Vec::new();
+        if !turn.mutant(Mutant::LostWritesAcknowledged) {
+            completions.append(&mut active.completions);
+            unsent = std::mem::take(&mut active.draft.unsent);
+        }
+        // Dots of this actor may be elsewhere, or were shown, and are not on the disk. What peers sent has no such dots.
+        let own = rooms.membership().actor();
         let is_own =
             |completion: &Completion| matches!(completion, Completion::Own { actor, .. } if *actor == own);
-        batch.iter().chain(lost).any(is_own) || !unsent.is_empty()
+        if completions.iter().any(is_own) || !unsent.is_empty() {
+            rooms.membership().renew(turn);
+        }
+        rooms.complete(turn, completions, Err(Refusal::Storage));
+        unsent.into_iter().for_each(|op| rooms.give_up(turn, op));
+        self.tend_after_failure(turn, active);
     }
 
-    pub(super) fn complete(
+    /// The storage keys of the registers that are being written.
+    pub(super) fn registers(&self) -> impl Iterator<Item = &Bytes> {
+        self.tasks.iter().filter_map(|task| match task {
+            Task::Store(Batch { of: Of::Unread(key), .. }) => Some(key),
+            _ => None,
+        })
+    }
+}
+
+impl ActiveKey {
+    /// What a batch holds of an own copy: the key, its leaf, and for a register perhaps a new bound of stamps.
+    fn ops_of_object(
         &mut self,
-        completions: Vec<Completion>,
-        result: Result<(), Refusal>,
-        effects: &mut Effects,
-    ) {
-        for completion in completions {
-            match completion {
-                Completion::Peer { to, op } => {
-                    effects.push(Effect::Send { to, message: Message::Replicated { op, result } });
+        turn: &Turn,
+        rooms: &mut impl Neighbours,
+        record: Record,
+    ) -> (Vec<WriteOp>, TreeWrite) {
+        let (target, key) = (&self.draft.target, self.draft.target.storage_key.clone());
+        rooms.graves().touch(&key);
+        let state = self.draft.state().filter(|_| self.draft.phase() != Phase::Removed);
+        let before = self.share;
+        self.share = before.map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state)));
+        let (leaf_op, leaf) = rooms.change_leaf(target, before.zip(self.share));
+        let (op, bound) = match (state, before) {
+            (None, _) => (WriteOp::Remove { key }, None),
+            (Some(_), Some(_)) => (WriteOp::Put { key, record }, None),
+            (Some(KeyState::Lww(register)), None) => {
+                let bound = rooms.membership().register_stamped(register.stamp());
+                match turn.mutant(Mutant::LastArrivalWins) {
+                    true => (WriteOp::Put { key, record }, bound),
+                    false => (WriteOp::Merge { key, record }, bound),
                 }
-                Completion::Taken { id } => self.anti_entropy.taken(id, result.is_ok()),
-                Completion::Closed { owner, round } => {
-                    if self.fence.let_go_done(self.config.node, owner, round, result.is_ok()) {
-                        let message = Message::Fence(FenceMessage::Closed { round });
-                        effects.push(Effect::Send { to: owner, message });
-                    }
-                }
-                Completion::Own { replication, .. } => {
-                    if result.is_ok() {
-                        self.acknowledged(replication, self.config.node, effects);
-                    }
-                }
-                Completion::HintStored(kept) => self.hints.stored(kept),
             }
-        }
+            (Some(_), None) => unreachable!("R15: only a register is written unread"),
+        };
+        ([op].into_iter().chain(leaf_op).chain(bound).collect(), leaf)
+    }
+}
+
+/// A state that is stored anyway loses the values that have expired, and the actors that were retired.
+fn prune(now: Millis, sight: &Sight, draft: &mut Draft) {
+    if draft.state_mut().is_some_and(|state| state.drop_expired(sight.membership.wall_time(now))) {
+        draft.changed(None);
+    }
+    if let Some(shorter) =
+        draft.state().and_then(|state| sight.graves.shortened(&draft.target.storage_key, state))
+    {
+        draft.replace(shorter, None);
     }
 }

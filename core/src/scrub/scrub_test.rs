@@ -281,7 +281,8 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
         let (from, to) = storage_key::objects(keyspace);
         let sound = cluster.disks[0][&key].clone();
         let named = |node: &crate::Node| node.membership.identity().now().named;
-        let actors: Vec<_> = cluster.nodes.iter().map(|node| (node.actor(), named(node))).collect();
+        let actors: Vec<_> =
+            cluster.nodes.iter().map(|node| (node.membership.actor(), named(node))).collect();
         // Of five keys the first is nowhere but in the range that both lost, the others in some sound place.
         let names: Vec<Bytes> = (0..5).map(|n| storage_key::object(keyspace, &[b'a' + n])).collect();
         let (lost, first, second) = ((names[0].clone(), storage_key::after(&names[0])), &names[1], &names[2]);
@@ -306,7 +307,7 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
             }
             // Whose actor no context names has lost no dots of it.
             let (before, was_named) = actors[node];
-            assert_eq!(cluster.nodes[node].actor() != before, was_named);
+            assert_eq!(cluster.nodes[node].membership.actor() != before, was_named);
         }
         let told: Vec<_> = cluster
             .notices
@@ -328,7 +329,7 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
         let kept: Vec<Loss> = kept.map(|record| Loss::decode(record).unwrap()).collect();
         assert!(!kept.is_empty() && kept.iter().all(|loss| (&loss.from, &loss.to) == (&lost.0, &lost.1)));
         assert!(kept.iter().all(|loss| loss.peers.len() == 1));
-        assert!(from < to && cluster.nodes[2].actor() == actors[2].0);
+        assert!(from < to && cluster.nodes[2].membership.actor() == actors[2].0);
     }
 }
 

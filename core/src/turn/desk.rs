@@ -4,6 +4,7 @@
 //! its ticket.
 
 use super::Turn;
+use super::load::Load;
 use super::reports::Reports;
 use super::timer::Timers;
 use crate::budget::ClientWork;
@@ -25,6 +26,9 @@ pub(crate) enum Owner {
     Fence,
     Scans,
     Purge,
+    Reads,
+    Writes,
+    Replica,
 }
 
 /// See the head of this file.
@@ -35,6 +39,7 @@ pub(crate) struct Desk {
     owners: BTreeMap<Ticket, Owner>,
     pub(crate) timers: Timers,
     pub(crate) client_work: ClientWork,
+    pub(crate) load: Load,
     pub(crate) reports: Reports,
 }
 
@@ -50,6 +55,7 @@ impl Desk {
             owners: BTreeMap::new(),
             timers: Timers::default(),
             client_work: ClientWork::default(),
+            load: Load::default(),
             reports: Reports::default(),
         }
     }
@@ -65,7 +71,7 @@ impl Desk {
         Turn { now, config, counters, effects, desk: self }
     }
 
-    /// A ticket whose purpose the asker keeps.
+    /// A ticket whose answer nobody waits for.
     pub(crate) fn ticket(&mut self) -> Ticket {
         let ticket = Ticket(self.next_ticket);
         self.next_ticket += 1;

@@ -49,6 +49,16 @@ impl<T: Task> Tasks<T> {
         turn.effects.push(page.awaited(ticket, range));
     }
 
+    /// What an answer that has not come yet is for.
+    pub(crate) fn get_mut(&mut self, ticket: Ticket) -> Option<&mut T> {
+        self.0.get_mut(&ticket)
+    }
+
+    /// All that the room waits for.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.0.values()
+    }
+
     /// What the answer that has come is for. None: nobody waits for it any more.
     pub(crate) fn remove(&mut self, ticket: Ticket) -> Option<T> {
         self.0.remove(&ticket)

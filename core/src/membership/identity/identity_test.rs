@@ -9,7 +9,7 @@ use crate::version::codec;
 use std::collections::BTreeSet;
 
 fn actor(cluster: &Cluster, at: usize) -> ActorId {
-    cluster.nodes[at].actor()
+    cluster.nodes[at].membership.actor()
 }
 
 fn former(cluster: &Cluster, at: usize) -> usize {

@@ -1,0 +1,59 @@
+//! Opens the door of the coordinator, and carries out what that asks of other rooms.
+//!
+//! In: requests, outcomes. Out: admitted requests, to `reads`, `writes` and `scan`. Absent: who coordinates what.
+
+use super::Node;
+use crate::coordinator::{Ask, Coordinator};
+use crate::event::Effects;
+use crate::id::Millis;
+use crate::sight::Sight;
+use crate::turn::Turn;
+
+impl Node {
+    /// Lets the coordinator do something, then carries out what it asks.
+    pub(super) fn enter_coordinator(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        visit: impl FnOnce(&mut Coordinator, &mut Turn, &Sight),
+    ) {
+        let Node { config, ring, keyspaces, membership, fence, .. } = self;
+        let sight = Sight { config, ring, keyspaces, membership, graves: &fence.graves };
+        visit(&mut self.coordinator, &mut self.desk.turn(now, config, &mut self.counters, effects), &sight);
+        self.carry_out_of_coordinator(now, effects);
+    }
+
+    fn carry_out_of_coordinator(&mut self, now: Millis, effects: &mut Effects) {
+        for _ in 0..self.coordinator.asks.hand_over() {
+            match self.coordinator.asks.take() {
+                Ask::Read { admitted, goal, at_least, is_hot } => {
+                    self.enter_reads(now, effects, |room, turn, sight| {
+                        room.begin(turn, sight, admitted, goal, at_least, is_hot)
+                    })
+                }
+                Ask::Write { admitted, operation, retry_of_ms_ago } => {
+                    self.enter_writes(now, effects, |room, turn, sight| {
+                        room.begin(turn, sight, admitted, operation, retry_of_ms_ago)
+                    })
+                }
+                Ask::Scan(page, wanted) => {
+                    self.enter_scans(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))
+                }
+                Ask::Get { origin, request, deadline } => {
+                    self.enter_coordinator(now, effects, |room, turn, sight| {
+                        room.coordinate(turn, sight, origin, request, deadline)
+                    })
+                }
+                Ask::PageGoesOn(page) => self.enter_coordinator(now, effects, |room, turn, sight| {
+                    room.page_goes_on(turn, sight, page)
+                }),
+            }
+        }
+    }
+
+    /// What the rooms on the path of a request see.
+    pub(crate) fn sight(&self) -> Sight<'_> {
+        let Node { config, ring, keyspaces, membership, fence, .. } = self;
+        Sight { config, ring, keyspaces, membership, graves: &fence.graves }
+    }
+}

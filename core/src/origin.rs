@@ -1,0 +1,67 @@
+//! Who asked, and how the asker is answered.
+//!
+//! In: outcomes. Out: replies, to a client of this node or to the peer that forwarded a request. Absent: retries.
+
+use crate::event::Effect;
+use crate::id::{ClientTicket, NodeId, OpId};
+use crate::message::Message;
+use crate::request::{Outcome, Problem};
+use crate::sight::Sight;
+use crate::turn::Turn;
+
+/// Where an outcome goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A client of this node; what its request costs, once it was taken on.
+    Client { ticket: ClientTicket, cost: Option<u32> },
+    /// A peer that forwarded its client's request.
+    Peer { node: NodeId, op: OpId, cost: Option<u32> },
+    /// This node's own write-back (R3).
+    Owner,
+    /// This node's own collection (R14).
+    Collection,
+    /// A page of a scan, for a key that replicas hold apart.
+    Scan { page: OpId, place: usize },
+}
+
+impl Origin {
+    /// The request was taken on: its answer makes room for so much again.
+    pub(crate) fn costing(self, cost: u32) -> Origin {
+        let cost = Some(cost);
+        match self {
+            Origin::Client { ticket, .. } => Origin::Client { ticket, cost },
+            Origin::Peer { node, op, .. } => Origin::Peer { node, op, cost },
+            Origin::Owner | Origin::Collection | Origin::Scan { .. } => self,
+        }
+    }
+
+    /// Tells whoever asked. Only the coordinator can tell a page of a scan.
+    pub(crate) fn answer(self, turn: &mut Turn, sight: &Sight, mut outcome: Outcome) {
+        debug_assert!(!matches!(self, Origin::Scan { .. }), "the outcome of a scan's get goes to its page");
+        turn.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
+        let cost = match self {
+            Origin::Client { ticket, cost } => {
+                turn.effects.push(Effect::Reply { ticket, outcome });
+                cost
+            }
+            Origin::Peer { node, op, cost } => {
+                if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
+                    && !sight.speaks_newest(node)
+                {
+                    // The earlier release knows no context of an uncertain write.
+                    context.clear();
+                }
+                turn.send(node, Message::Forwarded { op, outcome });
+                cost
+            }
+            Origin::Owner | Origin::Collection | Origin::Scan { .. } => None,
+        };
+        if let Some(cost) = cost {
+            turn.load().release(cost);
+        }
+    }
+
+    pub(crate) fn refuse(self, turn: &mut Turn, sight: &Sight, problem: Problem) {
+        self.answer(turn, sight, Outcome::Failed(problem));
+    }
+}

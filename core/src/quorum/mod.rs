@@ -1,0 +1,124 @@
+//! The quorum rule: how many replicas a request needs, and whose answer counts (semantics §3). Pure.
+//!
+//! The whole rule is in this file. Distinct nodes count, never messages. A primary and its stand-ins count once together. A
+//! stand-in counts only for a sloppy request. [`read`] and [`write`](mod@write) apply the rule to answers as they come, and say whom to ask
+//! next; `read_cases.txt` and `write_cases.txt` show them at work. A scan counts replicas for each range itself (`scan`).
+//!
+//! In: levels, votes. Out: whether the votes are enough. Absent: messages, time, what the replicas hold.
+
+use crate::catalog::Settings;
+use crate::id::NodeId;
+use crate::request::{Acks, Level, Problem};
+
+#[cfg(test)]
+mod quorum_test;
+pub(crate) mod read;
+pub(crate) mod write;
+
+/// What follows from one more answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Nothing is to be done now.
+    Wait,
+    /// This node is to be asked next.
+    Ask(NodeId),
+    /// Enough replicas have answered.
+    Met,
+    /// An answer is missing, and nobody is left to ask for it.
+    Hopeless,
+}
+
+/// How many replicas must answer a client's request.
+pub(crate) fn needed(settings: &Settings, level: Level, is_write: bool) -> Result<u32, Problem> {
+    let n = settings.n;
+    match level {
+        Level::Keyspace if is_write => Ok(settings.w),
+        Level::Keyspace => Ok(settings.r),
+        Level::One => Ok(1),
+        Level::Quorum => Ok(majority(settings)),
+        Level::All => Ok(n),
+        Level::Count(count) if (1..=n).contains(&count) => Ok(count),
+        Level::Count(count) => {
+            let reason = format!("must be 1 to n = {n}, is {count}");
+            Err(Problem::InvalidArgument { field: "level", reason })
+        }
+    }
+}
+
+/// Any two sets of so many primaries have a node in common.
+pub(crate) fn majority(settings: &Settings) -> u32 {
+    settings.n / 2 + 1
+}
+
+/// Any set of so many primaries has a node in common with the W that acknowledged a write.
+pub(crate) fn overlapping_writes(settings: &Settings) -> u32 {
+    settings.n - settings.w.min(settings.n) + 1
+}
+
+/// One replica's answer, as the rule sees it.
+#[derive(Clone, Copy)]
+struct Vote {
+    node: NodeId,
+    /// The node whose copy this one is in the end: a stand-in's copy goes home to a primary.
+    place: NodeId,
+    /// The node is no primary, or is being refilled (R17).
+    stands_in: bool,
+}
+
+/// The votes for one request.
+#[derive(Clone, Debug)]
+pub(crate) struct Tally {
+    acks: Acks,
+    /// The place of each of `acks.replicas`.
+    places: Vec<NodeId>,
+    sloppy: bool,
+    /// The bug `Mutant::DuplicateAcksCounted`.
+    pub(crate) counts_messages: bool,
+}
+
+impl Tally {
+    /// No votes yet; `needed` will be enough.
+    pub(crate) fn new(needed: u32, sloppy: bool) -> Tally {
+        assert!(needed > 0, "a quorum of nobody is none");
+        Tally { acks: Acks { needed, ..Acks::default() }, places: Vec::new(), sloppy, counts_messages: false }
+    }
+
+    /// Takes a vote. False: such a vote does not count for this request.
+    fn add(&mut self, Vote { node, place, stands_in }: Vote) -> bool {
+        if stands_in && !self.sloppy {
+            return false;
+        }
+        if self.counts_messages {
+            self.acks.replicas.push(node);
+        } else if !self.acks.replicas.contains(&node) && !self.places.contains(&place) {
+            self.acks.replicas.push(node);
+            self.places.push(place);
+            self.acks.stand_ins.extend(stands_in.then_some(node));
+        }
+        true
+    }
+
+    /// How many more votes are needed.
+    pub(crate) fn missing(&self) -> u32 {
+        self.acks.needed.saturating_sub(self.acks.replicas.len() as u32)
+    }
+
+    pub(crate) fn is_met(&self) -> bool {
+        self.missing() == 0
+    }
+
+    pub(crate) fn needed(&self) -> u32 {
+        self.acks.needed
+    }
+
+    /// Whether stand-ins count.
+    pub(crate) fn is_sloppy(&self) -> bool {
+        self.sloppy
+    }
+
+    /// Who counted, for the reply.
+    pub(crate) fn into_acks(self) -> Acks {
+        debug_assert!(self.sloppy || !self.acks.is_sloppy(), "no stand-in counts for a strict request");
+        self.acks
+    }
+}
