@@ -1,84 +1,167 @@
-//! What makes a module of `core` a room: it owns its state, it has a door, and it knows nothing of the [`Node`](crate::Node) that
-//! opens it.
+//! The shape of `core`: no cycle between modules, no room that knows the [`Node`](crate::Node), and a node that stays small.
 //!
-//! Goal: a reader of a room need not know the rest, and a test of it needs no node. Method: the texts of the rooms that are
-//! done are searched for what names the node. The list grows until every module is in it; nothing ever leaves it.
+//! Goal: a reader of a module need know only the floors below, and a test of a room needs no node. Method: the sources are read as
+//! text. A module uses another if it names a path into the other, outside of comments and tests. ARCHITECTURE.md must hold the
+//! picture that is drawn here.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// Files, and directories with all that is in them.
-const DONE: &[&str] = &[
-    "anti_entropy",
-    "budget.rs",
-    "config.rs",
-    "coordinator",
-    "reads",
-    "writes",
-    "replica",
-    "replica.rs",
-    "quorum",
-    "counters.rs",
-    "fence",
-    "handoff",
-    "hot_keys",
-    "id.rs",
-    "keyspaces",
-    "keyspaces.rs",
-    "limits.rs",
-    "maintenance.rs",
-    "membership",
-    "moment.rs",
-    "scan",
-    "placement.rs",
-    "purge",
-    "recent.rs",
-    "ring",
-    "scrub",
-    "storage_key.rs",
-    "target.rs",
-    "turn",
-    "turn.rs",
-    "version",
-    "wire.rs",
-];
+/// The configuration, the ring, the desk, the counters, and one field for each room.
+const NODE_FIELDS_MAX: usize = 16;
+/// The list of modules, and what only tests are built with.
+const LEFT_OUT: [&str; 4] = ["/lib.rs", "/story.rs", "/alone.rs", "_test.rs"];
 
-/// The sources below a path. Stories of whole clusters (`_test.rs`) are told through the node's door.
-fn sources(path: &Path) -> Vec<PathBuf> {
-    if path.is_file() {
-        return vec![path.to_owned()];
-    }
-    let entries = std::fs::read_dir(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let below = entries.flat_map(|entry| sources(&entry.expect("an entry of a directory").path()));
-    below.filter(|path| !path.to_string_lossy().ends_with("_test.rs")).collect()
+/// Each module, and the modules that it uses.
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
 }
 
-/// Whether a line names the node or its module.
-fn names_the_node(line: &str) -> bool {
-    let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
-    words.any(|word| word == "Node") || line.contains("crate::node")
+fn read(path: impl AsRef<Path>) -> String {
+    std::fs::read_to_string(root().join(path)).expect("a source is text")
+}
+
+/// The sources below a path, each from the root.
+fn sources(path: &Path) -> Vec<String> {
+    if path.is_dir() {
+        let entries = std::fs::read_dir(path).expect("a directory of sources");
+        return entries.flat_map(|entry| sources(&entry.expect("an entry of a directory").path())).collect();
+    }
+    let name = path.to_string_lossy();
+    let counts = name.ends_with(".rs") && !LEFT_OUT.iter().any(|end| name.ends_with(end));
+    path.strip_prefix(root()).iter().filter(|_| counts).map(|path| path.display().to_string()).collect()
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && c != '_')
+}
+
+fn first_word(text: &str) -> String {
+    words(text).next().unwrap_or_default().to_owned()
+}
+
+/// The lines of a source before its tests, without comments.
+fn code(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
+    lines.filter(|line| !line.trim_start().starts_with("//"))
+}
+
+/// What a source names at the root of the crate: by `crate::`, or by as many `super::` as lead there.
+fn used_by(source: &str, text: &str) -> BTreeSet<String> {
+    let up = "super::".repeat(source.trim_end_matches("/mod.rs").split('/').count());
+    let paths = code(text).flat_map(|line| line.split("crate::").skip(1).chain(line.split(&up).skip(1)));
+    paths.map(first_word).collect()
+}
+
+fn graph() -> Graph {
+    let sources = sources(&root());
+    let mut graph: Graph = sources.iter().map(|source| (first_word(source), BTreeSet::new())).collect();
+    for source in sources {
+        let (module, mut used) = (first_word(&source), used_by(&source, &read(&source)));
+        assert!(
+            used.iter().all(|other| graph.contains_key(other)),
+            "{source}: begin each path with `crate::<module>`"
+        );
+        used.remove(&module);
+        graph.entry(module).or_default().extend(used);
+    }
+    graph
+}
+
+/// The modules from the ground up, each on the lowest floor above all that it uses. Err: the modules of a cycle.
+fn floors(graph: &Graph) -> Result<Vec<Vec<&str>>, Vec<&str>> {
+    let mut left: BTreeSet<&str> = graph.keys().map(String::as_str).collect();
+    let mut floors = Vec::new();
+    while let Some(&first) = left.first() {
+        let waits_for =
+            |module: &str| graph[module].iter().map(String::as_str).find(|used| left.contains(used));
+        let floor: Vec<&str> = left.iter().copied().filter(|module| waits_for(module).is_none()).collect();
+        if floor.is_empty() {
+            // A walk of as many steps as there are modules has come into a cycle.
+            let walk = std::iter::successors(Some(first), |module| waits_for(module));
+            let mut seen = BTreeSet::new();
+            return Err(walk.skip(left.len()).take_while(|module| seen.insert(*module)).collect());
+        }
+        left.retain(|module| !floor.contains(module));
+        floors.push(floor);
+    }
+    Ok(floors)
+}
+
+/// The floors from the top, with the rooms in brackets; then which room names which. A room is a module that is handed a turn, and
+/// whose door a file of `node/` opens.
+fn picture(graph: &Graph) -> String {
+    let floors = floors(graph).unwrap_or_else(|cycle| panic!("a cycle: {}", cycle.join(" → ")));
+    let is_room =
+        |module: &str| graph[module].contains("turn") && root().join(format!("node/{module}.rs")).exists();
+    let shown = |module: &&str| if is_room(module) { format!("[{module}]") } else { (*module).to_owned() };
+    let mut lines = Vec::new();
+    for (number, floor) in floors.iter().enumerate().rev() {
+        lines.push(format!("{number:>2} │ {}", floor.iter().map(shown).collect::<Vec<_>>().join("  ")));
+    }
+    lines.push(String::new());
+    for room in floors.iter().rev().flatten().filter(|module| is_room(module)) {
+        let below: Vec<&str> = graph[*room].iter().map(String::as_str).filter(|used| is_room(used)).collect();
+        if !below.is_empty() {
+            lines.push(format!("{room:>12} ──► {}", below.join(", ")));
+        }
+    }
+    format!("```\n{}\n```", lines.join("\n"))
 }
 
 #[test]
-fn no_room_that_is_done_knows_the_node() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let mut offences = Vec::new();
-    for source in DONE.iter().flat_map(|room| sources(&root.join(room))) {
-        let text = std::fs::read_to_string(&source).expect("a source is text");
-        let lines = text.lines().zip(1..).filter(|(line, _)| names_the_node(line));
-        offences.extend(lines.map(|(line, number)| format!("{}:{number}: {line}", source.display())));
-    }
-    assert!(offences.is_empty(), "{}", offences.join("\n"));
+fn no_modules_use_one_another_in_a_cycle() {
+    assert_eq!(
+        floors(&graph()).err(),
+        None,
+        "move what these share a floor down, or let the node carry an `Ask`"
+    );
 }
 
 #[test]
-fn a_line_names_the_node_by_its_type_or_its_module() {
-    for (line, expected) in [
-        ("impl Node {", true),
-        ("use crate::node::Timer;", true),
-        ("/// See [`Node::handle`].", true),
-        ("use crate::id::{Millis, NodeId};", false),
-        ("fn nodes(&self) -> &[RingNode]", false),
+fn the_picture_in_the_architecture_is_that_of_the_code() {
+    let picture = picture(&graph());
+    assert!(read("../../ARCHITECTURE.md").contains(&picture), "ARCHITECTURE.md is to show:\n{picture}");
+}
+
+#[test]
+fn nothing_outside_of_the_node_names_the_node() {
+    for source in sources(&root()).iter().filter(|source| first_word(source) != "node") {
+        let text = read(source);
+        let names_it = |line: &&str| words(line).any(|word| word == "Node") || line.contains("crate::node");
+        assert_eq!(code(&text).find(names_it), None, "{source}");
+    }
+}
+
+#[test]
+fn the_node_has_few_fields() {
+    let text = read("node.rs");
+    let from_head = code(&text).skip_while(|line| *line != "pub struct Node {").skip(1);
+    let fields: Vec<&str> =
+        from_head.take_while(|line| *line != "}").filter(|line| line.contains(": ")).collect();
+    assert!((1..=NODE_FIELDS_MAX).contains(&fields.len()), "state belongs to a room: {fields:#?}");
+}
+
+#[test]
+fn a_module_is_used_by_a_path_in_code() {
+    for (source, text, expected) in [
+        ("a.rs", "use crate::id::{Millis, NodeId};", "id"),
+        ("a.rs", "fn f(a: crate::ring::Slot) -> crate::id::Dot", "id ring"),
+        ("a/mod.rs", "use super::ring::Slot;", "ring"),
+        ("a/b.rs", "use super::c::C;\nuse super::super::id::Dot;", "id"),
+        ("a.rs", "    /// See [`crate::node`].", ""),
+        ("a.rs", "mod tests {\n    use crate::story::Cluster;", ""),
     ] {
-        assert_eq!(names_the_node(line), expected, "{line}");
+        assert_eq!(Vec::from_iter(used_by(source, text)).join(" "), expected, "{text}");
     }
+}
+
+#[test]
+fn a_cycle_is_told_without_the_modules_that_only_stand_on_it() {
+    let uses = |(module, used): (&str, &str)| (module.to_owned(), used.chars().map(String::from).collect());
+    let (sound, unsound) = ([("a", "bc"), ("b", "c"), ("c", "")], [("a", "b"), ("b", "c"), ("c", "b")]);
+    assert_eq!(floors(&sound.map(uses).into()), Ok(vec![vec!["c"], vec!["b"], vec!["a"]]));
+    assert_eq!(floors(&unsound.map(uses).into()), Err(vec!["b", "c"]));
 }
