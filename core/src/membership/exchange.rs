@@ -26,6 +26,7 @@ const PUSH_AGAIN_MS: u64 = 1_000;
 pub(crate) struct RestOfAnswer {
     from: NodeId,
     catalog: CatalogDigest,
+    asked: Option<Moment>,
     knows_you: bool,
     keeps_you: bool,
     beats: Vec<Beat>,
@@ -135,7 +136,15 @@ impl Membership {
                 self.hear_clock(turn, from, wall, asked);
                 self.arrival.rivals.word_is_over(from);
                 self.learn_all(turn, from, news);
-                self.asks.push(Ask::GoOn(RestOfAnswer { from, catalog, knows_you, keeps_you, beats, want }));
+                self.asks.push(Ask::GoOn(RestOfAnswer {
+                    from,
+                    asked,
+                    catalog,
+                    knows_you,
+                    keeps_you,
+                    beats,
+                    want,
+                }));
             }
             Gossip::News { news } => self.learn_all(turn, from, news),
         }
@@ -143,10 +152,14 @@ impl Membership {
 
     /// Takes in the rest of a member's answer.
     pub(crate) fn go_on(&mut self, turn: &mut Turn, rest: RestOfAnswer) {
-        let RestOfAnswer { from, catalog, knows_you, keeps_you, beats, want } = rest;
+        let RestOfAnswer { from, asked, catalog, knows_you, keeps_you, beats, want } = rest;
         self.hear(turn, &beats);
         self.hear_who_speaks(from, &beats);
-        self.answered(from, knows_you, keeps_you);
+        // A member that keeps an earlier boot of this node has judged nothing of this one.
+        let named = beats.iter().filter(|beat| beat.node == self.own.node).map(|beat| beat.session);
+        if named.chain(asked.map(|asked| asked.session)).all(|session| session == self.session()) {
+            self.answered(turn, from, knows_you, keeps_you);
+        }
         self.compared_catalogs(from, catalog);
         self.try_to_join(turn);
         if self.is_leaving() {
@@ -379,7 +392,8 @@ impl Membership {
             // As far as its own answer to the first question said.
             knows_you: false,
             keeps_you: self.keeps(node, self.entry(node).map_or(0, |e| e.life.session)),
-            beats: vec![self.own_beat()],
+            // The second one says which boot is kept.
+            beats: [self.own_beat()].into_iter().chain(self.beat_of(node)).collect(),
             news: Vec::new(),
             want: Vec::new(),
         };

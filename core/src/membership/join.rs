@@ -123,6 +123,12 @@ impl Membership {
         self.arrival.service == Service::Serving
     }
 
+    /// Whether a member has judged this boot and keeps it, if there are members. No other boot counts its ticks on: an old disk that
+    /// serves unheard would catch up with the tick by which the members tell that it is old.
+    pub(super) fn is_kept(&self) -> bool {
+        self.arrival.kept || self.peers.is_empty()
+    }
+
     /// Whether nobody can know of another boot from a copy of this disk, which may have gone on as the same actor: the one
     /// member that keeps such a boot may be the one that has not answered.
     pub(super) fn is_vouched_for(&self) -> bool {
@@ -205,11 +211,14 @@ impl Membership {
     }
 
     /// A member has answered, and said whether it knew this node, and keeps that it has booted.
-    pub(super) fn answered(&mut self, from: NodeId, knows_me: bool, keeps_me: bool) {
+    pub(super) fn answered(&mut self, turn: &mut Turn, from: NodeId, knows_me: bool, keeps_me: bool) {
         let arrival = &mut self.arrival;
         arrival.answered.insert(from);
         arrival.recognised.extend(knows_me.then_some(from));
-        arrival.kept |= keeps_me;
+        let is_news = keeps_me && !std::mem::replace(&mut arrival.kept, true);
+        if is_news && self.is_serving() {
+            self.bump_tick(turn);
+        }
     }
 
     pub(crate) fn try_to_join(&mut self, turn: &mut Turn) {
@@ -236,7 +245,9 @@ impl Membership {
             let recognised = !self.arrival.recognised.is_empty();
             self.arrival.service = Service::Serving;
             // An image from before this boot stays an older one, however often it boots unheard.
-            self.bump_tick(turn);
+            if self.is_kept() {
+                self.bump_tick(turn);
+            }
             turn.effects.push(Effect::Notice(Notice::Joined { recognised }));
             if self.identity.now().refilling {
                 self.asks.push(Ask::Refill);

@@ -101,6 +101,10 @@ impl Membership {
             return;
         }
         let is_new = self.arrival.words.say_old(from, life);
+        if !self.is_kept() {
+            // This boot has served only because nobody could be asked.
+            self.arrival.serves_no_more();
+        }
         self.weigh_words(turn);
         let (said, needed) = (self.arrival.words.old.len(), self.words_needed());
         if is_new && (1..needed).contains(&said) {

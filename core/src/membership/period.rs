@@ -61,7 +61,11 @@ impl Membership {
         // Plugins that became ready since the last period, while others were still on their way.
         self.own_catalog_changed(turn, self.own.catalog, ready);
         self.gossip_with_some(turn);
-        if self.stored && self.time.lived_ms() - self.ticked_ms >= TICK_MS && !self.arrival.is_joining() {
+        if self.stored
+            && self.time.lived_ms() - self.ticked_ms >= TICK_MS
+            && !self.arrival.is_joining()
+            && self.is_kept()
+        {
             self.stored = false;
             self.ticked_ms = self.time.lived_ms();
             self.bump_tick(turn);

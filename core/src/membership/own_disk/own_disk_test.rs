@@ -89,14 +89,8 @@ fn a_disk_that_outlived_another_does_not_vote_until_it_was_refilled() {
 
 #[test]
 fn a_node_of_whose_disk_one_member_says_that_it_is_old_serves_nothing_until_most_can_be_asked() {
-    let mut cluster = Cluster::new(3);
-    cluster.live(500);
-    let image = cluster.disks[0].clone();
-    cluster.boot(0);
-    cluster.live(500);
+    let mut cluster = with_an_old_disk();
     cluster.crash(2, true);
-    cluster.crash(0, true);
-    cluster.disks[0] = image;
     cluster.boot(0);
     cluster.live(10_000);
     assert!(cluster.empty.is_empty() && !cluster.nodes[0].membership.is_serving());
@@ -132,4 +126,44 @@ fn a_process_that_most_members_know_is_held_up_by_none_that_hears_another() {
         say(&mut cluster);
     }
     assert!(cluster.nodes[0].membership.is_serving() && cluster.stood_down.is_empty());
+}
+
+/// Node 0 is off, and its disk is put back to before a boot that all members keep.
+fn with_an_old_disk() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    cluster.live(500);
+    let image = cluster.disks[0].clone();
+    cluster.boot(0);
+    cluster.live(1_000);
+    cluster.crash(0, true);
+    cluster.disks[0] = image;
+    cluster
+}
+
+/// Seed 300001816.
+#[test]
+fn a_member_that_keeps_an_earlier_boot_lets_no_old_disk_serve() {
+    let mut cluster = with_an_old_disk();
+    cluster.cut.extend([(0, 1), (0, 2)]);
+    cluster.boot(0);
+    // Each writes down anew the boots that it remembers, and says so.
+    (1..3).for_each(|member| cluster.boot(member));
+    cluster.live(500);
+    assert!(!cluster.nodes[0].membership.is_serving());
+}
+
+#[test]
+fn an_old_disk_stays_old_however_often_it_serves_unheard_and_stops_at_the_first_word() {
+    let mut cluster = with_an_old_disk();
+    cluster.isolate(0);
+    for _ in 0..5 {
+        cluster.boot(0);
+        cluster.live(3_000);
+        assert!(cluster.nodes[0].membership.is_serving());
+    }
+    cluster.cut = [(0, 2), (2, 0)].into();
+    cluster.live(1_000);
+    assert!(cluster.empty.is_empty() && !cluster.nodes[0].membership.is_serving());
+    heal(&mut cluster);
+    assert_eq!(cluster.empty, [(0, RejoinReason::OldDisk)]);
 }
