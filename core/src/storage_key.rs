@@ -58,6 +58,11 @@ pub fn slot_at(bound: &Bytes) -> Slot {
     Slot(u16::from_be_bytes([byte(4), byte(5)]))
 }
 
+/// Whether two storage keys of objects are of one slot of one keyspace.
+pub(crate) fn share_slot(one: &Bytes, other: &Bytes) -> bool {
+    (keyspace_of(one), slot_at(one)) == (keyspace_of(other), slot_at(other))
+}
+
 /// The last slot of a range of one keyspace's objects that ends before `to`.
 pub fn last_slot_before(to: &Bytes) -> Slot {
     let is_whole = to.get(6..).is_none_or(|rest| rest.iter().all(|byte| *byte == 0));

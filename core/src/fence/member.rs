@@ -382,7 +382,7 @@ impl Fence {
             _ => grave.remains(),
         };
         self.member.counts.reaped += 1;
-        self.index.collected((target.entry.id, target.token.slot()));
+        self.index.collected(&target.storage_key);
         Some(LetGo::Gone { remains, upto })
     }
 

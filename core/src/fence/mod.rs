@@ -2,8 +2,8 @@
 //! anywhere (R9, R14). See `docs/decisions/tombstone-fence.md` for why this holds.
 //!
 //! ```text
-//!   write path, walk ─▶ slots with something to collect                      index, walk
-//!   first primary    ─▶ looks at a slot, heads only ─▶ a batch of keys        look
+//!   write path, walk ─▶ ranges with something to collect                     index, walk
+//!   first primary    ─▶ looks at a range, heads only ─▶ a batch of keys       look
 //!                    ─▶ Confirm ─▶ Hold ─▶ Close, with every member            owner
 //!                    ─▶ a lattice's value is sealed before dead actors leave   seals
 //!   every member     ─▶ nothing under way, nothing older: a grave             member, graves
@@ -104,8 +104,8 @@ pub(crate) enum Behind {
 
 /// What an answer of storage is for.
 enum Task {
-    /// A page of a slot's heads, for a batch.
-    Slot(Place),
+    /// A page of heads for a batch: of which look, and of which range.
+    Look(u64, Place),
     /// A page of a walk, up to this storage key.
     Walk(Bytes),
     /// What is held of one of a question's keys.
@@ -244,7 +244,7 @@ impl Fence {
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Slot(place)) => self.slot_scanned(turn, sight, place, result),
+            Some(Task::Look(look, place)) => self.look_scanned(turn, sight, (look, place), result),
             Some(Task::Walk(to)) => self.walked(sight, to, result),
             Some(Task::Check(..) | Task::Kept(..)) | None => {}
         }
@@ -299,7 +299,7 @@ impl Fence {
         }
         let since = gone_at.filter(|at| *at <= now).map(|at| at.max(Millis(state.stamp().millis)));
         let due = if may_retire { now } else { gone_at.unwrap_or(now).max(now) };
-        self.index.note((target.entry.id, target.token.slot()), due, since);
+        self.index.note(&target.storage_key, due, since);
     }
 }
 

@@ -237,7 +237,7 @@ impl Fence {
         let waiting = members.iter().copied().collect();
         let ending = Ending { keyspace, subjects: subjects.clone(), waiting, times: 0 };
         self.owner.closing.insert(id, ending);
-        // What is left in these slots is looked at once more, soon: then they are known to be clean.
+        // What is left in these ranges is looked at once more, soon: then they are known to be clean.
         self.rest_places(turn, &places);
         let message = FenceMessage::Close { round: id, keyspace, subjects };
         for to in members {
@@ -293,6 +293,6 @@ impl Fence {
         self.owner.fruitless = doubled + 1;
         let rest_ms = self.rested(turn).since(turn.now) << doubled;
         let until = turn.now.after(rest_ms);
-        places.iter().for_each(|place| self.index.rest(*place, until));
+        places.iter().for_each(|place| self.index.rest(place, until));
     }
 }

@@ -6,6 +6,7 @@ use super::Fence;
 use crate::config::Config;
 use crate::id::{Millis, NodeId};
 use crate::keyspaces::Keyspaces;
+use crate::storage_key;
 
 /// How collection goes, as this node knows it: of the slots whose first primary it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -57,14 +58,16 @@ impl Fence {
         let is_on = config.collect_period_ms > 0;
         let mut keyspaces: Vec<CollectionProgress> = Vec::new();
         let (mut tombstones_known, mut oldest) = (0, None::<Millis>);
-        for ((keyspace, _), noted) in self.index.iter() {
-            let Some(entry) = known.by_id(*keyspace) else { continue };
+        let mut before = None;
+        for (first, noted) in self.index.iter() {
+            let Some(entry) = known.by_id(storage_key::keyspace_of(first)) else { continue };
             if keyspaces.last().is_none_or(|progress| progress.keyspace != entry.name) {
                 let keyspace = entry.name.clone();
                 keyspaces.push(CollectionProgress { keyspace, slots: 0, keys: 0 });
             }
             if let Some(progress) = keyspaces.last_mut() {
-                progress.slots += 1;
+                let is_counted = before.replace(first).is_some_and(|key| storage_key::share_slot(key, first));
+                progress.slots += u64::from(!is_counted);
                 progress.keys += noted.keys;
             }
             tombstones_known += noted.keys;

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! In: reasons to walk, pages of heads. Out: notes (`index`), lattices to be joined, whom contexts name (`roll`). Absent: what is
-//! done with a slot that was noted (`look`).
+//! done with a key that was noted (`look`).
 
 use super::{Ask, Fence, Sight, Task};
 use crate::event::{ScanPage, StorageFailure};
