@@ -123,13 +123,14 @@ pub enum Mutant {
     ListsUnfilled,
     /// Contexts are sealed with a new key before every member knows it.
     SealsWithUnknownKey,
+    /// What repair remembers of a range of a large slot stays when a key in the range is written.
+    TwigOutlivesWrite,
 }
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
-    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by runs of repeats, `SetMovesPin` by tests of `keyspaces`,
-    /// `ListSkips` by stories of `scan`.
-    pub const ALL: [Mutant; 53] = [
+    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by runs of repeats, `SetMovesPin` by tests of `keyspaces`.
+    pub const ALL: [Mutant; 55] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -183,5 +184,7 @@ impl Mutant {
         Mutant::ConditionReadOnce,
         Mutant::ConditionOfOwnCopy,
         Mutant::SessionIgnored,
+        Mutant::ListSkips,
+        Mutant::TwigOutlivesWrite,
     ];
 }

@@ -42,7 +42,7 @@ impl Cluster {
     }
 
     /// Rounds of all nodes, until none has anything to do.
-    fn rounds(&mut self, count: usize) {
+    pub(super) fn rounds(&mut self, count: usize) {
         for _ in 0..count * 50 {
             self.pass(300);
         }

@@ -3,7 +3,7 @@
 //! ```text
 //!   a write ─▶ its leaf, in the same batch                            leaf, tree, upkeep, rescans, lost_leaves
 //!   a period ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, round
-//!            ─▶ keys of the slots that differ ─▶ who lacks what       slot_work, compare
+//!            ─▶ keys of the slots that differ ─▶ who lacks what       slot_work, compare, twigs
 //!            ─▶ raw states to the side that lacks them, at a pace     take
 //!   a peer's question ─▶ an answer                                    exchange, answer
 //! ```
@@ -22,6 +22,7 @@ mod shared;
 mod slot_work;
 mod take;
 mod tree;
+mod twigs;
 mod upkeep;
 
 pub use crate::leaf;
@@ -50,6 +51,7 @@ pub(crate) struct AntiEntropy {
     /// Storage keys of leaves that could not be read at the start: ranges.
     lost_leaves: Vec<(Bytes, Bytes)>,
     rescans: rescans::Rescans,
+    twigs: twigs::Twigs,
     shared: shared::Shared,
     /// When the next round is due.
     round_at: Millis,
@@ -79,8 +81,8 @@ enum Task {
     Leaves { to: Bytes },
     /// Which slots have keys, of leaves that cannot be read.
     LostLeaves(lost_leaves::LostLeaves),
-    /// The keys of leaves that are stale.
-    Leaf(upkeep::Rescan),
+    /// The keys of leaves that are stale: which page, and where its range ends.
+    Leaf(upkeep::Rescan, (twigs::PageNumber, Bytes)),
     /// A leaf is being written: as a rescan found it, or with a range that the scrub writes anew.
     Settled(TreeWrite),
     /// Own keys of a slot that differs from a peer's.
@@ -121,7 +123,7 @@ impl AntiEntropy {
         match self.tasks.remove(ticket) {
             Some(Task::Leaves { to }) => self.leaves_scanned(turn, place, to, result),
             Some(Task::LostLeaves(lost)) => self.lost_leaves_scanned(turn, lost, result),
-            Some(Task::Leaf(rescan)) => self.leaf_scanned(turn, place, rescan, result),
+            Some(Task::Leaf(rescan, page)) => self.leaf_scanned(turn, place, rescan, page, result),
             Some(Task::Work { id, scan }) => self.work_scanned(turn, place, id, scan, result),
             Some(Task::Keys(asked)) => self.keys_scanned(turn, asked, result),
             Some(Task::States(asked)) => self.states_read(turn, asked, result),
@@ -146,6 +148,8 @@ impl AntiEntropy {
 mod anti_entropy_test;
 #[cfg(test)]
 mod door_test;
+#[cfg(test)]
+mod large_partition_test;
 #[cfg(test)]
 mod refill_cost_test;
 #[cfg(test)]

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A run is a stretch of keys that lie close together, so that it is read by one scan and no value in between is read in
-//! vain. All own heads of a slot are read on the way, so a leaf that differs where no key does is found out here.
+//! vain. All own heads of a slot are read on the way or known by their `twigs`, so a leaf that differs where no key does is found out here.
 //!
 //! In: pages, answers. Out: questions, states. Absent: which slots, see `round`; the other side, see `answer`; ranges that a
 //! disk cannot read, which are written anew by `scrub::refill` and by nobody else.
@@ -16,6 +16,7 @@ use super::compare::lack;
 use super::round::About;
 use super::schedule::weight;
 use super::take::Whom;
+use super::twigs::{PageNumber, Shares};
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::OpId;
@@ -44,6 +45,8 @@ pub(crate) struct SlotWork {
     to: Bytes,
     end: Bytes,
     own: Vec<Own>,
+    /// The page that `own` is of; None: something in that page could not be read.
+    page: Option<PageNumber>,
     runs: VecDeque<Run>,
     /// What the keys of a single slot add up to so far, and when that began; None: it does not count.
     sum: Option<(Slot, u64, Sum)>,
@@ -53,6 +56,7 @@ struct Own {
     storage_key: Bytes,
     key: Bytes,
     digest: Digest,
+    share: Share,
     head: Bytes,
 }
 
@@ -66,7 +70,7 @@ struct Run {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WorkScan {
     /// Own heads.
-    Heads,
+    Heads(PageNumber),
     /// Own states.
     States,
 }
@@ -83,18 +87,22 @@ impl AntiEntropy {
             Some((slot, tree.begin_rescan(slot)?, Sum::default()))
         });
         let to = end.clone();
-        let work = SlotWork { slots, from, to, end, own: Vec::new(), runs: VecDeque::new(), sum };
+        let work = SlotWork { slots, from, to, end, own: Vec::new(), page: None, runs: VecDeque::new(), sum };
         pass.works.insert(id, work);
         self.read_heads(turn, id);
     }
 
     fn read_heads(&mut self, turn: &mut Turn, id: OpId) {
+        let peer = self.round.as_ref().map(|round| round.peer);
         let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
         };
-        let (from, to) = (work.from.clone(), work.end.clone());
+        let (number, range) = self.twigs.next_page((&work.from, &work.end), peer, |_, known| {
+            work.sum.iter_mut().for_each(|(.., sum)| sum.join(known));
+        });
+        (work.from, work.to) = range.clone();
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
-        self.tasks.scan(turn, Task::Work { id, scan: WorkScan::Heads }, (from, to), page);
+        self.tasks.scan(turn, Task::Work { id, scan: WorkScan::Heads(number) }, range, page);
     }
 
     /// A page for a slot's work has come.
@@ -107,33 +115,41 @@ impl AntiEntropy {
         result: Result<ScanPage, StorageFailure>,
     ) {
         match (result, scan) {
-            (Ok(page), WorkScan::Heads) => self.heads_scanned(turn, id, page),
+            (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(turn, id, number, page),
+            (Err(_), WorkScan::Heads(number)) => {
+                self.twigs.read(number, None);
+                self.end_work(id);
+            }
             (Ok(page), WorkScan::States) => self.states_scanned(turn, id, page),
-            (Err(_), _) => self.end_work(id),
+            (Err(_), WorkScan::States) => self.end_work(id),
         }
         self.advance_round(turn, place);
     }
 
-    fn heads_scanned(&mut self, turn: &mut Turn, id: OpId, page: ScanPage) {
+    fn heads_scanned(&mut self, turn: &mut Turn, id: OpId, number: PageNumber, page: ScanPage) {
         let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
-            return;
+            return self.twigs.read(number, None);
         };
-        work.to = page.next.unwrap_or_else(|| work.end.clone());
-        if !page.damaged.is_empty() {
-            work.sum = None;
-        }
+        let is_cut = page.next.is_some();
+        work.to = page.next.unwrap_or_else(|| work.to.clone());
+        work.page = page.damaged.is_empty().then_some(number);
         work.own.clear();
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
             match codec::outline(&record.head) {
                 Ok(state) if !state.is_empty() => {
-                    work.own.push(Own { storage_key, key, digest: state.digest(), head: record.head });
+                    let digest = state.digest();
+                    let share = Share::new(&key, digest);
+                    work.own.push(Own { storage_key, key, digest, share, head: record.head });
                 }
                 Ok(_) => {}
                 // As if it were not there: the peer sends what it has. Its own notice tells of it.
-                Err(_) => work.sum = None,
+                Err(_) => work.page = None,
             }
         }
+        work.sum = work.page.and(work.sum);
+        let keys = work.own.iter().map(|own| (own.storage_key.clone(), own.share)).collect();
+        self.twigs.read(number, work.page.map(|_| Shares { keys, to: work.to.clone(), is_cut }));
         let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
         let keys = work.own.iter().map(|own| (own.key.clone(), own.digest)).collect();
         // Taken in there, a state would stay hidden and be sent with each round: the refill brings it.
@@ -170,11 +186,15 @@ impl AntiEntropy {
         upto: Option<Bytes>,
         heads: Vec<(Bytes, Bytes)>,
     ) {
+        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
         let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
         };
         let upto = upto.filter(|upto| *upto > work.from && *upto <= work.to).unwrap_or(work.to.clone());
         let from = std::mem::replace(&mut work.from, upto.clone());
+        if let Some(page) = work.page.filter(|_| heads.is_empty()) {
+            self.twigs.found_equal(page, (&from, &upto), peer);
+        }
         let own = std::mem::take(&mut work.own);
         let Some(entry) = place.keyspaces.by_id(keyspace) else { return };
         let kind = entry.settings.policy.kind();
@@ -216,7 +236,7 @@ impl AntiEntropy {
         }
         if let Some((_, _, sum)) = &mut work.sum {
             let compared = own.iter().take_while(|own| own.storage_key < upto);
-            compared.for_each(|own| sum.add(Share::new(&own.key, own.digest)));
+            compared.for_each(|own| sum.add(own.share));
         }
         work.runs.extend(runs(here, false));
         work.runs.extend(runs(there, true));

@@ -5,6 +5,7 @@
 //! the objects. Absent: what is compared with whom; see `exchange`.
 
 use super::tree::{LeafWrite, Settled, Tree};
+use super::twigs::{PageNumber, Shares};
 use super::{AntiEntropy, Task};
 use crate::config::Config;
 use crate::event::{Durability, Effect, Notice, ScanPage, StorageFailure, WriteOp};
@@ -33,9 +34,11 @@ const RESCANS_MAX: u32 = 3;
 pub(super) const LOAD_RETRY_MS: u64 = 1_000;
 
 /// A leaf's part in a batch, until storage is done with it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TreeWrite {
     keyspace: KeyspaceId,
+    /// The storage key that the batch writes, if the batch writes more than the leaf.
+    key: Option<Bytes>,
     write: LeafWrite,
 }
 
@@ -67,7 +70,8 @@ impl AntiEntropy {
             tree.doubt(slot);
         }
         let (record, write) = tree.change(slot, change);
-        (record.map(|leaf| merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, write })
+        let key = Some(target.storage_key.clone());
+        (record.map(|leaf| merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key, write })
     }
 
     /// The leaf of a slot turns stale, on the disk, too, though no key of it is written. None: it was so, or stands for
@@ -84,7 +88,7 @@ impl AntiEntropy {
             tree.done(write, true);
             return None;
         };
-        Some((merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, write }))
+        Some((merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, key: None, write }))
     }
 
     /// As [`AntiEntropy::doubt_slot`], for slots from the first to the last, some at a time: up to which it came, and what the disk
@@ -95,6 +99,7 @@ impl AntiEntropy {
         first: Slot,
         last: Slot,
     ) -> (Slot, Vec<(WriteOp, TreeWrite)>) {
+        self.twigs.forget(Stretch { first, last }.objects(keyspace));
         let mut first = first.0;
         loop {
             let upto = last.0.min(first.saturating_add(LEAVES_AT_ONCE - 1));
@@ -114,7 +119,10 @@ impl AntiEntropy {
 
     /// Storage is done with a batch.
     pub(crate) fn written(&mut self, config: &Config, write: TreeWrite, is_ok: bool) {
-        let TreeWrite { keyspace, write } = write;
+        let TreeWrite { keyspace, key, write } = write;
+        if let Some(key) = key.filter(|_| !config.has(Mutant::TwigOutlivesWrite)) {
+            self.twigs.written(&key);
+        }
         let Some(tree) = self.trees.get_mut(&keyspace) else { return };
         match config.has(Mutant::TreeForgetsAWrite) && write.slot.0.is_multiple_of(3) {
             true => tree.forget(write),
@@ -125,6 +133,7 @@ impl AntiEntropy {
     /// A keyspace is gone.
     pub(crate) fn forget(&mut self, keyspace: KeyspaceId) {
         self.trees.remove(&keyspace);
+        self.twigs.forget(storage_key::objects(keyspace));
     }
 
     /// What this node's tree says of a slot; None if it does not know at this moment.
@@ -201,10 +210,12 @@ impl AntiEntropy {
         began
     }
 
-    fn rescan_from(&mut self, turn: &mut Turn, from: Bytes, rescan: Rescan) {
-        let to = rescan.to.clone();
+    fn rescan_from(&mut self, turn: &mut Turn, from: Bytes, mut rescan: Rescan) {
+        let (number, (from, to)) = self.twigs.next_page((&from, &rescan.to), None, |slot, known| {
+            rescan.slots.iter_mut().filter(|(of, ..)| *of == slot).for_each(|(.., sum)| sum.join(known));
+        });
         let page = PageSize::heads(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(turn, Task::Leaf(rescan), (from, to), page);
+        self.tasks.scan(turn, Task::Leaf(rescan, (number, to.clone())), (from, to), page);
     }
 
     /// Some keys of slots have come.
@@ -213,31 +224,43 @@ impl AntiEntropy {
         turn: &mut Turn,
         place: &Placement,
         mut rescan: Rescan,
+        (number, to): (PageNumber, Bytes),
         result: Result<ScanPage, StorageFailure>,
     ) {
         let page = match result {
             Ok(page) if page.damaged.is_empty() => page,
             // The sum of what can be read stands for nothing.
             _ => {
+                self.twigs.read(number, None);
                 let slots: Vec<Slot> = rescan.slots.iter().map(|(slot, ..)| *slot).collect();
                 return self.rescanned(turn, place, rescan.keyspace, &slots);
             }
         };
         let bytes: usize = page.entries.iter().map(|(key, record)| key.len() + record.head.len()).sum();
         self.scan_budget.spend(bytes + SCAN_COST_BYTES);
-        for (storage_key, record) in &page.entries {
-            let slot = storage_key::slot_of(storage_key);
-            let sum = rescan.slots.iter_mut().find(|(of, ..)| Some(*of) == slot).map(|(.., sum)| sum);
-            match (storage_key::parse_object(storage_key), codec::outline(&record.head), sum) {
-                (Some((_, key)), Ok(state), Some(sum)) => sum.add(Share::of(&key, &state)),
-                (_, Err(malformed), _) => {
-                    turn.corrupt_record(storage_key.clone(), malformed.to_string());
+        let (mut keys, mut is_whole) = (Vec::with_capacity(page.entries.len()), true);
+        for (storage_key, record) in page.entries {
+            let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
+            match codec::outline(&record.head) {
+                Ok(state) => {
+                    let (slot, share) = (storage_key::slot_at(&storage_key), Share::of(&key, &state));
+                    rescan
+                        .slots
+                        .iter_mut()
+                        .filter(|(of, ..)| *of == slot)
+                        .for_each(|(.., sum)| sum.add(share));
+                    keys.push((storage_key, share));
                 }
-                _ => {}
+                Err(malformed) => {
+                    is_whole = false;
+                    turn.corrupt_record(storage_key, malformed.to_string());
+                }
             }
         }
-        if let Some(next) = page.next {
-            return self.rescan_from(turn, next, rescan);
+        let (is_cut, to) = (page.next.is_some(), page.next.unwrap_or(to));
+        self.twigs.read(number, is_whole.then(|| Shares { keys, to: to.clone(), is_cut }));
+        if to < rescan.to {
+            return self.rescan_from(turn, to, rescan);
         }
         let Rescan { keyspace, slots, tries, .. } = rescan;
         let (mut done, mut disturbed) = (Vec::new(), Vec::new());
@@ -271,7 +294,7 @@ impl AntiEntropy {
         };
         turn.counters.leaves_rescanned += 1;
         let op = WriteOp::Put { key: storage_key::leaf(keyspace, slot), record: record.record() };
-        let ticket = self.tasks.ticket(turn, Task::Settled(TreeWrite { keyspace, write }));
+        let ticket = self.tasks.ticket(turn, Task::Settled(TreeWrite { keyspace, key: None, write }));
         turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::None });
         true
     }

@@ -140,6 +140,8 @@ options! {
     session_permille,
     /// 1: the keys of a keyspace have one partition key, and sort keys.
     sorted,
+    /// A page of keys ends after at most so many, as if they were large; 0: where core wants it to.
+    page_keys_max,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -270,6 +272,10 @@ impl Options {
         if options.upgrade != 0 {
             // Nodes of the earlier release know no sort keys.
             options.sorted = 0;
+        }
+        options.page_keys_max = some(dice, 200, 1, 3);
+        if options.page_keys_max > 0 && options.keyspaces.count_ones() == 1 && options.ops == ops {
+            options.keys = dice.between(3, 8);
         }
         // Repeats of what was acknowledged are drawn by `--profile repeats`: a coordinator that never met the first
         // write cannot tell the repeat from a new one (docs/decisions/retries.md), which C16 sees in 1 of 2,000 seeds.

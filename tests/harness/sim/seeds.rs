@@ -151,6 +151,11 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         options.list_period_us = 5_000;
         options.faults |= FaultKind::DiskLoss.bit();
     }
+    if [Mutant::ListSkips, Mutant::TwigOutlivesWrite].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
+        // One partition of several pages, listed all the time, of which replicas miss writes.
+        (options.keyspaces, options.keys, options.sorted, options.upgrade) = (1, 8, 1, 0);
+        (options.page_keys_max, options.list_period_us, options.loss_permille) = (3, 5_000, 100);
+    }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
     }
