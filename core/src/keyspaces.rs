@@ -304,6 +304,9 @@ impl Keyspaces {
         catalog: Catalog,
     ) {
         let theirs = catalog.digest();
+        if self.catalog.keyspaces.is_empty() && !catalog.keyspaces.is_empty() {
+            membership.learns_first_keyspaces(turn);
+        }
         if self.catalog.join(&catalog) {
             self.catalog_changed(turn, membership, None);
         }

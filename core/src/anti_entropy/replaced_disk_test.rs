@@ -70,3 +70,20 @@ fn what_was_proven_of_a_disk_says_nothing_of_the_one_that_replaced_it() {
     cluster.boot(1);
     assert_eq!(proven(&mut cluster), None);
 }
+
+/// Seed 500000249.
+#[test]
+fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_before() {
+    let mut cluster = second_disk_is_lost();
+    cluster.isolate(0);
+    (1..3).for_each(|node| cluster.crash(node, true));
+    cluster.disks[1].clear();
+    cluster.disks[2].remove(&crate::storage_key::members());
+    (1..3).for_each(|node| cluster.boot(node));
+    cluster.live(3_000);
+    let outcome = cluster.get_outcome(2, Level::Quorum);
+    assert!(
+        matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { refilling: 1, .. })),
+        "{outcome:?}"
+    );
+}

@@ -215,7 +215,12 @@ impl Membership {
         now.former_actors.retain(|former| *former != actor);
         let disk = now.disk;
         now.former_disks.retain(|former| *former != disk);
-        now.refilling = true;
+        self.begin_refill(turn);
+    }
+
+    /// This disk may lack what was acknowledged in this node's name (R17).
+    pub(super) fn begin_refill(&mut self, turn: &mut Turn) {
+        self.identity.now.refilling = true;
         self.catches_up_anew();
         self.asks.push(Ask::OwnDiskIsNew);
         self.store_identity(turn);

@@ -194,6 +194,16 @@ impl Membership {
         self.arrival.catalog = Compared::Missing;
     }
 
+    /// A member tells of keyspaces, and this disk knew none. Unless this boot has met the cluster without any, they are older than the
+    /// disk, and a member that has not answered may know a disk that this node had before (R17).
+    pub(crate) fn learns_first_keyspaces(&mut self, turn: &mut Turn) {
+        let all_answered = self.arrival.answered.len() == self.peers.len();
+        if self.arrival.catalog == Compared::No && !all_answered && !self.is_refilling() {
+            self.begin_refill(turn);
+            self.asks.push(Ask::Refill);
+        }
+    }
+
     /// A member has said what its catalog comes to.
     pub(crate) fn compared_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
         if theirs == self.own.catalog {
