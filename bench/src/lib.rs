@@ -15,6 +15,7 @@
 //! throughput mixes servers and generator, which share the machine. Absent: comparisons with
 //! other stores.
 
+mod beside;
 mod caller;
 mod cluster;
 mod disk;
@@ -27,6 +28,7 @@ mod process;
 mod report;
 mod running;
 mod session;
+mod steady;
 mod workload;
 
 use anyhow::{Context, Result, bail};
@@ -78,6 +80,13 @@ enum Command {
         #[command(flatten)]
         how: How,
     },
+    /// Measure steady clients alone, and beside a neighbour that scans or brings hostile modules.
+    Beside {
+        #[command(flatten)]
+        beside: beside::Beside,
+        #[command(flatten)]
+        how: How,
+    },
     /// The server of the floor, as the bench starts it.
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -126,6 +135,9 @@ async fn run(command: Command) -> Result<()> {
         Command::Floor { value_bytes } => floor::serve(value_bytes).await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
+        }
+        Command::Beside { beside, how } => {
+            beside::run(&beside, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Run { target, tls, point, how } => {
             let point = Point { target, tls, ..point };

@@ -9,15 +9,18 @@
 //! client library's users see them, and how long the repair took. Absent: other faults; those are
 //! the nemesis's.
 
-use crate::{cluster::Cluster, figures::Latency, point::Policy};
+use crate::{
+    cluster::Cluster,
+    point::Policy,
+    steady::{Clients, connect},
+};
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use hdrhistogram::Histogram;
-use merganser_client::{Client, Keyspace, Quorum};
+use merganser_client::{Client, Quorum};
 use rand::{RngCore, SeedableRng, rngs::SmallRng};
 use serde_json::{Value, json};
 use std::{
-    cell::{Cell, RefCell},
+    cell::Cell,
     path::Path,
     rc::Rc,
     time::{Duration, Instant},
@@ -50,76 +53,8 @@ const PHASES: [&str; 6] =
     ["healthy", "one_dead", "one_dead_while_writing", "hints_go_home", "trees_are_compared", "whole_again"];
 const DEAD: usize = 2;
 const WRITERS: usize = 128;
-/// Keys that the measured clients use.
-const KEYS: u64 = 10_000;
 const SAMPLES: u64 = 2_000;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-
-/// What the measured clients saw in a phase.
-struct Felt {
-    gets: Histogram<u64>,
-    puts: Histogram<u64>,
-    errors: u64,
-    error: Option<String>,
-}
-
-impl Felt {
-    fn new() -> Felt {
-        Felt { gets: Latency::histogram(), puts: Latency::histogram(), errors: 0, error: None }
-    }
-
-    fn json(&self) -> Value {
-        let ms = |histogram: &Histogram<u64>, quantile| histogram.value_at_quantile(quantile) as f64 / 1e6;
-        let of = |histogram: &Histogram<u64>| json!({ "count": histogram.len(), "p50_ms": ms(histogram, 0.5), "p99_ms": ms(histogram, 0.99) });
-        json!({ "gets": of(&self.gets), "puts": of(&self.puts), "errors": self.errors, "error": self.error })
-    }
-}
-
-/// The measured clients.
-struct Clients {
-    keys: Keyspace,
-    felt: RefCell<Felt>,
-    stopped: Cell<bool>,
-}
-
-impl Clients {
-    /// Requests at a steady rate, timed from when each should have begun.
-    async fn run(self: Rc<Clients>, rate: u32) {
-        let began = Instant::now();
-        for number in 0_u64.. {
-            if self.stopped.get() {
-                return;
-            }
-            let intended = began + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
-            tokio::time::sleep_until(intended.into()).await;
-            let clients = Rc::clone(&self);
-            tokio::task::spawn_local(async move { clients.one(number, intended).await });
-        }
-    }
-
-    async fn one(&self, number: u64, intended: Instant) {
-        let key = format!("steady-{}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % KEYS);
-        let puts = number.is_multiple_of(2);
-        let outcome = match puts {
-            true => self.keys.put_blind(&key, number.to_string()).await.map(drop),
-            false => self.keys.get(&key).await.map(drop),
-        };
-        let elapsed_ns = u64::try_from(intended.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let mut felt = self.felt.borrow_mut();
-        match outcome {
-            Ok(()) if puts => felt.puts.saturating_record(elapsed_ns),
-            Ok(()) => felt.gets.saturating_record(elapsed_ns),
-            Err(error) => {
-                felt.errors += 1;
-                felt.error.get_or_insert(error.to_string());
-            }
-        }
-    }
-
-    fn phase(&self) -> Felt {
-        self.felt.replace(Felt::new())
-    }
-}
 
 /// Runs it and tells.
 pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: bool) -> Result<()> {
@@ -130,8 +65,7 @@ pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: boo
     let mut cluster = Cluster::start(binary, dir, json!({ "hint_mb": outage.hint_mb }), false).await?;
     let client = connect(&cluster.addresses()).await?;
     let keys = client.keyspace(Policy::Lww.keyspace());
-    let clients = Rc::new(Clients { keys, felt: RefCell::new(Felt::new()), stopped: Cell::new(false) });
-    let load = tokio::task::spawn_local(Rc::clone(&clients).run(outage.rate));
+    let clients = Clients::start(keys, outage.rate);
     let phase = Duration::from_secs(outage.phase_seconds);
 
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -157,8 +91,7 @@ pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: boo
     let trees = clients.phase();
     tokio::time::sleep(phase).await;
     let whole = clients.phase();
-    clients.stopped.set(true);
-    load.await.context("the clients panicked")?;
+    clients.stop();
     let missing = sample(outage, &cluster.addresses()[DEAD]).await?;
 
     let document = json!({
@@ -215,11 +148,6 @@ fn text(document: &Value) -> String {
         document["sample"],
     ));
     lines.join("\n")
-}
-
-async fn connect(addresses: &[String]) -> Result<Client> {
-    let builder = Client::builder().pipelined(true).timeout(Duration::from_secs(10));
-    Ok(builder.connect(addresses.iter()).await?)
 }
 
 fn missed(index: u64) -> String {

@@ -1,5 +1,6 @@
 //! The hostile corpus: each kind of attack on admission and on a call, made here by a few lines, and by what name it
-//! must be refused or ended. Compiled in a child process, as a node does it.
+//! must be refused or ended. Compiled in a child process, as a node does it. With `MERGANSER_CORPUS_DIR` the modules are also
+//! written there, for `merganser-bench beside --modules`.
 
 mod admission;
 mod calls;
@@ -69,6 +70,10 @@ fn each_is_refused_or_ended_by_name_and_soon() {
     assert!(cases.len() >= 60, "{} cases", cases.len());
     let mut wrong = Vec::new();
     for Case { name, wasm, said } in &cases {
+        if let Some(dir) = std::env::var_os("MERGANSER_CORPUS_DIR") {
+            let file = PathBuf::from(dir).join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".wasm");
+            std::fs::write(file, wasm).expect("the directory is there");
+        }
         let before = children_ticks();
         let outcome = outcome(wasm);
         // The child's own limit of memory (256 MiB) is the system's; its CPU is looked at here.

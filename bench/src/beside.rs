@@ -1,0 +1,151 @@
+//! What steady clients feel of a neighbour in another keyspace: one that scans without an end, or uploads and calls hostile modules.
+//!
+//! ```text
+//!   alone ─▶ beside ─▶ alone ─▶ beside ─▶ …      short windows, so that the machine's moods meet both alike
+//! ```
+//!
+//! The neighbour has a thread of the lowest priority, since a real one has a machine of its own. In: which neighbour. Out: latency
+//! alone and beside it. Absent: throughput.
+
+use crate::{
+    cluster::Cluster,
+    point::Policy,
+    steady::{Clients, Felt, connect},
+};
+use anyhow::{Context, Result, anyhow, ensure};
+use clap::Args;
+use merganser_client::{Client, proto as v1};
+use serde_json::json;
+use std::{
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
+use tokio::task::JoinSet;
+
+const WINDOW: Duration = Duration::from_secs(2);
+/// Of the keyspace that is scanned.
+const KEYS: usize = 20_000;
+const VALUE_BYTES: usize = 1 << 10;
+/// Keys in conflict for which each hostile module is asked.
+const CONFLICTS: u8 = 4;
+
+/// What is asked for.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Beside {
+    /// The neighbour uploads the modules of this directory in turn, and calls each one that is admitted [default: it scans].
+    #[arg(long, value_name = "DIR")]
+    modules: Option<PathBuf>,
+    /// Requests per second of the clients whose latency is measured, half of them puts.
+    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
+    /// Windows of two seconds alone, and as many beside the neighbour.
+    #[arg(long, default_value_t = 15)]
+    windows: u32,
+}
+
+/// Runs it and tells.
+pub(crate) async fn run(beside: &Beside, binary: &Path, dir: &Path, as_json: bool) -> Result<()> {
+    let modules = beside.modules.as_deref().map(read_modules).transpose()?;
+    let cluster = Cluster::start(binary, dir, json!({}), false).await?;
+    let client = connect(&cluster.addresses()).await?;
+    if modules.is_none() {
+        fill(&client).await?;
+    }
+    let mut neighbour = Neighbour { addresses: cluster.addresses(), modules, page: None, done: 0 };
+    let clients = Clients::start(client.keyspace(Policy::Lww.keyspace()), beside.rate);
+    tokio::time::sleep(WINDOW).await;
+    drop(clients.phase());
+    let (mut alone, mut disturbed) = (Felt::new(), Felt::new());
+    for window in 1..=beside.windows {
+        eprint!("\rwindow {window} of {}", beside.windows);
+        tokio::time::sleep(WINDOW).await;
+        alone.add(clients.phase());
+        let thread = std::thread::spawn(move || neighbour.window());
+        let ended = tokio::task::spawn_blocking(move || thread.join()).await?;
+        neighbour = ended.map_err(|_| anyhow!("the neighbour panicked"))??;
+        disturbed.add(clients.phase());
+    }
+    eprintln!();
+    clients.stop();
+    cluster.metrics().await.context("a node has not outlived its neighbour")?;
+    let what = if beside.modules.is_some() { "modules" } else { "items" };
+    let document = json!({ "alone": alone.json(), "beside": disturbed.json(), what: neighbour.done });
+    if as_json {
+        println!("{document:#}");
+    } else {
+        println!("alone:  {alone}\nbeside: {disturbed}\nthe neighbour got through {} {what}", neighbour.done);
+    }
+    Ok(())
+}
+
+fn read_modules(dir: &Path) -> Result<Vec<Vec<u8>>> {
+    let read = || std::fs::read_dir(dir)?.map(|file| std::fs::read(file?.path())).collect();
+    let modules: std::io::Result<Vec<_>> = read();
+    let modules = modules.with_context(|| format!("failed to read {}", dir.display()))?;
+    ensure!(!modules.is_empty(), "{} holds no module", dir.display());
+    Ok(modules)
+}
+
+async fn fill(client: &Client) -> Result<()> {
+    let mut puts = JoinSet::new();
+    for number in 0..KEYS {
+        let keys = client.keyspace(Policy::Siblings.keyspace());
+        puts.spawn_local(async move { keys.put_blind(number.to_string(), vec![b'v'; VALUE_BYTES]).await });
+        if puts.len() >= 64 || number + 1 == KEYS {
+            while let Some(put) = puts.join_next().await {
+                put??;
+            }
+        }
+    }
+    Ok(())
+}
+
+struct Neighbour {
+    addresses: Vec<String>,
+    /// None: it scans.
+    modules: Option<Vec<Vec<u8>>>,
+    /// Where its scan is.
+    page: Option<bytes::Bytes>,
+    /// Modules, or items.
+    done: usize,
+}
+
+impl Neighbour {
+    /// Works without a pause for a window, on the calling thread.
+    fn window(mut self) -> Result<Neighbour> {
+        #[cfg(target_os = "linux")]
+        rustix::process::setpriority_process(None, 19)?;
+        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
+            let (client, began) = (connect(&self.addresses).await?, Instant::now());
+            while began.elapsed() < WINDOW {
+                if let Some(modules) = &self.modules {
+                    attack(&client, &modules[self.done % modules.len()], self.done).await?;
+                    self.done += 1;
+                } else {
+                    let page = client.keyspace(Policy::Siblings.keyspace()).scan().page(self.page).await?;
+                    (self.page, self.done) = (page.next, self.done + page.items.len());
+                }
+            }
+            Ok(self)
+        })
+    }
+}
+
+/// Uploads a module and, unless it is refused, has it settle conflicts.
+async fn attack(client: &Client, module: &[u8], number: usize) -> Result<()> {
+    let name = format!("hostile-{number}");
+    // A custom section of that name, so that no node has compiled these bytes before.
+    let module = [module, &[0, name.len() as u8 + 1, name.len() as u8], name.as_bytes()].concat();
+    if client.admin().upload_plugin(&name, module, |_| {}).await.is_err() {
+        return Ok(());
+    }
+    let settings = v1::KeyspaceSettings { policy: format!("resolver:{name}"), ..Default::default() };
+    client.admin().create_keyspace(&name, settings).await?;
+    let keys = client.keyspace(&name);
+    for key in 0..CONFLICTS {
+        keys.put_blind([key], "one").await?;
+        keys.put_blind([key], "two").await?;
+        keys.get([key]).await?;
+    }
+    Ok(())
+}
