@@ -103,7 +103,8 @@ impl World {
 
     /// Whether a node was told of the boot that runs at another: a server's connection would have ended with the one before.
     pub(super) fn knows_boot(&self, node: usize, of: usize) -> bool {
-        self.presence.linked.get(&(node, self.machines[of].id)) == Some(&self.session(of))
+        self.machines[of].process.is_some()
+            && self.presence.linked.get(&(node, self.machines[of].id)) == Some(&self.session(of))
     }
 
     /// A node is told that it is linked to this process of a member's name.
