@@ -247,6 +247,11 @@ fn read_subjects(r: &mut Reader) -> Result<(KeyspaceId, Vec<Subject>), Malformed
     let mut subjects = Vec::with_capacity(count);
     for _ in 0..count {
         let (key, outline) = (r.bytes("key")?, codec::read_record(r)?);
+        // A grave keeps the outline for minutes, and must not keep the frame that brought it.
+        let outline = Record {
+            head: Bytes::copy_from_slice(&outline.head),
+            body: Bytes::copy_from_slice(&outline.body),
+        };
         let fate = match r.u8("fate")? {
             0 => Fate::Reap,
             1 => Fate::Agree,
@@ -262,6 +267,16 @@ fn read_subjects(r: &mut Reader) -> Result<(KeyspaceId, Vec<Subject>), Malformed
 mod tests {
     use super::*;
     use crate::message::Message;
+
+    #[test]
+    fn what_a_grave_keeps_does_not_keep_its_frame_alive() {
+        let outline = Record { head: Bytes::from_static(b"head"), body: Bytes::new() };
+        let mut frame = BytesMut::new();
+        put_subjects(&mut frame, KeyspaceId(1), &[Subject { key: "k".into(), outline, fate: Fate::Reap }]);
+        let frame = frame.freeze();
+        let kept = read_subjects(&mut Reader::new(frame.clone())).unwrap().1.remove(0).outline;
+        assert!(frame.is_unique() && kept.head == "head");
+    }
 
     #[test]
     fn every_message_comes_back_and_none_that_is_cut_short() {
