@@ -72,7 +72,8 @@ impl Page {
         for item in items {
             let full = self.entries.len() + self.damaged.len() >= request.records_max;
             match item {
-                Ok((key, _)) if full || bytes >= request.bytes_max => {
+                // Damage alone may fill a page. The next page begins further on all the same.
+                Ok((key, _)) if (full || bytes >= request.bytes_max) && key > request.from => {
                     self.next = Some(key);
                     break;
                 }

@@ -98,8 +98,13 @@ impl Health {
         self.damaged.load(Ordering::SeqCst)
     }
 
+    /// In pieces, where keys in the middle were given up: told of those again, a node would repair them again and again.
     pub(crate) fn damage(&self) -> Vec<Damage> {
-        self.state.read().damage.values().cloned().collect()
+        let state = self.state.read();
+        let pieces = state.damage.values().flat_map(|damage| {
+            damage.keys.without(&state.excised).into_iter().map(|keys| Damage { keys, ..damage.clone() })
+        });
+        pieces.collect()
     }
 
     /// The parts of known damage up to a number that lie inside a span.
@@ -164,6 +169,15 @@ mod tests {
 
     fn span(from: &'static str, to: &'static str) -> KeySpan {
         KeySpan { from: Bytes::from(from), to: Bytes::from(to) }
+    }
+
+    #[test]
+    fn what_was_given_up_in_the_middle_of_damage_is_not_told_again() {
+        let health = Health::new(7, Arc::default(), Vec::new());
+        health.note(100, &span("c", "k"), "rot");
+        health.excise(vec![span("e", "g")]);
+        let told: Vec<KeySpan> = health.damage().into_iter().map(|damage| damage.keys).collect();
+        assert_eq!(told, [span("c", "e"), span("g", "k")]);
     }
 
     #[test]
