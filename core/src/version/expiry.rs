@@ -16,9 +16,9 @@ use std::borrow::Cow;
 pub const EXPIRED_KEPT_MS: u64 = 10_000;
 
 impl Version {
-    /// Whether it is gone at `now`.
+    /// Whether it is gone at `now`. A version whose bytes were let go of is gone by any clock: it must not pass for a delete.
     pub fn is_expired(&self, now: Millis) -> bool {
-        self.expires_at.is_some_and(|at| at <= now)
+        self.expires_at.is_some_and(|at| at <= now || self.content == Content::Tombstone)
     }
 
     /// Whether it is a delete, or reads as one at `now`.
@@ -153,6 +153,18 @@ mod tests {
             siblings.write(&DotSet::new(), dot(index as u64 + 1), index as u64, version.clone());
         }
         KeyState::Causal(siblings)
+    }
+
+    /// Seed 500013189. Where deletes win, the one would hide the other.
+    #[test]
+    fn a_version_without_its_bytes_is_no_delete_to_a_clock_that_is_behind() {
+        let dots = [1, 2].map(|actor| Dot { actor: ActorId(actor), counter: 1 });
+        let mut siblings = Siblings::default();
+        siblings.write(&DotSet::new(), dots[0], 0, version("expires", Some(100)));
+        siblings.write(&DotSet::new(), dots[1], 0, version("lasts", None));
+        let mut state = KeyState::Causal(siblings);
+        assert!(state.drop_expired(Millis(100 + EXPIRED_KEPT_MS)));
+        assert_eq!(state.live_at(Millis(50)).live_dots(), [dots[1]]);
     }
 
     #[test]
