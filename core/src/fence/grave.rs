@@ -115,9 +115,10 @@ impl Grave {
         self.earlier.iter().chain(self.retirement.iter().filter(|_| self.closed))
     }
 
-    /// Dots that left the key's context: what had them is everywhere.
+    /// Dots that left the key's context, or went with the key: what had them is everywhere.
     pub(super) fn left(&self) -> DotSet {
-        DotSet::union(self.all_in_force().map(|retirement| &retirement.departure.leaves))
+        let retired = self.all_in_force().map(|retirement| &retirement.departure.leaves);
+        DotSet::union(retired.chain(self.is_reaped().then_some(&self.spent)))
     }
 
     /// What a client had seen, with the seals of a lattice's value of which it has seen all else. None: of none.

@@ -118,6 +118,11 @@ impl Membership {
         self.arrival.caught_up.clear();
     }
 
+    /// Whether this node has read what it knew of the members before its boot.
+    pub(crate) fn has_read(&self) -> bool {
+        self.arrival.has_read()
+    }
+
     /// Whether this node serves keys.
     pub(crate) fn is_serving(&self) -> bool {
         self.arrival.service == Service::Serving

@@ -116,9 +116,10 @@ impl Node {
         let stale = LeafRecord { stale: true, ..LeafRecord::default() }.record();
         let leaves = self.anti_entropy.doubt_leaves(&from, &to);
         let leaves = leaves.into_iter().map(|key| WriteOp::Put { key, record: stale.clone() });
-        let held =
-            [self.membership.identity().now().op(false), self.keyspaces.catalog_op(), self.membership.op()];
-        let held = held.into_iter().chain(self.keyspaces.module_ops());
+        let held = [self.membership.identity().now().op(false), self.keyspaces.catalog_op()];
+        // Before it has read what it knew of the members, a node would write that it knows nothing.
+        let members = self.membership.has_read().then(|| self.membership.op());
+        let held = held.into_iter().chain(members).chain(self.keyspaces.module_ops());
         let lost = |op: &WriteOp| matches!(op, WriteOp::Put { key, .. } if from <= *key && *key < to);
         let puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();
         let (first, end) = storage_key::hints_all();

@@ -37,7 +37,8 @@ pub(crate) struct ReadQuorum {
     asked: Vec<(NodeId, Millis)>,
     /// What each replica holds; the own copy comes first.
     answers: Vec<(NodeId, Digest)>,
-    refusals: usize,
+    /// Replicas that cannot say. A link may repeat a refusal.
+    refused: Vec<NodeId>,
     /// Answers that did not count.
     uncounted: u32,
 }
@@ -47,7 +48,7 @@ impl ReadQuorum {
     pub(crate) fn new(own: NodeId, primaries: Primaries, tally: Tally) -> ReadQuorum {
         let answers = Vec::with_capacity(tally.needed() as usize);
         let (unasked, asked) = (Vec::new(), Vec::new());
-        ReadQuorum { own, primaries, tally, unasked, asked, answers, refusals: 0, uncounted: 0 }
+        ReadQuorum { own, primaries, tally, unasked, asked, answers, refused: Vec::new(), uncounted: 0 }
     }
 
     /// These are the other replicas that may be asked, best last.
@@ -68,7 +69,12 @@ impl ReadQuorum {
         if self.awaited_since(from).is_none() {
             return Verdict::Wait;
         }
-        self.refusals += usize::from(matches!(answer, Answer::Refused));
+        if matches!(answer, Answer::Refused) {
+            if self.refused.contains(&from) {
+                return Verdict::Wait;
+            }
+            self.refused.push(from);
+        }
         let counts = self.count(from, answer);
         if self.tally.is_met() {
             Verdict::Met
@@ -117,8 +123,7 @@ impl ReadQuorum {
 
     /// Nobody is left to ask, and all who were asked have answered.
     pub(crate) fn is_exhausted(&self) -> bool {
-        let answered = self.answers.iter().filter(|(node, _)| *node != self.own).count();
-        self.unasked.is_empty() && answered + self.refusals >= self.asked.len()
+        self.unasked.is_empty() && self.awaited().all(|(node, _)| self.refused.contains(&node))
     }
 
     /// The replicas that were asked and have not said what they hold, and when each was asked.

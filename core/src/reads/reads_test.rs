@@ -167,7 +167,6 @@ fn where_nobody_within_reach_holds_what_a_session_has_seen_it_is_told_so() {
 }
 
 #[test]
-#[ignore = "a known bug: a session that had seen siblings which were collected since is told `Stale`"]
 fn what_was_collected_since_is_missed_by_no_session() {
     for policy in [Policy::Siblings, Policy::Lww] {
         let (mut cluster, context) = with_one_that_lags(policy.clone());

@@ -3,6 +3,7 @@
 //! In: met quorums, problems, time. Out: one outcome for all who wait for the write, and what a retry will find. Absent: counting
 //! acknowledgements (`replication`).
 
+use super::change::Change;
 use super::{Awaits, Minted, RETRY_AFTER_MS, Write, Writes};
 use crate::catalog::Policy;
 use crate::draft::Issued;
@@ -18,10 +19,17 @@ use crate::version::{Context, squeezed};
 use bytes::Bytes;
 
 impl Writes {
-    /// Nothing was stored.
+    /// This attempt has stored nothing. A write that an earlier attempt has stored stays uncertain, and its id stays known (R19).
     pub(crate) fn refuse(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, problem: Problem) {
         let Some(write) = self.writes.remove(&op) else { return };
         assert!(!write.has_dot(), "a write that has a dot is never refused");
+        if let Change::Again(issued) = write.change {
+            turn.counters.uncertain += 1;
+            write.remember(sight, &mut self.recent, issued);
+            let problem =
+                Problem::Uncertain { dot: Some(issued.dot), context: Bytes::new(), acks: write.no_acks() };
+            return write.end(turn, sight, op, Outcome::Failed(problem));
+        }
         if let Some(request_id) = write.request_id {
             self.recent.forget((request_id, write.target.token));
         }
@@ -51,7 +59,7 @@ impl Writes {
             "a replication lasts while a write waits for it"
         );
         let acks = acks.unwrap_or_else(|| write.no_acks());
-        write.remember(sight, &mut self.recent, minted);
+        write.remember(sight, &mut self.recent, minted.issued);
         let problem =
             Problem::Uncertain { dot: Some(minted.issued.dot), context: write.token(sight, minted), acks };
         write.end(turn, sight, op, Outcome::Failed(problem));
@@ -64,7 +72,7 @@ impl Write {
         let Awaits::Replicas { minted, replication: Some(_) } = &self.awaits else {
             unreachable!("a write is acknowledged only after it was sent with its dot");
         };
-        self.remember(sight, recent, minted);
+        self.remember(sight, recent, minted.issued);
         if self.origins.contains(&Origin::Owner) {
             turn.counters.write_backs += 1;
             let (keyspace, key) = (self.target.entry.name.clone(), self.target.key.clone());
@@ -86,9 +94,9 @@ impl Write {
     }
 
     /// From now on a retry finds the write by its dot, and is not another write.
-    fn remember(&self, sight: &Sight, recent: &mut Recent, minted: &Minted) {
+    fn remember(&self, sight: &Sight, recent: &mut Recent, issued: Issued) {
         if let Some(request_id) = self.request_id {
-            let Issued { dot, previous, stamp } = minted.issued;
+            let Issued { dot, previous, stamp } = issued;
             let write = RecentWrite::Minted { dot, previous, stamp, fingerprint: self.fingerprint };
             recent.set((request_id, self.target.token), write, sight.membership.running_ms());
         }

@@ -144,3 +144,20 @@ fn an_id_survives_that_its_write_was_uncertain() {
     let of_v = read.siblings.iter().find(|sibling| sibling.content.as_deref() == Some(b"v"));
     assert_eq!(of_v.map(|sibling| sibling.dots.len()), Some(1), "one request, one dot");
 }
+
+#[test]
+fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_effect() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Lattice(crate::story::named("join")));
+    let put = |cluster: &mut Cluster| cluster.put_as(0, Level::All, "v", Basis::Blind, RequestId([3; 16]));
+    let Outcome::Wrote(first) = put(&mut cluster) else { panic!("all is well") };
+    cluster.live(500);
+    cluster.damage[0].push(crate::storage_key::objects_all());
+    let second = put(&mut cluster);
+    assert!(
+        matches!(second, Outcome::Failed(Problem::Uncertain { dot, .. }) if dot == Some(first.dot)),
+        "{second:?}"
+    );
+    cluster.damage[0].clear();
+    assert!(matches!(put(&mut cluster), Outcome::Wrote(third) if third.dot == first.dot));
+}
