@@ -93,14 +93,14 @@ fn assert_covered(sum: &Summary) {
 fn what_failed_once_holds_now() {
     let kept = seeds::kept().expect("tests/seeds.txt reads");
     let make = |index: u64| kept[index as usize].clone();
-    let sum = seeds::sweep(kept.len() as u64, 1, usize::MAX, make, |_| {});
+    let sum = seeds::sweep(kept.len() as u64, 1, usize::MAX, make, |_, _| {});
     assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
 }
 
 #[test]
 fn all_properties_hold_under_faults() {
     let make = |index| Options::from_seed(index + 1, OPS);
-    let sum = seeds::sweep(SEEDS, threads(), 3, make, |_| {});
+    let sum = seeds::sweep(SEEDS, threads(), 3, make, |_, _| {});
     assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
     assert_eq!(sum.runs, SEEDS);
     assert_covered(&sum);

@@ -192,11 +192,12 @@ fn many(arguments: &Arguments, ops: u64, threads: usize) -> anyhow::Result<bool>
     let kept = seeds::kept()?;
     let begun = Instant::now();
     let old =
-        seeds::sweep(kept.len() as u64, threads, failures, |index| kept[index as usize].clone(), |_| {});
+        seeds::sweep(kept.len() as u64, threads, failures, |index| kept[index as usize].clone(), |_, _| {});
     println!("{} kept runs, {} violations", old.runs, old.failed.len());
     old.failed.iter().for_each(tell);
     let (from, count) = (arguments.from.unwrap_or(1), arguments.seeds.unwrap_or(3_000));
-    let show = |runs: u64| {
+    let show = |runs: u64, report: &Report| {
+        tell(report);
         if runs.is_multiple_of(100) {
             print!("\r{runs} of {count} seeds");
             // Progress is no reason to fail.
@@ -211,7 +212,6 @@ fn many(arguments: &Arguments, ops: u64, threads: usize) -> anyhow::Result<bool>
     let new = seeds::sweep(count, threads, failures, make, show);
     println!();
     tell_summary(&new, begun, ops, threads);
-    new.failed.iter().for_each(tell);
     Ok(old.failed.is_empty() && new.failed.is_empty())
 }
 
@@ -289,7 +289,7 @@ fn table(arguments: &Arguments, ops: u64, threads: usize) -> bool {
     println!("\n| bug | first seed | noticed by, of {budget} seeds |\n|---|---|---|");
     for bug in Bug::all() {
         let make = |index| Options { bug: Some(bug), ..Options::from_seed(1 + index, ops) };
-        let found = seeds::sweep(budget, threads, usize::MAX, make, |_| {}).failed;
+        let found = seeds::sweep(budget, threads, usize::MAX, make, |_, _| {}).failed;
         let mut by: BTreeMap<&str, usize> = BTreeMap::new();
         for violation in found.iter().filter_map(|report| report.violation.as_ref()) {
             *by.entry(violation.property).or_default() += 1;

@@ -38,13 +38,13 @@ pub fn kept() -> anyhow::Result<Vec<Options>> {
 }
 
 /// Runs all of `count` runs that `make` makes, over so many threads. Stops early after
-/// `failures_max` violations.
+/// `failures_max` violations. `progress` hears of each run, and how many are over with it.
 pub fn sweep(
     count: u64,
     threads: usize,
     failures_max: usize,
     make: impl Fn(u64) -> Options + Sync,
-    progress: impl Fn(u64) + Sync,
+    progress: impl Fn(u64, &Report) + Sync,
 ) -> Summary {
     let next = AtomicU64::new(0);
     let sum = Mutex::new(Summary::default());
@@ -64,13 +64,11 @@ pub fn sweep(
                     for (what, times) in &report.coverage {
                         *sum.coverage.entry(what.clone()).or_default() += times;
                     }
+                    progress(sum.runs, &report);
                     if report.violation.is_some() {
                         sum.failed.push(report);
                     }
-                    let (runs, stop) = (sum.runs, sum.failed.len() >= failures_max);
-                    drop(sum);
-                    progress(runs);
-                    if stop {
+                    if sum.failed.len() >= failures_max {
                         next.store(count, Ordering::Relaxed);
                     }
                 }
@@ -85,7 +83,7 @@ pub fn sweep(
 /// The first of `budget` seeds in which a bug is noticed, if it is.
 pub fn hunt(bug: Bug, first_seed: u64, budget: u64, ops: u64, threads: usize) -> Option<Report> {
     let make = |index| at_home(bug, Options::from_seed(first_seed + index, ops));
-    let mut found = sweep(budget, threads, 1, make, |_| {}).failed;
+    let mut found = sweep(budget, threads, 1, make, |_, _| {}).failed;
     if found.is_empty() { None } else { Some(found.swap_remove(0)) }
 }
 
