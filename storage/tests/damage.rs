@@ -439,3 +439,28 @@ fn a_page_tells_what_is_damaged_and_what_lies_behind() {
     let told = |key: &bytes::Bytes| damaged.iter().any(|(from, to)| from <= key && key < to);
     assert!(model.0.keys().all(|key| found.0.contains_key(key) || told(key)));
 }
+
+#[test]
+fn a_page_that_damage_alone_fills_still_leads_on() {
+    let (fs, model) = with_hidden_keys(9);
+    let db = open_apart(&fs);
+    // Written anew, every key is told beside the damage in which it lies.
+    for (key, record) in model.0.clone() {
+        db.write(vec![Op::Put { key, record }], Durability::Sync).unwrap();
+    }
+    let mut beside_damage = 0;
+    for from in model.0.into_keys() {
+        let request = PageRequest {
+            from,
+            to: "z".into(),
+            records_max: 1,
+            bytes_max: 1,
+            heads_only: false,
+            backwards: false,
+        };
+        let page = db.page(&request).unwrap();
+        beside_damage += page.damaged.len();
+        assert!(page.next.is_none_or(|next| next > request.from), "{request:?}");
+    }
+    assert!(beside_damage > 0);
+}

@@ -158,13 +158,9 @@ mod tests {
     /// Seed 500013189. Where deletes win, the one would hide the other.
     #[test]
     fn a_version_without_its_bytes_is_no_delete_to_a_clock_that_is_behind() {
-        let dots = [1, 2].map(|actor| Dot { actor: ActorId(actor), counter: 1 });
-        let mut siblings = Siblings::default();
-        siblings.write(&DotSet::new(), dots[0], 0, version("expires", Some(100)));
-        siblings.write(&DotSet::new(), dots[1], 0, version("lasts", None));
-        let mut state = KeyState::Causal(siblings);
+        let mut state = siblings(&[version("expires", Some(100)), version("lasts", None)]);
         assert!(state.drop_expired(Millis(100 + EXPIRED_KEPT_MS)));
-        assert_eq!(state.live_at(Millis(50)).live_dots(), [dots[1]]);
+        assert_eq!(state.live_at(Millis(50)).live_dots(), [dot(2)]);
     }
 
     #[test]
