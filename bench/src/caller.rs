@@ -73,6 +73,9 @@ async fn unary(mut kv: KvClient<Channel>, request: Request) -> Result<Outcome, S
         Request::Delete(delete) => kv.delete(delete).await.map(|reply| Outcome::Write(reply.into_inner())),
         Request::Apply(apply) => kv.apply(apply).await.map(|reply| Outcome::Write(reply.into_inner())),
         Request::Query(query) => kv.query(query).await.map(|reply| Outcome::Query(reply.into_inner())),
+        Request::GetOutcome(asked) => {
+            kv.get_outcome(asked).await.map(|reply| Outcome::GetOutcome(reply.into_inner()))
+        }
         Request::Scan(scan) => kv.scan(scan).await.map(|reply| Outcome::Scan(reply.into_inner())),
     };
     outcome.map_err(|status| format!("{:?}: {}", status.code(), status.message()))

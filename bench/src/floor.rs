@@ -91,6 +91,7 @@ impl Echo {
             Asked::Get(_) => Outcome::Get(got(self.value.clone())),
             Asked::Query(query) => Outcome::Query(queried(query.path)),
             Asked::Scan(_) => Outcome::Scan(v1::ScanReply::default()),
+            Asked::GetOutcome(_) => Outcome::GetOutcome(v1::OutcomeReply::default()),
             Asked::Put(_) | Asked::Delete(_) | Asked::Apply(_) => Outcome::Write(written()),
         }
     }
@@ -100,6 +101,7 @@ impl Echo {
 fn written() -> v1::WriteReply {
     let dot = v1::Dot { actor: u64::MAX, counter: 1 };
     v1::WriteReply {
+        durability: Some(v1::Durability::Sync.into()),
         dot: Some(dot),
         context: context(),
         acks: Some(acks()),
@@ -203,6 +205,13 @@ impl Kv for Echo {
     }
 
     async fn scan(&self, _: Request<v1::ScanRequest>) -> Result<Response<v1::ScanReply>, Status> {
+        not_here()
+    }
+
+    async fn get_outcome(
+        &self,
+        _: Request<v1::OutcomeRequest>,
+    ) -> Result<Response<v1::OutcomeReply>, Status> {
         not_here()
     }
 

@@ -71,6 +71,8 @@ pub(crate) enum Command {
     Apply(crate::kv::ApplyArgs),
     /// Ask a replicated type about its state.
     Query(crate::kv::QueryArgs),
+    /// Say what became of a write that ended as uncertain.
+    Outcome(crate::outcome::OutcomeArgs),
     /// Carry out many gets and writes, a JSON object a line.
     Batch(crate::batch::BatchArgs),
     /// Read the keys of a partition in order, or all of a keyspace.

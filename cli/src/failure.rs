@@ -140,6 +140,7 @@ fn facts(error: &Error) -> Value {
         Error::NotEnoughReplicas { needed, reachable } => json!({ "needed": needed, "reachable": reachable }),
         Error::Uncertain(write) => json!({
             "dot": write.dot.map(|dot| dot.to_string()),
+            "request_id": write.request_id().map(|id| crate::output::hex(&id.0)),
             "replicas": write.replicas,
             "needed": write.needed,
         }),

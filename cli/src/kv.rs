@@ -333,7 +333,9 @@ fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: O
         names => format!("; {names} for others"),
     };
     let dot = written.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
-    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy})"));
+    let is_unsynced = written.durability.is_some_and(|said| said != proto::Durability::Sync);
+    let unsynced = if is_unsynced { "; not synced yet" } else { "" };
+    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy}){unsynced}"));
     if !written.unvalidated.is_empty() {
         output.note(format!(
             "the plugin did not look at the value: {}; it is stored unvalidated",
@@ -475,9 +477,14 @@ pub(crate) fn written_json(written: &Written) -> Value {
         "dot": written.dot.map(|dot| dot.to_string()),
         "context": hex(written.context.as_bytes()),
         "siblings": written.siblings,
+        "durability": written.durability.map(durability_name),
         "unvalidated": written.unvalidated,
         "acks": acks_json(&written.acks),
     })
+}
+
+fn durability_name(durability: proto::Durability) -> String {
+    durability.as_str_name().trim_start_matches("DURABILITY_").to_lowercase()
 }
 
 fn acks_json(acks: &proto::Acks) -> Value {

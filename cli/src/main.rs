@@ -21,6 +21,7 @@ mod keyspace;
 mod kv;
 mod members;
 mod node;
+mod outcome;
 mod output;
 mod plugin;
 mod reference;
@@ -73,6 +74,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Query(args) => connect::block_on(kv::query(args, global, output)),
         Command::Keys(args) => connect::block_on(scan::keys(args, global, output)),
         Command::Batch(args) => connect::block_on(batch::batch(args, global, output)),
+        Command::Outcome(args) => connect::block_on(outcome::run(args, global, output)),
         Command::Count(args) => connect::block_on(scan::count(args, global, output)),
         Command::Scan(args) => connect::block_on(scan::scan(args, global, output)),
         Command::Keyspace(args) => connect::block_on(keyspace::run(args, global, output)),

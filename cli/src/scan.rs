@@ -12,7 +12,8 @@ use crate::{
 use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
-use merganser_client::{Entry, Error, Page, Quorum, Scan};
+use futures::future::try_join_all;
+use merganser_client::{Entry, Error, Page, Quorum, Scan, add_counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -43,6 +44,9 @@ pub(crate) struct Range {
     /// Up to this sort key, without it.
     #[arg(long, value_name = "SORT_KEY", requires = "partition")]
     to: Option<OsString>,
+    /// Read all of the keyspace in so many segments at the same time; their keys come mixed.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "partition", value_parser = clap::value_parser!(u32).range(1..=32))]
+    parallel: Option<u32>,
     /// How many replicas must answer for each key: ONE, QUORUM, ALL or a number [default: the keyspace's].
     #[arg(long, value_name = "R")]
     read: Option<Quorum>,
@@ -56,10 +60,10 @@ pub(crate) struct ScanArgs {
     #[arg(long, requires = "partition")]
     backwards: bool,
     /// So many keys at most [default: all].
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "NUMBER", conflicts_with = "parallel", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Begin where an earlier scan ended, as that one said, with all else as it was.
-    #[arg(long, value_name = "PLACE", value_parser = place)]
+    #[arg(long, value_name = "PLACE", conflicts_with = "parallel", value_parser = place)]
     page: Option<Bytes>,
 }
 
@@ -75,10 +79,14 @@ fn place(digits: &str) -> Result<Bytes, String> {
 }
 
 impl Range {
-    async fn scan(&self, global: &Global) -> Result<Scan> {
+    /// One for each segment.
+    async fn scans(&self, global: &Global) -> Result<Vec<Scan>> {
         let client = global.connect().await?;
         let keyspace = client.keyspace(&self.keyspace).with_read(self.read.unwrap_or_default());
-        let Some(partition) = &self.partition else { return Ok(keyspace.scan()) };
+        let Some(partition) = &self.partition else {
+            let count = self.parallel.unwrap_or(1);
+            return Ok((0..count).map(|index| keyspace.scan().segment(index, count)).collect());
+        };
         let mut scan = keyspace.scan_partition(bytes(partition, self.key_hex)?);
         let sort = |key: &Option<OsString>| key.as_ref().map(|key| bytes(key, false)).transpose();
         if let Some(prefix) = sort(&self.prefix)? {
@@ -90,28 +98,24 @@ impl Range {
         if let Some(to) = sort(&self.to)? {
             scan = scan.to(to);
         }
-        Ok(scan)
-    }
-}
-
-impl ScanArgs {
-    async fn scan(&self, global: &Global) -> Result<Scan> {
-        let scan = self.range.scan(global).await?;
-        Ok(if self.backwards { scan.backwards() } else { scan })
+        Ok(vec![scan])
     }
 }
 
 pub(crate) async fn keys(args: ScanArgs, global: &Global, output: Output) -> Result<Exit> {
-    let scan = args.scan(global).await?;
-    let page = async |limit, from| scan.clone().page_limit(limit).page_of_keys(from).await;
-    run((&args, PAGE_KEYS), output, page, |key| key::shown(key), |key| bytes_json(key)).await?;
+    let page = async |scan: Scan, from| scan.page_of_keys(from).await;
+    run((&args, PAGE_KEYS), (global, output), page, |key| key::shown(key), |key| bytes_json(key)).await?;
     Ok(Exit::Ok)
 }
 
 pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Result<Exit> {
-    let scan = args.scan(global).await?;
-    let page = async |limit, from| scan.clone().page_limit(limit).page(from).await;
-    let is_failed = run((&args, PAGE_VALUES), output, page, line, |item| match item {
+    let any_failed = std::cell::Cell::new(false);
+    let page = async |scan: Scan, from| {
+        let page = scan.page(from).await?;
+        any_failed.set(any_failed.get() || page.items.iter().any(Result::is_err));
+        Ok(page)
+    };
+    let json = |item: &Result<Entry, Error>| match item {
         Ok(entry) => {
             let mut json = entry_json(entry);
             json["key"] = bytes_json(entry.key());
@@ -120,15 +124,21 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
             json
         }
         Err(error) => json!({ "error": error.what() }),
-    });
-    Ok(if is_failed.await?.iter().any(Result::is_err) { Exit::Error } else { Exit::Ok })
+    };
+    run((&args, PAGE_VALUES), (global, output), page, line, json).await?;
+    Ok(if any_failed.get() { Exit::Error } else { Exit::Ok })
 }
 
 /// How many keys there are, by looking at each.
 pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> Result<Exit> {
-    let scan = args.range.scan(global).await?;
+    let scans = args.range.scans(global).await?;
     let bar = output.bar(0, "{human_pos} keys {wide_msg}");
-    let counts = scan.count(|counts| bar.set_position(counts.keys)).await?;
+    let count = async |scan: &Scan| {
+        let mut shown = 0;
+        scan.count(|counts| bar.inc(counts.keys - std::mem::replace(&mut shown, counts.keys))).await
+    };
+    let counts =
+        try_join_all(scans.iter().map(count)).await?.into_iter().reduce(add_counts).unwrap_or_default();
     bar.finish_and_clear();
     let since = (counts.oldest_conflict_ms > 0).then_some(counts.oldest_conflict_ms);
     output.result(
@@ -154,45 +164,47 @@ pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> R
     Ok(Exit::Ok)
 }
 
-/// Page after page; the last one.
+/// Page after page, of all segments at the same time.
 async fn run<T>(
     (args, page_max): (&ScanArgs, u64),
-    output: Output,
-    page: impl AsyncFn(u32, Option<Bytes>) -> Result<Page<T>, Error>,
+    (global, output): (&Global, Output),
+    page: impl AsyncFn(Scan, Option<Bytes>) -> Result<Page<T>, Error>,
     line: impl Fn(&T) -> String,
     json: impl Fn(&T) -> Value,
-) -> Result<Vec<T>> {
-    let (mut from, mut left) = (args.page.clone(), args.limit.unwrap_or(u64::MAX));
-    let mut told: Vec<Value> = Vec::new();
-    let last = loop {
-        let page = match page(left.min(page_max) as u32, from.clone()).await {
-            Ok(page) => page,
-            Err(error) => {
-                if let Some(from) = from.filter(|from| args.page.as_ref() != Some(from)) {
-                    output.note(format!("the rest of the keys: --page {}", hex(&from)));
-                }
-                return Err(error.into());
+) -> Result<()> {
+    let segment = async |scan: Scan| {
+        let scan = if args.backwards { scan.backwards() } else { scan };
+        let (mut from, mut left) = (args.page.clone(), args.limit.unwrap_or(u64::MAX));
+        let mut told: Vec<Value> = Vec::new();
+        loop {
+            let page = page(scan.clone().page_limit(left.min(page_max) as u32), from.clone()).await;
+            let can_resume = page.is_err() && from != args.page && args.range.parallel.is_none();
+            if let Some(from) = from.filter(|_| can_resume) {
+                output.note(format!("the rest of the keys: --page {}", hex(&from)));
             }
-        };
-        left -= page.items.len() as u64;
-        if output.json {
-            told.extend(page.items.iter().map(&json));
-        } else if !page.items.is_empty() {
-            let lines: Vec<String> = page.items.iter().map(&line).collect();
-            output.result(|| lines.join("\n"), || Value::Null)?;
-        }
-        from = page.next;
-        if from.is_none() || left == 0 {
-            break page.items;
+            let page = page?;
+            left = left.saturating_sub(page.items.len() as u64);
+            if output.json {
+                told.extend(page.items.iter().map(&json));
+            } else if !page.items.is_empty() {
+                let lines: Vec<String> = page.items.iter().map(&line).collect();
+                output.result(|| lines.join("\n"), || Value::Null)?;
+            }
+            from = page.next;
+            if from.is_none() || left == 0 {
+                return anyhow::Ok((told, from));
+            }
         }
     };
-    let next = from.map(|from| hex(&from));
+    let segments = try_join_all(args.range.scans(global).await?.into_iter().map(segment)).await?;
+    let next = segments.iter().find_map(|(_, from)| from.as_deref().map(hex));
     if output.json {
+        let told: Vec<Value> = segments.into_iter().flat_map(|(told, _)| told).collect();
         output.result(String::new, || json!({ "items": told, "next": next }))?;
     } else if let Some(next) = next {
         output.note(format!("there may be more: go on with --page {next}"));
     }
-    Ok(last)
+    Ok(())
 }
 
 /// How long ago that was, in words.

@@ -280,7 +280,7 @@ async fn say(
             Request::Put(put) => writes.push(write_item::Write::Put(put)),
             Request::Delete(delete) => writes.push(write_item::Write::Delete(delete)),
             Request::Apply(apply) => writes.push(write_item::Write::Apply(apply)),
-            Request::Query(_) | Request::Scan(_) => {
+            Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
                 return Err(Error::protocol("only gets and writes have batches"));
             }
         }
@@ -320,7 +320,7 @@ fn key_of(request: Option<&Request>) -> Bytes {
         Some(Request::Delete(delete)) => delete.key.clone(),
         Some(Request::Apply(apply)) => apply.key.clone(),
         Some(Request::Query(query)) => query.key.clone(),
-        Some(Request::Scan(_)) | None => Bytes::new(),
+        Some(Request::Scan(_) | Request::GetOutcome(_)) | None => Bytes::new(),
     }
 }
 
@@ -353,6 +353,7 @@ fn size_of(request: &Request) -> usize {
         Request::Apply(apply) => apply.encoded_len(),
         Request::Query(query) => query.encoded_len(),
         Request::Scan(scan) => scan.encoded_len(),
+        Request::GetOutcome(asked) => asked.encoded_len(),
     }
 }
 

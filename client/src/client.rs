@@ -17,6 +17,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
+use merganser_core::id::RequestId;
 use merganser_core::key;
 use merganser_proto::v1::{pipeline_reply::Outcome, pipeline_request::Request};
 use parking_lot::{Mutex, RwLock};
@@ -184,7 +185,7 @@ impl Client {
         sent_before: Option<Instant>,
     ) -> Result<Outcome, Error> {
         let repeat = match request {
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) => Repeat::Read,
+            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => Repeat::Read,
             Request::Put(_) | Request::Delete(_) | Request::Apply(_) => Repeat::Write,
         };
         // A page of keys takes far longer than a get: its time says nothing of a node that is slow.
@@ -374,6 +375,7 @@ pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
         Request::Apply(apply) => apply.timeout_ms = limit_ms,
         Request::Query(query) => query.timeout_ms = limit_ms,
         Request::Scan(scan) => scan.timeout_ms = limit_ms,
+        Request::GetOutcome(asked) => asked.timeout_ms = limit_ms,
     }
     request
 }
@@ -384,7 +386,11 @@ fn tell_of_first_attempt(request: &mut Request, ago: Duration) {
     match request {
         Request::Put(put) => put.retry_of_ms_ago = ago_ms,
         Request::Delete(delete) => delete.retry_of_ms_ago = ago_ms,
-        Request::Apply(_) | Request::Get(_) | Request::Query(_) | Request::Scan(_) => {}
+        Request::Apply(_)
+        | Request::Get(_)
+        | Request::Query(_)
+        | Request::Scan(_)
+        | Request::GetOutcome(_) => {}
     }
 }
 
@@ -442,12 +448,22 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
+    pub(crate) fn request_id(&self) -> Option<RequestId> {
+        let id = match &self.request {
+            Request::Put(put) => &put.request_id,
+            Request::Delete(delete) => &delete.request_id,
+            Request::Apply(apply) => &apply.request_id,
+            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => return None,
+        };
+        id[..].try_into().ok().map(RequestId)
+    }
+
     pub(crate) fn key(&self) -> Result<&Bytes, Error> {
         match &self.request {
             Request::Put(put) => Ok(&put.key),
             Request::Delete(delete) => Ok(&delete.key),
             Request::Apply(apply) => Ok(&apply.key),
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) => {
+            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
                 Err(Error::protocol("a read is not a write"))
             }
         }
@@ -482,7 +498,11 @@ pub(crate) fn basis_of(request: &Request) -> Vec<Bytes> {
     let (context, unchanged_since) = match request {
         Request::Put(put) => (&put.context, &put.if_unchanged_since),
         Request::Delete(delete) => (&delete.context, &delete.if_unchanged_since),
-        Request::Apply(_) | Request::Get(_) | Request::Query(_) | Request::Scan(_) => return Vec::new(),
+        Request::Apply(_)
+        | Request::Get(_)
+        | Request::Query(_)
+        | Request::Scan(_)
+        | Request::GetOutcome(_) => return Vec::new(),
     };
     [context, unchanged_since].into_iter().filter(|context| !context.is_empty()).cloned().collect()
 }

@@ -125,6 +125,8 @@ pub struct Written {
     pub context: Context,
     /// Which replicas acknowledged.
     pub acks: v1::Acks,
+    /// How those replicas hold the write. None: the node is of an earlier release, and does not say.
+    pub durability: Option<v1::Durability>,
     /// Concurrent versions at the coordinator, this one included: more than 1 = a race was lost.
     pub siblings: u32,
     /// Why the plugin did not look at the value in time: it is stored, and in a lattice joined only once it was validated.
@@ -141,6 +143,7 @@ impl Written {
             dot: reply.dot.map(error::dot),
             context: Context::from_bytes(reply.context),
             acks: reply.acks.unwrap_or_default(),
+            durability: reply.durability.and_then(|said| said.try_into().ok()),
             siblings: reply.siblings,
             unvalidated: reply.unvalidated,
             attempts,

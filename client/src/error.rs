@@ -220,18 +220,6 @@ impl Uncertain {
             None => Err(Error::Uncertain(Box::new(self.clone()))),
         }
     }
-
-    /// Whether the write can be seen: a replica within reach holds it, or what replaced it. False: none does, and it may still come from one
-    /// that is away. An error where nobody has told what to look for, or too few replicas answer.
-    pub async fn is_visible(&self) -> Result<bool, Error> {
-        let pending = self.pending.as_ref().filter(|_| !self.context.is_empty());
-        let Some(pending) = pending else { return Err(Error::Uncertain(Box::new(self.clone()))) };
-        match pending.keyspace.get_after(pending.key()?, &self.context).await {
-            Ok(_) => Ok(true),
-            Err(Error::Stale) => Ok(false),
-            Err(error) => Err(error),
-        }
-    }
 }
 
 impl Error {
@@ -281,7 +269,9 @@ impl Error {
                 let (acks, needed) = (write.replicas.len(), write.needed);
                 let counted =
                     if needed > 0 { format!(" ({acks} of {needed} replicas)") } else { String::new() };
-                format!("the write may or may not become visible{dot}{counted}: {}", write.cause)
+                let id = write.request_id().map(|id| format!(" {:032x}", u128::from_be_bytes(id.0)));
+                let id = id.unwrap_or_default();
+                format!("the write{id} may or may not become visible{dot}{counted}: {}", write.cause)
             }
             Error::SiblingLimit { siblings, size_bytes, limit_bytes, .. } if size_bytes > limit_bytes => {
                 format!(
@@ -371,7 +361,7 @@ impl Error {
             }
             Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or ask for a smaller quorum",
             Error::Uncertain(_) => {
-                "read the key, or retry the same write: a node that knows of it does not do it again"
+                "look its outcome up, or retry the same write: a node that knows of it does not do it again"
             }
             Error::SiblingLimit { .. } => "get the key, settle its siblings, and put with that context",
             Error::OperandLimit { .. } => {

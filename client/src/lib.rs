@@ -39,6 +39,7 @@ mod keyspace;
 mod link;
 mod node_time;
 mod operations;
+mod outcome;
 mod pipeline;
 mod reach;
 mod retry;
@@ -57,11 +58,12 @@ pub use context::Context;
 pub use entry::{Content, Entry, Resolution, Sibling, State, Written};
 pub use error::{Error, Uncertain};
 pub use keyspace::{Keyspace, Queried, Quorum, Strictness};
-pub use merganser_core::id::{ActorId, Dot};
+pub use merganser_core::id::{ActorId, Dot, RequestId};
+pub use merganser_core::request::{WriteEffect, WriteId};
 /// The messages of the wire, for the plain data that admin calls carry.
 pub use merganser_proto::v1 as proto;
 pub use routing::{Member, Topology};
-pub use scan::{Page, Scan, key, key_parts};
+pub use scan::{Page, Scan, add_counts, key, key_parts};
 pub use tls::Tls;
 pub use token::Token;
 

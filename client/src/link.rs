@@ -252,6 +252,10 @@ impl Link {
             Request::Query(query) => {
                 kv.query(within(query, traceparent)).await.map(|reply| Outcome::Query(reply.into_inner()))
             }
+            Request::GetOutcome(asked) => kv
+                .get_outcome(within(asked, traceparent))
+                .await
+                .map(|reply| Outcome::GetOutcome(reply.into_inner())),
             Request::Scan(scan) => {
                 kv.scan(within(scan, traceparent)).await.map(|reply| Outcome::Scan(reply.into_inner()))
             }
@@ -328,7 +332,7 @@ pub(crate) fn until_of(request: &mut Request) -> Option<&mut Option<v1::Moment>>
         Request::Put(put) => Some(&mut put.until),
         Request::Delete(delete) => Some(&mut delete.until),
         Request::Apply(apply) => Some(&mut apply.until),
-        Request::Get(_) | Request::Query(_) | Request::Scan(_) => None,
+        Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => None,
     }
 }
 

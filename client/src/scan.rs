@@ -22,7 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
-use merganser_core::key;
+use merganser_core::key::{self, SortRange};
 use merganser_proto::v1::{
     self, pipeline_reply::Outcome, pipeline_request::Request, scan_item, scan_request::Show,
 };
@@ -102,6 +102,14 @@ impl Scan {
         self
     }
 
+    /// Of a keyspace: only one of `count` segments, counted from 0. Segments can be read at the same time, by any processes; each partition
+    /// is in exactly one. 65,536 at most.
+    #[must_use]
+    pub fn segment(mut self, index: u32, count: u32) -> Scan {
+        (self.request.segment, self.request.segments) = (index, count);
+        self
+    }
+
     /// At most so many keys in one page: 1 to 4,096.
     #[must_use]
     pub fn page_limit(mut self, limit: u32) -> Scan {
@@ -112,7 +120,6 @@ impl Scan {
     /// One page with what the keys hold; None: the first. An item that is an error is one that a get of this key would end with now. Of a
     /// partition that is read in a session the page shows at least what was read and written through that before.
     pub async fn page(&self, from: Option<Bytes>) -> Result<Page<Result<Entry, Error>>, Error> {
-        let is_first = from.is_none();
         let page = self.ask(from, Show::Values).await?;
         let item = |item: v1::ScanItem| {
             let key = whole_key(&item)?;
@@ -126,7 +133,7 @@ impl Scan {
             }
         };
         let keys = page.items.iter().map(whole_key).collect::<Result<Vec<_>, _>>()?;
-        let known = self.known_in_session((&keys, &page.items), is_first, page.next.is_empty());
+        let known = self.known_in_session(&keys, &page);
         let mut items: Vec<_> = keys.into_iter().zip(page.items.into_iter().map(item)).collect();
         if !known.is_empty() {
             let again = self.keyspace.batch_get(&known).await;
@@ -143,32 +150,17 @@ impl Scan {
         Ok(Page { items: items.into_iter().map(|(_, entry)| entry).collect(), next: next(page.next) })
     }
 
-    /// Keys between the first and the last one of a page of which the session has seen something else than the page shows.
-    fn known_in_session(
-        &self,
-        (page, items): (&[Bytes], &[v1::ScanItem]),
-        is_first: bool,
-        is_last: bool,
-    ) -> Vec<Bytes> {
-        let v1::ScanRequest { key: partition, sort_from, sort_to, sort_prefix, backwards, .. } =
-            &self.request;
+    /// Keys that a page stands for, and of which the session has seen something else than the page shows.
+    fn known_in_session(&self, keys: &[Bytes], page: &v1::ScanReply) -> Vec<Bytes> {
+        let partition = &self.request.key;
         let Some(session) = self.keyspace.session().filter(|_| !partition.is_empty()) else {
             return Vec::new();
         };
-        let (mut low, mut high) = (page.first(), page.last());
-        let (mut from_begin, mut to_end) = (is_first, is_last);
-        if *backwards {
-            ((low, high), (from_begin, to_end)) = ((high, low), (to_end, from_begin));
-        }
-        let shown: HashMap<&Bytes, &Bytes> = page.iter().zip(items).filter_map(shown_with).collect();
+        let range = SortRange { from: page.sort_from.clone(), to: page.sort_to.clone() };
+        let shown: HashMap<&Bytes, &Bytes> = keys.iter().zip(&page.items).filter_map(shown_with).collect();
         let mut known = session.keys(|key| {
             let (of, sort) = key::parts(key);
-            of == partition
-                && sort >= sort_from
-                && (sort_to.is_empty() || sort < sort_to)
-                && sort.starts_with(sort_prefix)
-                && (from_begin || low.is_some_and(|low| key >= &low[..]))
-                && (to_end || high.is_some_and(|high| key <= &high[..]))
+            of == partition && range.holds(sort)
         });
         known.retain(|key| {
             shown.get(key).is_none_or(|shown| session.known(key).iter().any(|it| it != *shown))
@@ -187,7 +179,7 @@ impl Scan {
         let (mut counts, mut from) = (v1::Counts::default(), None);
         loop {
             let page = self.ask(from, Show::Counts).await?;
-            counts = sum(counts, page.counts.unwrap_or_default());
+            counts = add_counts(counts, page.counts.unwrap_or_default());
             from = next(page.next);
             if from.is_none() {
                 return Ok(counts);
@@ -213,7 +205,10 @@ impl Scan {
         let page = from.unwrap_or_default();
         let scan = v1::ScanRequest { show: show.into(), page: page.clone(), ..self.request.clone() };
         // A partition is read where it is; pages of a keyspace that begin elsewhere are put together by other nodes.
-        let place = if scan.key.is_empty() { page.clone() } else { scan.key.clone() };
+        let place = match scan.key.is_empty() {
+            true => [&page[..], &scan.segment.to_be_bytes()].concat().into(),
+            false => scan.key.clone(),
+        };
         let target = (self.keyspace.name(), &place[..]);
         let client = self.keyspace.client();
         match client.request(target, self.keyspace.timeout(), &Request::Scan(scan)).await? {
@@ -238,8 +233,8 @@ fn next(place: Bytes) -> Option<Bytes> {
     Some(place).filter(|place| !place.is_empty())
 }
 
-/// What two pages come to together.
-fn sum(one: v1::Counts, other: v1::Counts) -> v1::Counts {
+/// What the counts of two pages or segments come to together.
+pub fn add_counts(one: v1::Counts, other: v1::Counts) -> v1::Counts {
     let since = [one.oldest_conflict_ms, other.oldest_conflict_ms];
     v1::Counts {
         keys: one.keys + other.keys,

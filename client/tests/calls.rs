@@ -360,19 +360,22 @@ async fn a_scan_in_a_session_gets_what_the_session_knows_better() {
     let [node] = nodes(["a"]).await;
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts").with_session();
     let pair = |sort| merganser_client::key("a", sort).unwrap();
-    // The scan shows something else of the first two, and lacks the others, of which one is not in its range.
-    for sort in ["1", "2", "3", "9"] {
+    // The scan shows something else of 1 and 2. It lacks the others: 15 lies between two pages that show anything, 9 outside its range.
+    for sort in ["1", "15", "2", "3", "9"] {
         carts.get(pair(sort)).await.unwrap();
     }
     let before = node.seen().len();
     let scan = carts.scan_partition("a").to("9");
     let entries: Vec<Entry> = scan.entries().try_collect().await.unwrap();
-    assert_eq!(entries.iter().map(Entry::key).collect::<Vec<_>>(), [pair("1"), pair("2"), pair("3")]);
+    assert_eq!(
+        entries.iter().map(Entry::key).collect::<Vec<_>>(),
+        [pair("1"), pair("15"), pair("2"), pair("3")]
+    );
     let got = node.seen().into_iter().skip(before).filter_map(|asked| match asked {
         Asked::Get(get) => Some((get.key, get.at_least.len())),
         _ => None,
     });
-    assert_eq!(got.collect::<Vec<_>>(), [(pair("1"), 2), (pair("2"), 2), (pair("3"), 1)]);
+    assert_eq!(got.collect::<Vec<_>>(), [(pair("1"), 2), (pair("15"), 1), (pair("2"), 2), (pair("3"), 1)]);
 }
 
 #[tokio::test]

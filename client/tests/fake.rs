@@ -124,7 +124,7 @@ impl Node {
             Asked::Put(put) => put.until,
             Asked::Delete(delete) => delete.until,
             Asked::Apply(apply) => apply.until,
-            Asked::Get(_) | Asked::Query(_) | Asked::Scan(_) => None,
+            Asked::Get(_) | Asked::Query(_) | Asked::Scan(_) | Asked::GetOutcome(_) => None,
         };
         if until.is_some_and(|until| until.session != self.now().session) {
             return Err(Answer::Problem(Code::Aborted, Detail::Late(v1::Late {})));
@@ -153,6 +153,7 @@ impl Node {
                 heeds_at_least: true,
                 ..Default::default()
             }),
+            Asked::GetOutcome(_) => Outcome::GetOutcome(v1::OutcomeReply::default()),
             // Three pages, and nothing in the second one.
             Asked::Scan(scan) => {
                 let (keys, next): (&[(&str, &str)], &str) = match &scan.page[..] {
@@ -174,7 +175,14 @@ impl Node {
                 };
                 let wanted = keys.iter().filter(|(key, _)| scan.key.is_empty() || scan.key == *key);
                 let items = wanted.map(item).collect();
+                let (sort_from, sort_to) = match next {
+                    "second" => (scan.sort_from.clone(), "11".into()),
+                    "third" => ("11".into(), "2".into()),
+                    _ => ("2".into(), scan.sort_to.clone()),
+                };
                 Outcome::Scan(v1::ScanReply {
+                    sort_from,
+                    sort_to,
                     items,
                     next: Bytes::copy_from_slice(next.as_bytes()),
                     ..Default::default()
@@ -301,6 +309,16 @@ impl kv_server::Kv for Node {
         match self.unary(Asked::Scan(request.into_inner()))? {
             Outcome::Scan(reply) => Ok(Response::new(reply)),
             _ => unreachable!("a scan is answered by a scan's reply"),
+        }
+    }
+
+    async fn get_outcome(
+        &self,
+        request: Request<v1::OutcomeRequest>,
+    ) -> Result<Response<v1::OutcomeReply>, Status> {
+        match self.unary(Asked::GetOutcome(request.into_inner()))? {
+            Outcome::GetOutcome(reply) => Ok(Response::new(reply)),
+            _ => unreachable!("a question for an outcome is answered by one"),
         }
     }
 

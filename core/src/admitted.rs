@@ -4,7 +4,7 @@
 
 use crate::id::{Millis, OpId};
 use crate::origin::Origin;
-use crate::request::{Problem, Want};
+use crate::request::{Problem, Want, WriteId};
 use crate::ring::Primaries;
 use crate::target::Target;
 use crate::version::KeyState;
@@ -30,6 +30,8 @@ pub(crate) enum Goal {
     Get(Want),
     /// A client's query.
     Query { path: Bytes },
+    /// A client's question about an earlier write.
+    Outcome(WriteId),
     /// A look at the key before this write of it.
     Look { write: OpId },
     /// An owner's look before it stores a resolution.

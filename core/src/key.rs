@@ -86,6 +86,11 @@ impl SortRange {
         SortRange { from: self.from.max(other.from), to }
     }
 
+    /// Whether a sort key is in it.
+    pub fn holds(&self, sort: &[u8]) -> bool {
+        sort >= self.from && (self.to.is_empty() || sort < self.to)
+    }
+
     /// Whether nothing can be in it.
     pub fn is_empty(&self) -> bool {
         !self.to.is_empty() && self.from >= self.to

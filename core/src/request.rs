@@ -7,6 +7,7 @@ use crate::catalog::MissingRight;
 use crate::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
 use crate::key::SortRange;
 use crate::moment::Moment;
+use crate::record::Durability;
 use crate::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, Sealer};
 use bytes::Bytes;
 
@@ -18,6 +19,8 @@ pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
 pub const AT_LEAST_MAX: usize = 8;
 /// Most keys of one page of a scan.
 pub const SCAN_KEYS_MAX: u32 = 4_096;
+/// Most segments of a scan: one for each slot.
+pub const SCAN_SEGMENTS_MAX: u32 = 1 << 16;
 /// Most bytes of values in one page of a scan; the last value may go beyond.
 pub const SCAN_BYTES_MAX: u32 = 2 << 20;
 /// What a page of a scan may come to with all that is said of its keys, so that clients take it in one message.
@@ -122,6 +125,33 @@ pub enum Operation {
     },
     /// Keys and what they hold, a page at a time: of a partition in the order of their sort keys, of a keyspace partition after partition.
     Scan(Scan),
+    /// What became of an earlier write of the key.
+    GetOutcome(WriteId),
+}
+
+/// Names a write of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum WriteId {
+    /// By what its client called it. Not in lattice keyspaces.
+    Request(RequestId),
+    /// By what its coordinator called it.
+    Dot(Dot),
+}
+
+/// One of several equal parts of the ring, so that a keyspace can be scanned in parallel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    /// Counted from 0.
+    pub index: u32,
+    /// 1 to [`SCAN_SEGMENTS_MAX`].
+    pub count: u32,
+}
+
+impl Default for Segment {
+    /// The whole ring.
+    fn default() -> Segment {
+        Segment { index: 0, count: 1 }
+    }
 }
 
 /// Which keys are wanted, and what of them.
@@ -131,6 +161,8 @@ pub struct Scan {
     pub sort: SortRange,
     /// Of a partition: the last one first.
     pub backwards: bool,
+    /// Of a keyspace: which part of it.
+    pub segment: Segment,
     /// So many keys; at most [`SCAN_KEYS_MAX`].
     pub limit: u32,
     /// What of each key.
@@ -142,7 +174,7 @@ pub struct Scan {
 impl Operation {
     /// Whether it changes the key.
     pub fn is_write(&self) -> bool {
-        !matches!(self, Operation::Get { .. } | Operation::Query { .. } | Operation::Scan(_))
+        matches!(self, Operation::Put { .. } | Operation::Delete { .. } | Operation::Apply { .. })
     }
 
     /// Whether nodes of the earlier release do not know what it asks.
@@ -153,7 +185,7 @@ impl Operation {
             // One context it knows.
             Operation::Query { at_least, .. } => at_least.len() > 1,
             Operation::Apply { .. } => false,
-            Operation::Scan(_) => true,
+            Operation::Scan(_) | Operation::GetOutcome(_) => true,
         }
     }
 
@@ -205,6 +237,8 @@ pub enum Outcome {
     Queried(QueryReply),
     /// Of a scan.
     Scanned(ScanReply),
+    /// Of a question about an earlier write.
+    LookedUp(OutcomeReply),
     /// Of any.
     Failed(Problem),
 }
@@ -217,7 +251,7 @@ impl Outcome {
             Outcome::Wrote(reply) => reply.context.len(),
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
             Outcome::Scanned(reply) => reply.items.iter().map(Item::size_bytes).sum(),
-            Outcome::Failed(_) => 0,
+            Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
         }
     }
 }
@@ -340,6 +374,28 @@ pub struct WriteReply {
     pub siblings: u32,
     /// Why the plugin did not look at the value: it was kept apart. None: it did, or there is none to ask.
     pub unvalidated: Option<String>,
+    /// How the replicas of `acks` hold it.
+    pub durability: Durability,
+}
+
+/// What became of a write, as far as the replicas that answered know.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OutcomeReply {
+    /// Whether the write was carried out.
+    pub effect: WriteEffect,
+    /// Which replicas answered.
+    pub acks: Acks,
+}
+
+/// Whether a write was carried out, and as which dot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteEffect {
+    /// The write may never have happened, or come later from another replica, or be forgotten.
+    Unknown,
+    /// The write is a present version of its key, or a part of the lattice's state.
+    Live(Dot),
+    /// The write has been replaced or deleted since, or has expired.
+    Replaced(Dot),
 }
 
 /// What a query found.
@@ -396,6 +452,8 @@ pub struct ScanReply {
     pub next: Option<Bytes>,
     /// Where they were to be counted.
     pub counts: Counts,
+    /// Of a partition: the sort keys that the page stands for. One among them that is not shown holds nothing.
+    pub sort: SortRange,
 }
 
 /// A key that was found.

@@ -80,6 +80,18 @@ pub fn after(storage_key: &Bytes) -> Bytes {
 }
 
 impl SortRange {
+    /// The sort keys of a range of storage keys that is not empty, and lies within the partition whose key is at `alone`.
+    pub(crate) fn of_storage_keys(alone: &Bytes, (from, to): (&Bytes, &Bytes)) -> SortRange {
+        let prefix = [&alone[..], &SEPARATOR].concat();
+        let sort = |place: &Bytes| match place.strip_prefix(&prefix[..]) {
+            Some(sort) => place.slice_ref(sort),
+            // Behind the key that has no sort key, before all that have one.
+            None if place > alone && *place < prefix => Bytes::from_static(&[0]),
+            None => Bytes::new(),
+        };
+        SortRange { from: sort(from), to: sort(to) }
+    }
+
     /// Where its keys are in storage: from, inclusive, and to, exclusive. `alone` is where the partition key itself is.
     pub fn storage_keys(&self, alone: &Bytes) -> (Bytes, Bytes) {
         let at = |sort: &[u8]| [&alone[..], &SEPARATOR, sort].concat().into();

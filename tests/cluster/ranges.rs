@@ -58,7 +58,13 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
 
     // What a scan gave is ready to be written, and a second version is a conflict.
     let mut first = all.into_iter().next().unwrap();
-    first.put("changed").await.unwrap();
+    let changed = first.put("changed").await.unwrap();
+    assert_eq!(changed.durability, Some(merganser_client::proto::Durability::Sync));
+    let dot = changed.dot.unwrap().to_string();
+    let outcome = ["outcome", "orders", "ada", "--sort", "00000", "--of", &dot];
+    assert!(text(&merganser(&cluster, &nodes[..2], &outcome).await).contains("still there"));
+    let listed = text(&merganser(&cluster, &nodes[..2], &["keys", "orders", "--parallel", "7"]).await);
+    assert_eq!(listed.lines().count(), ORDERS);
     orders.put_blind(key("ada", sort(1)).unwrap(), "beside").await.unwrap();
     let counted = text(&merganser(&cluster, &nodes[..2], &["count", "orders", "ada"]).await);
     assert!(

@@ -21,7 +21,7 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
         return Err(Problem::InvalidArgument { field: "key", reason: "must not be empty".into() });
     }
     match &request.operation {
-        Operation::Scan(_) => {}
+        Operation::Scan(_) | Operation::GetOutcome(_) => {}
         Operation::Get { at_least, .. } => check_contexts(at_least)?,
         Operation::Put { value, content_type, basis, ttl_ms, .. } => {
             limit("value", value.len(), VALUE_BYTES_MAX)?;

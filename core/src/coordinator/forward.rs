@@ -10,6 +10,7 @@ use crate::membership::MemberState;
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::origin::Origin;
+use crate::record::Durability;
 use crate::request::{Acks, Outcome, Problem, Request};
 use crate::sight::Sight;
 use crate::turn::{Timer, Turn};
@@ -21,6 +22,8 @@ pub(super) struct Forwarding {
     deadline: Millis,
     is_write: bool,
     needed: u32,
+    /// Of the keyspace, for the reply to a write.
+    durability: Durability,
 }
 
 /// The nodes that could coordinate a request, best first. None: this node coordinates it.
@@ -79,7 +82,8 @@ impl Coordinator {
         turn.counters.forwards += 1;
         let op = turn.op();
         request.until = until;
-        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed });
+        let durability = admitted.target.entry.settings.durability;
+        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability });
         turn.set_timer(deadline, Timer::Forward(op));
         turn.send(to, Message::Forward { op, request });
         Ok(())
@@ -100,10 +104,13 @@ impl Coordinator {
     }
 
     /// The coordinator of a forwarded request has answered.
-    pub(crate) fn forwarded(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, outcome: Outcome) {
+    pub(crate) fn forwarded(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, mut outcome: Outcome) {
         let Some(forwarding) = self.forwarding.remove(&op) else { return };
         debug_assert!(!matches!(forwarding.origin, Origin::Peer { .. }), "nothing is forwarded twice");
         turn.clear_timer(forwarding.deadline, Timer::Forward(op));
+        if let Outcome::Wrote(reply) = &mut outcome {
+            reply.durability = forwarding.durability;
+        }
         self.answer(turn, sight, forwarding.origin, outcome);
     }
 

@@ -23,7 +23,7 @@ use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::quorum;
 use crate::recent::ForwardedHere;
-use crate::request::{Operation, Outcome, Problem, Request, Sloppiness};
+use crate::request::{Operation, Outcome, Problem, Request, Sloppiness, WriteId};
 use crate::scan::Wanted;
 use crate::sight::Sight;
 use crate::target::Target;
@@ -136,6 +136,14 @@ impl Coordinator {
         let (goal, tokens) = match operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
+            Operation::GetOutcome(WriteId::Request(_))
+                if target.entry.settings.policy.kind() == Kind::Lattice =>
+            {
+                let reason =
+                    "a lattice is asked by the dot; or send the write again, it counts once".to_owned();
+                return Err(Problem::InvalidArgument { field: "request_id", reason });
+            }
+            Operation::GetOutcome(write) => (Goal::Outcome(write), Vec::new()),
             operation => {
                 self.asks.push(Ask::Write { admitted, operation, retry_of_ms_ago });
                 return Ok(());

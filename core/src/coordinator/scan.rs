@@ -11,12 +11,14 @@
 use super::{Ask, Coordinator};
 use crate::catalog::KeyspaceEntry;
 use crate::id::{Millis, OpId};
-use crate::key;
+use crate::key::{self, SortRange};
 use crate::origin::Origin;
 use crate::request::{
     Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, Operation, Outcome, Presence, Problem, Request,
-    SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, Scan, ScanReply, Show, Sloppiness, Want,
+    SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply, Segment, Show,
+    Sloppiness, Want,
 };
+use crate::ring::Slot;
 use crate::scan::{Ended, Found, Held, Range, Wanted};
 use crate::sight::Sight;
 use crate::storage_key;
@@ -48,6 +50,9 @@ pub(crate) type ScanPages = BTreeMap<OpId, Page>;
 pub(crate) struct Page {
     origin: Origin,
     entry: Arc<KeyspaceEntry>,
+    /// Where the partition key is; None: the whole keyspace is read.
+    alone: Option<Bytes>,
+    /// What was left of the scan when the page began.
     range: Range,
     needed: u32,
     wall: Millis,
@@ -81,6 +86,19 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     {
         return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, is {bytes_max}"));
     }
+    let Segment { index, count } = scan.segment;
+    if index >= count || count > SCAN_SEGMENTS_MAX {
+        return invalid(
+            "segment",
+            format!("is {index} of {count}; they count from 0, {SCAN_SEGMENTS_MAX} at most"),
+        );
+    }
+    if count > 1 && !partition.is_empty() {
+        return invalid(
+            "segments",
+            "only a whole keyspace has segments; divide a partition by sort keys".into(),
+        );
+    }
     let is_whole = scan.sort == Default::default() && !scan.backwards;
     if partition.is_empty() && !is_whole {
         return invalid("key", "say which partition: only in one there are sort keys and a way back".into());
@@ -94,19 +112,26 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
 }
 
+/// The storage keys of a checked segment: from, inclusive, and to, exclusive.
+fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Bytes, Bytes) {
+    let edge = |index: u32| u64::from(index) * u64::from(SCAN_SEGMENTS_MAX) / u64::from(count);
+    let objects = |slot: u64| storage_key::object_range(entry.id, Slot(slot as u16));
+    (objects(edge(index)).0, objects(edge(index + 1) - 1).1)
+}
+
 impl Coordinator {
     /// A checked scan.
     pub(super) fn scan(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, asked: Asked) {
         let Asked { entry, partition, scan, needed, deadline } = asked;
-        let (from, to) = match partition.is_empty() {
-            true => storage_key::objects(entry.id),
-            false => scan.sort.storage_keys(&storage_key::object(entry.id, &partition)),
+        let alone = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
+        let (from, to) = match &alone {
+            Some(alone) => scan.sort.storage_keys(alone),
+            None => objects_of(&entry, scan.segment),
         };
-        let range = Range { from, to, backwards: scan.backwards };
-        let mut left = range.clone();
+        let mut range = Range { from, to, backwards: scan.backwards };
         if let Some(token) = &scan.page {
             match sight.keyspaces.sealer().open_place(entry.id, token).filter(|place| range.reaches(place)) {
-                Some(place) => left.go_to(place),
+                Some(place) => range.go_to(place),
                 None => {
                     let reason = "is no page of this scan; give back what the page before it said".to_owned();
                     return self.refuse(
@@ -121,7 +146,7 @@ impl Coordinator {
         let (wall, page) = (sight.membership.wall_time(turn.now), turn.op());
         let wanted = Wanted {
             entry: entry.clone(),
-            range: left,
+            range: range.clone(),
             limit: scan.limit as usize,
             show: scan.show,
             needed: needed as usize,
@@ -129,7 +154,8 @@ impl Coordinator {
             deadline,
         };
         let (rest, items, counts) = (None, Vec::new(), Counts::default());
-        let made = Page { origin, entry, range, needed, wall, deadline, rest, items, awaited: 1, counts };
+        let made =
+            Page { origin, entry, alone, range, needed, wall, deadline, rest, items, awaited: 1, counts };
         self.pages.insert(page, made);
         self.asks.push(Ask::Scan(page, wanted));
     }
@@ -212,7 +238,7 @@ impl Coordinator {
             Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply })),
             Outcome::Failed(problem) => Some(Err(problem)),
             // Nothing else answers a get.
-            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) => None,
+            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
         };
         self.page_goes_on(turn, sight, op);
     }
@@ -241,6 +267,11 @@ impl Coordinator {
             }
             bytes += item.size_bytes();
             reply.items.push(item);
+        }
+        if let Some(alone) = &page.alone {
+            let (first, end) =
+                (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));
+            reply.sort = SortRange::of_storage_keys(alone, (first.min(end), first.max(end)));
         }
         reply.next =
             page.rest.map(|rest| sight.keyspaces.sealer().seal_place(page.entry.id, rest.beginning()));

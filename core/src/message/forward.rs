@@ -8,6 +8,8 @@ use crate::catalog::{MissingRight, Right};
 use crate::id::{Millis, NodeId};
 use crate::key::SortRange;
 use crate::moment::Moment;
+use crate::record::Durability;
+use crate::request::{OutcomeReply, Segment, WriteEffect, WriteId};
 use crate::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::version::context::read_stamp;
 
@@ -77,6 +79,16 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
                 Show::Values { bytes_max } => u64::from(bytes_max) + 2,
             });
             put_optional(b, scan.page.as_ref());
+            b.varint(u64::from(scan.segment.index));
+            b.varint(u64::from(scan.segment.count));
+        }
+        Operation::GetOutcome(WriteId::Request(id)) => {
+            b.put_u8(9);
+            b.put_slice(&id.0);
+        }
+        Operation::GetOutcome(WriteId::Dot(dot)) => {
+            b.put_u8(10);
+            put_dot(b, *dot);
         }
     }
 }
@@ -128,7 +140,10 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
                 bytes => Show::Values { bytes_max: u32::try_from(bytes - 2).map_err(|_| Malformed("show"))? },
             },
             page: read_optional(r)?,
+            segment: Segment { index: read_u32(r, "segment")?, count: read_u32(r, "segments")? },
         }),
+        9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
+        10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
         _ => return Err(Malformed("operation")),
     };
     Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
@@ -298,6 +313,19 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
             for number in [keys, versions, value_bytes, conflicts, oldest_conflict.map_or(0, |at| at.0 + 1)] {
                 b.varint(number);
             }
+            b.bytes(&reply.sort.from);
+            b.bytes(&reply.sort.to);
+        }
+        Outcome::LookedUp(OutcomeReply { effect, acks }) => {
+            b.put_u8(6);
+            let (kind, dot) = match *effect {
+                WriteEffect::Unknown => (0, None),
+                WriteEffect::Live(dot) => (1, Some(dot)),
+                WriteEffect::Replaced(dot) => (2, Some(dot)),
+            };
+            b.put_u8(kind);
+            dot.into_iter().for_each(|dot| put_dot(b, dot));
+            put_acks(b, acks);
         }
         Outcome::Failed(problem) => {
             b.put_u8(4);
@@ -315,6 +343,8 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             acks: read_acks(r)?,
             siblings: read_u32(r, "siblings")?,
             unvalidated: read_text(r)?,
+            // The node that has forwarded the write says so itself.
+            durability: Durability::None,
         }),
         3 => Outcome::Queried(QueryReply {
             presence: read_presence(r)?,
@@ -323,6 +353,15 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             resolution: read_resolution(r)?,
             acks: read_acks(r)?,
         }),
+        6 => {
+            let effect = match r.u8("effect")? {
+                0 => WriteEffect::Unknown,
+                1 => WriteEffect::Live(read_dot(r)?),
+                2 => WriteEffect::Replaced(read_dot(r)?),
+                _ => return Err(Malformed("effect")),
+            };
+            Outcome::LookedUp(OutcomeReply { effect, acks: read_acks(r)? })
+        }
         4 => Outcome::Failed(read_problem(r)?),
         5 => {
             let count = r.count(2, "items")?;
@@ -345,7 +384,8 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
                 conflicts: r.varint("conflicts")?,
                 oldest_conflict: r.varint("oldest conflict")?.checked_sub(1).map(Millis),
             };
-            Outcome::Scanned(ScanReply { items, next, counts })
+            let sort = SortRange { from: r.bytes("from")?, to: r.bytes("to")? };
+            Outcome::Scanned(ScanReply { items, next, counts, sort })
         }
         _ => return Err(Malformed("outcome")),
     })
@@ -442,7 +482,7 @@ fn read_u32(r: &mut Reader, what: &'static str) -> Result<u32, Malformed> {
 
 /// Names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they cross a
 /// link as they are.
-const NAMES: [&str; 18] = [
+const NAMES: [&str; 19] = [
     "key",
     "value",
     "context",
@@ -461,6 +501,7 @@ const NAMES: [&str; 18] = [
     "if_unchanged_since",
     "if_absent",
     "at_least",
+    "request_id",
 ];
 
 fn put_name(b: &mut BytesMut, name: &str) {

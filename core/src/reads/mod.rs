@@ -7,6 +7,7 @@
 //! In: admitted requests; answers of replicas, storage and plugins. Out: questions to them; outcomes, as asks. Absent: the quorum
 //! rule (`quorum`), what a view is made of (`view`), answers to the reads of peers (`replica`).
 
+mod effect;
 mod flights;
 mod gather;
 mod pace;

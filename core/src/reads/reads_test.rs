@@ -1,9 +1,11 @@
 //! Reads beside slow replicas and under load, told through the door.
 
-use crate::catalog::Policy;
+use crate::catalog::{Policy, Settings};
 use crate::event::Event;
 use crate::id::{ClientTicket, RequestId};
-use crate::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness, Want};
+use crate::request::{
+    Basis, Level, Operation, Outcome, Problem, Request, Sloppiness, Want, WriteEffect, WriteId,
+};
 use crate::story::*;
 use bytes::Bytes;
 
@@ -181,4 +183,49 @@ fn what_was_collected_since_is_missed_by_no_session() {
         let told = read_after(&mut cluster, &context);
         assert!(matches!(&told, Outcome::Got(reply) if values(reply).is_empty()), "{policy:?}: {told:?}");
     }
+}
+
+/// What every node says of a write, whether it holds the key or forwards the question.
+fn effect(cluster: &mut Cluster, write: WriteId) -> Option<WriteEffect> {
+    let said = |node| match cluster.ask(node, Level::All, Operation::GetOutcome(write)) {
+        Outcome::LookedUp(reply) => Some(reply.effect),
+        Outcome::Failed(Problem::InvalidArgument { field: "request_id", .. }) => None,
+        other => panic!("{other:?}"),
+    };
+    let all = [0, 1, 2, 3].map(said);
+    assert!(all.iter().all(|said| *said == all[0]), "{all:?}");
+    all[0]
+}
+
+#[test]
+fn a_write_is_looked_up_by_its_dot_or_its_request_id() {
+    for policy in [Policy::Siblings, Policy::Lww, Policy::Lattice(named("join"))] {
+        let mut cluster = Cluster::new(4);
+        cluster.keyspace("k", policy.clone());
+        cluster.live(500);
+        let id = RequestId([5; 16]);
+        let by_id = |effect| (!matches!(policy, Policy::Lattice(_))).then_some(effect);
+        assert_eq!(effect(&mut cluster, WriteId::Request(id)), by_id(WriteEffect::Unknown));
+        let Outcome::Wrote(wrote) = cluster.put_as(0, Level::All, "v", Basis::Blind, id) else { panic!() };
+        let (dot, next) = (wrote.dot, crate::id::Dot { counter: wrote.dot.counter + 1, ..wrote.dot });
+        assert_eq!(effect(&mut cluster, WriteId::Dot(dot)), Some(WriteEffect::Live(dot)));
+        assert_eq!(effect(&mut cluster, WriteId::Request(id)), by_id(WriteEffect::Live(dot)));
+        assert_eq!(effect(&mut cluster, WriteId::Dot(next)), Some(WriteEffect::Unknown));
+        let delete =
+            Operation::Delete { basis: Basis::Context(wrote.context), request_id: RequestId([6; 16]) };
+        assert!(matches!(cluster.ask(1, Level::All, delete), Outcome::Wrote(_)));
+        let after = if policy == Policy::Lww { WriteEffect::Unknown } else { WriteEffect::Replaced(dot) };
+        assert_eq!(effect(&mut cluster, WriteId::Dot(dot)), Some(after), "{policy:?}");
+        assert_eq!(effect(&mut cluster, WriteId::Request(id)), by_id(after), "{policy:?}");
+    }
+}
+
+#[test]
+fn a_write_names_its_durability_through_whichever_node() {
+    let (mut cluster, durability) = (Cluster::new(4), crate::record::Durability::Interval);
+    cluster.keyspace_with("k", Settings { durability, ..Settings::new(Policy::Lww) });
+    cluster.live(500);
+    (0..4).for_each(|node| {
+        assert_eq!(cluster.wrote(node, Level::All, "v", Basis::Blind).durability, durability)
+    });
 }

@@ -14,7 +14,9 @@ use crate::event::Effect;
 use crate::id::{OpId, Ticket};
 use crate::plugin::{PluginAnswer, PluginCall};
 use crate::plugin_calls::{key_info, plugin_failed, reason, within_limit};
-use crate::request::{GetReply, Outcome, Presence, Problem, QueryReply, Resolution, SiblingView, Want};
+use crate::request::{
+    GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
+};
 use crate::sight::Sight;
 use crate::turn::Turn;
 use crate::version::{Context, Counts, Fragment, KeyState};
@@ -32,6 +34,12 @@ impl Reads {
                 return self.asks.push(Ask::Looked(write, read.into_looked()));
             }
             _ if !read.is_caught_up() => return self.fail(turn, op, Problem::Stale),
+            Goal::Outcome(write) => {
+                let Some(read) = self.finish(turn, op) else { return };
+                let effect = super::effect::of(write, &read.merged, read.viewed_at);
+                let reply = OutcomeReply { effect, acks: read.quorum.tally.into_acks() };
+                return self.answer(&read.waiters, Outcome::LookedUp(reply));
+            }
             Goal::Get(want) => want,
             Goal::Query { .. } | Goal::WriteBack => Want::Resolved,
         };
@@ -103,7 +111,7 @@ impl Reads {
                 let Some(read) = self.finish(turn, op) else { return };
                 self.asks.push(Ask::Resolved(read.into_looked(), answer));
             }
-            (Goal::Look { .. }, _) => {}
+            (Goal::Look { .. } | Goal::Outcome(_), _) => {}
             (Goal::Get(_), _) => {
                 let view = view::answered(&read.target.entry, &read.live(), answer);
                 self.got(turn, sight, op, view);
@@ -130,7 +138,7 @@ impl Reads {
                 }
             }
             // Nothing is left to settle.
-            Goal::WriteBack | Goal::Look { .. } => drop(self.finish(turn, op)),
+            Goal::WriteBack | Goal::Look { .. } | Goal::Outcome(_) => drop(self.finish(turn, op)),
         }
     }
 

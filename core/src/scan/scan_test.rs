@@ -5,7 +5,7 @@ use crate::id::RequestId;
 use crate::key::{self, SortRange};
 use crate::request::{
     Basis, Counts, Item, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Scan, ScanReply,
-    Show, SiblingView,
+    Segment, Show, SiblingView,
 };
 use crate::storage_key;
 use crate::story::{Cluster, named};
@@ -294,7 +294,7 @@ fn keys_are_counted_with_their_versions_and_conflicts() {
         cluster.key = partition.into();
         let scan = Scan { show: Show::Counts, sort, limit: 1, ..Scan::default() };
         match cluster.ask(1, Level::Quorum, Operation::Scan(scan)) {
-            Outcome::Scanned(ScanReply { items, next: None, counts }) if items.is_empty() => counts,
+            Outcome::Scanned(ScanReply { items, next: None, counts, .. }) if items.is_empty() => counts,
             other => panic!("{other:?}"),
         }
     };
@@ -328,4 +328,27 @@ fn a_lattice_is_listed_from_its_first_operation_on() {
     cluster.keyspace("k", Policy::Lattice(named("join")));
     cluster.wrote(0, Level::Quorum, "a", Basis::Blind);
     assert_eq!(cluster.list(1, Level::Quorum, 10), Ok(vec!["key".to_owned()]));
+}
+
+#[test]
+fn the_segments_of_a_keyspace_hold_each_key_once_and_those_that_are_none_are_refused() {
+    let mut cluster = filled(3);
+    let mut scan = |partition, index, count| {
+        cluster.scan(
+            0,
+            Level::Quorum,
+            partition,
+            Scan { limit: 7, segment: Segment { index, count }, ..Scan::default() },
+        )
+    };
+    let whole = scan("", 0, 1).unwrap();
+    for count in [2, 7, 64] {
+        let segments: Vec<Vec<Item>> = (0..count).map(|index| scan("", index, count).unwrap()).collect();
+        assert!(segments.concat() == whole && segments.iter().all(|items| items.len() < KEYS), "{count}");
+    }
+    assert!(scan("", 65_535, 65_536).is_ok());
+    for (partition, index, count) in [("", 0, 0), ("", 2, 2), ("", 0, 65_537), ("", u32::MAX, 1), ("p", 0, 2)]
+    {
+        assert!(matches!(scan(partition, index, count), Err(Problem::InvalidArgument { .. })));
+    }
 }

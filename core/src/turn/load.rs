@@ -48,7 +48,7 @@ pub(crate) struct Load {
 /// What a request weighs, in bytes.
 pub(crate) fn cost(operation: &Operation) -> u32 {
     let cost = match operation {
-        Operation::Get { .. } => GET_COST,
+        Operation::Get { .. } | Operation::GetOutcome(_) => GET_COST,
         Operation::Query { path, .. } => QUERY_COST + path.len(),
         Operation::Put { value, .. } => WRITE_COST + value.len(),
         Operation::Delete { .. } => WRITE_COST,

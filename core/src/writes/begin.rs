@@ -99,7 +99,10 @@ impl Writes {
             Operation::Apply { op, context, request_id } => {
                 (context.map_or(Basis::Unsaid, Basis::Context), request_id, Change::Op(op))
             }
-            Operation::Get { .. } | Operation::Query { .. } | Operation::Scan(_) => return Ok(()),
+            Operation::Get { .. }
+            | Operation::Query { .. }
+            | Operation::Scan(_)
+            | Operation::GetOutcome(_) => return Ok(()),
         };
         let context = context_of(sight, &admitted.target, &basis, &change)?;
         turn.counters.writes += 1;

@@ -79,8 +79,14 @@ impl Write {
             turn.effects.push(Effect::Notice(Notice::WroteBack { keyspace, key }));
         }
         let (context, unvalidated) = (self.token(sight, minted), self.unvalidated.take());
-        let reply =
-            WriteReply { dot: minted.issued.dot, context, acks, siblings: minted.siblings, unvalidated };
+        let reply = WriteReply {
+            dot: minted.issued.dot,
+            context,
+            acks,
+            siblings: minted.siblings,
+            unvalidated,
+            durability: self.target.entry.settings.durability,
+        };
         self.end(turn, sight, op, Outcome::Wrote(reply));
     }
 

@@ -42,6 +42,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Kv/Apply", WRITE),
     ("merganser.v1.Kv/Query", READ),
     ("merganser.v1.Kv/Scan", READ),
+    ("merganser.v1.Kv/GetOutcome", READ),
     ("merganser.v1.Kv/BatchGet", READ),
     ("merganser.v1.Kv/BatchWrite", WRITE),
     ("merganser.v1.Kv/Pipeline", InKeyspace(&[Right::Read, Right::Write])),

@@ -7,7 +7,9 @@ use super::convert::{self, RequestIds};
 use crate::access::Asker;
 use merganser_core::catalog::Right;
 use merganser_core::request::{Problem, Request};
-use merganser_proto::v1::{ApplyRequest, DeleteRequest, GetRequest, PutRequest, QueryRequest, ScanRequest};
+use merganser_proto::v1::{
+    ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PutRequest, QueryRequest, ScanRequest,
+};
 
 pub(super) fn get(asker: &Asker, get: GetRequest) -> Result<Request, Problem> {
     asker.may(Right::Read, &get.keyspace)?;
@@ -37,4 +39,9 @@ pub(super) fn delete(asker: &Asker, delete: DeleteRequest, ids: &RequestIds) -> 
 pub(super) fn apply(asker: &Asker, apply: ApplyRequest, ids: &RequestIds) -> Result<Request, Problem> {
     asker.may(Right::Write, &apply.keyspace)?;
     convert::apply(apply, ids)
+}
+
+pub(super) fn get_outcome(asker: &Asker, asked: OutcomeRequest) -> Result<Request, Problem> {
+    asker.may(Right::Read, &asked.keyspace)?;
+    convert::get_outcome(asked)
 }

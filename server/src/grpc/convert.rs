@@ -6,12 +6,14 @@
 use super::directory::Directory;
 use super::problem;
 use bytes::Bytes;
-use merganser_core::id::{Dot, RequestId};
+use merganser_core::event::Durability;
+use merganser_core::id::{ActorId, Dot, RequestId};
 use merganser_core::key::{self, SortRange};
 use merganser_core::moment::Moment;
 use merganser_core::request::{
-    Acks, Basis, Counts, GetReply, Item, Level, Operation, Presence, Problem, QueryReply, Request,
-    Resolution, Scan, ScanReply, Show, SiblingView, Sloppiness, Want, WriteReply,
+    Acks, Basis, Counts, GetReply, Item, Level, Operation, OutcomeReply, Presence, Problem, QueryReply,
+    Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want, WriteEffect, WriteId,
+    WriteReply,
 };
 use merganser_proto::v1::{self, quorum, resolution, sibling};
 use parking_lot::Mutex;
@@ -37,11 +39,13 @@ impl RequestIds {
         if given.is_empty() {
             return Ok(RequestId(self.0.lock().random()));
         }
-        let id: [u8; REQUEST_ID_BYTES] = given[..].try_into().map_err(|_| {
-            invalid("request_id", format!("must have {REQUEST_ID_BYTES} bytes or none, has {}", given.len()))
-        })?;
-        Ok(RequestId(id))
+        request_id(given)
     }
+}
+
+fn request_id(given: &Bytes) -> Result<RequestId, Problem> {
+    let wrong = |_| invalid("request_id", format!("must have {REQUEST_ID_BYTES} bytes, has {}", given.len()));
+    given[..].try_into().map(RequestId).map_err(wrong)
 }
 
 fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
@@ -121,6 +125,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
             sort.and(SortRange::of_prefix(&scan.sort_prefix))
         },
         backwards: scan.backwards,
+        segment: Segment { index: scan.segment, count: said(scan.segments, 1) },
         limit: said(scan.limit, limit),
         show: match v1::scan_request::Show::try_from(scan.show) {
             Ok(v1::scan_request::Show::Values) => {
@@ -133,6 +138,25 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
         page: (!scan.page.is_empty()).then_some(scan.page),
     });
     request(scan.keyspace, scan.key, scan.read, "read", (scan.timeout_ms, None, 0), operation)
+}
+
+pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem> {
+    use v1::outcome_request::Write;
+    let write = match asked.write {
+        Some(Write::RequestId(id)) => WriteId::Request(request_id(&id)?),
+        Some(Write::Dot(v1::Dot { counter: 0, .. })) => return Err(invalid("dot", "counters begin at 1")),
+        Some(Write::Dot(v1::Dot { actor, counter })) => WriteId::Dot(Dot { actor: ActorId(actor), counter }),
+        None => return Err(invalid("write", "say which write: its request_id, or its dot")),
+    };
+    let key = whole_key(asked.key, &asked.sort_key)?;
+    request(
+        asked.keyspace,
+        key,
+        asked.read,
+        "read",
+        (asked.timeout_ms, None, 0),
+        Operation::GetOutcome(write),
+    )
 }
 
 /// A key and its sort key as the store knows them.
@@ -280,7 +304,26 @@ pub(crate) fn wrote(reply: WriteReply, directory: &Directory) -> v1::WriteReply 
         acks: Some(acks(&reply.acks, directory)),
         siblings: reply.siblings,
         unvalidated: reply.unvalidated.unwrap_or_default(),
+        durability: Some(durability(reply.durability).into()),
     }
+}
+
+pub(crate) fn durability(durability: Durability) -> v1::Durability {
+    match durability {
+        Durability::Sync => v1::Durability::Sync,
+        Durability::Interval => v1::Durability::Interval,
+        Durability::None => v1::Durability::None,
+    }
+}
+
+pub(crate) fn looked_up(reply: OutcomeReply, directory: &Directory) -> v1::OutcomeReply {
+    use v1::outcome_reply::Effect;
+    let (effect, found) = match reply.effect {
+        WriteEffect::Unknown => (Effect::Unknown, None),
+        WriteEffect::Live(dot) => (Effect::Live, Some(dot)),
+        WriteEffect::Replaced(dot) => (Effect::Replaced, Some(dot)),
+    };
+    v1::OutcomeReply { effect: effect.into(), dot: found.map(dot), acks: Some(acks(&reply.acks, directory)) }
 }
 
 pub(crate) fn queried(reply: QueryReply, directory: &Directory) -> v1::QueryReply {
@@ -299,7 +342,7 @@ pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply 
     let item = |Item { key, got }: Item| {
         let (partition, sort) = key::parts(&key);
         let outcome = got.map(|got| match got {
-            Ok(reply) => Outcome::Reply(v1::GetReply { acks: None, ..got_of(reply) }),
+            Ok(reply) => Outcome::Reply(got_of(reply)),
             Err(problem) => Outcome::Problem(problem::of(&problem, directory)),
         });
         v1::ScanItem { key: key.slice_ref(partition), sort_key: key.slice_ref(sort), outcome }
@@ -308,6 +351,8 @@ pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply 
     let oldest_conflict_ms = oldest_conflict.map_or(0, |at| at.0);
     v1::ScanReply {
         items: reply.items.into_iter().map(item).collect(),
+        sort_from: reply.sort.from,
+        sort_to: reply.sort.to,
         next: reply.next.unwrap_or_default(),
         counts: Some(v1::Counts { keys, versions, value_bytes, conflicts, oldest_conflict_ms }),
     }

@@ -196,11 +196,6 @@ fn settings(settings: Settings) -> KeyspaceSettings {
         DeleteSemantics::DeleteWins => v1::DeleteSemantics::DeleteWins,
         DeleteSemantics::PluginDecides => v1::DeleteSemantics::PluginDecides,
     };
-    let durability = match settings.durability {
-        Durability::Sync => v1::Durability::Sync,
-        Durability::Interval => v1::Durability::Interval,
-        Durability::None => v1::Durability::None,
-    };
     KeyspaceSettings {
         n: settings.n,
         r: settings.r,
@@ -209,7 +204,7 @@ fn settings(settings: Settings) -> KeyspaceSettings {
         plugin_config: settings.plugin_config,
         plugin_budget: settings.plugin_budget.unwrap_or(0),
         delete_semantics: delete_semantics.into(),
-        durability: durability.into(),
+        durability: super::convert::durability(settings.durability).into(),
         siblings_max: settings.siblings_max,
         write_back_delay_ms: settings.write_back_delay_ms,
         write_back_never: settings.write_back_delay_ms.is_none(),

@@ -36,6 +36,7 @@ pub(super) enum Answer {
     Write(WriteReply),
     Query(QueryReply),
     Scan(ScanReply),
+    GetOutcome(v1::OutcomeReply),
     Problem(v1::Problem),
 }
 
@@ -60,6 +61,7 @@ impl KvService {
             Outcome::Wrote(reply) => Answer::Write(convert::wrote(reply, directory)),
             Outcome::Queried(reply) => Answer::Query(convert::queried(reply, directory)),
             Outcome::Scanned(reply) => Answer::Scan(convert::scanned(reply, directory)),
+            Outcome::LookedUp(reply) => Answer::GetOutcome(convert::looked_up(reply, directory)),
             Outcome::Failed(problem) => Answer::Problem(problem::of(&problem, directory)),
         }
     }
@@ -71,7 +73,7 @@ impl KvService {
             Answer::Get(reply) => reply.encoded_len(),
             Answer::Query(reply) => reply.encoded_len(),
             // Its limits see to that (`sizes`).
-            Answer::Write(_) | Answer::Scan(_) | Answer::Problem(_) => 0,
+            Answer::Write(_) | Answer::Scan(_) | Answer::GetOutcome(_) | Answer::Problem(_) => 0,
         };
         if size <= REPLY_BYTES_MAX {
             answer
@@ -189,6 +191,17 @@ impl Kv for KvService {
         let asker = Asker::of(&call)?;
         match self.answer(self.ask(&asker, admit::scan(&asker, call.into_inner())).await?) {
             Answer::Scan(reply) => Ok(Response::new(reply)),
+            answer => Err(unexpected(answer)),
+        }
+    }
+
+    async fn get_outcome(
+        &self,
+        call: Call<v1::OutcomeRequest>,
+    ) -> Result<Response<v1::OutcomeReply>, Status> {
+        let asker = Asker::of(&call)?;
+        match self.answer(self.ask(&asker, admit::get_outcome(&asker, call.into_inner())).await?) {
+            Answer::GetOutcome(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
     }

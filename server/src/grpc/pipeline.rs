@@ -96,6 +96,7 @@ fn decode(
         Some(pipeline_request::Request::Apply(apply)) => admit::apply(asker, apply, &kv.ids),
         Some(pipeline_request::Request::Query(query)) => admit::query(asker, query),
         Some(pipeline_request::Request::Scan(scan)) => admit::scan(asker, scan),
+        Some(pipeline_request::Request::GetOutcome(asked)) => admit::get_outcome(asker, asked),
         None => Err(Problem::InvalidArgument { field: "request", reason: "is missing".into() }),
     }
 }
@@ -112,6 +113,7 @@ impl Stream for Replies {
                 Answer::Write(reply) => pipeline_reply::Outcome::Write(reply),
                 Answer::Query(reply) => pipeline_reply::Outcome::Query(reply),
                 Answer::Scan(reply) => pipeline_reply::Outcome::Scan(reply),
+                Answer::GetOutcome(reply) => pipeline_reply::Outcome::GetOutcome(reply),
                 Answer::Problem(problem) => pipeline_reply::Outcome::Problem(problem),
             };
             return Poll::Ready(Some(Ok(PipelineReply { id, outcome: Some(outcome) })));

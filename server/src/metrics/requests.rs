@@ -72,7 +72,7 @@ impl Requests {
             None => self.others.get_or_insert_with(|| series(all, OTHERS)),
         };
         let kind = match request.operation {
-            Operation::Get { .. } => 0,
+            Operation::Get { .. } | Operation::GetOutcome(_) => 0,
             Operation::Put { .. } => 1,
             Operation::Delete { .. } => 2,
             Operation::Apply { .. } => 3,
@@ -101,7 +101,7 @@ impl Asked {
     /// What became of it, at `now`.
     pub(crate) fn answered(&self, outcome: &Outcome, now: Instant) {
         let place = match outcome {
-            Outcome::Got(_) | Outcome::Queried(_) | Outcome::Scanned(_) => 0,
+            Outcome::Got(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => 0,
             Outcome::Wrote(reply) => {
                 self.series.siblings.note(reply.siblings.into());
                 0
@@ -131,7 +131,11 @@ impl Asked {
 pub(crate) fn trouble(outcome: &Outcome) -> Option<&'static str> {
     match outcome {
         Outcome::Failed(problem) => Some(OUTCOMES[class(problem)]),
-        Outcome::Got(_) | Outcome::Queried(_) | Outcome::Wrote(_) | Outcome::Scanned(_) => None,
+        Outcome::Got(_)
+        | Outcome::Queried(_)
+        | Outcome::Wrote(_)
+        | Outcome::Scanned(_)
+        | Outcome::LookedUp(_) => None,
     }
 }
 

@@ -8,6 +8,7 @@ use crate::history::{Acknowledgement, END, History, Key, KeyIndex, What};
 use bytes::Bytes;
 use merganser_core::catalog::{DeleteSemantics, Policy};
 use merganser_core::id::{KeyspaceId, Millis};
+use merganser_core::key::{self, SortRange};
 use merganser_core::storage_key;
 
 /// What a client was told of the keys between two places.
@@ -63,6 +64,19 @@ pub fn on_page(history: &History, page: &Page) -> Check {
         }
     }
     Ok(())
+}
+
+/// A page of a partition says which sort keys it stands for: those between its places, and no others.
+pub fn on_sort_keys(history: &History, page: &Page, partition: &[u8], said: &SortRange) -> Check {
+    let is_wrong = |known: &&Key| {
+        let (of, sort) = key::parts(&known.key);
+        let is_within = (&page.from..&page.to).contains(&&known.storage_key);
+        known.keyspace_id == page.keyspace && of == partition && said.holds(sort) != is_within
+    };
+    match history.keys.iter().find(is_wrong) {
+        Some(known) => broken("C28", format!("{said:?} is wrong about {:?} of {page:?}", known.key)),
+        None => Ok(()),
+    }
 }
 
 /// An acknowledged write for which whoever looks at `needed` replicas, from `begun_us` on, must find a value in a key.

@@ -53,7 +53,7 @@ impl World {
             Outcome::Wrote(reply) => Some(&reply.acks),
             Outcome::Got(reply) => Some(&reply.acks),
             Outcome::Queried(reply) => Some(&reply.acks),
-            Outcome::Scanned(_) | Outcome::Failed(_) => None,
+            Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => None,
         };
         if let Some(acks) = acks {
             let members: Vec<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
@@ -75,7 +75,9 @@ impl World {
                 self.judge_session(ticket.0 as usize, &reply.context)?;
                 self.on_queried(op, begun_us, &reply)?
             }
-            Outcome::Scanned(_) => return broken("C14", format!("op {op} is told which keys there are")),
+            Outcome::Scanned(_) | Outcome::LookedUp(_) => {
+                return broken("C14", format!("op {op} is told what it did not ask"));
+            }
             Outcome::Failed(problem) => {
                 if self.attempts[ticket.0 as usize].begun_in_health {
                     let is_rotten = self.coverage.contains_key("fault BitRot");
@@ -393,6 +395,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
         Outcome::Wrote(_) => "wrote",
         Outcome::Queried(_) => "queried",
         Outcome::Scanned(_) => "scanned",
+        Outcome::LookedUp(_) => "looked up",
         Outcome::Failed(problem) => match problem {
             Problem::NotEnoughReplicas { .. } => "failed: not enough replicas",
             Problem::Uncertain { .. } => "failed: uncertain",
@@ -420,7 +423,7 @@ fn outcome_number(outcome: &Outcome) -> u64 {
         Outcome::Got(reply) => hash ^= hash_bytes(&reply.context).wrapping_add(reply.siblings.len() as u64),
         Outcome::Wrote(reply) => hash ^= hash_bytes(&reply.context).wrapping_add(reply.dot.counter),
         Outcome::Queried(reply) => hash ^= hash_bytes(&reply.result),
-        Outcome::Scanned(_) | Outcome::Failed(_) => {}
+        Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => {}
     }
     hash
 }

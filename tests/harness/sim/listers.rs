@@ -160,6 +160,7 @@ impl World {
         }
         let keys: Vec<Bytes> = reply.items.iter().map(|item| item.key.clone()).collect();
         let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
+        c28_listings::on_sort_keys(&self.history, &page, &wanted.partition, &reply.sort)?;
         c28_listings::on_page(&self.history, &page)?;
         reply.items.iter().try_for_each(|item| self.judge_item(&wanted, item, needed, begun_us))?;
         match &reply.next.filter(|_| self.trouble) {

@@ -1,0 +1,53 @@
+//! `outcome`: what became of a write that ended as uncertain.
+//!
+//! In: a key, and the request id or dot that the write's error named. Out: one sentence; the exit code of an uncertain write where it
+//! stays uncertain. Absent: the value; see `get`.
+
+use crate::{
+    args::{Global, Read},
+    connect::reader,
+    failure::Exit,
+    key::KeyArgs,
+    output::{Output, from_hex},
+};
+use anyhow::Result;
+use clap::Args;
+use merganser_client::{ActorId, Dot, RequestId, WriteEffect, WriteId};
+use serde_json::json;
+
+#[derive(Debug, Args)]
+pub(crate) struct OutcomeArgs {
+    #[command(flatten)]
+    at: KeyArgs,
+    /// Which write: its request id (32 hexadecimal digits) or its dot (ACTOR:COUNTER), as its error said.
+    #[arg(long, value_name = "ID", value_parser = write_id)]
+    of: WriteId,
+    #[command(flatten)]
+    read: Read,
+}
+
+fn write_id(text: &str) -> Result<WriteId, &'static str> {
+    let parsed = || match text.split_once(':') {
+        Some((actor, counter)) => {
+            let actor = ActorId(u64::from_str_radix(actor, 16).ok()?);
+            Some(WriteId::Dot(Dot { actor, counter: counter.parse().ok()? }))
+        }
+        None => Some(WriteId::Request(RequestId(from_hex(text)?.try_into().ok()?))),
+    };
+    parsed().ok_or("give 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
+}
+
+pub(crate) async fn run(args: OutcomeArgs, global: &Global, output: Output) -> Result<Exit> {
+    let keys = reader(&global.connect().await?, &args.at.keyspace, &args.read);
+    let (effect, dot, text) = match keys.outcome(args.at.key()?, args.of).await? {
+        WriteEffect::Live(dot) => ("live", Some(dot), format!("written as {dot}, and still there")),
+        WriteEffect::Replaced(dot) => {
+            ("replaced", Some(dot), format!("written as {dot}, and replaced since"))
+        }
+        WriteEffect::Unknown => {
+            ("unknown", None, "no replica that answered knows the write; --read ALL asks them all".into())
+        }
+    };
+    output.result(|| text, || json!({ "effect": effect, "dot": dot.map(|dot| dot.to_string()) }))?;
+    Ok(if dot.is_some() { Exit::Ok } else { Exit::Uncertain })
+}

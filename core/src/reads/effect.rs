@@ -1,0 +1,28 @@
+//! What a key's state tells of one earlier write. Pure.
+//!
+//! In: the write's request id or dot, what R replicas hold together. Out: whether the write was carried out. Absent: a log of writes;
+//! what the state has forgotten is unknown.
+
+use crate::id::{Dot, Millis};
+use crate::request::{WriteEffect, WriteId};
+use crate::version::{KeyState, Version};
+
+/// What has expired is judged by `now`.
+pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
+    let dot = match (write, state) {
+        (WriteId::Dot(dot), _) => Some(dot).filter(|dot| state.seen().contains(*dot)),
+        (WriteId::Request(id), KeyState::Causal(siblings)) => siblings.dot_of(id).map(|(dot, _)| dot),
+        (WriteId::Request(id), KeyState::Lww(register)) => {
+            register.winner.iter().find(|(_, version)| version.request_id == Some(id)).map(|(dot, _)| *dot)
+        }
+        (WriteId::Request(_), KeyState::Lattice(_)) => None,
+    };
+    let Some(dot) = dot else { return WriteEffect::Unknown };
+    let is_it = |(own, version): &(Dot, Version)| *own == dot && !version.is_expired(now);
+    let is_live = match state {
+        KeyState::Causal(siblings) => siblings.iter().any(is_it),
+        KeyState::Lww(register) => register.winner.iter().any(is_it),
+        KeyState::Lattice(fragments) => fragments.iter().any(|fragment| fragment.claim.contains(dot)),
+    };
+    if is_live { WriteEffect::Live(dot) } else { WriteEffect::Replaced(dot) }
+}
