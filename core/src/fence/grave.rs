@@ -115,10 +115,18 @@ impl Grave {
         self.earlier.iter().chain(self.retirement.iter().filter(|_| self.closed))
     }
 
+    /// Dots of dead actors that left the key's context.
+    fn retired(&self) -> DotSet {
+        DotSet::union(self.all_in_force().map(|retirement| &retirement.departure.leaves))
+    }
+
     /// Dots that left the key's context, or went with the key: what had them is everywhere.
     pub(super) fn left(&self) -> DotSet {
-        let retired = self.all_in_force().map(|retirement| &retirement.departure.leaves);
-        DotSet::union(retired.chain(self.is_reaped().then_some(&self.spent)))
+        let mut left = self.retired();
+        if self.is_reaped() {
+            left.join(&self.spent);
+        }
+        left
     }
 
     /// What a client had seen, with the seals of a lattice's value of which it has seen all else. None: of none.
@@ -202,7 +210,9 @@ impl Grave {
             let long = short.as_ref().unwrap_or(state);
             short = long.departed(&retirement.departure).or(short);
         }
-        short
+        // One retirement may count its seal as removed, and another take that seal's actor. Members may know the two in either order.
+        let Some(KeyState::Lattice(short)) = short else { return None };
+        Some(KeyState::Lattice(short.forgetting(&self.retired()))).filter(|short| short != state)
     }
 
     /// As [`Grave::shortened`], of a state from elsewhere, and without what was sealed: nothing may be left of it.
@@ -263,7 +273,13 @@ impl Grave {
     pub(super) fn told(&self, state: &KeyState) -> Option<(Record, Fate)> {
         let takes = |retirement: &&Arc<Retirement>| state.departed(&retirement.departure).is_some();
         let taken = match state.kind() {
-            Kind::Lattice => self.all_in_force().find(takes),
+            Kind::Lattice => self.shortened(state).and_then(|_| {
+                let seen = state.seen();
+                // First the retirement whose dead actors the state still names.
+                self.all_in_force()
+                    .filter(takes)
+                    .min_by_key(|retirement| seen.minus(&retirement.departure.leaves) == seen)
+            }),
             Kind::Causal | Kind::Lww => self.in_force().filter(takes),
         };
         match taken {

@@ -123,6 +123,8 @@ impl Rests {
         }
         let (_, storage_key) = self.order.pop_first()?;
         debug_assert!(self.rests.contains_key(&storage_key), "a key in the order has a rest");
+        // No timer would end the rest again, if a clock that is put back made it last.
+        self.rests.get_mut(&storage_key).into_iter().for_each(|rest| rest.until = Millis(0));
         Some(storage_key)
     }
 }

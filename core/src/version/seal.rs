@@ -117,6 +117,11 @@ impl Fragments {
         })
     }
 
+    /// Without these dots among those that count as removed.
+    pub(crate) fn forgetting(&self, left: &DotSet) -> Fragments {
+        self.with(self.removed.minus(left), Fragment::clone)
+    }
+
     /// With all of this counted as removed besides.
     pub(crate) fn removing(&self, dead: &DotSet) -> Fragments {
         self.with(DotSet::union([&self.removed, dead].into_iter()), Fragment::clone)

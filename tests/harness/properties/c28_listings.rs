@@ -125,14 +125,14 @@ fn fills(what: &What) -> bool {
 }
 
 /// All replicas are equal, and this is what a whole listing names that began at `now`. What expires after that may be in or out.
-pub fn at_end(
+pub fn at_end<'a>(
     history: &History,
-    ends: &[Final],
+    ends: impl Iterator<Item = &'a Final>,
     keyspace: KeyspaceId,
     listed: &[Bytes],
     now: Millis,
 ) -> Check {
-    for end in ends.iter().filter(|end| history.keys[end.key].keyspace_id == keyspace) {
+    for end in ends.filter(|end| history.keys[end.key].keyspace_id == keyspace) {
         let key = &history.keys[end.key].key;
         let (holds, is_listed) = (end.joined.is_live(END), listed.contains(key));
         if holds != is_listed && !(is_listed && end.joined.is_live(now)) {

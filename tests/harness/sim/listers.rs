@@ -8,7 +8,7 @@ use super::dice::Dice;
 use super::machine::Machine;
 use super::workload::PARTITION;
 use super::world::{Due, World};
-use crate::history::{Key, KeyIndex, Op, Seen, What};
+use crate::history::{END, Key, KeyIndex, Op, Seen, What};
 use crate::properties::c28_listings::{self, Page};
 use crate::properties::{Check, Final, broken};
 use bytes::Bytes;
@@ -216,6 +216,10 @@ impl World {
             if keyspaces.insert(self.history.keys[of].keyspace_id) {
                 let begun = self.machines[0].wall(self.now_us);
                 let keys = self.list_all(of)?;
+                // An owner may have stored a resolution meanwhile, and that may be a delete.
+                let is_as_before =
+                    |end: &&Final| self.end(end.key).joined.is_live(END) == end.joined.is_live(END);
+                let ends = ends.iter().filter(is_as_before);
                 c28_listings::at_end(&self.history, ends, self.history.keys[of].keyspace_id, &keys, begun)?;
             }
         }

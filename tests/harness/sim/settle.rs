@@ -229,7 +229,7 @@ impl World {
         (0..self.history.keys.len()).map(|key| self.end(key)).collect()
     }
 
-    fn end(&self, key: KeyIndex) -> Final {
+    pub(super) fn end(&self, key: KeyIndex) -> Final {
         let facts = &self.history.keys[key];
         let kind = facts.policy.kind();
         let mut replicas = Vec::new();
