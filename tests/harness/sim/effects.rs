@@ -19,6 +19,7 @@ use merganser_core::event::{
     Durability, Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure,
 };
 use merganser_core::id::{NodeId, Ticket};
+use merganser_core::membership::Gossip;
 use merganser_core::message::Message;
 use merganser_core::plugin::{PluginAnswer, PluginCall, PluginFacts};
 use merganser_core::storage_key;
@@ -377,6 +378,9 @@ impl World {
             self.count("message without a connection");
             return Ok(());
         };
+        if matches!(message, Message::Gossip(Gossip::InUse(_))) {
+            self.presence.refused_us.insert((node, peer), self.now_us);
+        }
         if self.knows_boot(node, peer) {
             c27_releases::on_sent(&self.machines[peer].name, self.machines[peer].protocol(), message)?;
         }

@@ -25,6 +25,8 @@ const REDIAL_US_MAX: u64 = 500_000;
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     silent_us: BTreeMap<(usize, usize), u64>,
+    /// When a node last refused a member's process because it took an earlier one to be alive.
+    pub(super) refused_us: BTreeMap<(usize, usize), u64>,
     /// Which boot a node's link to a member goes to, as it was last told.
     linked: BTreeMap<(usize, NodeId), u64>,
     /// Links that nodes were told are down.
@@ -156,8 +158,10 @@ impl World {
         }
         self.count("member down");
         let audible_us = self.options.gossip_period_ms.max(1) * 1_000 * AUDIBLE_PERIODS + 1_000_000;
+        // A process that died without a word keeps its name until the detector gives it up: that is the one that is called down.
+        let refused_us = self.presence.refused_us.get(&(node, member)).copied().unwrap_or_default();
         match self.audible_us(node, member) {
-            Some(us) if us > audible_us => {
+            Some(us) if us.min(self.now_us - refused_us) > audible_us => {
                 c13_presence::on_down(&self.machines[node].name, &self.machines[member].name, us)
             }
             _ => Ok(()),

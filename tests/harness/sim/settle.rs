@@ -174,6 +174,8 @@ impl World {
             self.count(&format!("contexts were small within {seconds:>2} s"));
         }
         self.wait_until_whole()?;
+        // A key whose last operand was validated meanwhile can lose its dead actors only now.
+        self.wait_until(us_max, |world| is_small(world) && world.is_whole())?;
         self.ends().iter().try_for_each(|end| c17_small_contexts::at_end(end, |actor| self.is_dead(actor)))
     }
 
