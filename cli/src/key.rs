@@ -2,7 +2,7 @@
 //!
 //! A key is any bytes. As an argument a key is the bytes of the argument, or with `--key-hex` the bytes that the
 //! hexadecimal digits stand for. In print a key stands as it is where a terminal and a shell show every character of it,
-//! and as `--key-hex DIGITS` elsewhere. In: arguments, keys of the cluster. Out: bytes, text. Absent: limits of keys,
+//! in quotes where a shell needs them, and as `--key-hex DIGITS` elsewhere. In: arguments, keys of the cluster. Out: bytes, text. Absent: limits of keys,
 //! which the cluster checks.
 
 use crate::{
@@ -53,9 +53,9 @@ pub(crate) fn bytes(argument: &OsStr, is_hex: bool) -> Result<Vec<u8>> {
 
 /// A key in print.
 pub(crate) fn shown(key: &[u8]) -> String {
-    let plain = |part| std::str::from_utf8(part).ok().filter(|text| is_plain(text));
+    let plain = |part| std::str::from_utf8(part).ok().and_then(argument);
     match merganser_client::key_parts(key) {
-        (partition, []) => plain(partition).map(str::to_owned),
+        (partition, []) => plain(partition),
         (partition, sort) => {
             plain(partition).zip(plain(sort)).map(|(key, sort)| format!("{key} --sort {sort}"))
         }
@@ -63,10 +63,13 @@ pub(crate) fn shown(key: &[u8]) -> String {
     .unwrap_or_else(|| format!("--key-hex {}", hex(key)))
 }
 
-/// Whether a reader sees each character and a shell takes the text for one argument that is no option.
-fn is_plain(text: &str) -> bool {
-    let is_quoting = |c: char| c.is_whitespace() || "\\\"'`$&|;<>()*?[]{}!#~".contains(c);
-    !text.is_empty() && !text.starts_with('-') && !text.contains(is_quoting) && clean(text) == text
+/// The text as one argument of a shell. None: a reader would not see each character, or the text would be taken for an option.
+fn argument(text: &str) -> Option<String> {
+    let is_quoting = |c: char| " \\\"`$&|;<>()*?[]{}!#~".contains(c);
+    let is_unfit = |c: char| c == '\'' || (c.is_whitespace() && c != ' ');
+    let is_fit =
+        !text.is_empty() && !text.starts_with('-') && !text.contains(is_unfit) && clean(text) == text;
+    is_fit.then(|| if text.contains(is_quoting) { format!("'{text}'") } else { text.to_owned() })
 }
 
 #[cfg(test)]
@@ -90,7 +93,7 @@ mod tests {
             let text = shown(key);
             let (digits, is_hex) = match text.strip_prefix("--key-hex ") {
                 Some(digits) => (digits, true),
-                None => (text.as_str(), false),
+                None => (text.trim_matches('\''), false),
             };
             assert_eq!(bytes(OsStr::new(digits), is_hex).unwrap(), key, "{text}");
         }
@@ -98,6 +101,7 @@ mod tests {
         assert_eq!(shown(b"\xff\x00"), "--key-hex ff00");
         let pair = |key: &[u8], sort: &[u8]| merganser_client::key(key, sort).unwrap();
         assert_eq!(shown(&pair(b"alice", b"2026-11-30")), "alice --sort 2026-11-30");
+        assert_eq!(shown(&pair(b"my docs", b"vec!.html")), "'my docs' --sort 'vec!.html'");
         assert_eq!(shown(&pair(b"a", b"\0")), "--key-hex 61c19d4e72d326b81500");
     }
 
