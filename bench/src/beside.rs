@@ -1,7 +1,7 @@
 //! What steady clients feel of a neighbour in another keyspace: one that scans without an end, or uploads and calls hostile modules.
 //!
 //! ```text
-//!   alone ─▶ beside ─▶ alone ─▶ beside ─▶ …      short windows, so that the machine's moods meet both alike
+//!   alone ─▶ beside ─▶ alone ─▶ beside ─▶ …      in turns, so that the machine's moods meet both alike
 //! ```
 //!
 //! The neighbour has a thread of the lowest priority, since a real one has a machine of its own. In: which neighbour. Out: latency
@@ -22,7 +22,8 @@ use std::{
 };
 use tokio::task::JoinSet;
 
-const WINDOW: Duration = Duration::from_secs(2);
+/// Several times the longest rest that a node makes a neighbour take: a rest that falls between two windows costs the neighbour nothing.
+const WINDOW: Duration = Duration::from_secs(30);
 /// Of the keyspace that is scanned.
 const KEYS: usize = 20_000;
 const VALUE_BYTES: usize = 1 << 10;
@@ -38,8 +39,8 @@ pub(crate) struct Beside {
     /// Requests per second of the clients whose latency is measured, half of them puts.
     #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Windows of two seconds alone, and as many beside the neighbour.
-    #[arg(long, default_value_t = 15)]
+    /// Windows of 30 seconds alone, and as many beside the neighbour.
+    #[arg(long, default_value_t = 4)]
     windows: u32,
 }
 
@@ -53,7 +54,7 @@ pub(crate) async fn run(beside: &Beside, binary: &Path, dir: &Path, as_json: boo
     }
     let mut neighbour = Neighbour { addresses: cluster.addresses(), modules, page: None, done: 0 };
     let clients = Clients::start(client.keyspace(Policy::Lww.keyspace()), beside.rate);
-    tokio::time::sleep(WINDOW).await;
+    tokio::time::sleep(WINDOW / 15).await;
     drop(clients.phase());
     let (mut alone, mut disturbed) = (Felt::new(), Felt::new());
     for window in 1..=beside.windows {

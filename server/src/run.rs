@@ -480,6 +480,7 @@ impl<N: Network> Parts<N> {
         let (stopping, stopping_seen) = watch::channel(false);
         let shared = grpc::Shared {
             door: door.clone(),
+            give_way: Arc::default(),
             directory: Arc::clone(&directory),
             access: Arc::clone(&access),
             topology: self.topology,

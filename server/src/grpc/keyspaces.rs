@@ -23,7 +23,6 @@ impl KeyspacesService {
     async fn views(&self, asker: &Asker, request: AdminRequest) -> Result<Vec<KeyspaceView>, Status> {
         match self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
             AdminReply::Keyspaces(views) => Ok(views),
-            AdminReply::Dropped(_) => Err(Status::internal("core answered with what was dropped")),
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
             _ => Err(Status::internal("core answered another question")),
         }

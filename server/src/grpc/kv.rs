@@ -4,6 +4,7 @@
 //! which have a file of their own.
 
 use super::convert::{self, RequestIds};
+use super::give_way::GiveWay;
 use super::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, CHUNK_BYTES, REPLY_BYTES_MAX};
 use super::{Shared, admit, gone, pipeline, problem};
 use crate::access::Asker;
@@ -47,10 +48,14 @@ impl KvService {
 
     /// Asks the driver.
     async fn ask(&self, asker: &Asker, request: Result<Request, Problem>) -> Result<Outcome, Status> {
-        match request {
-            Ok(request) => self.shared.door.ask(request, asker.trace).await.ok_or_else(gone),
-            Err(problem) => Ok(Outcome::Failed(problem)),
-        }
+        let mut request = match request {
+            Ok(request) => request,
+            Err(problem) => return Ok(Outcome::Failed(problem)),
+        };
+        let gives_way = self.shared.give_way.applies_to(&mut request);
+        let asked = self.shared.door.ask(request, asker.trace);
+        let outcome = if gives_way { Box::pin(GiveWay::page(asked)).await } else { asked.await };
+        outcome.ok_or_else(gone)
     }
 
     /// An outcome as it is said on the wire, however large.

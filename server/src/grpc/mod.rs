@@ -16,6 +16,7 @@ mod admit;
 mod cluster;
 mod convert;
 mod directory;
+mod give_way;
 mod keyspaces;
 mod kv;
 mod operations;
@@ -82,6 +83,7 @@ pub(crate) struct Shared {
     pub(crate) topology: watch::Receiver<Arc<TopologyReply>>,
     /// True once the node stops: open streams end.
     pub(crate) stopping: watch::Receiver<bool>,
+    pub(crate) give_way: Arc<give_way::GiveWay>,
     pub(crate) host: Arc<Host>,
     pub(crate) metrics: Arc<Metrics>,
     /// As it holds now.

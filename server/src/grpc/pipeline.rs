@@ -9,6 +9,7 @@
 //! In: requests with ids. Out: replies with the same ids. A client that does not read its replies
 //! is not read either, once its slots are taken. Absent: order.
 
+use super::give_way::GiveWay;
 use super::kv::{Answer, KvService};
 use super::{admit, sizes};
 use crate::access::Asker;
@@ -74,7 +75,16 @@ async fn read(
         let Some(PipelineRequest { id, request, traceparent }) = request else { return Ok(()) };
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
         match decode(&kv, &asker, request) {
-            Ok(request) => {
+            Ok(mut request) => {
+                if kv.shared.give_way.applies_to(&mut request) {
+                    let (door, outcomes) = (kv.shared.door.clone(), outcomes.clone());
+                    tokio::spawn(async move {
+                        if let Some(outcome) = GiveWay::page(door.ask(request, trace)).await {
+                            let _ = outcomes.send((id, outcome));
+                        }
+                    });
+                    continue;
+                }
                 let reply = ReplyTo::Pipeline { id, outcomes: outcomes.clone() };
                 kv.shared.door.put_request(request, reply, trace);
             }

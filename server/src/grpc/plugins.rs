@@ -161,7 +161,8 @@ impl Plugins for PluginsService {
         let (name, module) = (upload.name.clone(), upload.module.clone());
         let hash = blake3::hash(&module).to_string();
         let what = json!({ "plugin": name, "hash": hash });
-        let view = asker.change(what, self.one(&asker, AdminRequest::UploadPlugin { name, module })).await?;
+        let taken_in = self.one(&asker, AdminRequest::UploadPlugin { name, module });
+        let view = asker.change(what, self.shared.give_way.upload(taken_in)).await?;
         let directory = &self.shared.directory;
         Ok(Response::new(UploadReply {
             plugin: Some(self.say(&view)),
