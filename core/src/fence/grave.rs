@@ -84,7 +84,7 @@ impl Grave {
         let mut spent = if fate == Fate::Reap { state.seen() } else { DotSet::new() };
         let mut covers = state;
         if let Some(older) = older {
-            covers = with_older(covers, &fate, &older.covers);
+            covers = with_older(covers, &fate, older);
             if older.is_reaped() {
                 spent.join(&older.spent);
             }
@@ -308,12 +308,19 @@ fn rest_or_nothing(rest: KeyState) -> Sifted {
 
 /// What a new grave covers: its state, and what the older grave of the key covered.
 ///
-/// The value of a lattice is not in an outline, so an older grave adds what is dead and never a claim: of a key that is reaped,
-/// all that the older one had seen; of one whose actors retire, what deletes had removed.
-fn with_older(covers: KeyState, fate: &Fate, older: &KeyState) -> KeyState {
-    match (covers, older) {
+/// The value of a lattice is not in an outline, so an older grave adds what is dead and never a claim: what deletes had removed,
+/// and the older grave's value if the state that is reaped has removed that. The order in which graves are dug proves nothing:
+/// the question of a round may come late, and a member that does not hold the key cannot tell.
+fn with_older(covers: KeyState, fate: &Fate, grave: &Grave) -> KeyState {
+    match (covers, &grave.covers) {
         (KeyState::Lattice(covers), KeyState::Lattice(older)) => {
-            let dead = if *fate == Fate::Reap { older.seen() } else { older.removed.clone() };
+            let retirements = grave.earlier.iter().chain(&grave.retirement);
+            let left = DotSet::union(retirements.map(|retirement| &retirement.departure.leaves));
+            let is_removed = older.iter().all(|value| {
+                let short = value.claim.minus(&left);
+                value.written().within(&covers.removed) || !short.is_empty() && short.within(&covers.removed)
+            });
+            let dead = if *fate == Fate::Reap && is_removed { older.seen() } else { older.removed.clone() };
             KeyState::Lattice(covers.removing(&dead))
         }
         (mut covers, older) => {
@@ -514,6 +521,31 @@ mod tests {
         let mut grave = Grave::new(OpId(2), state.outline(), record, Fate::Reap, Some(&older), 0);
         grave.closed = true;
         assert_eq!(grave.sift(&KeyState::Lattice(old)), Sifted::Covered);
+    }
+
+    #[test]
+    fn a_reap_that_comes_late_takes_nothing_from_a_value_that_was_written_since() {
+        let stamp = Stamp { millis: 1, logical: 0 };
+        let (bytes, valid) = (Bytes::from_static, Standing::valid(1));
+        // The second row's value is the work of dead actors alone: only its seal names it afterwards.
+        for writer in [dot(3, 1), dot(2, 1)] {
+            let mut state = Fragments::default();
+            state.put(dot(1, 1), 0, stamp, bytes(b"old"), valid.clone());
+            state.delete(&state.seen(), dot(1, 2), 1, stamp, false);
+            let reaped = KeyState::Lattice(state.clone()).outline();
+            state.put(writer, 0, stamp, bytes(b"new"), valid.clone());
+            state.seal(&DotSet::single(writer, 0), dot(4, 1), 0, stamp, bytes(b"new"), valid.clone());
+            let whole = KeyState::Lattice(state);
+            let newer = grave(whole.clone(), retire());
+            let short = newer.shortened(&whole).expect("dead actors leave");
+            for closed in [false, true] {
+                let record = codec::record(&reaped);
+                let mut late = Grave::new(OpId(0), reaped.clone(), record, Fate::Reap, Some(&newer), 0);
+                late.closed = closed;
+                assert_eq!(rest(late.take(&whole)), short);
+                assert!(!late.is_gone(&short));
+            }
+        }
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Fragment {
     }
 
     /// The dots with which something was written.
-    pub(super) fn written(&self) -> Cow<'_, DotSet> {
+    pub(crate) fn written(&self) -> Cow<'_, DotSet> {
         if self.hollow.is_empty() {
             return Cow::Borrowed(&self.claim);
         }
