@@ -77,6 +77,8 @@ pub(crate) struct Keyspaces {
     bytes: usize,
     /// Modules may be held that are needed no more.
     untidy: bool,
+    /// The last write of the catalog has failed.
+    unwritten: bool,
     /// Dropped keyspaces that cannot be restored any more.
     gone: BTreeSet<KeyspaceId>,
     /// With the keys that the catalog names.
@@ -105,6 +107,7 @@ impl Keyspaces {
             promises: Promises::default(),
             bytes: 0,
             untidy: true,
+            unwritten: false,
             gone: BTreeSet::new(),
         };
         keyspaces.index();
@@ -150,9 +153,28 @@ impl Keyspaces {
         ticket: Ticket,
         is_ok: bool,
     ) {
-        if let Some(Task::Catalog(Some(waiter))) = self.tasks.remove(ticket) {
+        let Some(Task::Catalog(waiter)) = self.tasks.remove(ticket) else { return };
+        self.unwritten |= !is_ok;
+        if let Some(waiter) = waiter {
             self.promised_stored(turn, membership, waiter, is_ok);
         }
+    }
+
+    /// A catalog that storage has refused is written once more: no member sends it again, since this node knows it.
+    pub(crate) fn write_again(&mut self, turn: &mut Turn) {
+        if self.unwritten {
+            self.write_catalog(turn, None);
+        }
+    }
+
+    fn write_catalog(&mut self, turn: &mut Turn, waiter: Option<StoredFor>) {
+        self.unwritten = false;
+        let ticket = self.tasks.ticket(turn, Task::Catalog(waiter));
+        turn.effects.push(Effect::Write {
+            ticket,
+            ops: vec![self.catalog_op()],
+            durability: Durability::Sync,
+        });
     }
 
     /// Seals and opens the contexts that clients carry.
@@ -267,9 +289,7 @@ impl Keyspaces {
         self.follow_context_keys(turn.config);
         membership.follow_lost(turn, &self.catalog);
         self.forget_modules(turn);
-        let op = self.catalog_op();
-        let ticket = self.tasks.ticket(turn, Task::Catalog(waiter));
-        turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
+        self.write_catalog(turn, waiter);
         turn.effects.push(Effect::Notice(Notice::CatalogChanged));
         self.load_plugins(turn);
         self.own_catalog_changed(turn, membership);

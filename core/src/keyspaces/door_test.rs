@@ -40,6 +40,19 @@ fn an_operator_is_told_only_once_the_disk_has_answered() {
 }
 
 #[test]
+fn a_catalog_that_storage_refuses_is_written_again_until_it_is_stored() {
+    let (mut alone, mut membership, mut room, mut effects) = asked_to_create(1);
+    for (is_written, again) in [(false, 1), (false, 1), (true, 0)] {
+        let meanwhile = alone.turn(|turn, _| room.write_again(turn));
+        assert!(Alone::tickets(&meanwhile).is_empty(), "one write at a time");
+        let ticket = Alone::tickets(&effects)[0];
+        alone.turn(|turn, _| room.written(turn, &mut membership, ticket, is_written));
+        effects = alone.turn(|turn, _| room.write_again(turn));
+        assert_eq!(Alone::tickets(&effects).len(), again);
+    }
+}
+
+#[test]
 fn without_a_majority_nothing_is_written() {
     let (_, _, room, effects) = asked_to_create(3);
     assert_eq!(told(&effects), Some(Err(AdminProblem::NoMajority { reachable: 1, members: 3 })));

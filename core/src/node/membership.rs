@@ -54,6 +54,7 @@ impl Node {
             self.enter_keyspaces(now, effects, Keyspaces::forget_one);
         }
         self.enter_membership(now, effects, Membership::look_after_itself);
+        self.enter_keyspaces(now, effects, |room, turn, _| room.write_again(turn));
         self.members_are_ready(now, effects);
         let ready = self.keyspaces.ready();
         self.enter_membership(now, effects, |room, turn| room.end_period(turn, ready));
