@@ -6,8 +6,8 @@
 use super::{Check, broken};
 use merganser_core::request::Problem;
 
-/// Events beyond which a run is taken to be running in circles.
-const EVENTS_MAX: u64 = 400_000;
+/// Events beyond which a run is taken to be running in circles. The longest run known to end has 441,640 (seed 600055803).
+const EVENTS_MAX: u64 = 600_000;
 /// Events under way beyond which the nodes are taken to feed one another.
 const QUEUE_MAX: usize = 20_000;
 /// Virtual time beyond which clients are taken to be stuck.

@@ -352,7 +352,11 @@ impl World {
         let all = self.catalog.keyspaces.len();
         let knows = |process: &super::machine::Process| process.node.catalog().keyspaces.len() == all;
         let is_known = self.machines.iter().all(|machine| machine.process.as_ref().is_some_and(knows));
-        if self.history.losses.is_at_risk() && is_sound && is_known && self.is_whole() {
+        // A disk that was put back is no replica before its node has joined: the members may yet refuse it.
+        let mut put_back = self.machines.iter().filter(|machine| machine.is_rolled_back);
+        let is_judged =
+            put_back.all(|machine| machine.process.as_ref().is_some_and(|process| process.joined));
+        if self.history.losses.is_at_risk() && is_sound && is_known && is_judged && self.is_whole() {
             self.history.losses.repaired(self.now_us);
         }
         !self.history.losses.is_at_risk()
