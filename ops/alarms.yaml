@@ -72,6 +72,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} refuses links: `merganser cluster status` says of whom, and why."
           advice: "links_refused_*: a node with another secret, cluster name or release, or a stranger; links_refused_layout: other members, zones, weights or cluster.vnodes. cluster status says which nodes, and what differs"
+      - alert: MerganserChainNeedsOperator
+        expr: "merganser_chain_voters_unlisted + merganser_chain_forked > 0"
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} knows of a voter that cannot vote, or of a fork: `merganser cluster status` says which."
+          advice: "chain_voters_unlisted, chain_forked: a voter on a new disk waits for a majority of the voters, or members hold different settings; cluster status says which. Start the other voters, or see cluster recover --help"
       - alert: MerganserClockOff
         expr: "abs(merganser_clock_offset_seconds) > 0.5"
         for: 1m

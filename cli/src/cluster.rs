@@ -1,9 +1,10 @@
-//! `cluster status | topology | hints | repair | collection | hot | drain | finalize | renew-context-key`.
+//! `cluster status | topology | hints | repair | collection | hot | drain | finalize | renew-context-key | outcome | recover`.
 //!
 //! In: the cluster's own words. Out: tables. Every node is asked for itself, because one that
 //! hangs is told of by others only after a while. Absent: what changes something, which has files of its own.
 
 mod basics;
+mod chain;
 mod drain;
 mod repair_now;
 mod views;
@@ -65,6 +66,13 @@ enum Action {
         #[arg(long)]
         forget_former: bool,
     },
+    /// Whether a change of a keyspace, plugin or user was made, after an uncertain answer.
+    Outcome {
+        /// As the uncertain answer named it.
+        change: String,
+    },
+    /// Make changes possible again when most voters have lost their disks for good. Reads and writes never need this.
+    Recover(chain::RecoverArgs),
     /// The members of the ring; with a key, who holds it.
     Topology {
         /// Whose primaries to show.
@@ -82,13 +90,20 @@ enum Action {
 pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> Result<Exit> {
     let is_view = !matches!(
         args.action,
-        Action::Drain(_) | Action::Finalize | Action::RenewContextKey { .. } | Action::Repair { now: true }
+        Action::Drain(_)
+            | Action::Finalize
+            | Action::Outcome { .. }
+            | Action::Recover(_)
+            | Action::RenewContextKey { .. }
+            | Action::Repair { now: true }
     );
     if args.watch.every.is_some() && !is_view {
         return Err(Failure::usage("this is no view to watch", "leave --watch out").into());
     }
     match &args.action {
         Action::Drain(args) => drain::run(args, global, output).await,
+        Action::Outcome { change } => chain::outcome(change, global, output).await,
+        Action::Recover(args) => chain::recover(args, global, output).await,
         Action::Finalize => basics::finalize(global, output).await,
         Action::RenewContextKey { forget_former } => {
             basics::renew_context_key(*forget_former, global, output).await
@@ -105,7 +120,11 @@ async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
         Action::Repair { .. } => views::repair(global, output).await,
         Action::Collection => views::collection(global, output).await,
         Action::Hot => views::hot(global, output).await,
-        Action::Drain(_) | Action::Finalize | Action::RenewContextKey { .. } => {
+        Action::Drain(_)
+        | Action::Finalize
+        | Action::Outcome { .. }
+        | Action::Recover(_)
+        | Action::RenewContextKey { .. } => {
             unreachable!("`run` has done what is no view")
         }
         Action::Topology { key, key_hex, keyspace } => {
@@ -155,6 +174,9 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
     });
     let header = ["NODE", "CLIENTS", "ZONE", "SHARE", "STATE", "REACHED BY", "CLOCK", "UP FOR", "VERSION"];
     let mut text = format!("cluster {}\n{}", first.cluster, table(&header, rows));
+    if let Some(chain) = &first.chain {
+        text += &format!("\n{}", chain::text(chain));
+    }
     let insecure = heard.iter().filter(|(_, own)| own.as_ref().is_ok_and(|own| own.insecure));
     let insecure: Vec<&str> = insecure.map(|(node, _)| node.name.as_str()).collect();
     if !insecure.is_empty() {
@@ -269,7 +291,7 @@ fn status_json(first: &StatusReply, heard: &[Heard]) -> Value {
         };
         value
     };
-    json!({ "cluster": first.cluster, "nodes": heard.iter().map(node).collect::<Vec<_>>() })
+    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(chain::to_json), "nodes": heard.iter().map(node).collect::<Vec<_>>() })
 }
 
 fn peer_json(node: &NodeStatus) -> Value {

@@ -128,7 +128,7 @@ fn exit_of(error: &Error) -> Exit {
     match error {
         Error::NotFound { .. } => Exit::NotFound,
         Error::Unresolved { .. } => Exit::Siblings,
-        Error::Uncertain(_) => Exit::Uncertain,
+        Error::Uncertain(_) | Error::UncertainChange { .. } => Exit::Uncertain,
         Error::Changed { .. } => Exit::Changed,
         _ => Exit::Error,
     }
@@ -137,7 +137,10 @@ fn exit_of(error: &Error) -> Exit {
 fn facts(error: &Error) -> Value {
     match error {
         Error::Unavailable { node, sent, .. } => json!({ "node": node, "sent": sent }),
-        Error::NotEnoughReplicas { needed, reachable } => json!({ "needed": needed, "reachable": reachable }),
+        Error::UncertainChange { change } => json!({ "change": change }),
+        Error::NotEnoughReplicas { needed, reachable } | Error::NoMajority { needed, reachable } => {
+            json!({ "needed": needed, "reachable": reachable })
+        }
         Error::Uncertain(write) => json!({
             "dot": write.dot.map(|dot| dot.to_string()),
             "request_id": write.request_id().map(|id| crate::output::hex(&id.0)),

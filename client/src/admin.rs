@@ -293,6 +293,24 @@ impl Admin {
         .await
     }
 
+    /// Whether a change holds that was answered [`Error::UncertainChange`]. The answer is final.
+    pub async fn change_holds(&self, change: &str) -> Result<bool, Error> {
+        let request = v1::GetChangeRequest { change: change.into() };
+        let reply = self.ask_long(Repeat::Read, request, |link, request| async move {
+            cluster(&link).get_change(request).await
+        });
+        Ok(reply.await?.holds)
+    }
+
+    /// Lets operators change things again when most voters have lost their disks. `lost`: members that are stopped for good.
+    pub async fn recover(&self, lost: Vec<String>) -> Result<v1::Chain, Error> {
+        let request = v1::RecoverRequest { lost };
+        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+            cluster(&link).recover(request).await
+        });
+        of_reply(reply.await?.chain)
+    }
+
     /// What the node at `address` keeps for others.
     pub async fn hints_of(&self, address: &str) -> Result<v1::HintsReply, Error> {
         self.ask_one(address, |mut node| async move { node.hints(v1::HintsRequest {}).await }).await

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 /// Where the server puts its `Problem`s.
 const PROBLEM_TYPE: &str = "merganser.v1.Problem";
 
-/// Why a request failed. [`Error::Uncertain`] alone leaves open whether something was written.
+/// Why a request failed. Only [`Error::Uncertain`] and [`Error::UncertainChange`] leave open whether something was written.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
@@ -36,6 +36,18 @@ pub enum Error {
     },
     /// The write may or may not become visible.
     Uncertain(Box<Uncertain>),
+    /// Nothing was changed: an operator's change needs a majority of the voters.
+    NoMajority {
+        /// A majority; all, for the first change of a cluster.
+        needed: u32,
+        /// Voters that agreed, or could have.
+        reachable: u32,
+    },
+    /// An operator's change may or may not be made.
+    UncertainChange {
+        /// For [`crate::Admin::change_holds`].
+        change: String,
+    },
     /// The key has too many siblings, or too many bytes in them, for a put that does not replace enough of them.
     SiblingLimit {
         /// How many it has.
@@ -228,7 +240,8 @@ impl Error {
         match self {
             Error::Unavailable { .. } => "unavailable",
             Error::NotEnoughReplicas { .. } => "not_enough_replicas",
-            Error::Uncertain(_) => "uncertain",
+            Error::NoMajority { .. } => "no_majority",
+            Error::Uncertain(_) | Error::UncertainChange { .. } => "uncertain",
             Error::SiblingLimit { .. } => "sibling_limit",
             Error::OperandLimit { .. } => "operand_limit",
             Error::Changed { .. } => "changed",
@@ -264,6 +277,10 @@ impl Error {
             Error::NotEnoughReplicas { needed, reachable } => {
                 format!("{needed} replicas are needed and {reachable} can be reached; nothing was changed")
             }
+            Error::NoMajority { needed, reachable } => {
+                format!("nothing was changed: {needed} voters must agree, and {reachable} can")
+            }
+            Error::UncertainChange { change } => format!("the change {change} may or may not be made"),
             Error::Uncertain(write) => {
                 let dot = write.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
                 let (acks, needed) = (write.replicas.len(), write.needed);
@@ -360,6 +377,12 @@ impl Error {
                 "check that a node runs at that address and whether it speaks TLS, or name others"
             }
             Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or ask for a smaller quorum",
+            Error::NoMajority { .. } => {
+                "keys are read and written as before; start the other voters, or if they are gone for good see `merganser cluster recover --help`"
+            }
+            Error::UncertainChange { .. } => {
+                "`merganser cluster outcome CHANGE` says which, once most voters are there"
+            }
             Error::Uncertain(_) => {
                 "look its outcome up, or retry the same write: a node that knows of it does not do it again"
             }
@@ -448,6 +471,10 @@ impl Error {
     pub(crate) fn from_problem(problem: v1::Problem) -> Error {
         let Some(detail) = problem.detail else { return from_code(problem.code, problem.message) };
         match detail {
+            Detail::NotEnoughReplicas(d) if d.of_voters => {
+                Error::NoMajority { needed: d.needed, reachable: d.reachable }
+            }
+            Detail::Uncertain(d) if !d.change.is_empty() => Error::UncertainChange { change: d.change },
             Detail::NotEnoughReplicas(d) => {
                 Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable }
             }

@@ -38,7 +38,11 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
         (
             problem(
                 Code::Unavailable,
-                Detail::NotEnoughReplicas(v1::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 }),
+                Detail::NotEnoughReplicas(v1::NotEnoughReplicas {
+                    needed: 2,
+                    reachable: 1,
+                    ..Default::default()
+                }),
             ),
             "not_enough_replicas",
             "2 replicas are needed and 1 can be reached; nothing was changed",
@@ -47,6 +51,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             problem(
                 Code::DeadlineExceeded,
                 Detail::Uncertain(v1::Uncertain {
+                    change: String::new(),
                     dot: Some(wire_dot),
                     acks: Some(acks),
                     ..Default::default()

@@ -75,6 +75,7 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
         Error::NotServing { .. } if first_round => (other, Duration::ZERO),
         Error::Unavailable { .. }
         | Error::NotEnoughReplicas { .. }
+        | Error::NoMajority { .. }
         | Error::NotServing { .. }
         | Error::Late => (other, pause),
         Error::Uncertain(_) => (standing.candidate, pause),
@@ -89,8 +90,8 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
 /// True where another attempt may end otherwise.
 pub(crate) fn is_curable(error: &Error) -> bool {
     use Error::{
-        ClockSkew, DiskFull, KeyTooHot, Late, NotEnoughReplicas, NotServing, Overloaded, Unavailable,
-        Uncertain,
+        ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded,
+        Unavailable, Uncertain,
     };
     is_internal(error)
         || matches!(
@@ -98,6 +99,7 @@ pub(crate) fn is_curable(error: &Error) -> bool {
             Unavailable { .. }
                 | Late
                 | NotEnoughReplicas { .. }
+                | NoMajority { .. }
                 | NotServing { .. }
                 | Uncertain(_)
                 | Overloaded { .. }

@@ -26,7 +26,7 @@ fn uncertain() -> Answer {
 }
 
 fn few() -> Answer {
-    let detail = v1::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 };
+    let detail = v1::NotEnoughReplicas { needed: 2, reachable: 1, ..Default::default() };
     Answer::Problem(Code::Unavailable, Detail::NotEnoughReplicas(detail))
 }
 

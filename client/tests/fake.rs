@@ -119,6 +119,7 @@ impl Node {
     }
 
     /// Notes the request; answers by the script.
+    #[expect(clippy::result_large_err, reason = "the error is a line of the script, and no path is hot")]
     fn answer(&self, asked: Asked) -> Result<Outcome, Answer> {
         let until = match &asked {
             Asked::Put(put) => put.until,
@@ -410,6 +411,17 @@ impl cluster_server::Cluster for Node {
     }
 
     async fn finalize(&self, _: Request<v1::FinalizeRequest>) -> Result<Response<v1::FinalizeReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn get_change(
+        &self,
+        _: Request<v1::GetChangeRequest>,
+    ) -> Result<Response<v1::GetChangeReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn recover(&self, _: Request<v1::RecoverRequest>) -> Result<Response<v1::RecoverReply>, Status> {
         Ok(Response::new(Default::default()))
     }
 

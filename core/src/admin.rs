@@ -7,6 +7,7 @@ use crate::catalog::{
     Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings, Token,
 };
 use crate::id::NodeId;
+use crate::layout::{ChangeId, Head};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -85,6 +86,16 @@ pub enum AdminRequest {
     ListPrincipals,
     /// No node will go back to an earlier release: what is kept may be in words that it does not read.
     Finalize,
+    /// Begins a generation of the chain without the majority of its voters.
+    Recover {
+        /// Names of the members whose disks never come back.
+        lost: Vec<String>,
+    },
+    /// Says for good what became of an uncertain change.
+    GetOutcome {
+        /// As [`AdminProblem::Uncertain`] named it.
+        change: ChangeId,
+    },
     /// Seal contexts with a new key.
     RenewContextKey {
         /// What the former one sealed opens no more: whoever has it reads again.
@@ -135,8 +146,28 @@ pub enum AdminReply {
     Principals(PrincipalsView),
     /// What holds for the cluster as a whole after a change.
     Basics(BasicsView),
+    /// The chain after a recovery.
+    Chain(ChainView),
+    /// What became of an uncertain change.
+    Outcome {
+        /// False: the change never will.
+        holds: bool,
+    },
     /// Nothing was done.
     Failed(AdminProblem),
+}
+
+/// The chain of documents, as one node knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ChainView {
+    /// The latest document.
+    pub head: Head,
+    /// A majority of them chooses the next one.
+    pub voters: Vec<NodeId>,
+    /// Voters whose present disk the document does not list. Their votes do not count yet.
+    pub unlisted: Vec<NodeId>,
+    /// Members that have another document of one version.
+    pub forked: Vec<NodeId>,
 }
 
 /// A keyspace and who is ready for it.
@@ -233,24 +264,23 @@ pub enum AdminProblem {
         revision: Option<Revision>,
     },
     /// Too few members could agree; nothing was done.
-    #[error("{reachable} of {members} nodes agreed in time; what operators change needs a majority")]
-    NoMajority {
-        /// Members that agreed, this node included.
-        reachable: u32,
-        /// Members that there are.
-        members: u32,
-    },
-    /// The change may or may not hold.
     #[error(
-        "{stored} of {members} nodes are known to have the change of {name:?}; it may hold or not: look again"
+        "{needed} voters must agree, and {reachable} can; nothing was changed, and keys are read and written as before. \
+         Start the other voters; if they are gone for good, see `merganser cluster recover --help`"
+    )]
+    NoMajority {
+        /// Voters that agreed, or could have.
+        reachable: u32,
+        /// A majority; all, for the first change of a cluster.
+        needed: u32,
+    },
+    /// The change was offered to the voters, and too few have answered since.
+    #[error(
+        "the change may hold or not; `merganser cluster outcome {change}` says which, once most voters are there"
     )]
     Uncertain {
-        /// Of what.
-        name: String,
-        /// Members that are known to have it.
-        stored: u32,
-        /// Members that there are.
-        members: u32,
+        /// For [`AdminRequest::GetOutcome`].
+        change: ChangeId,
     },
     /// The cluster has as much of this as it may.
     #[error("{what}: the limit is {limit}; {}", what_to_remove(unused))]

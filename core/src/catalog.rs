@@ -1,17 +1,14 @@
-//! The catalog: keyspaces with their policies, plugins, principals with their rights, and what holds for all. No leader: a document that joins.
+//! The catalog: keyspaces with their policies, plugins, principals with their rights, and what holds for all.
 //!
-//! Every entry carries a revision (counter, stamp, node); of two revisions of one entry the higher wins,
-//! on every node alike, and removal is a revision too. A plugin's name is an entry that points to the hash
-//! of its bytes: several names may point to one hash. In: an operator's changes, catalogs of
-//! peers. Out: the settings by which keys are read and written. Absent: modules' bytes, which
-//! travel on their own; the bytes of the document itself (`codec`); who agreed to a change (`keyspaces`).
+//! The catalog is a part of each document of the chain (`layout`). A decree holds a catalog of only the entries that change. A
+//! plugin's name is an entry that points to the hash of its bytes: several names may point to one hash. In: the entries of decrees. Out: the
+//! settings by which keys are read and written. Absent: modules' bytes, which travel on their own; who agreed to a change (`keyspaces`).
 
 mod basics;
 mod change;
 pub(crate) mod codec;
 mod context_keys;
 mod dropped;
-mod lost;
 mod principal;
 mod revision;
 mod settings;
@@ -19,7 +16,6 @@ mod settings;
 pub use basics::{Basics, CONTEXT_KEYS_MAX, ContextKey, Protocol};
 pub use change::Change;
 pub use dropped::{DROPPED_MAX, Dropped};
-pub use lost::Lost;
 pub use principal::{
     ANYONE, FIRST_OPERATOR, GRANTS_MAX, Grant, MissingRight, NoGrant, PRINCIPALS_MAX, Principal, Principals,
     Right, Scope, TOKENS_MAX, Token, TokenHash,
@@ -30,7 +26,7 @@ pub use settings::{
     SIBLINGS_MAX_DEFAULT, Settings, TTL_MS_MAX, WRITE_BACK_DELAY_MS_DEFAULT, WRITE_BACK_DELAY_MS_MAX,
 };
 
-use crate::id::{KeyspaceId, PluginHash};
+use crate::id::{DiskId, KeyspaceId, NodeId, PluginHash};
 use crate::plugin::World;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -38,7 +34,7 @@ use codec::{put_keyspace, put_plugin, put_principals, read_keyspace, read_plugin
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most keyspaces of a cluster.
-pub const KEYSPACES_MAX: usize = 4_096;
+pub const KEYSPACES_MAX: usize = 16_384;
 /// Most modules that are pushed and not removed.
 pub const PLUGINS_MAX: usize = 1_000;
 /// What they may weigh together: every node keeps them on its disk and in its memory, and what they compile to besides.
@@ -114,7 +110,7 @@ pub struct PluginEntry {
     pub revision: Revision,
 }
 
-/// Equal for equal catalogs.
+/// Names a document of the chain, and with it a catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CatalogDigest(pub [u8; 16]);
 
@@ -127,7 +123,15 @@ impl CatalogDigest {
     }
 }
 
-/// The document. Built-in plugins are not in it.
+/// The disk that a catalog from before the chain names as lost, with the counter of that revision.
+#[derive(Clone, Copy)]
+pub(crate) struct Lost {
+    pub(crate) counter: u64,
+    pub(crate) node: NodeId,
+    pub(crate) disk: DiskId,
+}
+
+/// All that operators have set. Built-in plugins are not in it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     /// By name.
@@ -138,8 +142,6 @@ pub struct Catalog {
     pub principals: Option<Principals>,
     /// What holds for the cluster as a whole. None: it was not finalized.
     pub basics: Option<Basics>,
-    /// The disk that was lost last. None: none ever was.
-    pub lost: Option<Lost>,
     /// By name, what was dropped last under it.
     pub dropped: BTreeMap<String, Dropped>,
 }
@@ -156,17 +158,17 @@ impl PluginEntry {
 }
 
 impl Catalog {
-    /// Takes in all newer revisions; whether there were any.
-    pub fn join(&mut self, other: &Catalog) -> bool {
-        let keyspaces = take_newer(&mut self.keyspaces, &other.keyspaces, |entry| entry.revision);
-        let plugins = take_newer(&mut self.plugins, &other.plugins, |entry| entry.revision);
-        let principals =
-            take_later(&mut self.principals, &other.principals, |principals| principals.revision);
-        let basics = take_later(&mut self.basics, &other.basics, |basics| basics.revision);
-        let lost = take_later(&mut self.lost, &other.lost, Lost::order);
-        let dropped = take_newer(&mut self.dropped, &other.dropped, |dropped| dropped.revision);
-        self.take_out_dropped();
-        keyspaces || plugins || principals || basics || lost || dropped
+    /// Adds or replaces these entries. A name that they drop and do not create again has no keyspace afterwards.
+    pub(crate) fn apply(&mut self, entries: &Catalog) {
+        let Catalog { keyspaces, plugins, principals, basics, dropped } = entries.clone();
+        for name in dropped.keys() {
+            self.keyspaces.remove(name);
+        }
+        self.keyspaces.extend(keyspaces);
+        self.plugins.extend(plugins);
+        self.dropped.extend(dropped);
+        self.principals = principals.or(self.principals.take());
+        self.basics = basics.or(self.basics.take());
     }
 
     /// The highest counter of its revisions.
@@ -175,9 +177,8 @@ impl Catalog {
         let plugins = self.plugins.values().map(|entry| entry.revision);
         let principals = self.principals.iter().map(|principals| principals.revision);
         let basics = self.basics.iter().map(|basics| basics.revision);
-        let lost = self.lost.iter().map(|lost| lost.revision);
         let dropped = self.dropped.values().map(|dropped| dropped.revision);
-        let all = keyspaces.chain(plugins).chain(principals).chain(basics).chain(lost).chain(dropped);
+        let all = keyspaces.chain(plugins).chain(principals).chain(basics).chain(dropped);
         all.map(|revision| revision.counter).max().unwrap_or(0)
     }
 
@@ -225,29 +226,16 @@ impl Catalog {
         self.live_plugins().map(|plugin| (plugin.hash, plugin.size_bytes)).collect()
     }
 
-    /// See [`CatalogDigest`].
-    pub fn digest(&self) -> CatalogDigest {
-        CatalogDigest::of(&self.encode())
-    }
-
-    /// Its bytes, for the disk.
-    pub fn encode(&self) -> Bytes {
-        let mut buffer = BytesMut::new();
-        self.put(&mut buffer);
-        buffer.freeze()
-    }
-
-    /// The catalog of these bytes.
-    pub fn decode(bytes: Bytes) -> Result<Catalog, Malformed> {
+    /// The catalog that a build from before the chain has stored, and the disk that it names as lost.
+    pub(crate) fn decode_unchained(bytes: Bytes) -> Result<(Catalog, Option<Lost>), Malformed> {
         let mut reader = Reader::new(bytes);
-        let catalog = Catalog::read(&mut reader)?;
+        let read = Catalog::read_with_lost(&mut reader)?;
         reader.end("catalog")?;
-        Ok(catalog)
+        Ok(read)
     }
 
     pub(crate) fn put(&self, b: &mut BytesMut) {
-        let parts =
-            [self.principals.is_some(), self.basics.is_some(), self.lost.is_some(), self.has_dropped()];
+        let parts = [self.principals.is_some(), self.basics.is_some(), false, self.has_dropped()];
         let is_oldest = parts == [false; 4];
         b.put_u8(if is_oldest { FORMAT_OLDEST } else { FORMAT });
         b.varint(self.keyspaces.len() as u64);
@@ -264,9 +252,6 @@ impl Catalog {
         if let Some(basics) = &self.basics {
             basics.put(b);
         }
-        if let Some(lost) = &self.lost {
-            lost.put(b);
-        }
         if parts[3] {
             self.put_dropped(b);
         }
@@ -274,11 +259,15 @@ impl Catalog {
 
     /// Nothing of it shares the memory of what it is read from.
     pub(crate) fn read(r: &mut Reader) -> Result<Catalog, Malformed> {
+        Catalog::read_with_lost(r).map(|(catalog, _)| catalog)
+    }
+
+    fn read_with_lost(r: &mut Reader) -> Result<(Catalog, Option<Lost>), Malformed> {
         let format = r.u8("catalog format")?;
         if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
             return Err(Malformed("catalog format, which is that of a later release"));
         }
-        let mut catalog = Catalog::default();
+        let (mut catalog, mut lost) = (Catalog::default(), None);
         for _ in 0..bounded(r.count(16, "keyspaces")?, 2 * KEYSPACES_MAX, "keyspaces")? {
             let entry = read_keyspace(r)?;
             catalog.keyspaces.insert(entry.name.clone(), entry);
@@ -294,38 +283,17 @@ impl Catalog {
             }
             catalog.principals = if parts & 1 != 0 { Some(read_principals(r)?) } else { None };
             catalog.basics = if parts & 2 != 0 { Some(Basics::read(r)?) } else { None };
-            catalog.lost = if parts & 4 != 0 { Some(Lost::read(r)?) } else { None };
+            if parts & 4 != 0 {
+                let counter = codec::read_revision(r)?.counter;
+                let (node, disk) = (NodeId(r.u64("lost node")?), DiskId(r.u64("lost disk")?));
+                lost = (r.u8("agreed")? == 1).then_some(Lost { counter, node, disk });
+            }
             if parts & 8 != 0 {
                 catalog.read_dropped(r)?;
             }
         }
-        Ok(catalog)
+        Ok((catalog, lost))
     }
-}
-
-/// Of each entry the later revision stays; whether any was taken.
-fn take_newer<K: Ord + Clone, E: Clone>(
-    mine: &mut BTreeMap<K, E>,
-    theirs: &BTreeMap<K, E>,
-    revision: fn(&E) -> Revision,
-) -> bool {
-    let mut taken = false;
-    for (key, entry) in theirs {
-        if mine.get(key).is_none_or(|mine| revision(mine) < revision(entry)) {
-            mine.insert(key.clone(), entry.clone());
-            taken = true;
-        }
-    }
-    taken
-}
-
-/// The later revision of something that there is once stays; whether it was taken.
-fn take_later<E: Clone, O: Ord>(mine: &mut Option<E>, theirs: &Option<E>, order: fn(&E) -> O) -> bool {
-    let is_later = mine.as_ref().map(order) < theirs.as_ref().map(order);
-    if is_later {
-        mine.clone_from(theirs);
-    }
-    is_later
 }
 
 fn bounded(count: usize, most: usize, what: &'static str) -> Result<usize, Malformed> {

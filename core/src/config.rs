@@ -22,7 +22,7 @@ pub struct Member {
 pub struct Config {
     /// This node; one of the members.
     pub node: NodeId,
-    /// All members, this one included.
+    /// All members, this one included. A node replaces them by those of its document.
     pub members: Vec<Member>,
     /// The cluster's name.
     pub cluster: String,
@@ -138,11 +138,6 @@ impl Config {
             #[cfg(feature = "mutants")]
             mutant: None,
         }
-    }
-
-    /// How many members are more than half of all.
-    pub(crate) fn majority(&self) -> usize {
-        self.members.len() / 2 + 1
     }
 
     pub(crate) fn is_member(&self, node: NodeId) -> bool {

@@ -363,6 +363,14 @@ pub enum Notice {
     },
     /// The catalog has changed.
     CatalogChanged,
+    /// A member has another document of one version than this node: a voter's disk was put back to before its vote. Neither side takes
+    /// the other's changes until an operator recovers the chain.
+    Forked {
+        /// Which member.
+        node: NodeId,
+        /// The two differ at this version, and perhaps before.
+        version: u64,
+    },
     /// This node has booted and serves from now on.
     Joined {
         /// A member knew it, and found nothing wrong with its disk.

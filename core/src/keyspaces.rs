@@ -1,53 +1,57 @@
-//! The catalog at work: settings by name and id, operators' changes, and modules on their way.
+//! The chain at work: the latest document, operators' changes, and modules on their way.
 //!
 //! ```text
-//!   operator ─▶ wish ─▶ a majority promises ─▶ a majority stores ─▶ they say: same digest, module compiled ─▶ reply
-//!   gossip   ─▶ digests differ ─▶ push ─▶ join; missing modules are fetched
+//!   operator ─▶ wish ─▶ the voters choose a decree ─▶ members say: stored, module compiled ─▶ reply
+//!   gossip   ─▶ digests differ ─▶ the member that is behind gets what it lacks; missing modules are fetched
 //! ```
 //!
-//! The room stands on the membership: it asks who is there, and has the membership say what the catalog comes to.
+//! The room stands on the membership: it asks who is there, and has the membership say which document is durable here.
 //!
-//! In: admin requests (`operators`), what they come to (`wish`), members' agreement (`proposal` here, `promise` there), peers' catalogs
-//! and modules (`modules`). Out: catalog writes, module loads, replies that say which nodes are ready. Absent: what a policy does.
+//! In: admin requests (`operators`), what they come to (`wish`), votes (`proposal` asks, `voting` answers), chosen documents (`learn`),
+//! modules (`modules`). Out: settings by name and id, the ring, replies that say which nodes are ready. Absent: what a policy does.
 
 use crate::admin::AdminProblem;
-use crate::catalog::{Catalog, CatalogDigest, KeyspaceEntry, PluginEntry};
+use crate::catalog::{Catalog, KeyspaceEntry, PluginEntry};
 use crate::config::Config;
-use crate::event::{Durability, Effect, Notice, Record, ScanPage, StorageFailure, WriteOp};
-use crate::id::{KeyspaceId, NodeId, OpId, PluginHash, Ticket};
+use crate::event::{Record, ScanPage, StorageFailure, WriteOp};
+use crate::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
+use crate::layout::{Document, Layout, Ledger};
 use crate::membership::Membership;
-use crate::message::Message;
 use crate::plugin::World;
-use crate::storage_key;
+use crate::ring::Ring;
 use crate::turn::{self, Owner, Tasks, Turn};
 use crate::version::Sealer;
-use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 mod basics;
 mod dropping;
 mod held;
+mod learn;
 mod lost;
 mod modules;
 mod operators;
 mod principals;
-mod promise;
 mod proposal;
+mod voters;
+mod voting;
 mod wish;
 
 use modules::{Loading, module_op};
 use operators::WaitingOperator;
-use promise::{Promises, StoredFor};
-use proposal::Proposal;
+use proposal::Proposals;
+use voting::Voting;
+use wish::Wish;
 
+/// A voter ends an accepted decree itself if nobody has asked it for so long.
+const ORPHANED_MS: u64 = 1_000;
 /// Shortest beginning of a hash that is taken for it.
 const SHORT_HASH_MIN: usize = 6;
 
 /// What an answer of storage is for.
 enum Task {
-    /// The catalog, and who was promised its newest entries.
-    Catalog(Option<StoredFor>),
+    /// The document and the votes.
+    Ledger,
     /// A module's bytes.
     Module(PluginHash),
     /// Modules on the disk, of which some may be needed no more.
@@ -60,8 +64,8 @@ impl turn::Task for Task {
 
 /// The catalog, and who is ready for it.
 pub(crate) struct Keyspaces {
-    catalog: Catalog,
-    digest: CatalogDigest,
+    ledger: Ledger,
+    ring: Ring,
     by_name: BTreeMap<String, Arc<KeyspaceEntry>>,
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
     built_in: Vec<PluginEntry>,
@@ -69,16 +73,12 @@ pub(crate) struct Keyspaces {
     ready: BTreeSet<PluginHash>,
     loading: BTreeMap<PluginHash, Loading>,
     waits: Vec<WaitingOperator>,
-    /// Changes that this node carries to the members.
-    proposals: BTreeMap<OpId, Proposal>,
-    /// What this node has promised to whom.
-    promises: Promises,
-    /// Of the document.
-    bytes: usize,
+    proposals: Proposals,
+    voting: Voting,
+    /// Members that have another document of a version than this node has, and when each was last told so.
+    forked: BTreeMap<NodeId, Millis>,
     /// Modules may be held that are needed no more.
     untidy: bool,
-    /// The last write of the catalog has failed.
-    unwritten: bool,
     /// Dropped keyspaces that cannot be restored any more.
     gone: BTreeSet<KeyspaceId>,
     /// With the keys that the catalog names.
@@ -87,12 +87,12 @@ pub(crate) struct Keyspaces {
 }
 
 impl Keyspaces {
-    pub(crate) fn new(catalog: Catalog, config: &Config) -> Keyspaces {
+    pub(crate) fn new(ledger: Ledger, config: &Config) -> Keyspaces {
+        let Document { head, layout, catalog, .. } = ledger.document();
         let mut keyspaces = Keyspaces {
-            digest: catalog.digest(),
+            ring: layout.ring(),
             sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
             tasks: Tasks::default(),
-            catalog,
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
             ready: match config.built_in_compiled {
@@ -103,14 +103,14 @@ impl Keyspaces {
             built_in_compiled: config.built_in_compiled,
             loading: BTreeMap::new(),
             waits: Vec::new(),
-            proposals: BTreeMap::new(),
-            promises: Promises::default(),
-            bytes: 0,
+            proposals: Proposals::default(),
+            voting: Voting::new(*head),
+            forked: BTreeMap::new(),
             untidy: true,
-            unwritten: false,
-            gone: BTreeSet::new(),
+            gone: catalog.gone(),
+            ledger,
         };
-        keyspaces.index();
+        keyspaces.index_all();
         keyspaces
     }
 
@@ -153,28 +153,37 @@ impl Keyspaces {
         ticket: Ticket,
         is_ok: bool,
     ) {
-        let Some(Task::Catalog(waiter)) = self.tasks.remove(ticket) else { return };
-        self.unwritten |= !is_ok;
-        if let Some(waiter) = waiter {
-            self.promised_stored(turn, membership, waiter, is_ok);
+        if let Some(Task::Ledger) = self.tasks.remove(ticket) {
+            self.ledger_written(turn, membership, is_ok);
         }
     }
 
-    /// A catalog that storage has refused is written once more: no member sends it again, since this node knows it.
-    pub(crate) fn write_again(&mut self, turn: &mut Turn) {
-        if self.unwritten {
-            self.write_catalog(turn, None);
+    /// Once in each period of gossip. `may_forget`: this node hears a majority of the members.
+    pub(crate) fn period(&mut self, turn: &mut Turn, membership: &mut Membership, may_forget: bool) {
+        let document = self.ledger.document();
+        self.forked.retain(|node, _| membership.catalog_of(*node) != Some(document.head.digest));
+        self.follow_identity(membership);
+        self.write_ledger(turn, membership);
+        self.look_at_proposals(turn, membership);
+        if let Some(wish) = self.own_wish(turn, membership, may_forget) {
+            self.propose(turn, membership, None, wish);
         }
     }
 
-    fn write_catalog(&mut self, turn: &mut Turn, waiter: Option<StoredFor>) {
-        self.unwritten = false;
-        let ticket = self.tasks.ticket(turn, Task::Catalog(waiter));
-        turn.effects.push(Effect::Write {
-            ticket,
-            ops: vec![self.catalog_op()],
-            durability: Durability::Sync,
-        });
+    /// What no operator has to ask for.
+    fn own_wish(&self, turn: &Turn, membership: &Membership, may_forget: bool) -> Option<Wish> {
+        let idle_ms = self.proposals.idle_ms(membership).filter(|_| membership.is_judged(turn.config))?;
+        if let Some(decree) = self.ledger.accepted() {
+            // The decree's proposer may be gone.
+            return (idle_ms >= ORPHANED_MS).then(|| Wish::Decide(decree.id()));
+        }
+        let admission = self.admission(turn.config, membership);
+        if admission.is_some() || !membership.comes_first() {
+            return admission;
+        }
+        let at = membership.wall_time(turn.now);
+        let expiry = self.expired(at).next().map(|_| Wish::Expire { at });
+        expiry.or_else(|| self.forgetting(turn.config, membership).filter(|_| may_forget))
     }
 
     /// Seals and opens the contexts that clients carry.
@@ -182,21 +191,45 @@ impl Keyspaces {
         &self.sealer
     }
 
-    fn index(&mut self) {
-        let bytes = self.catalog.encode();
-        self.bytes = bytes.len();
-        self.digest = CatalogDigest::of(&bytes);
+    fn index_all(&mut self) {
+        let names: Vec<String> = self.catalog().keyspaces.keys().cloned().collect();
         self.by_name.clear();
         self.by_id.clear();
-        for entry in self.catalog.keyspaces.values() {
-            let entry = Arc::new(entry.clone());
-            self.by_name.insert(entry.name.clone(), entry.clone());
-            self.by_id.insert(entry.id, entry);
+        self.index(names.iter());
+    }
+
+    /// The keyspaces of these names have changed.
+    fn index<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
+        for name in names {
+            if let Some(former) = self.by_name.remove(name) {
+                self.by_id.remove(&former.id);
+            }
+            if let Some(entry) = self.catalog().keyspaces.get(name).cloned().map(Arc::new) {
+                self.by_name.insert(name.clone(), entry.clone());
+                self.by_id.insert(entry.id, entry);
+            }
         }
     }
 
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    pub(crate) fn document(&self) -> &Document {
+        self.ledger.document()
+    }
+
     pub(crate) fn catalog(&self) -> &Catalog {
-        &self.catalog
+        &self.document().catalog
+    }
+
+    fn layout(&self) -> &Layout {
+        &self.document().layout
+    }
+
+    /// Who holds which keys, by the document.
+    pub(crate) fn ring(&self) -> &Ring {
+        &self.ring
     }
 
     /// Plugins that this node holds, compiled, and that are of use.
@@ -224,14 +257,14 @@ impl Keyspaces {
 
     /// Names that are not removed, built-in ones first.
     fn plugins(&self) -> impl Iterator<Item = &PluginEntry> {
-        self.built_in.iter().chain(self.catalog.live_plugins())
+        self.built_in.iter().chain(self.catalog().live_plugins())
     }
 
     /// A plugin by the whole of its hash in hex, by the name under which it was pushed last, or by the beginning of
     /// its hash. More than one: `plugin` is the beginning of several hashes.
     fn plugins_of(&self, plugin: &str) -> Vec<&PluginEntry> {
         let latest = |of: &dyn Fn(&PluginEntry) -> bool| {
-            self.plugins().filter(|entry| of(entry)).max_by_key(|entry| entry.revision)
+            self.plugins().filter(|entry| of(entry)).max_by_key(|entry| entry.revision.counter)
         };
         let whole = latest(&|entry| entry.hash.to_string() == plugin);
         if let Some(entry) = whole.or_else(|| latest(&|entry| entry.name == plugin)) {
@@ -243,7 +276,7 @@ impl Keyspaces {
         let mut by_hash: BTreeMap<PluginHash, &PluginEntry> = BTreeMap::new();
         for entry in self.plugins().filter(|entry| entry.hash.to_string().starts_with(plugin)) {
             let known = by_hash.entry(entry.hash).or_insert(entry);
-            if known.revision < entry.revision {
+            if known.revision.counter < entry.revision.counter {
                 *known = entry;
             }
         }
@@ -266,44 +299,31 @@ impl Keyspaces {
 
     /// A module that some name points to.
     fn plugin_of_hash(&self, hash: PluginHash) -> Option<&PluginEntry> {
-        self.plugins().filter(|entry| entry.hash == hash).max_by_key(|entry| entry.revision)
+        self.plugins().filter(|entry| entry.hash == hash).max_by_key(|entry| entry.revision.counter)
     }
 
     /// The contract of a module, also of one whose names were all removed.
     pub(crate) fn world_of(&self, hash: PluginHash) -> Option<World> {
         let built_in = self.built_in.iter().find(|entry| entry.hash == hash);
-        built_in.or_else(|| self.catalog.names_of(hash).next()).map(|entry| entry.world)
+        built_in.or_else(|| self.catalog().names_of(hash).next()).map(|entry| entry.world)
     }
 
     fn users(&self, hash: PluginHash) -> Vec<String> {
-        self.catalog.users(hash).map(|entry| entry.name.clone()).collect()
+        self.catalog().users(hash).map(|entry| entry.name.clone()).collect()
     }
 
     fn former_users(&self, hash: PluginHash) -> Vec<String> {
-        self.catalog.former_users(hash).map(|entry| entry.name.clone()).collect()
-    }
-
-    /// The catalog is another: it is indexed, kept, and said; `waiter` hears that it is durable.
-    fn catalog_changed(&mut self, turn: &mut Turn, membership: &mut Membership, waiter: Option<StoredFor>) {
-        self.index();
-        self.follow_context_keys(turn.config);
-        membership.follow_lost(turn, &self.catalog);
-        self.forget_modules(turn);
-        self.write_catalog(turn, waiter);
-        turn.effects.push(Effect::Notice(Notice::CatalogChanged));
-        self.load_plugins(turn);
-        self.own_catalog_changed(turn, membership);
+        self.catalog().former_users(hash).map(|entry| entry.name.clone()).collect()
     }
 
     /// Members are told what the catalog comes to, and which plugins are ready, if either has changed.
     fn own_catalog_changed(&self, turn: &mut Turn, membership: &mut Membership) {
-        membership.own_catalog_changed(turn, self.digest, self.ready());
+        membership.own_catalog_changed(turn, self.voting.durable.digest, self.ready());
     }
 
-    /// The write that keeps the catalog.
-    pub(crate) fn catalog_op(&self) -> WriteOp {
-        let record = Record { head: Bytes::new(), body: self.catalog.encode() };
-        WriteOp::Put { key: storage_key::catalog(), record }
+    /// The batch that writes the ledger anew, where the disk has lost a part of it.
+    pub(crate) fn ledger_ops(&mut self) -> Vec<WriteOp> {
+        self.ledger.whole()
     }
 
     /// The writes that keep the modules that are at hand.
@@ -315,36 +335,12 @@ impl Keyspaces {
         at_hand.collect()
     }
 
-    /// A peer's catalog comes in.
-    pub(crate) fn catalog_pushed(
-        &mut self,
-        turn: &mut Turn,
-        membership: &mut Membership,
-        from: NodeId,
-        catalog: Catalog,
-    ) {
-        let theirs = catalog.digest();
-        if self.catalog.keyspaces.is_empty() && !catalog.keyspaces.is_empty() {
-            membership.learns_first_keyspaces(turn);
-        }
-        if self.catalog.join(&catalog) {
-            self.catalog_changed(turn, membership, None);
-        }
-        if self.digest == theirs {
-            membership.tell_own(turn, from);
-        } else {
-            self.push_catalog(turn, from);
-        }
-        membership.compared_catalogs(from, theirs);
-        membership.try_to_join(turn);
-    }
-
     /// Members may have said that they know and hold more: modules that are missing here are asked
     /// for again, and operators who wait are told.
     pub(crate) fn members_are_ready(&mut self, turn: &mut Turn, membership: &Membership) {
         debug_assert!(
-            self.agrees(membership, turn.config.node),
-            "gossip tells of the catalog that holds here"
+            membership.catalog_of(turn.config.node) == Some(self.voting.durable.digest),
+            "R18: gossip tells of the document that is durable here"
         );
         let loading = self.loading.iter();
         let missing: Vec<PluginHash> =
@@ -357,11 +353,6 @@ impl Keyspaces {
         self.end_waits(turn, membership);
     }
 
-    pub(crate) fn push_catalog(&self, turn: &mut Turn, to: NodeId) {
-        let catalog = self.catalog.clone();
-        turn.send(to, Message::CatalogPush { catalog });
-    }
-
     /// Whether `node` has said that it holds a module, compiled.
     fn holds(&self, config: &Config, membership: &Membership, node: NodeId, hash: PluginHash) -> bool {
         let own = node == config.node && self.ready.contains(&hash);
@@ -369,14 +360,16 @@ impl Keyspaces {
         own || built_in || membership.has_ready(node, hash)
     }
 
-    /// Whether `node` has said that its catalog is as this one.
-    fn agrees(&self, membership: &Membership, node: NodeId) -> bool {
-        membership.catalog_of(node) == Some(self.digest)
+    /// Whether `node` has said that its disk holds this version of the chain, or a later one that this node knows.
+    fn has_stored(&self, membership: &Membership, node: NodeId, version: u64) -> bool {
+        membership.catalog_of(node).and_then(|digest| self.document().version_of(digest)) >= Some(version)
     }
 }
 
 #[cfg(test)]
 mod basics_test;
+#[cfg(test)]
+mod chain_test;
 #[cfg(test)]
 mod door_test;
 #[cfg(test)]

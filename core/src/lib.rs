@@ -32,6 +32,7 @@ pub mod hot_keys;
 pub mod id;
 pub mod key;
 mod keyspaces;
+pub mod layout;
 pub mod leaf;
 mod life;
 pub mod limits;

@@ -4,7 +4,6 @@
 //! Replication always carries raw states (R6). In: bytes of a peer, never trusted. Out: typed
 //! messages. Absent: framing and authentication, which are the link's.
 
-use crate::catalog::Catalog;
 use crate::id::{KeyspaceId, NodeId, OpId, PluginHash, RequestId};
 use crate::record::Record;
 use crate::request::{
@@ -95,12 +94,7 @@ pub enum Message {
     Pages(Pages),
     /// What members say of a collection.
     Fence(FenceMessage),
-    /// The sender's catalog, or what became of yours.
-    CatalogPush {
-        /// Whole.
-        catalog: Catalog,
-    },
-    /// What an operator changes, on its way to a majority.
+    /// The next document of the chain is chosen, or a chosen one is spread.
     Agreement(Agreement),
     /// Who is there, as whom, and what each says of its catalog and plugins.
     Gossip(Gossip),
@@ -158,8 +152,8 @@ pub enum ReadAnswer {
     Refused(Refusal),
 }
 
-/// Encoded messages carry this version first.
-const FORMAT: u8 = 1;
+/// Encoded messages carry this version first. A 2 there is the shell's envelope of a traced message.
+pub const FORMAT: u8 = 3;
 
 impl Message {
     /// Its bytes alone.
@@ -232,10 +226,6 @@ impl Message {
                 b.put_u8(6);
                 b.put_u64(op.0);
                 put_outcome(b, outcome);
-            }
-            Message::CatalogPush { catalog } => {
-                b.put_u8(7);
-                catalog.put(b);
             }
             Message::Agreement(agreement) => {
                 b.put_u8(13);
@@ -327,7 +317,6 @@ impl Message {
             },
             5 => Message::Forward { op: OpId(r.u64("op")?), request: read_request(&mut r)? },
             6 => Message::Forwarded { op: OpId(r.u64("op")?), outcome: read_outcome(&mut r)? },
-            7 => Message::CatalogPush { catalog: Catalog::read(&mut r)? },
             13 => Message::Agreement(Agreement::read(&mut r)?),
             8 => Message::Gossip(Gossip::read(&mut r)?),
             9 => Message::PluginFetch { hash: PluginHash(r.array("plugin")?), offset: r.varint("offset")? },
@@ -450,6 +439,6 @@ pub(crate) mod fence;
 pub(crate) mod gossip;
 pub(crate) mod pages;
 pub(crate) mod scrub;
-pub use agreement::{Agreement, Claim, NotHeld};
+pub use agreement::Agreement;
 mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

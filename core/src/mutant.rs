@@ -89,8 +89,14 @@ pub enum Mutant {
     StandInVouchesForAll,
     /// A request that was carried out, and whose version was replaced since, is carried out once more where its coordinator's own memory does not know it.
     RetryElsewhereTakesEffect,
-    /// An operator's change is ordered by the clock of its node alone (F3).
-    RevisionBelow,
+    /// Of two decrees for one version a proposer takes the one that is later by the clock (F3).
+    TieBreakByClock,
+    /// A voter says its promise without writing it.
+    PromiseNotSynced,
+    /// A voter's votes count on a disk that the document does not list.
+    NewDiskVotes,
+    /// A node removes the keys of a dropped keyspace when its own clock says that the time to restore it is over.
+    DropByTime,
     /// A node creates what it does not know itself, and asks nobody (F17).
     BothCreatesSayOk,
     /// Dead actors leave a lattice's claim though nothing stands for what they did (found by the simulator).
@@ -129,8 +135,8 @@ pub enum Mutant {
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
-    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by runs of repeats, `SetMovesPin` by tests of `keyspaces`.
-    pub const ALL: [Mutant; 55] = [
+    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by runs of repeats, `SetMovesPin` and `DropByTime` by tests of `keyspaces`.
+    pub const ALL: [Mutant; 57] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -166,7 +172,9 @@ impl Mutant {
         Mutant::StandInVouchesForAll,
         Mutant::RetireAtOnce,
         Mutant::RetireUnagreed,
-        Mutant::RevisionBelow,
+        Mutant::TieBreakByClock,
+        Mutant::PromiseNotSynced,
+        Mutant::NewDiskVotes,
         Mutant::BothCreatesSayOk,
         Mutant::UnvalidatedJoins,
         Mutant::AsideStopsOthers,

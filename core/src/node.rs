@@ -14,6 +14,7 @@ use crate::fence::Fence;
 use crate::handoff::Hints;
 use crate::id::{Millis, NodeId, OpId};
 use crate::keyspaces::Keyspaces;
+use crate::layout::Ledger;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::origin::Origin;
@@ -49,7 +50,6 @@ pub use status::Status;
 /// One member of a cluster: all of its decisions.
 pub struct Node {
     pub(crate) config: Config,
-    pub(crate) ring: Ring,
     pub(crate) keyspaces: Keyspaces,
     coordinator: Coordinator,
     pub(crate) reads: Reads,
@@ -69,20 +69,19 @@ pub struct Node {
 impl Node {
     /// A node that has not started: see [`crate::boot`] for what must be durable before.
     ///
-    /// Panics if the configuration does not name the node among its members.
-    pub fn new(mut config: Config, identity: boot::Identity, catalog: Catalog, seed: u64) -> Node {
+    /// Panics if the document does not name the node among its members.
+    pub fn new(mut config: Config, identity: boot::Identity, ledger: Ledger, seed: u64) -> Node {
+        config.members.clone_from(&ledger.document().layout.members);
         assert!(
             config.members.iter().any(|member| member.ring.id == config.node),
             "the node is one of the members"
         );
         // A heart that beats without end leaves no time for anything else.
         config.gossip_period_ms = config.gossip_period_ms.max(1);
-        let ring = Ring::new(config.members.iter().map(|member| member.ring.clone()).collect());
         let mut desk = Desk::new(seed);
         let session = desk.random();
         Node {
-            keyspaces: Keyspaces::new(catalog, &config),
-            ring,
+            keyspaces: Keyspaces::new(ledger, &config),
             coordinator: Coordinator::default(),
             reads: Reads::default(),
             writes: Writes::default(),
@@ -103,7 +102,7 @@ impl Node {
     /// Begins its own work: call once, before any event.
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
         let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
-        self.membership.start(turn, self.keyspaces.catalog(), self.keyspaces.ready());
+        self.membership.start(turn, self.keyspaces.document(), self.keyspaces.ready());
         self.keyspaces.start(turn);
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
         self.enter_hints(now, effects, |hints, turn, _| hints.count(turn, None));
@@ -217,11 +216,6 @@ impl Node {
                 self.enter_scans(now, effects, |scans, turn, place| scans.message(turn, place, from, pages));
             }
             Message::Fence(message) => self.fence_message(now, from, message, effects),
-            Message::CatalogPush { catalog } => {
-                self.enter_keyspaces(now, effects, |room, turn, membership| {
-                    room.catalog_pushed(turn, membership, from, catalog)
-                })
-            }
             Message::Agreement(agreement) => self.enter_keyspaces(now, effects, |room, turn, membership| {
                 room.agreement(turn, membership, from, agreement)
             }),
@@ -248,7 +242,7 @@ impl Node {
 
     /// The ring.
     pub fn ring(&self) -> &Ring {
-        &self.ring
+        self.keyspaces.ring()
     }
 }
 

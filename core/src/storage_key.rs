@@ -3,7 +3,7 @@
 //! ```text
 //!   objects   keyspace u32 │ token u64 │ key      big-endian: ranges of tokens are contiguous, and so is a partition (`key`)
 //!   own       0 u32 │ tag u8 │ …
-//!     1 identity   2 catalog   3 module: hash   4 members
+//!     1 identity   2 document, and 2 1 journal   3 module: hash   4 members
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key
 //! ```
@@ -164,9 +164,14 @@ pub fn identity() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 1])
 }
 
-/// Where the catalog is.
-pub fn catalog() -> Bytes {
+/// Where a whole document of the chain is.
+pub fn document() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 2])
+}
+
+/// Where the decrees since that document are, and this node's votes.
+pub fn journal() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, 2, 1])
 }
 
 /// Where a module's bytes are.

@@ -6,11 +6,12 @@ use crate::Node;
 use crate::admin::{AdminReply, AdminRequest};
 use crate::anti_entropy::Exchange;
 use crate::boot;
-use crate::catalog::{Catalog, Lost, PluginEntry, PluginRef, Policy, Revision, Settings};
+use crate::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
 use crate::config::{Config, Member};
 use crate::event::{Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure, WriteOp};
-use crate::id::{ClientTicket, Millis, NodeId, PluginHash, RequestId, Ticket};
-use crate::message::Message;
+use crate::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
+use crate::layout::{Decree, Ledger};
+use crate::message::{Agreement, Message};
 use crate::plugin::{PluginAnswer, PluginCall, PluginFacts, World};
 use crate::request::{
     Basis, GetReply, Item, Level, Operation, Outcome, Problem, Request, Scan, Sloppiness, Want, WriteReply,
@@ -151,10 +152,12 @@ impl Cluster {
             .expect("a disk stays at its node's place");
         let WriteOp::Put { key, record } = op else { unreachable!("an identity is put") };
         self.disks[node].insert(key, record);
-        let catalog = match self.disks[node].get(&storage_key::catalog()) {
-            Some(record) => Catalog::decode(record.body.clone()).expect("a catalog that was stored decodes"),
-            None => Catalog::default(),
+        let body = |key| self.disks[node].get(&key).map(|record| record.body.clone());
+        let ledger = match (body(storage_key::document()), body(storage_key::journal())) {
+            (None, Some(_)) => Ledger::open(None, None, &self.members, DiskId(3_000 + self.boots)),
+            (document, journal) => Ledger::open(document, journal, &self.members, identity.disk),
         };
+        let ledger = ledger.expect("a ledger that was stored opens");
         let member = &self.members[node];
         let mut config = Config::new(member.ring.id, self.members.clone(), b"secret".to_vec());
         config.address = format!("{}:7401", member.name);
@@ -164,7 +167,7 @@ impl Cluster {
             plugin(JOIN, "join", World::ReplicatedType),
             plugin(PLAIN, "plain", World::Lattice),
         ];
-        Node::new(config, identity, catalog, self.boots)
+        Node::new(config, identity, ledger, self.boots)
     }
 
     /// A node begins its work; its links come up.
@@ -211,22 +214,27 @@ impl Cluster {
     pub(crate) fn boot_without_catalog(&mut self, node: usize) {
         self.crash(node, true);
         self.stopped.remove(&node);
-        self.disks[node].remove(&crate::storage_key::catalog());
+        self.disks[node].remove(&crate::storage_key::document());
         self.nodes[node] = self.process(node);
         self.nodes[node].lacks_catalog();
         self.start(node);
         self.run();
     }
 
-    /// Node `told` hears from another one that the disk of node `of` is lost, which was agreed, or was not.
-    pub(crate) fn lose(&mut self, told: usize, of: usize, is_agreed: bool) {
-        let counter = self.nodes.iter().map(|node| node.catalog().counter()).max().unwrap_or(0) + 1;
-        let by = self.id((told + 1) % self.nodes.len());
-        let revision = Revision { counter, stamp: Stamp::default(), node: by };
-        let disk = self.nodes[of].membership.identity().now().disk;
-        let lost = Some(Lost { revision, node: self.id(of), disk, is_agreed });
-        let message = Message::CatalogPush { catalog: Catalog { lost, ..Catalog::default() } };
-        self.queue.push_back((told, Event::Message { from: by, message }));
+    /// Node `told` hears from another one that the disk of node `of` is lost.
+    pub(crate) fn lose(&mut self, told: usize, of: usize) {
+        let mut layout = self.nodes[told].document().layout.clone();
+        layout.lose(self.id(of), self.nodes[of].membership.identity().now().disk);
+        self.decree(told, |decree| decree.layout = Some(layout));
+    }
+
+    /// Node `told` hears from another one that a decree was chosen.
+    pub(crate) fn decree(&mut self, told: usize, fill: impl FnOnce(&mut Decree)) {
+        let from = self.id((told + 1) % self.nodes.len());
+        let mut decree = Decree::empty(self.nodes[told].document().head, from);
+        fill(&mut decree);
+        let message = Message::Agreement(Agreement::Chosen(vec![decree.into()]));
+        self.queue.push_back((told, Event::Message { from, message }));
         self.run();
     }
 
@@ -282,7 +290,14 @@ impl Cluster {
 
     /// Delivers everything that is under way.
     pub(crate) fn run(&mut self) {
-        while let Some((to, event)) = self.queue.pop_front() {
+        self.run_until(|_| false);
+    }
+
+    /// Delivers what is under way until the cluster is as wanted.
+    pub(crate) fn run_until(&mut self, is_so: impl Fn(&Cluster) -> bool) {
+        while !is_so(self)
+            && let Some((to, event)) = self.queue.pop_front()
+        {
             if self.stopped.contains(&to) {
                 continue;
             }

@@ -75,6 +75,12 @@ pub enum Error {
         /// The newest of this node.
         speaks: Protocol,
     },
+    /// The configuration names other members than the stored layout; nothing was changed.
+    #[error("this node's keys were placed for the members {}, and `cluster.members` names others; give it that list again", stored.join(", "))]
+    OtherMembers {
+        /// Their names.
+        stored: Vec<String>,
+    },
     /// This disk may not be used again. It was set aside; start again, with an empty directory.
     #[error(
         "{}; its contents are in {} now: start the node again, and its peers fill it", why(*.reason), aside.display()

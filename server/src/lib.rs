@@ -19,6 +19,7 @@
 mod accept;
 mod access;
 mod admin;
+mod boot;
 mod clock;
 mod config;
 mod descriptors;

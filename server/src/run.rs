@@ -13,6 +13,7 @@
 use crate::accept::{self, Gate, Port};
 use crate::access::{Access, Audit};
 use crate::admin::{self, Admin};
+use crate::boot::boot;
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::descriptors;
@@ -33,14 +34,6 @@ use crate::telemetry;
 use crate::tls::Tls;
 use crate::traces::Traces;
 use crate::verify::Verifier;
-use bytes::Bytes;
-use merganser_core::Node;
-use merganser_core::boot;
-use merganser_core::catalog::Catalog;
-use merganser_core::config::Config as CoreConfig;
-use merganser_core::event::Record;
-use merganser_core::id::NodeId;
-use merganser_core::storage_key;
 use merganser_proto::v1::TopologyReply;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Background, Db, Durability};
@@ -237,89 +230,6 @@ fn listen(what: &'static str, key: &'static str, address: SocketAddr) -> Result<
     bound.map_err(|source| Error::Listen { what, key, address, source })
 }
 
-/// Who this node is and what it knew: read from disk, and synced before anything is served.
-fn boot(config: &Config, db: &Db, random: &mut StdRng) -> Result<Node, Error> {
-    let (identity, _) = own_record(config, db, storage_key::identity(), "who this node is")?;
-    let (record, catalog_is_lost) = own_record(config, db, storage_key::catalog(), "the catalog")?;
-    let catalog = match record {
-        Some(record) => Catalog::decode(record.body)
-            .map_err(|error| Error::Damaged { what: "the catalog", reason: error.to_string() })?,
-        None => Catalog::default(),
-    };
-    let protocol = config.protocol();
-    if catalog.protocol() > protocol {
-        return Err(Error::TooOld { finalized: catalog.protocol(), speaks: protocol });
-    }
-    let (identity, op) = boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
-        .map_err(|refusal| owner::refused(config, &refusal))?;
-    db.write(vec![store::op(op)], Durability::Sync)?;
-    let incarnation = identity.incarnation;
-    tracing::info!(
-        node = config.node.name,
-        disk = ?identity.disk,
-        boots = identity.boots,
-        actor = ?incarnation.actor,
-        issued = incarnation.issued,
-        "booted"
-    );
-    let limits = &config.limits;
-    let this = NodeId::from_name(&config.node.name);
-    // Until the cluster has keys for them, contexts are sealed with the secret that all nodes hold for longest.
-    let secret = config.cluster.secret.each().last().unwrap_or_default();
-    let core = CoreConfig {
-        built_in: resolve::built_in(),
-        built_in_compiled: false,
-        timeout_ms: limits.timeout_ms,
-        timeout_ms_max: limits.timeout_ms_max,
-        hedge_ms: limits.hedge_ms,
-        address: config.this_member()?.peer_address.clone(),
-        cluster: config.cluster.name.clone(),
-        fresh_secret: random.random(),
-        protocol,
-        gossip_period_ms: limits.gossip_period_ms,
-        forget_ms: config.repair.forget_h * 3_600_000,
-        collect_period_ms: config.repair.collect_period_ms,
-        grave_ms: config.repair.grave_s * 1_000,
-        hint_bytes_max: config.repair.hint_mb << 20,
-        hint_age_ms_max: config.repair.hint_h * 3_600_000,
-        hint_rate_bytes_per_s: config.repair.mb_per_s << 20,
-        anti_entropy_period_ms: config.repair.period_ms,
-        repair_bytes_per_s: config.repair.mb_per_s << 20,
-        scrub_period_ms: config.repair.scrub_period_h * 3_600_000,
-        scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
-        cost_in_flight_max: limits.in_flight_mb << 20,
-        view_cache_bytes: (limits.view_cache_mb << 20) as usize,
-        in_flight_max: limits.in_flight as usize,
-        ..CoreConfig::new(this, config.core_members(), secret.as_bytes().to_vec())
-    };
-    let mut node = Node::new(core, identity, catalog, random.random());
-    if catalog_is_lost {
-        node.lacks_catalog();
-    }
-    Ok(node)
-}
-
-/// One of this node's own records, and whether it is lost: what its block said the other members know as well, or, of
-/// who this node is, need not know. Without other members there is nobody to ask.
-fn own_record(
-    config: &Config,
-    db: &Db,
-    key: Bytes,
-    what: &'static str,
-) -> Result<(Option<Record>, bool), Error> {
-    match db.get(&key) {
-        Ok(record) => Ok((record.map(store::to_core), false)),
-        Err(merganser_storage::Error::Corruption { .. }) if config.cluster.members.len() > 1 => {
-            tracing::error!(what, "own_record_damaged");
-            Ok((None, true))
-        }
-        Err(error @ merganser_storage::Error::Corruption { .. }) => {
-            Err(Error::Damaged { what, reason: error.to_string() })
-        }
-        Err(error) => Err(error.into()),
-    }
-}
-
 /// Everything of a node that is about to serve.
 struct Parts<N: Network> {
     config: Config,
@@ -343,7 +253,7 @@ struct Parts<N: Network> {
 
 impl<N: Network> Parts<N> {
     fn assemble(
-        config: Config,
+        mut config: Config,
         surroundings: Surroundings<N>,
         background: Background,
     ) -> Result<Parts<N>, Error> {
@@ -357,7 +267,7 @@ impl<N: Network> Parts<N> {
         let options = store::options(&config.storage, background, random.random());
         let (db, recovery) = Db::open(files, &config.storage.dir, options, Arc::new(CoreFold), sink)?;
         tracing::info!(dir = %config.storage.dir.display(), ?recovery, "storage_opened");
-        let node = boot(&config, &db, &mut random)?;
+        let node = boot(&mut config, &db, &mut random)?;
 
         let plugin_bytes_max = (config.limits.plugin_queue_mb << 20) as usize;
         let plugins = Plugins::start(config.limits.plugin_threads, plugin_bytes_max, &door, &metrics)?;

@@ -56,3 +56,20 @@ fn what_cannot_start_says_why() {
     let invalid = start(config).err().expect("there is no secret");
     assert!(matches!(invalid, Error::Config(ConfigError::Invalid { .. })), "{invalid}");
 }
+
+#[tokio::test]
+async fn once_there_is_a_keyspace_the_stored_layout_holds_whatever_the_configuration_says() {
+    let mut cluster = single("siblings").await;
+    cluster.stop_node(0);
+    let mut grown = cluster.config(0);
+    grown.cluster.members.push(Cluster::addresses(2).members.remove(1));
+    let refused = tokio::task::spawn_blocking(|| start(grown))
+        .await
+        .unwrap()
+        .err()
+        .expect("half of the keys would be looked for elsewhere");
+    assert!(matches!(&refused, Error::OtherMembers { stored } if stored == &["node-0"]), "{refused}");
+    cluster.members[0].weight = 3.0;
+    cluster.start_node(0);
+    assert_eq!(cluster.status(0).await.nodes[0].weight, 1.0);
+}

@@ -1,6 +1,6 @@
 //! What operators change through several nodes at the same instant: a success holds, and two never exclude each other.
 
-use crate::{direct, eventually, executable, merganser};
+use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
 use merganser_client::{Error, KeyspaceUpdate, proto::KeyspaceSettings};
 use merganser_examples::local::LocalCluster;
@@ -82,4 +82,41 @@ async fn changes_at_one_instant_through_two_nodes_are_ordered() {
             .await;
         }
     }
+}
+
+#[tokio::test]
+async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_chain_on_it() {
+    let mut cluster = LocalCluster::start(executable()).await.unwrap();
+    let last = [cluster.addresses()[2].clone()];
+    let run = async |cluster: &LocalCluster, line: &str| {
+        merganser(cluster, &last, &line.split(' ').collect::<Vec<_>>()).await
+    };
+    let says = async |cluster: &LocalCluster, line: &str, words: &str| {
+        eventually(line, async || {
+            let output = run(cluster, line).await;
+            let said = String::from_utf8([output.stdout, output.stderr].concat())?;
+            ensure!(said.contains(words), "{said}");
+            Ok(())
+        })
+        .await
+    };
+    text(&run(&cluster, "keyspace create before").await);
+    text(&run(&cluster, "put before key value --blind --write all").await);
+    says(&cluster, "cluster recover --lost a --yes", "a is not lost").await;
+
+    cluster.say("kill a").await.unwrap();
+    cluster.say("kill b").await.unwrap();
+    says(&cluster, "keyspace create after", "cluster recover --help").await;
+    says(&cluster, "get before key --read one", "value").await;
+    says(&cluster, "cluster recover --lost a,b", "add --yes").await;
+    says(&cluster, "cluster recover --lost a,b --yes", "of generation 2; voters: c").await;
+    text(&run(&cluster, "keyspace create after").await);
+    says(&cluster, &format!("cluster outcome 2-{:032}", 0), "never will be").await;
+    says(&cluster, "cluster outcome nonsense", "names no change").await;
+
+    // One comes back empty; the other one comes back with the disk that was given up, and sets that aside.
+    cluster.say("wipe a").await.unwrap();
+    cluster.say("restart b").await.unwrap();
+    says(&cluster, "cluster status", "voters: a, b, c").await;
+    says(&cluster, "get before key --read all", "value").await;
 }

@@ -12,8 +12,9 @@ use merganser_core::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings
 use merganser_core::config::{Config, Member};
 use merganser_core::event::{Effect, Effects, Event, PageWanted, Record, ScanPage, WriteOp};
 use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
+use merganser_core::layout::{Document, Layout, Ledger};
 use merganser_core::message::Message;
-use merganser_core::ring::{RingNode, Token, VNODES_DEFAULT, token};
+use merganser_core::ring::{RingNode, Token, TokenFunction, VNODES_DEFAULT, token};
 use merganser_core::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
 use merganser_core::{Node, fold, storage_key};
 use std::collections::{BTreeMap, VecDeque};
@@ -200,7 +201,9 @@ impl Pair {
             let (identity, _) =
                 boot::begin(None, &boot::Owner::default(), 1_000 + index as u64, 2_000 + index as u64)
                     .expect("there is no record yet");
-            Node::new(config, identity, catalog.clone(), index as u64)
+            let layout = Layout::first(&config.members, TokenFunction::Nested);
+            let ledger = Ledger::new(Document::first(layout, catalog.clone()), identity.disk);
+            Node::new(config, identity, ledger, index as u64)
         };
         let keys = Keys::new(id, count);
         let mut disks = [again_one_in, 0].map(|again_one_in| Disk { again_one_in, written: BTreeMap::new() });

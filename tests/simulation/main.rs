@@ -5,6 +5,7 @@
 //! `docs/testing.md`. Absent: real processes.
 
 mod algebra;
+mod chain_model;
 mod pages;
 mod scenarios;
 mod small_model;
@@ -48,6 +49,8 @@ fn assert_covered(sum: &Summary) {
         "another's disk refused",
         "acknowledgement verified after a power loss",
         "clean shutdown",
+        "chain recovered",
+        "decree about disks",
         "died of its disk",
         "failed: clock skew",
         "failed: not enough replicas",

@@ -32,8 +32,11 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::identity() {
         return "(identity)".into();
     }
-    if stored == storage_key::catalog() {
-        return "(catalog)".into();
+    if stored == storage_key::journal() {
+        return "(journal)".into();
+    }
+    if stored == storage_key::document() {
+        return "(document)".into();
     }
     let hash = stored.len().checked_sub(32).and_then(|at| <[u8; 32]>::try_from(&stored[at..]).ok());
     match hash.map(PluginHash) {
@@ -216,7 +219,7 @@ mod tests {
     fn storage_keys_are_named() {
         assert!(name(&storage_key("carts", b"a\nb")).ends_with("/--key-hex 610a62"));
         assert_eq!(name(&storage_key::identity()), "(identity)");
-        assert_eq!(name(&storage_key::catalog()), "(catalog)");
+        assert_eq!(name(&storage_key::document()), "(document)");
         let module = name(&storage_key::module(PluginHash([7; 32])));
         assert_eq!(module, format!("(module {})", "07".repeat(32)));
         assert_eq!(name(b"xy"), "(7879)");

@@ -35,7 +35,7 @@ impl fmt::Display for Protocol {
     }
 }
 
-/// One document: of two the later one holds, whole.
+/// A change replaces it whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Basics {
     /// Of the whole.

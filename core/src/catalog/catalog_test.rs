@@ -1,8 +1,17 @@
-//! The document: its bytes, its join, the order of its revisions.
+//! The catalog: its bytes, and what a decree does to it.
 
 use super::*;
-use crate::id::NodeId;
 use crate::version::Stamp;
+
+fn encode(catalog: &Catalog) -> Bytes {
+    let mut bytes = BytesMut::new();
+    catalog.put(&mut bytes);
+    bytes.freeze()
+}
+
+fn decode(bytes: Bytes) -> Result<Catalog, Malformed> {
+    Catalog::read(&mut Reader::new(bytes))
+}
 
 fn entry(name: &str, millis: u64) -> KeyspaceEntry {
     let plugin = PluginRef { name: "or-set".into(), hash: PluginHash([7; 32]) };
@@ -37,10 +46,10 @@ fn a_catalog_comes_back_and_truncated_ones_are_refused() {
     let mut catalog = Catalog::default();
     catalog.keyspaces.insert("carts".into(), entry("carts", 5));
     for names in [&["ada"][..], &["ada", "bob@example.com"]] {
-        let bytes = catalog.encode();
-        assert_eq!(Catalog::decode(bytes.clone()).as_ref(), Ok(&catalog));
+        let bytes = encode(&catalog);
+        assert_eq!(decode(bytes.clone()).as_ref(), Ok(&catalog));
         for length in 0..bytes.len() {
-            assert!(Catalog::decode(bytes.slice(..length)).is_err());
+            assert!(decode(bytes.slice(..length)).is_err());
         }
         catalog.principals = principals(1, names);
     }
@@ -48,31 +57,28 @@ fn a_catalog_comes_back_and_truncated_ones_are_refused() {
 
 #[test]
 fn a_catalog_without_principals_is_written_as_before_there_were_any() {
-    assert_eq!(Catalog::default().encode()[..], [3, 0, 0]);
+    assert_eq!(encode(&Catalog::default())[..], [3, 0, 0]);
 }
 
 #[test]
-fn of_two_sets_of_principals_the_later_holds_whole() {
-    let catalog =
-        |counter, names: &[&str]| Catalog { principals: principals(counter, names), ..Catalog::default() };
-    let (former, later) = (catalog(1, &["ada", "bob"]), catalog(2, &["bob", "eve"]));
-    for mut mine in [Catalog::default(), former.clone()] {
-        assert!(mine.join(&later) && !mine.join(&former) && !mine.join(&Catalog::default()));
-        assert_eq!(mine, later);
-    }
+fn a_decree_replaces_the_entries_that_it_names_and_no_others() {
+    let of =
+        |names: &[&str], counter| names.iter().map(|name| (name.to_string(), entry(name, counter))).collect();
+    let mut catalog =
+        Catalog { keyspaces: of(&["x", "y"], 5), principals: principals(1, &["ada"]), ..Catalog::default() };
+    catalog.apply(&Catalog { keyspaces: of(&["y", "z"], 6), ..Catalog::default() });
+    assert!(catalog.keyspaces.values().map(|entry| entry.revision.counter).eq([5, 6, 6]));
+    assert_eq!(catalog.principals, principals(1, &["ada"]));
+    catalog.apply(&Catalog { principals: principals(7, &["bob"]), ..Catalog::default() });
+    assert_eq!(catalog.principals, principals(7, &["bob"]));
 }
 
 #[test]
-fn of_two_revisions_the_later_wins_in_either_order() {
-    let (mut a, mut b) = (Catalog::default(), Catalog::default());
-    a.keyspaces.insert("x".into(), entry("x", 5));
-    b.keyspaces.insert("x".into(), entry("x", 6));
-    b.keyspaces.insert("y".into(), entry("y", 1));
-    let (mut ab, mut ba) = (a.clone(), b.clone());
-    assert!(ab.join(&b));
-    assert!(!ba.join(&a));
-    assert_eq!(ab, ba);
-    assert_eq!(ab.digest(), ba.digest());
+fn a_name_whose_id_another_name_has_gets_another_id() {
+    let other = KeyspaceEntry { id: KeyspaceEntry::id_of("x"), ..entry("y", 1) };
+    let catalog = Catalog { keyspaces: [("y".into(), other.clone())].into(), ..Catalog::default() };
+    assert_ne!(catalog.new_id("x", other.revision), other.id);
+    assert_eq!(catalog.new_id("z", other.revision), KeyspaceEntry::id_of("z"));
 }
 
 #[test]
@@ -81,18 +87,17 @@ fn a_configuration_that_was_decoded_does_not_keep_its_document_alive() {
     let mut carts = entry("carts", 5);
     carts.settings.plugin_config = Bytes::from_static(&[7; 200]);
     catalog.keyspaces.insert("carts".into(), carts);
-    let bytes = catalog.encode();
+    let bytes = encode(&catalog);
     let whole = bytes.as_ptr_range();
-    let decoded = Catalog::decode(bytes.clone()).unwrap();
+    let decoded = decode(bytes.clone()).unwrap();
     let config = &decoded.keyspaces["carts"].settings.plugin_config;
     assert!(!whole.contains(&config.as_ptr()), "F23: 1,500 keyspaces kept 1,500 documents");
 }
 
 #[test]
-fn a_revision_is_above_the_one_it_replaces_whatever_the_clocks_say() {
+fn a_revision_has_one_text() {
     let revision =
         |counter, millis| Revision { counter, stamp: Stamp { millis, logical: 0 }, node: NodeId(1) };
-    assert!(revision(2, 1) > revision(1, 1_000));
     let text = revision(7, 12).to_string();
     assert_eq!(text.parse(), Ok(revision(7, 12)));
     for wrong in ["", "7", "7.12.0", "7.12.0.1.1", "07.12.0.0000000000000001", "x.12.0.0000000000000001"] {

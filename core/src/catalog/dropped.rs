@@ -21,7 +21,7 @@ const FORMER_IDS_MAX: usize = 1_024;
 pub struct Dropped {
     /// As it was.
     pub entry: KeyspaceEntry,
-    /// From then on its keys go, and it cannot be restored.
+    /// From then on it cannot be restored. 0: its keys go.
     pub until: Millis,
     /// Ids of those that had the name before it.
     pub former_ids: Vec<KeyspaceId>,
@@ -30,41 +30,36 @@ pub struct Dropped {
 }
 
 impl Catalog {
-    /// Takes out what was dropped since it was written.
-    pub(super) fn take_out_dropped(&mut self) {
-        for (name, dropped) in &self.dropped {
-            if self.keyspaces.get(name).is_some_and(|entry| entry.revision < dropped.revision) {
-                self.keyspaces.remove(name);
-            }
-        }
-    }
-
     /// The keyspace of this name that can be restored at `now`.
     pub fn restorable(&self, name: &str, now: Millis) -> Option<&Dropped> {
         self.dropped.get(name).filter(|dropped| dropped.until > now && !self.keyspaces.contains_key(name))
     }
 
-    /// Keyspaces of which nothing is to be left at `now`.
-    pub(crate) fn gone(&self, now: Millis) -> BTreeSet<KeyspaceId> {
+    /// Dropped keyspaces whose keys are still kept.
+    pub(crate) fn undecided(&self) -> impl Iterator<Item = &Dropped> {
+        self.dropped.keys().filter_map(|name| self.restorable(name, Millis(0)))
+    }
+
+    /// Keyspaces of which nothing is to be left. No clock has a part in that: a decree ends the time to restore a keyspace.
+    pub(crate) fn gone(&self) -> BTreeSet<KeyspaceId> {
         let mut gone = BTreeSet::new();
         for (name, dropped) in &self.dropped {
             gone.extend(&dropped.former_ids);
-            gone.extend(self.restorable(name, now).is_none().then_some(dropped.entry.id));
-        }
-        // One that was restored has its id again.
-        for entry in self.keyspaces.values() {
-            gone.remove(&entry.id);
+            let is_restored = self.keyspaces.get(name).is_some_and(|entry| entry.id == dropped.entry.id);
+            if !is_restored && self.restorable(name, Millis(0)).is_none() {
+                gone.insert(dropped.entry.id);
+            }
         }
         gone
     }
 
     /// The id of a new keyspace: that of its name, or another one where that was used before.
     pub(crate) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
-        match self.dropped.contains_key(name) {
-            // The counter of a revision comes once.
-            true => KeyspaceEntry::id_of(&format!("{name}/{}", revision.counter)),
-            false => KeyspaceEntry::id_of(name),
-        }
+        // A counter comes once.
+        let others = (0u64..).map(|nth| KeyspaceEntry::id_of(&format!("{name}/{}/{nth}", revision.counter)));
+        let of_name = (!self.dropped.contains_key(name)).then(|| KeyspaceEntry::id_of(name));
+        let mut ids = of_name.into_iter().chain(others);
+        ids.find(|id| self.user_of(*id).is_none()).expect("a catalog has far fewer ids than there are")
     }
 
     /// The name under which an id was used already.

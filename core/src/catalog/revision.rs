@@ -1,17 +1,17 @@
-//! By which the later of two entries is told.
+//! Which change wrote an entry last.
 //!
-//! In: the text that an operator gives back. Out: an order that no clock decides. Absent: who may write one.
+//! In: the text that an operator gives back. Out: what a change compares before it sets. Absent: the order of changes (`layout`).
 
 use crate::id::NodeId;
 use crate::version::Stamp;
 use std::fmt;
 use std::str::FromStr;
 
-/// By which of two revisions of an entry the later is told, on every node alike (R18). As text: four words
+/// The change that wrote an entry last (R18). As text: four words
 /// with dots between them, which operators give back as they got them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision {
-    /// Above that of the entry it replaces, and above all that the members who agreed to it know.
+    /// The version of the chain that the change made.
     pub counter: u64,
     /// When, by the clock of its node; for people.
     pub stamp: Stamp,

@@ -89,7 +89,7 @@ fn owner(cluster: &Cluster) -> usize {
     cluster
         .nodes
         .iter()
-        .position(|node| super::collector(&node.ring, &node.membership, &target) == Some(node.config.node))
+        .position(|node| super::collector(node.ring(), &node.membership, &target) == Some(node.config.node))
         .expect("somebody does")
 }
 

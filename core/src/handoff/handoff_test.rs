@@ -519,10 +519,10 @@ fn hints_that_damage_hides_at_the_start_go_home_once_it_is_given_up() {
 fn a_hint_may_be_held_until_those_from_before_the_start_are_counted() {
     let mut scene = Scene::new(3, Policy::Siblings);
     let config = scene.cluster.nodes[0].config.clone();
-    let catalog = scene.cluster.nodes[0].catalog().clone();
+    let ledger = scene.cluster.nodes[0].ledger().clone();
     let identity =
         crate::boot::Identity::first(crate::boot::Owner::default(), ActorId(1), crate::id::DiskId(1));
-    let mut node = Node::new(config, identity, catalog, 9);
+    let mut node = Node::new(config, identity, ledger, 9);
     assert!(node.hints.holds(&Scene::object()));
     scene.cluster.run();
     let mut effects = Effects::new();

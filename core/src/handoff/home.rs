@@ -475,7 +475,7 @@ impl Hints {
             Err(refusal) => {
                 self.leave_alone(turn, target);
                 if refusal == Refusal::UnknownKeyspace {
-                    self.asks.push(Ask::PushCatalog(from));
+                    self.asks.push(Ask::TellHead(from));
                 }
             }
         }

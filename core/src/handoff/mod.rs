@@ -92,7 +92,7 @@ pub(crate) enum Ask {
     /// These ranges cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
     /// Tell this member the catalog: it lacks a keyspace.
-    PushCatalog(NodeId),
+    TellHead(NodeId),
     /// All hints for this member were given away, or could not be.
     LookedThrough(NodeId),
 }

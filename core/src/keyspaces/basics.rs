@@ -14,8 +14,8 @@ use crate::admin::{AdminProblem, BasicsView};
 use crate::catalog::{Basics, CONTEXT_KEYS_MAX, Catalog, ContextKey, Protocol, Revision};
 use crate::config::Config;
 use crate::id::NodeId;
+use crate::layout::Electorate;
 use crate::membership::Membership;
-use crate::message::Claim;
 use crate::mutant::Mutant;
 use crate::version::Sealer;
 
@@ -30,7 +30,7 @@ impl Keyspaces {
         let speaks_newest = |node| {
             self.protocol_of(config, membership, node).is_some_and(|protocol| protocol >= Protocol::NEWEST)
         };
-        let founds = self.catalog == Catalog::default()
+        let founds = *self.catalog() == Catalog::default()
             && config.protocol == Protocol::NEWEST
             && membership.linked().all(speaks_newest);
         founds.then(|| Basics {
@@ -46,7 +46,7 @@ impl Keyspaces {
         membership: &Membership,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let known = self.catalog.basics.as_ref();
+        let known = self.catalog().basics.as_ref();
         if known.is_some_and(|known| known.protocol >= Protocol::NEWEST) {
             let reason = format!("the cluster is finalized for protocol {} already", Protocol::NEWEST);
             return Err(AdminProblem::Refused(reason));
@@ -74,8 +74,9 @@ impl Keyspaces {
             || vec![ContextKey::of_secret(&config.cluster_secret)],
             |known| known.context_keys.clone(),
         );
-        let concerns_all = !config.has(Mutant::FinalizesTooEarly);
-        Ok(Plan { concerns_all, ..self.plan_basics(config, Protocol::NEWEST, former, revision) })
+        let electorate =
+            if config.has(Mutant::FinalizesTooEarly) { Electorate::Majority } else { Electorate::Everybody };
+        Ok(Plan { electorate, ..self.plan_basics(config, Protocol::NEWEST, former, revision) })
     }
 
     pub(super) fn plan_context_key(
@@ -84,7 +85,7 @@ impl Keyspaces {
         forget_former: bool,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Some(known) = &self.catalog.basics else {
+        let Some(known) = &self.catalog().basics else {
             let reason = "contexts have no keys of their own until `cluster finalize`".to_owned();
             return Err(AdminProblem::Refused(reason));
         };
@@ -103,14 +104,13 @@ impl Keyspaces {
         former: Vec<ContextKey>,
         revision: Revision,
     ) -> Plan {
-        let known = self.catalog.basics.as_ref();
+        let known = self.catalog().basics.as_ref();
         let latest = known.and_then(|known| known.context_keys.first()).map_or(0, |key| key.id);
         let mut context_keys = vec![self.new_context_key(config, latest.wrapping_add(1).max(1), revision)];
         context_keys.extend(former);
         context_keys.truncate(CONTEXT_KEYS_MAX);
-        let claims = vec![Claim::Basics { seen: known.map(|known| known.revision) }];
         let basics = Some(Basics { revision, protocol, context_keys });
-        Plan::new(claims, Catalog { basics, ..Catalog::default() })
+        Plan::new(Catalog { basics, ..Catalog::default() })
     }
 
     /// Random, for the shell's word is; and never the same twice.
@@ -129,7 +129,7 @@ impl Keyspaces {
 
     /// The catalog may name other keys than before.
     pub(super) fn follow_context_keys(&mut self, config: &Config) {
-        let basics = self.catalog.basics.as_ref();
+        let basics = self.ledger.document().catalog.basics.as_ref();
         self.sealer.follow(Sealer::of(basics, &config.cluster, &config.cluster_secret));
     }
 
@@ -138,7 +138,8 @@ impl Keyspaces {
         if self.sealer.uses_newest() {
             return;
         }
-        let knows = |node| node == config.node || self.agrees(membership, node);
+        let version = self.catalog().basics.as_ref().map_or(0, |basics| basics.revision.counter);
+        let knows = |node| self.has_stored(membership, node, version);
         if config.has(Mutant::SealsWithUnknownKey)
             || config.members.iter().all(|member| knows(member.ring.id))
         {
@@ -153,7 +154,7 @@ impl Keyspaces {
         basics: &Basics,
     ) -> BasicsView {
         let (ready, waiting) =
-            self.readiness(config, |node| node == config.node || self.agrees(membership, node));
+            self.readiness(config, |node| self.has_stored(membership, node, basics.revision.counter));
         let context_keys = basics.context_keys.iter().map(|key| key.id).collect();
         BasicsView { protocol: basics.protocol, context_keys, ready, waiting }
     }

@@ -66,7 +66,7 @@ fn as_long_as_one_node_is_older_nothing_is_kept_that_it_does_not_read() {
     speaks(&mut cluster, 2, Protocol::OLDEST);
     assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
     assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))));
-    assert_eq!((agreed(&cluster).protocol(), agreed(&cluster).encode()[0]), (Protocol::OLDEST, 3));
+    assert_eq!(agreed(&cluster).protocol(), Protocol::OLDEST);
     let change = PrincipalChange::Add { grants: Grant::all(), token: None, first_operator: None };
     let principal = AdminRequest::ChangePrincipal { name: "ada".into(), change };
     assert!(refused(ask(&mut cluster, 0, principal.clone())).contains("finalize"));

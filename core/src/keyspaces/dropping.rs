@@ -1,7 +1,7 @@
 //! Keyspaces go, come back, and begin anew.
 //!
 //! ```text
-//!   drop ─▶ nobody reads or writes it any more ─▶ its time to be restored is over ─▶ its keys go, on every node (`purge`)
+//!   drop ─▶ nobody reads or writes it any more ─▶ a decree ends its time to be restored ─▶ its keys go, on every node (`purge`)
 //!               └▶ restore: as it was
 //!   truncate ─▶ the same keyspace with another id, and nothing in it; the keys of the former id go at once
 //! ```
@@ -12,13 +12,10 @@ use super::Keyspaces;
 use super::wish::{Plan, within};
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Protocol, Revision};
-use crate::config::Config;
 use crate::id::{KeyspaceId, Millis};
 use crate::membership::Membership;
-use crate::message::Claim;
-
-/// A keyspace cannot be restored any more so long before its keys go: clocks of members differ.
-const MARGIN_MS: u64 = 2_000;
+use crate::mutant::Mutant;
+use crate::turn::Turn;
 
 impl Keyspaces {
     /// Whether nothing of a keyspace is to be left here.
@@ -28,45 +25,41 @@ impl Keyspaces {
 
     /// Whether a keyspace was dropped: it may come back, or is gone.
     pub(crate) fn was_dropped(&self, id: KeyspaceId) -> bool {
-        !self.by_id.contains_key(&id) && self.catalog.user_of(id).is_some()
+        !self.by_id.contains_key(&id) && self.catalog().user_of(id).is_some()
     }
 
-    /// The revision of what this node knows under a name, be it there or dropped.
-    pub(super) fn seen_of(&self, name: &str) -> Option<Revision> {
-        let live = self.catalog.keyspaces.get(name).map(|entry| entry.revision);
-        live.max(self.catalog.dropped.get(name).map(|dropped| dropped.revision))
+    /// The version that has last changed what is under a name, be it there or dropped.
+    pub(super) fn version_of_name(&self, name: &str) -> u64 {
+        let live = self.catalog().keyspaces.get(name).map_or(0, |entry| entry.revision.counter);
+        live.max(self.catalog().dropped.get(name).map_or(0, |dropped| dropped.revision.counter))
     }
 
-    /// Keyspaces of which nothing is to be left here. A member that does not know of a restoration must not take the time to be over: that was stored by a
-    /// majority while there was time, and here a majority says, now, that its catalog is as this one.
-    pub(crate) fn gone_keyspaces(
-        &mut self,
-        config: &Config,
-        membership: &Membership,
-        now: Millis,
-    ) -> Vec<KeyspaceId> {
-        let peers = config.members.iter().map(|member| member.ring.id);
-        let agreeing = peers.filter(|node| *node != config.node && membership.is_reachable(*node));
-        if agreeing.filter(|node| self.agrees(membership, *node)).count() + 1 < config.majority() {
-            return Vec::new();
-        }
-        let gone = self.catalog.gone(membership.wall_time(now));
-        self.gone.clone_from(&gone);
-        gone.into_iter().collect()
+    /// Keyspaces of which nothing is to be left here.
+    pub(crate) fn gone_keyspaces(&self, turn: &Turn, membership: &Membership) -> Vec<KeyspaceId> {
+        let by_time =
+            self.expired(membership.wall_time(turn.now)).take_while(|_| turn.mutant(Mutant::DropByTime));
+        self.gone.iter().copied().chain(by_time.map(|dropped| dropped.entry.id)).collect()
+    }
+
+    /// Dropped keyspaces whose time is over, and whose keys are still kept.
+    pub(super) fn expired(&self, at: Millis) -> impl Iterator<Item = &Dropped> {
+        self.catalog().undecided().filter(move |dropped| dropped.until <= at)
+    }
+
+    /// The chain orders this decree and a restoration, so no member removes keys of a keyspace that has come back.
+    pub(super) fn plan_expiry(&self, at: Millis, revision: Revision) -> Plan {
+        let ended = self.expired(at).map(|dropped| Dropped { until: Millis(0), revision, ..dropped.clone() });
+        Plan::new(of_dropped(ended))
     }
 
     fn live(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
-        if self.catalog.protocol() < Protocol::NEWEST {
+        if self.catalog().protocol() < Protocol::NEWEST {
             let reason = "dropped keyspaces are kept in words that earlier releases do not read; once no node will go back to one, \
                           `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
-        let entry = self.catalog.keyspaces.get(name);
+        let entry = self.catalog().keyspaces.get(name);
         entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
-    }
-
-    fn claim_of(&self, name: &str) -> Vec<Claim> {
-        vec![Claim::Keyspace { name: name.to_owned(), seen: self.seen_of(name) }]
     }
 
     /// `until`: it can be restored before that.
@@ -76,7 +69,7 @@ impl Keyspaces {
         until: Millis,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let catalog = &self.catalog;
+        let catalog = self.catalog();
         // Of one that is dropped already the time can be made shorter.
         let entry = match self.live(name) {
             Err(problem @ AdminProblem::NotFound { .. }) => match catalog.dropped.get(name) {
@@ -87,7 +80,7 @@ impl Keyspaces {
         };
         within("names of dropped keyspaces", catalog.dropped.len() + 1, DROPPED_MAX)?;
         let dropped = catalog.dropping(entry, until, revision);
-        Ok(Plan::new(self.claim_of(name), of_dropped(dropped)))
+        Ok(Plan::new(of_dropped([dropped])))
     }
 
     pub(super) fn plan_restoration(
@@ -96,42 +89,28 @@ impl Keyspaces {
         now: Millis,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Some(dropped) = self.catalog.restorable(name, now.after(MARGIN_MS)) else {
+        let Some(dropped) = self.catalog().restorable(name, now) else {
             let what = "dropped keyspace that can be restored, by the name of";
             return Err(AdminProblem::NotFound { what, name: name.to_owned() });
         };
         let entry = KeyspaceEntry { revision, ..dropped.entry.clone() };
         self.check_plugin(&entry.settings.policy)?;
-        let mut claims = self.claim_of(name);
-        claims.extend(entry.settings.policy.plugin().map(|plugin| Claim::Uses(plugin.hash)));
         let keyspaces = [(name.to_owned(), entry)].into();
-        Ok(Plan::new(claims, Catalog { keyspaces, ..Catalog::default() }))
+        Ok(Plan::new(Catalog { keyspaces, ..Catalog::default() }))
     }
 
     /// The keys go at once, on every node that knows.
     pub(super) fn plan_truncation(&self, name: &str, revision: Revision) -> Result<Plan, AdminProblem> {
         let entry = self.live(name)?;
-        let dropped = self.catalog.dropping(entry.clone(), Millis(0), revision);
-        let mut entries = of_dropped(dropped);
-        let id = entries.new_id(name, revision);
-        self.check_id(id)?;
+        let dropped = self.catalog().dropping(entry.clone(), Millis(0), revision);
+        let mut entries = of_dropped([dropped]);
+        let id = self.catalog().new_id(name, revision);
         entries.keyspaces.insert(name.to_owned(), KeyspaceEntry { id, revision, ..entry });
-        Ok(Plan::new(self.claim_of(name), entries))
-    }
-
-    /// No other keyspace has, or ever had, this id.
-    pub(super) fn check_id(&self, id: KeyspaceId) -> Result<(), AdminProblem> {
-        match self.catalog.user_of(id) {
-            Some(other) => {
-                let reason = format!("would have the id of {other:?}; choose another name, or try again");
-                Err(AdminProblem::InvalidArgument { field: "name", reason })
-            }
-            None => Ok(()),
-        }
+        Ok(Plan::new(entries))
     }
 }
 
-fn of_dropped(dropped: Dropped) -> Catalog {
-    let dropped = [(dropped.entry.name.clone(), dropped)].into();
+fn of_dropped(dropped: impl IntoIterator<Item = Dropped>) -> Catalog {
+    let dropped = dropped.into_iter().map(|dropped| (dropped.entry.name.clone(), dropped)).collect();
     Catalog { dropped, ..Catalog::default() }
 }

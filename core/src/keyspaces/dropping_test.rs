@@ -92,18 +92,42 @@ fn within_its_time_a_keyspace_comes_back_as_it_was_and_later_it_does_not() {
     assert!((0..3).all(|node| !holds(&cluster, node, id)));
 }
 
+/// Node 2 hears that `k` is dropped, and not that it is restored. By what that node knows, the time is over long before the end.
+fn restore_behind_a_cut(cluster: &mut Cluster) {
+    assert!(is_done(&ask(cluster, 0, dropping(60_000))));
+    cluster.isolate(2);
+    let restored = ask(cluster, 0, AdminRequest::RestoreKeyspace { name: "k".into() });
+    assert!(is_done(&restored), "{restored:?}");
+    cluster.live(150_000);
+}
+
 #[test]
 fn who_has_not_heard_that_a_keyspace_came_back_keeps_its_keys() {
     let (mut cluster, id) = begin();
-    assert!(is_done(&ask(&mut cluster, 0, dropping(60_000))));
-    cluster.isolate(2);
-    let restored = ask(&mut cluster, 0, AdminRequest::RestoreKeyspace { name: "k".into() });
-    assert!(is_done(&restored), "{restored:?}");
-    cluster.live(150_000);
-    assert!(holds(&cluster, 2, id), "by what it knows the time was over long ago");
+    restore_behind_a_cut(&mut cluster);
+    assert!(holds(&cluster, 2, id));
     cluster.cut.clear();
     cluster.live(30_000);
     assert_eq!(values(&cluster.get(2, Level::One)), ["before"]);
+}
+
+#[test]
+#[cfg(feature = "mutants")]
+fn a_node_that_drops_by_its_clock_loses_the_keys_of_a_keyspace_that_came_back() {
+    let (mut cluster, id) = begin();
+    cluster.nodes[2].config.mutant = Some(crate::mutant::Mutant::DropByTime);
+    restore_behind_a_cut(&mut cluster);
+    assert!(!holds(&cluster, 2, id));
+}
+
+#[test]
+fn the_keys_go_when_the_time_to_restore_them_is_over() {
+    let (mut cluster, id) = begin();
+    assert!(is_done(&ask(&mut cluster, 0, dropping(100_000))));
+    for are_kept in [true, false] {
+        cluster.live(80_000);
+        assert_eq!([0, 1, 2].map(|node| holds(&cluster, node, id)), [are_kept; 3]);
+    }
 }
 
 #[test]

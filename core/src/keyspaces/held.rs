@@ -5,7 +5,6 @@
 //! unneeded (a removal, a push that was refused, a crash between two writes), it is found by comparing, not by being told. In: the
 //! catalog, what is under way. Out: removals of records, and the list of what the shell keeps. Absent: how modules come in (`modules`).
 
-use super::proposal::Proposal;
 use super::{Keyspaces, Task};
 use crate::event::{Durability, Effect, ScanPage, StorageFailure, WriteOp};
 use crate::id::PluginHash;
@@ -21,7 +20,7 @@ const HEAD_BYTES_MAX: usize = 1 << 20;
 impl Keyspaces {
     /// What the catalog needs, and what is built in.
     pub(super) fn named_or_kept(&self) -> BTreeSet<PluginHash> {
-        let mut hashes = self.catalog.kept();
+        let mut hashes = self.catalog().kept();
         hashes.extend(self.plugins().map(|plugin| plugin.hash));
         hashes
     }
@@ -29,7 +28,9 @@ impl Keyspaces {
     /// Modules that are being pushed through this node.
     fn arriving(&self) -> impl Iterator<Item = PluginHash> + '_ {
         let uploads = self.loading.iter().filter(|(_, loading)| loading.is_upload()).map(|(hash, _)| *hash);
-        uploads.chain(self.proposals.values().filter_map(Proposal::pushes))
+        // An uncertain push may yet be chosen.
+        let accepted = self.ledger.accepted().into_iter().flat_map(|decree| decree.entries.live_plugins());
+        uploads.chain(self.proposals.pushes()).chain(accepted.map(|plugin| plugin.hash))
     }
 
     /// Lets go of modules that are needed no more.
@@ -59,7 +60,7 @@ impl Keyspaces {
     pub(super) fn look_for_modules(&mut self, turn: &mut Turn) {
         turn.effects.push(Effect::KeepPlugins { hashes: self.named_or_kept() });
         // A cluster to which nothing was ever pushed has none.
-        if !self.catalog.plugins.is_empty() {
+        if !self.catalog().plugins.is_empty() {
             let page = PageSize::heads(RECORDS_MAX, HEAD_BYTES_MAX);
             self.tasks.scan(turn, Task::Modules, storage_key::modules(), page);
         }

@@ -160,12 +160,7 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
         (entry.built_in, entry.revision.counter) = (false, 1);
         catalog.plugins.insert((*hash, "junk".into()), entry);
     }
-    let mut effects = Effects::new();
-    let from = cluster.id(1);
-    cluster.nodes[0].enter_keyspaces(cluster.now, &mut effects, |room, turn, membership| {
-        room.catalog_pushed(turn, membership, from, catalog)
-    });
-    effects.into_iter().for_each(|effect| cluster.perform(0, effect));
+    cluster.decree(0, |decree| decree.entries = catalog);
     cluster.live(2_000);
     for (node, hash) in (0..2).flat_map(|node| hashes.iter().map(move |hash| (node, *hash))) {
         let result = Ok(facts(World::Resolver));

@@ -176,7 +176,7 @@ fn a_minority_changes_nothing_and_says_so() {
     cluster.isolate(0);
     for request in [update("x", siblings_max(11)), create("y", Settings::new(Policy::Lww))] {
         let reply = ask(&mut cluster, 0, request);
-        let is_refused = matches!(&reply, AdminReply::Failed(AdminProblem::NoMajority { members: 3, .. }));
+        let is_refused = matches!(&reply, AdminReply::Failed(AdminProblem::NoMajority { needed: 2, .. }));
         assert!(is_refused, "{reply:?}");
     }
     one(ask(&mut cluster, 1, update("x", siblings_max(12))));
@@ -188,6 +188,7 @@ fn a_minority_changes_nothing_and_says_so() {
 #[test]
 fn a_member_that_has_promised_and_fallen_silent_keeps_nobody_waiting_for_long() {
     let mut cluster = Cluster::new(5);
+    cluster.keyspace("first", Policy::Siblings);
     // Those whom it asks hear it, and it hears nobody.
     cluster.cut.extend((1..5).map(|other| (other, 0)));
     send(&mut cluster, 0, create("x", Settings::new(Policy::Siblings)));
@@ -360,16 +361,6 @@ mod known_bugs {
         send(&mut cluster, 0, create("x", Settings::new(Policy::Siblings)));
         send(&mut cluster, 1, create("x", Settings::new(Policy::Lww)));
         assert_eq!(replies(&mut cluster).iter().filter(|reply| is_done(reply)).count(), 2);
-    }
-
-    #[test]
-    fn a_revision_by_the_clock_alone_is_not_above_the_one_it_replaces() {
-        let mut cluster = with(Mutant::RevisionBelow);
-        let now = cluster.now;
-        cluster.now = now.after(3_600_000);
-        cluster.keyspace("x", Policy::Siblings);
-        cluster.now = now;
-        assert!(!is_done(&ask(&mut cluster, 1, update("x", siblings_max(11)))));
     }
 
     #[test]

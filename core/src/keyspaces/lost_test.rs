@@ -1,7 +1,6 @@
 //! Who is forgotten, and who is not, told as stories (R16).
 
 use crate::catalog::Policy;
-use crate::id::{DiskId, NodeId};
 use crate::membership::{MemberState, RejoinReason};
 use crate::story::Cluster;
 
@@ -29,10 +28,6 @@ fn cut(cluster: &mut Cluster, one: &[usize], other: &[usize]) {
 /// How many hold that a member is forgotten.
 fn forgetting(cluster: &Cluster, member: usize) -> usize {
     cluster.nodes.iter().filter(|node| node.is_forgotten(cluster.id(member))).count()
-}
-
-fn lost(cluster: &Cluster, at: usize) -> Option<(NodeId, DiskId, bool)> {
-    cluster.nodes[at].catalog().lost.as_ref().map(|lost| (lost.node, lost.disk, lost.is_agreed))
 }
 
 #[test]
@@ -104,17 +99,14 @@ fn while_a_new_disk_may_lack_what_the_lost_one_held_no_other_member_is_forgotten
 }
 
 #[test]
-fn nobody_obeys_what_is_not_agreed_and_another_member_ends_what_one_began() {
-    let mut cluster = cluster(5);
-    cluster.isolate(4);
-    cluster.lose(0, 4, false);
-    let disk = cluster.nodes[4].membership.identity().now().disk;
-    assert_eq!((lost(&cluster, 0), forgetting(&cluster, 4)), (Some((cluster.id(4), disk, false)), 0));
-    cluster.live(5_000);
-    assert_eq!((lost(&cluster, 3), forgetting(&cluster, 4)), (Some((cluster.id(4), disk, true)), 4));
+fn members_that_are_all_cut_from_one_another_forget_nobody() {
+    let mut cluster = cluster(3);
+    (0..3).for_each(|node| cluster.isolate(node));
+    cluster.live(3 * WINDOW_MS);
     cluster.cut.clear();
-    cluster.live(5_000);
-    assert_eq!(cluster.empty, [(4, RejoinReason::Forgotten)]);
+    cluster.live(10_000);
+    assert_eq!([0, 1, 2].map(|member| forgetting(&cluster, member)), [0; 3]);
+    assert_eq!(cluster.empty, []);
 }
 
 #[test]

@@ -47,10 +47,10 @@ impl Keyspaces {
     pub(super) fn load_plugins(&mut self, turn: &mut Turn) {
         let missing = |hash: &&PluginHash| !self.loading.contains_key(*hash);
         // What keyspaces ask is compiled before what nothing uses yet.
-        let used = self.catalog.keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
+        let used = self.catalog().keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
         let built_in = |hash: &&PluginHash| self.built_in.iter().any(|plugin| plugin.hash == **hash);
         let used = used.map(|plugin| &plugin.hash).filter(|hash| !built_in(hash));
-        let live = used.chain(self.catalog.live_plugins().map(|plugin| &plugin.hash));
+        let live = used.chain(self.catalog().live_plugins().map(|plugin| &plugin.hash));
         let mut seen = BTreeSet::new();
         let hashes: Vec<PluginHash> =
             live.filter(missing).filter(|hash| seen.insert(**hash)).copied().collect();
@@ -163,7 +163,7 @@ impl Keyspaces {
             }
             Err(reason) => {
                 // Kept among the loading ones where the catalog names it: not tried again.
-                if self.catalog.names_of(hash).next().is_none() {
+                if self.catalog().names_of(hash).next().is_none() {
                     self.loading.remove(&hash);
                 } else if let Some(loading) = self.loading.get_mut(&hash) {
                     loading.refused = true;

@@ -6,10 +6,11 @@ use super::Keyspaces;
 use super::modules::Loading;
 use super::wish::Wish;
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, KeyspaceView, PluginView, PrincipalsView};
-use crate::catalog::{Basics, KeyspaceEntry, PluginEntry, Principals};
+use crate::catalog::{Basics, Catalog, KeyspaceEntry, PluginEntry, Principals};
 use crate::config::Config;
 use crate::event::Effect;
 use crate::id::{ClientTicket, Millis, NodeId, PluginHash};
+use crate::layout::{ChangeId, HISTORY_MAX};
 use crate::membership::Membership;
 use crate::turn::Turn;
 use bytes::Bytes;
@@ -29,7 +30,7 @@ pub(super) struct WaitingOperator {
 }
 
 /// What everybody is to be ready for.
-pub(super) enum Awaited {
+enum Awaited {
     /// A keyspace as a majority has stored it for this operator.
     Keyspace(Box<KeyspaceEntry>),
     /// A module.
@@ -55,12 +56,15 @@ impl Keyspaces {
                 return self.propose(turn, membership, Some(ticket), Wish::Create { name, settings, at });
             }
             AdminRequest::UpdateKeyspace { name, change, if_revision } => {
-                let known = self.catalog.keyspaces.get(&name).map(|entry| entry.revision);
+                let known = self.catalog().keyspaces.get(&name).map(|entry| entry.revision);
                 let seen = if_revision.or(known);
                 return self.propose(turn, membership, Some(ticket), Wish::Update { name, change, seen });
             }
             AdminRequest::DropKeyspace { name, keep_ms } => {
-                let until = membership.wall_time(turn.now).after(keep_ms.min(KEEP_MS_MAX));
+                let until = match keep_ms {
+                    0 => Millis(0),
+                    _ => membership.wall_time(turn.now).after(keep_ms.min(KEEP_MS_MAX)),
+                };
                 return self.propose(turn, membership, Some(ticket), Wish::Drop { name, until });
             }
             AdminRequest::RestoreKeyspace { name } => {
@@ -71,18 +75,18 @@ impl Keyspaces {
                 return self.propose(turn, membership, Some(ticket), Wish::Truncate { name });
             }
             AdminRequest::ListDropped => {
-                let (catalog, at) = (&self.catalog, membership.wall_time(turn.now));
+                let (catalog, at) = (self.catalog(), membership.wall_time(turn.now));
                 let restorable = catalog.dropped.keys().filter_map(|name| catalog.restorable(name, at));
                 AdminReply::Dropped(restorable.cloned().collect())
             }
-            AdminRequest::GetKeyspace { name } => match self.catalog.keyspaces.get(&name) {
+            AdminRequest::GetKeyspace { name } => match self.catalog().keyspaces.get(&name) {
                 Some(entry) => {
                     AdminReply::Keyspaces(vec![self.keyspace_view(turn.config, membership, entry.clone())])
                 }
                 None => AdminReply::Failed(AdminProblem::NotFound { what: "keyspace", name }),
             },
             AdminRequest::ListKeyspaces => {
-                let entries: Vec<KeyspaceEntry> = self.catalog.keyspaces.values().cloned().collect();
+                let entries: Vec<KeyspaceEntry> = self.catalog().keyspaces.values().cloned().collect();
                 AdminReply::Keyspaces(
                     entries
                         .into_iter()
@@ -117,8 +121,15 @@ impl Keyspaces {
             AdminRequest::ListPrincipals => AdminReply::Principals(self.principals_view(
                 turn.config,
                 membership,
-                self.catalog.principals.clone(),
+                self.catalog().principals.clone(),
             )),
+            AdminRequest::Recover { lost } => {
+                return self.propose(turn, membership, Some(ticket), Wish::Recover { lost });
+            }
+            AdminRequest::GetOutcome { change } if change.version > self.document().head.version => {
+                return self.propose(turn, membership, Some(ticket), Wish::Decide(change));
+            }
+            AdminRequest::GetOutcome { change } => self.outcome_of(change),
             AdminRequest::Finalize => return self.propose(turn, membership, Some(ticket), Wish::Finalize),
             AdminRequest::RenewContextKey { forget_former } => {
                 return self.propose(turn, membership, Some(ticket), Wish::RenewContextKey { forget_former });
@@ -154,13 +165,49 @@ impl Keyspaces {
         turn.effects.push(Effect::LoadPlugin { hash, module });
     }
 
-    pub(super) fn wait(
+    fn outcome_of(&self, change: ChangeId) -> AdminReply {
+        let Some(holds) = self.document().holds(change) else {
+            let version = self.document().head.version;
+            let reason = format!(
+                "is of none of the {HISTORY_MAX} versions up to {version}; look at what it was to change"
+            );
+            return AdminReply::Failed(AdminProblem::InvalidArgument { field: "change", reason });
+        };
+        AdminReply::Outcome { holds }
+    }
+
+    /// The decree of a wish was chosen; the operator is told once the members are ready.
+    pub(super) fn agreed(
         &mut self,
         turn: &mut Turn,
         membership: &Membership,
-        ticket: ClientTicket,
-        what: Awaited,
+        ticket: Option<ClientTicket>,
+        wish: &Wish,
+        entries: &Catalog,
     ) {
+        let Some(ticket) = ticket else { return };
+        let dropped = entries.dropped.values().map(|dropped| &dropped.entry);
+        let keyspace = entries.keyspaces.values().chain(dropped).next();
+        let awaited = keyspace
+            .map(|entry| Awaited::Keyspace(Box::new(entry.clone())))
+            .or_else(|| entries.principals.clone().map(Awaited::Principals))
+            .or_else(|| entries.live_plugins().next().map(|plugin| Awaited::Plugin(plugin.hash)))
+            .or_else(|| entries.basics.clone().map(Awaited::Basics));
+        let reply = match (awaited, wish) {
+            (Some(awaited), _) => return self.wait(turn, membership, ticket, awaited),
+            (None, Wish::Decide(change)) => self.outcome_of(*change),
+            (None, Wish::Recover { .. }) => AdminReply::Chain(self.chain_view(turn.config, membership)),
+            (None, _) => {
+                let removed = entries.plugins.values().cloned();
+                AdminReply::Plugins(
+                    removed.map(|entry| self.plugin_view(turn.config, membership, entry)).collect(),
+                )
+            }
+        };
+        turn.effects.push(Effect::AdminReply { ticket, reply });
+    }
+
+    fn wait(&mut self, turn: &mut Turn, membership: &Membership, ticket: ClientTicket, what: Awaited) {
         self.waits.push(WaitingOperator { ticket, until: turn.now.after(READY_PATIENCE_MS), what });
         if self.waits.len() > WAITS_MAX
             && let Some(first) = self.waits.first_mut()
@@ -205,7 +252,7 @@ impl Keyspaces {
                 Ok(AdminReply::Principals(view)) => !self.any_reachable(membership, &view.waiting),
                 Ok(AdminReply::Basics(view)) => !self.any_reachable(membership, &view.waiting),
                 // What was waited for is gone: whoever waits hears so at once.
-                Ok(AdminReply::Failed(_) | AdminReply::Dropped(_)) | Err(_) => true,
+                Ok(_) | Err(_) => true,
             };
             let reply = reply
                 .unwrap_or_else(|(what, name)| AdminReply::Failed(AdminProblem::NotFound { what, name }));
@@ -217,9 +264,9 @@ impl Keyspaces {
         }
     }
 
-    /// Nobody waits for nodes that are out of reach; the reply names them.
+    /// Nobody waits for nodes that are out of reach, or beyond a fork; the reply names them.
     fn any_reachable(&self, membership: &Membership, nodes: &[NodeId]) -> bool {
-        nodes.iter().any(|node| membership.is_reachable(*node))
+        nodes.iter().any(|node| membership.is_reachable(*node) && !self.forked.contains_key(node))
     }
 
     pub(super) fn keyspace_view(
@@ -229,9 +276,10 @@ impl Keyspaces {
         entry: KeyspaceEntry,
     ) -> KeyspaceView {
         let plugin = entry.settings.policy.plugin().map(|plugin| plugin.hash);
+        let version = self.version_of_name(&entry.name);
         let (ready, waiting) = self.readiness(config, |node| {
             let holds = plugin.is_none_or(|hash| self.holds(config, membership, node, hash));
-            holds && (node == config.node || self.agrees(membership, node))
+            holds && self.has_stored(membership, node, version)
         });
         KeyspaceView { entry, ready, waiting }
     }
@@ -255,8 +303,8 @@ impl Keyspaces {
         membership: &Membership,
         principals: Option<Principals>,
     ) -> PrincipalsView {
-        let (ready, waiting) =
-            self.readiness(config, |node| node == config.node || self.agrees(membership, node));
+        let version = principals.as_ref().map_or(0, |principals| principals.revision.counter);
+        let (ready, waiting) = self.readiness(config, |node| self.has_stored(membership, node, version));
         let by_name = principals.map(|principals| principals.by_name).unwrap_or_default();
         PrincipalsView { principals: by_name.into_values().collect(), ready, waiting }
     }

@@ -11,7 +11,6 @@ use crate::catalog::{
     ANYONE, CATALOG_BYTES_MAX, Catalog, FIRST_OPERATOR, GRANTS_MAX, Grant, PRINCIPALS_MAX, Principal,
     Principals, Revision, Right, TOKENS_MAX,
 };
-use crate::message::Claim;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a principal takes besides its name and rights, about.
@@ -26,14 +25,14 @@ impl Keyspaces {
         change: &PrincipalChange,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let known = self.catalog.principals.as_ref();
+        let known = self.catalog().principals.as_ref();
         let mut by_name = known.map(|known| known.by_name.clone()).unwrap_or_default();
         apply(&mut by_name, name, change)?;
         within("principals", by_name.len(), PRINCIPALS_MAX)?;
         if let Some(principal) = by_name.get(name) {
             within("rights of a principal", principal.grants.len(), GRANTS_MAX)?;
             let bytes = PRINCIPAL_BYTES + name.len() + GRANT_BYTES * principal.grants.len();
-            within("bytes of the catalog", self.bytes + bytes, CATALOG_BYTES_MAX)?;
+            within("bytes of the catalog", self.ledger.size_bytes() + bytes, CATALOG_BYTES_MAX)?;
         }
         let is_operator = |principal: &Principal| principal.may(Right::Operator, "");
         if by_name.get(ANYONE).is_some_and(|anyone| is_operator(anyone) || !anyone.tokens.is_empty()) {
@@ -45,9 +44,8 @@ impl Keyspaces {
                 format!("{name:?} is the last operator; make another one first, or nobody could ever again");
             return Err(AdminProblem::Refused(reason));
         }
-        let claims = vec![Claim::Principals { seen: known.map(|known| known.revision) }];
         let principals = Some(Principals { revision, by_name });
-        Ok(Plan::new(claims, Catalog { principals, ..Catalog::default() }))
+        Ok(Plan::new(Catalog { principals, ..Catalog::default() }))
     }
 }
 

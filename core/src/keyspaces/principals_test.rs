@@ -79,17 +79,14 @@ fn of_two_first_principals_at_once_one_is_told_that_nobody_judged_it() {
 fn through_a_node_that_has_not_heard_of_principals_nobody_changes_anything() {
     for request in [add("eve", &["operator"]), create("x", Settings::new(Policy::Siblings))] {
         let mut cluster = Cluster::new(3);
+        cluster.keyspace("first", Policy::Siblings);
+        cluster.isolate(2);
         assert!(is_done(&ask(&mut cluster, 0, add("ada", &["read:*"]))));
-        // As it is on a new disk, before the first gossip.
-        cluster.nodes[2].enter_keyspaces(cluster.now, &mut Vec::new(), |room, turn, membership| {
-            room.catalog.principals = None;
-            room.index();
-            room.own_catalog_changed(turn, membership);
-        });
+        cluster.cut.clear();
         send(&mut cluster, 2, request);
         let replies = replies(&mut cluster);
         assert!(!replies.iter().any(is_done), "{replies:?}");
-        assert!(agreed(&cluster).keyspaces.is_empty() && principals(&cluster).len() == 2);
+        assert!(agreed(&cluster).keyspaces.len() == 1 && principals(&cluster).len() == 2);
     }
 }
 

@@ -1,98 +1,106 @@
-//! A change on its way: a majority of the members promises, then a majority stores, then it holds (R18).
+//! This node as a proposer: it carries wishes to the voters, one wish at a time (R18).
 //!
 //! ```text
-//!   wish ─▶ plan ─▶ Hold to all ─▶ a majority holds ─▶ Store to them ─▶ a majority has stored ─▶ ready? ─▶ reply
-//!             ▲        │ somebody knows better, or is busy: release, wait a little
-//!             └────────┘
+//!   wish ─▶ plan on the latest document ─▶ promises ─▶ acceptances ─▶ chosen ─▶ members are ready ─▶ reply
+//!              ▲                              │ outbid: rest a little
+//!              └── another decree was chosen ─┘
 //! ```
 //!
-//! In: wishes, answers of members, time. Out: messages, the operator's reply. Whoever is told "done" has an entry that
-//! a majority has on its disks and above which only somebody can write who has seen it. Absent: what a
-//! member promises (`promise`).
+//! A decree fits one document only, so a wish never takes effect twice. A wish whose time ends before its decree was offered has no
+//! effect at all; after the offer it is uncertain. In: wishes, votes, the period. Out: questions, chosen decrees, refusals. Absent: the
+//! rules of Paxos (`layout`); what a wish comes to (`wish`).
 
 use super::Keyspaces;
-use super::operators::Awaited;
 use super::wish::{Plan, Wish};
 use crate::admin::{AdminProblem, AdminReply};
-use crate::catalog::{Catalog, Revision};
-use crate::config::Config;
+use crate::catalog::Revision;
 use crate::event::Effect;
-use crate::id::{ClientTicket, Millis, NodeId, OpId, PluginHash};
+use crate::id::{ClientTicket, DiskId, NodeId, PluginHash};
+use crate::layout::{Ballot, Decree, Electorate, Head, Progress, Proposer, Terms, Vote};
 use crate::membership::Membership;
-use crate::message::{Agreement, Claim, Message, NotHeld};
+use crate::message::{Agreement, Message};
 use crate::mutant::Mutant;
-use crate::turn::{Timer, Turn};
+use crate::turn::Turn;
 use crate::version::Stamp;
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-/// How long an operator's change may look for a majority.
+/// How long an operator's wish may look for a majority.
 const PATIENCE_MS: u64 = 8_000;
-/// How long one attempt waits for answers; shorter than a promise stands.
-const ATTEMPT_MS: u64 = 2_000;
-/// Pause before another attempt, times its number, with chance.
-const PAUSE_MS: u64 = 20;
-/// The same, where members did not answer: others come first meanwhile.
-const SILENCE_PAUSE_MS: u64 = 500;
-/// Changes under way at one node.
+/// The same of a wish of the node's own, which comes again by itself.
+const OWN_PATIENCE_MS: u64 = 2_000;
+/// A proposer that was outbid leaves the other one so long, and up to four times as long besides.
+const REST_MS: u64 = 100;
+/// For so long a wish without a majority is a reason to recover the chain.
+const STUCK_MS: u64 = 120_000;
+/// Wishes that wait at one node.
 const PROPOSALS_MAX: usize = 128;
 
-/// One change, as far as it is.
-pub(super) struct Proposal {
-    /// Of the operator. None: the members wish it themselves.
+/// The wishes of this node. All times are the node's running time.
+#[derive(Default)]
+pub(super) struct Proposals {
+    /// The first one is under way.
+    queue: VecDeque<Proposal>,
+    attempt: Option<Attempt>,
+    /// The highest number of a ballot that was used or heard of for the next version.
+    highest: u64,
+    rests_until_ms: u64,
+    /// When this node last voted.
+    voted_ms: u64,
+    /// When an operator's wish last asked the voters in vain for all of its time.
+    stuck_ms: Option<u64>,
+}
+
+struct Proposal {
+    /// Of the operator. None: the node's own wish.
     ticket: Option<ClientTicket>,
     wish: Wish,
-    /// Nobody was a principal when somebody wished it, so nobody has judged whether he may.
+    /// Nobody was a principal when an operator wished it, so nobody has judged whether he may.
     unjudged: bool,
     attempts: u64,
-    until: Millis,
-    /// When this state of it is looked at again.
-    due: Millis,
-    phase: Phase,
+    until_ms: u64,
+    /// The decree that voters may have accepted for this wish.
+    offered: Option<Arc<Decree>>,
 }
 
-enum Phase {
-    /// Until the next attempt.
-    Pausing,
-    Holding {
-        plan: Plan,
-        revision: Revision,
-        held: BTreeSet<NodeId>,
-        refused: BTreeSet<NodeId>,
-    },
-    Storing {
-        entries: Catalog,
-        stored: BTreeSet<NodeId>,
-        refused: BTreeSet<NodeId>,
-    },
+struct Attempt {
+    proposer: Proposer,
+    electorate: Electorate,
+    terms: Terms,
 }
 
-impl Phase {
-    /// Of so many members, how many must promise.
-    fn needed(&self, majority: usize, members: usize) -> usize {
-        match self {
-            Phase::Holding { plan, .. } if plan.concerns_all => members,
-            _ => majority,
-        }
-    }
-}
-
-impl Proposal {
-    /// Whether a disk is to be given up.
-    pub(super) fn forgets(&self) -> bool {
-        matches!(self.wish, Wish::Forget { .. })
+impl Proposals {
+    /// Whether a vote answers the attempt under way.
+    pub(super) fn asks(&self, base: Head, ballot: Ballot) -> bool {
+        let question = self.attempt.as_ref().map(|attempt| attempt.proposer.question());
+        question.is_some_and(|question| (question.base, question.ballot) == (base, ballot))
     }
 
-    /// Bytes that this change is about.
-    pub(super) fn pushes(&self) -> Option<PluginHash> {
-        match &self.wish {
-            Wish::Push { hash, .. } => Some(*hash),
+    pub(super) fn somebody_is_at_work(&mut self, membership: &Membership) {
+        self.voted_ms = membership.running_ms();
+    }
+
+    /// For how long no proposer has asked this node. None: a wish is under way here.
+    pub(super) fn idle_ms(&self, membership: &Membership) -> Option<u64> {
+        self.queue.is_empty().then(|| membership.running_ms().saturating_sub(self.voted_ms))
+    }
+
+    /// Whether too few voters have agreed just now, however many are linked.
+    pub(super) fn is_stuck(&self, membership: &Membership) -> bool {
+        self.stuck_ms.is_some_and(|at_ms| membership.running_ms() < at_ms + STUCK_MS)
+    }
+
+    /// Modules that are being pushed.
+    pub(super) fn pushes(&self) -> impl Iterator<Item = PluginHash> + '_ {
+        self.queue.iter().filter_map(|proposal| match proposal.wish {
+            Wish::Push { hash, .. } => Some(hash),
             _ => None,
-        }
+        })
     }
 }
 
 impl Keyspaces {
-    /// Begins to carry a change to the members.
+    /// Takes on a wish.
     pub(super) fn propose(
         &mut self,
         turn: &mut Turn,
@@ -100,365 +108,200 @@ impl Keyspaces {
         ticket: Option<ClientTicket>,
         wish: Wish,
     ) {
-        if self.proposals.len() >= PROPOSALS_MAX {
+        if self.proposals.queue.len() >= PROPOSALS_MAX {
             let (what, limit) = ("changes at a time", PROPOSALS_MAX as u64);
             return failed(turn, ticket, AdminProblem::LimitReached { what, limit, unused: Vec::new() });
         }
-        let until = turn.now.after(PATIENCE_MS);
-        let unjudged = self.catalog.principals.is_none();
-        let proposal =
-            Proposal { ticket, wish, unjudged, attempts: 0, until, due: turn.now, phase: Phase::Pausing };
-        self.attempt(turn, membership, proposal);
+        let until_ms = membership.running_ms() + if ticket.is_some() { PATIENCE_MS } else { OWN_PATIENCE_MS };
+        let unjudged = ticket.is_some() && self.catalog().principals.is_none();
+        self.proposals.queue.push_back(Proposal {
+            ticket,
+            wish,
+            unjudged,
+            attempts: 0,
+            until_ms,
+            offered: None,
+        });
+        self.go_on_proposing(turn, membership);
     }
 
-    /// One attempt, under an op of its own, so that answers to an earlier one do not count.
-    fn attempt(&mut self, turn: &mut Turn, membership: &mut Membership, mut proposal: Proposal) {
-        let op = turn.op();
-        let revision = self.next_revision(turn, membership);
-        let is_open = self.catalog.principals.is_none();
-        if proposal.unjudged && !is_open {
-            return failed(turn, proposal.ticket, AdminProblem::Unjudged);
+    /// In each period: wishes whose time is over end, and members that have not agreed are asked again.
+    pub(super) fn look_at_proposals(&mut self, turn: &mut Turn, membership: &mut Membership) {
+        while self.proposals.queue.front().is_some_and(|first| first.until_ms <= membership.running_ms()) {
+            let problem = self.why_not_chosen(membership);
+            if self.proposals.queue[0].ticket.is_some() && matches!(problem, AdminProblem::NoMajority { .. })
+            {
+                self.proposals.stuck_ms = Some(membership.running_ms());
+            }
+            self.give_up(turn, problem);
         }
-        let mut plan = match self.plan(turn.config, membership, &proposal.wish, revision) {
-            Ok(plan) => plan,
-            Err(problem) => return failed(turn, proposal.ticket, problem),
-        };
-        plan.claims.extend((!is_open).then_some(Claim::Judged));
-        if turn.mutant(Mutant::BothCreatesSayOk) {
-            let entries = plan.at(revision);
-            self.catalog.join(&entries);
-            self.catalog_changed(turn, membership, None);
-            let linked: Vec<NodeId> = membership.linked().collect();
-            linked.into_iter().for_each(|to| self.push_catalog(turn, to));
-            return self.agreed(turn, membership, proposal.ticket, &entries);
-        }
-        let peers: Vec<NodeId> = membership.linked().filter(|peer| turn.config.is_member(*peer)).collect();
-        if peers.len() + 1 < turn.config.majority() {
-            return failed(turn, proposal.ticket, no_majority(turn.config, peers.len() + 1));
-        }
-        debug_assert!(matches!(proposal.phase, Phase::Pausing), "a change has one attempt at a time");
-        proposal.attempts += 1;
-        let (counter, claims) = (revision.counter, plan.claims.clone());
-        proposal.phase = Phase::Holding { plan, revision, held: BTreeSet::new(), refused: BTreeSet::new() };
-        proposal.due = turn.now.after(ATTEMPT_MS);
-        turn.set_timer(proposal.due, Timer::Proposal(op));
-        self.proposals.insert(op, proposal);
-        // Itself first: where it cannot, nobody else is kept from anything.
-        let own = turn.config.node;
-        let held = self.promise(membership, own, op, counter, claims.clone());
-        let is_held = held.is_ok();
-        self.answered_hold(turn, membership, own, op, held);
-        if is_held {
-            for to in peers {
-                let message = Agreement::Hold { op, counter, claims: claims.clone() };
-                turn.send(to, Message::Agreement(message));
+        self.ask_members(turn, membership);
+        self.go_on_proposing(turn, membership);
+    }
+
+    /// Begins an attempt for the first wish that can be.
+    fn go_on_proposing(&mut self, turn: &mut Turn, membership: &mut Membership) {
+        while self.proposals.attempt.is_none()
+            && self.proposals.rests_until_ms <= membership.running_ms()
+            && let Some(first) = self.proposals.queue.front()
+        {
+            let stamp = Stamp { millis: membership.wall_time(turn.now).0, logical: 0 };
+            let revision =
+                Revision { counter: self.document().head.version + 1, stamp, node: turn.config.node };
+            let plan = match first.unjudged && self.catalog().principals.is_some() {
+                true => Err(AdminProblem::Unjudged),
+                false => self.plan(turn.config, membership, &first.wish, revision),
+            };
+            if let Err(problem) = plan.and_then(|plan| self.attempt(turn, membership, plan)) {
+                self.give_up(turn, problem);
             }
         }
     }
 
-    /// Above all that this node knows, whatever its clock says.
-    fn next_revision(&self, turn: &mut Turn, membership: &mut Membership) -> Revision {
-        let stamp = membership.issue_stamp(membership.wall_time(turn.now), Stamp::default());
-        let counter = match turn.mutant(Mutant::RevisionBelow) {
-            true => stamp.millis,
-            false => self.known_counter() + 1,
-        };
-        Revision { counter, stamp, node: turn.config.node }
+    fn attempt(
+        &mut self,
+        turn: &mut Turn,
+        membership: &mut Membership,
+        plan: Plan,
+    ) -> Result<(), AdminProblem> {
+        let Plan { entries, layout, electorate, terms } = plan;
+        let asks_nobody = turn.mutant(match terms.away {
+            Some(_) => Mutant::MinorityForgets,
+            None => Mutant::BothCreatesSayOk,
+        });
+        let reachable = self.reachable_voters(turn.config, membership);
+        if reachable < self.layout().votes_needed() && !terms.recovers && !asks_nobody {
+            return Err(self.no_majority(reachable));
+        }
+        let (base, by, at) = (self.document().head, turn.config.node, membership.wall_time(turn.now));
+        let Proposals { queue, attempt, highest, .. } = &mut self.proposals;
+        let first = queue.front_mut().expect("an attempt is for a wish");
+        let decree = Decree { base, by, at, nonce: turn.random(), recovers: terms.recovers, layout, entries };
+        if asks_nobody {
+            let decree = first.offered.insert(Arc::new(decree)).clone();
+            self.chosen(turn, membership, decree);
+            return Ok(());
+        }
+        // A wish that has lost often bids higher than a new one.
+        first.attempts += 1;
+        *highest = self.ledger.promised().max(*highest) + first.attempts;
+        let ballot = Ballot { number: *highest, session: membership.session() };
+        let proposer = Proposer::new(ballot, Arc::new(decree), electorate.clone(), turn.config.planted());
+        let proposer = proposer.after(first.offered.clone());
+        *attempt = Some(Attempt { proposer, electorate, terms });
+        self.ask_members(turn, membership);
+        Ok(())
     }
 
-    /// A word of a member about a change, or a question.
-    pub(crate) fn agreement(
+    /// Asks those that have not agreed yet. This node asks itself though it may be no voter: so it ends after a crash what it began.
+    fn ask_members(&mut self, turn: &mut Turn, membership: &mut Membership) {
+        let Some(Attempt { proposer, electorate, terms }) = &self.proposals.attempt else { return };
+        let (question, terms, own) = (proposer.question().clone(), *terms, turn.config.node);
+        for to in electorate.members(self.layout()) {
+            if membership.is_linked(to) && !proposer.has_agreed(to) {
+                turn.send(to, Message::Agreement(Agreement::Ask(question.clone(), terms)));
+            }
+        }
+        if !proposer.has_agreed(own) {
+            self.asked(turn, membership, own, &question, terms);
+        }
+    }
+
+    /// A member has voted on the attempt under way.
+    pub(super) fn voted(
         &mut self,
         turn: &mut Turn,
         membership: &mut Membership,
         from: NodeId,
-        message: Agreement,
+        disk: DiskId,
+        vote: Vote,
     ) {
-        if !turn.config.is_member(from) {
-            return;
-        }
-        let reply = match message {
-            Agreement::Hold { op, counter, claims } => {
-                match self.promise(membership, from, op, counter, claims) {
-                    Ok(()) => Agreement::Held { op },
-                    Err(reason) => Agreement::NotHeld { op, reason },
-                }
-            }
-            Agreement::Store { op, entries } => {
-                match self.store_promised(turn, membership, from, op, &entries) {
-                    // Answered once it is durable.
-                    true => return,
-                    false => Agreement::Stored { op, is_stored: false },
-                }
-            }
-            Agreement::Release { op } => return self.release(from, op),
-            Agreement::Held { op } => return self.answered_hold(turn, membership, from, op, Ok(())),
-            Agreement::NotHeld { op, reason } => {
-                return self.answered_hold(turn, membership, from, op, Err(reason));
-            }
-            Agreement::Stored { op, is_stored } => {
-                return self.stored_by(turn, membership, from, op, is_stored);
-            }
-        };
-        turn.send(from, Message::Agreement(reply));
-    }
-
-    fn answered_hold(
-        &mut self,
-        turn: &mut Turn,
-        membership: &mut Membership,
-        from: NodeId,
-        op: OpId,
-        answer: Result<(), NotHeld>,
-    ) {
-        let (majority, members) = (turn.config.majority(), turn.config.members.len());
-        let Some(proposal) = self.proposals.get_mut(&op) else {
-            // Done with, or given up: what it holds it may let go of.
-            if answer.is_ok() && from != turn.config.node {
-                let message = Message::Agreement(Agreement::Release { op });
-                turn.send(from, message);
-            }
+        let Proposals { queue, attempt: Some(Attempt { proposer, .. }), .. } = &mut self.proposals else {
             return;
         };
-        let needed = proposal.phase.needed(majority, members);
-        match (&mut proposal.phase, answer) {
-            (Phase::Holding { plan, revision, held, .. }, Ok(())) => {
-                held.insert(from);
-                if held.len() < needed {
-                    return;
+        let document = self.ledger.document();
+        assert_eq!(proposer.question().base, document.head, "R18: an attempt ends with its version");
+        match proposer.add_vote(&document.layout, from, disk, vote) {
+            Progress::Wait => {}
+            Progress::Offers { is_own } => {
+                if let Some(first) = queue.front_mut().filter(|_| is_own) {
+                    assert!(first.offered.is_none(), "R18: a wish has one decree for each version");
+                    first.offered.clone_from(&proposer.question().decree);
                 }
-                assert!(held.len() >= majority, "R18: nothing is stored before a majority has promised");
-                debug_assert!(held.contains(&turn.config.node), "R18: the node that asks has promised first");
-                let (entries, held) = (plan.clone().at(*revision), std::mem::take(held));
-                proposal.phase = Phase::Storing {
-                    entries: entries.clone(),
-                    stored: BTreeSet::new(),
-                    refused: BTreeSet::new(),
-                };
-                let before = std::mem::replace(&mut proposal.due, turn.now.after(ATTEMPT_MS));
-                turn.clear_timer(before, Timer::Proposal(op));
-                turn.set_timer(turn.now.after(ATTEMPT_MS), Timer::Proposal(op));
-                held.into_iter().for_each(|to| self.store_at(turn, membership, to, op, entries.clone()));
+                self.ask_members(turn, membership);
             }
-            // One more that can have it at once.
-            (Phase::Storing { entries, .. }, Ok(())) => {
-                let entries = entries.clone();
-                self.store_at(turn, membership, from, op, entries);
+            Progress::Chosen(decree) => self.chosen(turn, membership, decree),
+            Progress::Outbid(number) => {
+                let proposals = &mut self.proposals;
+                (proposals.attempt, proposals.highest) = (None, proposals.highest.max(number));
+                proposals.rests_until_ms = membership.running_ms() + REST_MS + turn.random_below(4 * REST_MS);
             }
-            (Phase::Holding { refused, .. }, Err(reason)) => {
-                refused.insert(from);
-                let hopeless = members - refused.len() < needed || from == turn.config.node;
-                match reason {
-                    NotHeld::Known { entries } => {
-                        if self.catalog.join(&entries) {
-                            self.catalog_changed(turn, membership, None);
-                        }
-                        self.pause(turn, membership, op, 0);
-                    }
-                    NotHeld::Behind { counter } => {
-                        self.promises_behind(counter);
-                        self.pause(turn, membership, op, 0);
-                    }
-                    NotHeld::Busy if hopeless => self.pause(turn, membership, op, PAUSE_MS),
-                    NotHeld::Busy => {}
+        }
+    }
+
+    fn chosen(&mut self, turn: &mut Turn, membership: &mut Membership, decree: Arc<Decree>) {
+        for to in membership.linked() {
+            turn.send(to, Message::Agreement(Agreement::Chosen(vec![decree.clone()])));
+        }
+        self.learn(turn, membership, &[decree]);
+    }
+
+    /// This node has a later document: the first wish is done, or is planned anew.
+    pub(super) fn version_is_decided(&mut self, turn: &mut Turn, membership: &mut Membership) {
+        let queue = std::mem::take(&mut self.proposals.queue);
+        self.proposals = Proposals { queue, voted_ms: self.proposals.voted_ms, ..Proposals::default() };
+        if let Some(mut first) = self.proposals.queue.pop_front() {
+            let offered = first.offered.take();
+            match offered.map(|decree| (self.document().holds(decree.id()), decree)) {
+                Some((Some(true), decree)) => {
+                    self.agreed(turn, membership, first.ticket, &first.wish, &decree.entries)
                 }
-            }
-            (Phase::Storing { .. }, Err(_)) | (Phase::Pausing, _) => {}
-        }
-    }
-
-    fn store_at(
-        &mut self,
-        turn: &mut Turn,
-        membership: &mut Membership,
-        to: NodeId,
-        op: OpId,
-        entries: Catalog,
-    ) {
-        if to != turn.config.node {
-            let message = Message::Agreement(Agreement::Store { op, entries: Box::new(entries) });
-            turn.send(to, message);
-        } else if !self.store_promised(turn, membership, to, op, &entries) {
-            self.stored_by(turn, membership, to, op, false);
-        }
-    }
-
-    /// This attempt is over; another one follows after about `pause_ms` times the number of those before.
-    fn pause(&mut self, turn: &mut Turn, membership: &Membership, op: OpId, pause_ms: u64) {
-        let Some(mut proposal) = self.take_back(turn, membership, op) else { return };
-        let pause_ms = pause_ms * proposal.attempts.min(10);
-        // Never none: whatever a member says, time passes.
-        let pause_ms = 1 + pause_ms + turn.random_below(pause_ms + 1);
-        if turn.now.after(pause_ms) >= proposal.until {
-            let problem = conflict_of(&proposal.wish);
-            return failed(turn, proposal.ticket, problem);
-        }
-        let op = turn.op();
-        proposal.phase = Phase::Pausing;
-        proposal.due = turn.now.after(pause_ms);
-        turn.set_timer(proposal.due, Timer::Proposal(op));
-        self.proposals.insert(op, proposal);
-    }
-
-    /// Takes an attempt out, and lets all go of what they hold for it.
-    fn take_back(&mut self, turn: &mut Turn, membership: &Membership, op: OpId) -> Option<Proposal> {
-        let proposal = self.proposals.remove(&op)?;
-        turn.clear_timer(proposal.due, Timer::Proposal(op));
-        self.release(turn.config.node, op);
-        if let Phase::Holding { .. } = &proposal.phase {
-            // Also those whose answer has not come: it may have got lost.
-            let asked: Vec<NodeId> = membership.linked().collect();
-            for to in asked {
-                let message = Message::Agreement(Agreement::Release { op });
-                turn.send(to, message);
+                Some((None, decree)) => failed(turn, first.ticket, uncertain(&first.wish, &decree)),
+                Some((Some(false), _)) | None => self.proposals.queue.push_front(first),
             }
         }
-        Some(proposal)
+        self.go_on_proposing(turn, membership);
     }
 
-    /// A member has stored the entries, or has not.
-    pub(super) fn stored_by(
-        &mut self,
-        turn: &mut Turn,
-        membership: &mut Membership,
-        from: NodeId,
-        op: OpId,
-        is_stored: bool,
-    ) {
-        let (majority, members) = (turn.config.majority(), turn.config.members.len());
-        let Some(proposal) = self.proposals.get_mut(&op) else { return };
-        let Phase::Storing { entries, stored, refused } = &mut proposal.phase else { return };
-        if is_stored {
-            stored.insert(from)
-        } else {
-            refused.insert(from)
+    /// Ends the first wish. `problem` is told only if nothing can come of the wish any more.
+    fn give_up(&mut self, turn: &mut Turn, problem: AdminProblem) {
+        self.proposals.attempt = None;
+        let Some(Proposal { ticket, offered, wish, .. }) = self.proposals.queue.pop_front() else { return };
+        failed(turn, ticket, offered.map_or(problem, |decree| uncertain(&wish, &decree)));
+    }
+
+    fn why_not_chosen(&self, membership: &Membership) -> AdminProblem {
+        let Some(Attempt { proposer, electorate, .. }) = &self.proposals.attempt else {
+            return match self.proposals.is_stuck(membership) {
+                true => self.no_majority(0),
+                false => AdminProblem::Refused(
+                    "other changes came first again and again; nothing was done, try again".into(),
+                ),
+            };
         };
-        if stored.len() >= majority {
-            assert!(
-                stored.iter().all(|node| turn.config.is_member(*node)),
-                "R18: only members make a majority"
-            );
-            let (ticket, entries) = (proposal.ticket, std::mem::take(entries));
-            self.take_back(turn, membership, op);
-            self.agreed(turn, membership, ticket, &entries);
-        } else if members - refused.len() < majority {
-            self.leave_uncertain(turn, membership, op);
+        let silent = electorate.members(self.layout()).into_iter().filter(|node| !proposer.has_agreed(*node));
+        match self.names(silent) {
+            silent if silent.is_empty() || *electorate == Electorate::Majority => {
+                self.no_majority(proposer.counted(self.layout()))
+            }
+            silent => {
+                AdminProblem::Refused(format!("this needs every node, and {silent} did not agree in time"))
+            }
         }
     }
 
-    fn leave_uncertain(&mut self, turn: &mut Turn, membership: &Membership, op: OpId) {
-        let Some(proposal) = self.take_back(turn, membership, op) else { return };
-        let Phase::Storing { stored, .. } = proposal.phase else { return };
-        assert!(stored.len() < turn.config.majority(), "R18: what a majority has stored is not uncertain");
-        let (stored, members) = (stored.len() as u32, turn.config.members.len() as u32);
-        let problem = AdminProblem::Uncertain { name: name_of(&proposal.wish), stored, members };
-        failed(turn, proposal.ticket, problem);
+    fn no_majority(&self, reachable: usize) -> AdminProblem {
+        AdminProblem::NoMajority { reachable: reachable as u32, needed: self.layout().votes_needed() as u32 }
     }
+}
 
-    /// A change is due: its pause is over, or nobody has answered for long.
-    pub(crate) fn proposal_due(&mut self, turn: &mut Turn, membership: &mut Membership, op: OpId) {
-        let Some(proposal) = self.proposals.get(&op) else { return };
-        debug_assert!(proposal.due <= turn.now, "a change has one wake-up, at the time when it is due");
-        match &proposal.phase {
-            Phase::Pausing => {
-                if let Some(proposal) = self.proposals.remove(&op) {
-                    self.attempt(turn, membership, proposal);
-                }
-            }
-            Phase::Holding { held, .. } if turn.now.after(ATTEMPT_MS) >= proposal.until => {
-                let members = turn.config.members.len();
-                let problem = match proposal.phase.needed(0, members) {
-                    0 => no_majority(turn.config, held.len()),
-                    _ => {
-                        let held = held.len();
-                        AdminProblem::Refused(format!(
-                            "{held} of {members} nodes agreed in time; this needs all"
-                        ))
-                    }
-                };
-                if let Some(proposal) = self.take_back(turn, membership, op) {
-                    failed(turn, proposal.ticket, problem);
-                }
-            }
-            Phase::Holding { .. } => self.pause(turn, membership, op, SILENCE_PAUSE_MS),
-            Phase::Storing { .. } => self.leave_uncertain(turn, membership, op),
-        }
-    }
-
-    /// The members have agreed; the operator is told once they are ready.
-    fn agreed(
-        &mut self,
-        turn: &mut Turn,
-        membership: &mut Membership,
-        ticket: Option<ClientTicket>,
-        entries: &Catalog,
-    ) {
-        if let Some(lost) = &entries.lost {
-            return self.agreed_to_forget(turn, membership, lost);
-        }
-        let Some(ticket) = ticket else { return };
-        let gone = entries.dropped.values().map(|dropped| &dropped.entry);
-        if let Some(entry) = entries.keyspaces.values().chain(gone).next() {
-            return self.wait(turn, membership, ticket, Awaited::Keyspace(Box::new(entry.clone())));
-        }
-        if let Some(principals) = &entries.principals {
-            return self.wait(turn, membership, ticket, Awaited::Principals(principals.clone()));
-        }
-        match (entries.plugins.values().next(), &entries.basics) {
-            (Some(entry), _) if !entry.removed => {
-                self.wait(turn, membership, ticket, Awaited::Plugin(entry.hash))
-            }
-            (None, Some(basics)) => self.wait(turn, membership, ticket, Awaited::Basics(basics.clone())),
-            _ => {
-                let views = entries
-                    .plugins
-                    .values()
-                    .map(|entry| self.plugin_view(turn.config, membership, entry.clone()))
-                    .collect();
-                turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Plugins(views) });
-            }
-        }
-    }
+/// Whoever asks for the outcome of a change is told of that change again, and not of the empty decree that was to exclude it.
+fn uncertain(wish: &Wish, offered: &Decree) -> AdminProblem {
+    AdminProblem::Uncertain { change: if let Wish::Decide(change) = wish { *change } else { offered.id() } }
 }
 
 fn failed(turn: &mut Turn, ticket: Option<ClientTicket>, problem: AdminProblem) {
     if let Some(ticket) = ticket {
         turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
     }
-}
-
-fn no_majority(config: &Config, reachable: usize) -> AdminProblem {
-    let members = config.members.len() as u32;
-    AdminProblem::NoMajority { reachable: reachable as u32, members }
-}
-
-fn name_of(wish: &Wish) -> String {
-    match wish {
-        Wish::Create { name, .. }
-        | Wish::Update { name, .. }
-        | Wish::Drop { name, .. }
-        | Wish::Restore { name, .. }
-        | Wish::Truncate { name }
-        | Wish::Push { name, .. }
-        | Wish::Principal { name, .. } => name.clone(),
-        Wish::Remove { plugin } => plugin.clone(),
-        Wish::Finalize => "protocol".into(),
-        Wish::RenewContextKey { .. } => "context key".into(),
-        Wish::Forget { .. } => "lost disk".into(),
-    }
-}
-
-/// Others were always first.
-fn conflict_of(wish: &Wish) -> AdminProblem {
-    let what = match wish {
-        Wish::Create { .. }
-        | Wish::Update { .. }
-        | Wish::Drop { .. }
-        | Wish::Restore { .. }
-        | Wish::Truncate { .. } => "keyspace",
-        Wish::Push { .. } | Wish::Remove { .. } => "plugin",
-        Wish::Principal { .. } => "principal",
-        Wish::Finalize | Wish::RenewContextKey { .. } | Wish::Forget { .. } => "cluster setting",
-    };
-    AdminProblem::Conflict { what, name: name_of(wish), revision: None }
 }

@@ -1,5 +1,5 @@
-//! What an operator's wish comes to on the catalog as it is now: the entries that it writes and what must not
-//! change meanwhile, or why it cannot be.
+//! What an operator's wish comes to on the catalog as it is now: the entries that it writes,
+//! or why it cannot be.
 //!
 //! In: wishes. Out: a [`Plan`], or a problem. A wish is looked at again each time the catalog turns out to be
 //! another. Absent: whether the members agree (`proposal`).
@@ -11,9 +11,9 @@ use crate::catalog::{
     PLUGINS_MAX, PluginEntry, PluginRef, Policy, Revision, Settings,
 };
 use crate::config::Config;
-use crate::id::{DiskId, Millis, NodeId, PluginHash};
+use crate::id::{Millis, PluginHash};
+use crate::layout::{ChangeId, Electorate, Layout, Terms};
 use crate::membership::Membership;
-use crate::message::Claim;
 use crate::mutant::Mutant;
 use crate::plugin::{PluginFacts, World};
 
@@ -64,38 +64,40 @@ pub(super) enum Wish {
     RenewContextKey {
         forget_former: bool,
     },
-    /// The members' own: a disk may not come back.
-    Forget {
-        node: NodeId,
-        disk: DiskId,
+    /// A version that changes nothing, after which an uncertain change is chosen or never will be.
+    Decide(ChangeId),
+    /// These members are gone for good, and the majority of the voters with them.
+    Recover {
+        lost: Vec<String>,
+    },
+    /// The node's own: a member's disk may not come back.
+    Forget,
+    /// The node's own: its disk is to vote.
+    Admit,
+    /// The node's own: the keys of keyspaces go that cannot be restored at this time.
+    Expire {
+        at: Millis,
     },
 }
 
 /// What a wish comes to.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    /// What members promise.
-    pub(super) claims: Vec<Claim>,
-    /// What members store then, but for its revisions.
+    /// The entries that change.
     pub(super) entries: Catalog,
-    /// Every member must promise it, and not only a majority.
-    pub(super) concerns_all: bool,
+    /// None: the layout stays.
+    pub(super) layout: Option<Layout>,
+    pub(super) electorate: Electorate,
+    pub(super) terms: Terms,
 }
 
 impl Plan {
-    pub(super) fn new(claims: Vec<Claim>, entries: Catalog) -> Plan {
-        Plan { claims, entries, concerns_all: false }
+    pub(super) fn new(entries: Catalog) -> Plan {
+        Plan { entries, layout: None, electorate: Electorate::Majority, terms: Terms::default() }
     }
 
-    /// The entries with their revision.
-    pub(super) fn at(mut self, revision: Revision) -> Catalog {
-        self.entries.keyspaces.values_mut().for_each(|entry| entry.revision = revision);
-        self.entries.plugins.values_mut().for_each(|entry| entry.revision = revision);
-        self.entries.principals.iter_mut().for_each(|principals| principals.revision = revision);
-        self.entries.basics.iter_mut().for_each(|basics| basics.revision = revision);
-        self.entries.lost.iter_mut().for_each(|lost| lost.revision = revision);
-        self.entries.dropped.values_mut().for_each(|dropped| dropped.revision = revision);
-        self.entries
+    pub(super) fn of_layout(layout: Layout, terms: Terms) -> Plan {
+        Plan { layout: Some(layout), terms, ..Plan::new(Catalog::default()) }
     }
 }
 
@@ -118,7 +120,7 @@ impl Keyspaces {
             Wish::Truncate { name } => self.plan_truncation(name, revision),
             Wish::Push { hash, name, facts } => self.plan_push(*hash, name, facts, revision),
             Wish::Remove { plugin } => self.plan_removal(plugin, revision),
-            Wish::Principal { .. } if founding.is_none() && self.catalog.basics.is_none() => {
+            Wish::Principal { .. } if founding.is_none() && self.catalog().basics.is_none() => {
                 let reason = "rights are kept in words that earlier releases do not read; once no node will go back to one, \
                               `merganser cluster finalize`";
                 Err(AdminProblem::Refused(reason.to_owned()))
@@ -128,11 +130,20 @@ impl Keyspaces {
             Wish::RenewContextKey { forget_former } => {
                 self.plan_context_key(config, *forget_former, revision)
             }
-            Wish::Forget { node, disk } => self.plan_forgetting(config, membership, *node, *disk, revision),
+            Wish::Decide(_) => Ok(Plan::new(Catalog::default())),
+            Wish::Recover { lost } => self.plan_recovery(config, membership, lost),
+            Wish::Forget => self.plan_forgetting(config, membership),
+            Wish::Admit => Ok(self.plan_admission(config, membership)),
+            Wish::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
-        if let Some(basics) = founding.filter(|_| plan.entries.basics.is_none()) {
-            plan.claims.push(Claim::Founds);
-            plan.entries.basics = Some(basics);
+        if plan.entries != Catalog::default() {
+            plan.entries.basics = plan.entries.basics.or(founding);
+        }
+        if !config.has(Mutant::FinalizesTooEarly) {
+            plan.terms.protocol = plan.entries.basics.as_ref().map(|basics| basics.protocol);
+        }
+        if self.layout().disks.is_empty() {
+            plan.layout.get_or_insert_with(|| self.next_layout(membership));
         }
         Ok(plan)
     }
@@ -147,27 +158,28 @@ impl Keyspaces {
     ) -> Result<Plan, AdminProblem> {
         KeyspaceEntry::check_name(name)
             .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
-        if self.catalog.keyspaces.contains_key(name) {
+        if self.catalog().keyspaces.contains_key(name) {
             return Err(AdminProblem::AlreadyExists { what: "keyspace", name: name.to_owned() });
         }
-        if self.catalog.restorable(name, at).is_some() {
+        if self.catalog().restorable(name, at).is_some() {
             let reason = format!(
                 "{name:?} was dropped and can be restored still: `merganser keyspace restore {name}`, or drop it once more with `--keep 0`"
             );
             return Err(AdminProblem::Refused(reason));
         }
-        let id = self.catalog.new_id(name, revision);
-        self.check_id(id)?;
-        within("keyspaces", self.catalog.keyspaces.len() + 1, KEYSPACES_MAX)?;
+        let id = self.catalog().new_id(name, revision);
+        within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         self.check_quorums(config, &settings, None)?;
         self.check_plugin(&settings.policy)?;
-        within("bytes of the catalog", self.bytes + entry_bytes(name, &settings), CATALOG_BYTES_MAX)?;
-        let mut claims = vec![Claim::Keyspace { name: name.to_owned(), seen: self.seen_of(name) }];
-        claims.extend(settings.policy.plugin().map(|plugin| Claim::Uses(plugin.hash)));
+        within(
+            "bytes of the catalog",
+            self.ledger.size_bytes() + entry_bytes(name, &settings),
+            CATALOG_BYTES_MAX,
+        )?;
         let name = name.to_owned();
         let entry = KeyspaceEntry { id, name, settings, epoch: 1, former: Vec::new(), revision };
-        Ok(of_keyspace(claims, entry))
+        Ok(of_keyspace(entry))
     }
 
     fn plan_update(
@@ -178,7 +190,7 @@ impl Keyspaces {
         seen: Option<Revision>,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let Some(entry) = self.catalog.keyspaces.get(name).cloned() else {
+        let Some(entry) = self.catalog().keyspaces.get(name).cloned() else {
             return Err(AdminProblem::NotFound { what: "keyspace", name: name.to_owned() });
         };
         if seen != Some(entry.revision) {
@@ -202,10 +214,8 @@ impl Keyspaces {
         }
         self.check_quorums(config, &settings, Some(before))?;
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
-        let mut claims = vec![Claim::Keyspace { name: name.to_owned(), seen }];
         if change.policy.is_some() {
             self.check_plugin(&settings.policy)?;
-            claims.extend(hash_of(&settings).map(Claim::Uses));
         }
         let is_lattice = matches!(settings.policy, Policy::Lattice(_));
         if is_lattice && hash_of(&settings) != hash_of(before) && !change.force_lattice_change {
@@ -214,7 +224,7 @@ impl Keyspaces {
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
         let grown = settings.plugin_config.len().saturating_sub(before.plugin_config.len());
-        within("bytes of the catalog", self.bytes + grown, CATALOG_BYTES_MAX)?;
+        within("bytes of the catalog", self.ledger.size_bytes() + grown, CATALOG_BYTES_MAX)?;
         let same = hash_of(&settings) == hash_of(before)
             && std::mem::discriminant(&settings.policy) == std::mem::discriminant(&before.policy)
             && settings.plugin_config == before.plugin_config
@@ -224,7 +234,7 @@ impl Keyspaces {
             true => Vec::new(),
             false => former_plugins(&entry, hash_of(&settings)),
         };
-        Ok(of_keyspace(claims, KeyspaceEntry { settings, epoch, former, revision, ..entry }))
+        Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, revision, ..entry }))
     }
 
     fn plan_push(
@@ -253,10 +263,10 @@ impl Keyspaces {
             revision,
         };
         let bytes = 128 + name.len() + entry.version.len() + entry.summary.len();
-        within("bytes of the catalog", self.bytes + bytes, CATALOG_BYTES_MAX)?;
+        within("bytes of the catalog", self.ledger.size_bytes() + bytes, CATALOG_BYTES_MAX)?;
         let mut entries = Catalog::default();
         entries.plugins.insert((hash, name.to_owned()), entry);
-        Ok(Plan::new(vec![Claim::Pushes(hash)], entries))
+        Ok(Plan::new(entries))
     }
 
     fn plan_removal(&self, plugin: &str, revision: Revision) -> Result<Plan, AdminProblem> {
@@ -264,7 +274,7 @@ impl Keyspaces {
         if named.built_in {
             return Err(AdminProblem::Refused(format!("{:?} is built in", named.name)));
         }
-        let all = self.catalog.names_of(named.hash).filter(|entry| !entry.removed);
+        let all = self.catalog().names_of(named.hash).filter(|entry| !entry.removed);
         // By its name only this name goes; by its hash they all do.
         let by_name = plugin == named.name;
         let (gone, left): (Vec<&PluginEntry>, Vec<&PluginEntry>) =
@@ -284,7 +294,7 @@ impl Keyspaces {
             );
             return Err(AdminProblem::Refused(reason));
         }
-        // What is left of a name is short: it stays, so that no member that was away brings the name back.
+        // What is left of a name is short: it stays, so that the module's contract can still be told.
         let gone = gone.into_iter().map(|entry| PluginEntry {
             removed: true,
             revision,
@@ -294,12 +304,12 @@ impl Keyspaces {
         });
         let plugins = gone.map(|entry| ((entry.hash, entry.name.clone()), entry)).collect();
         let entries = Catalog { plugins, ..Catalog::default() };
-        Ok(Plan::new(vec![Claim::Removes { hash: named.hash, names_left: left.len() as u64 }], entries))
+        Ok(Plan::new(entries))
     }
 
     /// The cluster may hold one more module of this size, or holds this one.
     pub(super) fn check_room(&self, hash: PluginHash, size_bytes: u64) -> Result<(), AdminProblem> {
-        let modules = self.catalog.live_modules();
+        let modules = self.catalog().live_modules();
         if modules.contains_key(&hash) {
             return Ok(());
         }
@@ -314,11 +324,11 @@ impl Keyspaces {
 
     /// Some plugins that are kept for no keyspace, oldest first, each by what `RemovePlugin` takes for it.
     fn unused_plugins(&self) -> Vec<String> {
-        let catalog = &self.catalog;
+        let catalog = self.catalog();
         let kept = catalog.kept();
         let mut unused: Vec<&PluginEntry> =
             catalog.live_plugins().filter(|plugin| !kept.contains(&plugin.hash)).collect();
-        unused.sort_by_key(|plugin| plugin.revision);
+        unused.sort_by_key(|plugin| plugin.revision.counter);
         let named = |plugin: &&PluginEntry| format!("{} ({})", &plugin.hash.to_string()[..12], plugin.name);
         unused.iter().take(UNUSED_NAMED_MAX).map(named).collect()
     }
@@ -369,9 +379,9 @@ impl Keyspaces {
     }
 }
 
-fn of_keyspace(claims: Vec<Claim>, entry: KeyspaceEntry) -> Plan {
+fn of_keyspace(entry: KeyspaceEntry) -> Plan {
     let keyspaces = [(entry.name.clone(), entry)].into();
-    Plan::new(claims, Catalog { keyspaces, ..Catalog::default() })
+    Plan::new(Catalog { keyspaces, ..Catalog::default() })
 }
 
 /// Modules that a keyspace may go back to once it uses `now`.

@@ -145,7 +145,7 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
     let mut cluster = Cluster::new(4);
     cluster.keyspace("k", Policy::Siblings);
     let target = crate::target::Target::new(cluster.nodes[0].keyspaces.by_name("k").unwrap(), b"key");
-    let primaries = cluster.nodes[0].ring.primaries(target.token, 3);
+    let primaries = cluster.nodes[0].ring().primaries(target.token, 3);
     let outside = (0..4).find(|node| !primaries.contains(&cluster.id(*node))).expect("one is none");
     let inside = cluster.index(primaries[0]);
     let sibling = |i: u8| crate::request::SiblingView {

@@ -47,6 +47,7 @@ impl Membership {
         (own.catalog, own.ready) = (catalog, ready);
         own.revision += 1;
         self.linked().for_each(|peer| self.tell_own(turn, peer));
+        self.compare_with_answers(turn);
     }
 
     /// Tells a member what this node says of itself.

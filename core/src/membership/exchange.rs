@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 
 /// Entries in one message; those that did not fit follow with the next round.
 const NEWS_MAX: usize = 64;
-/// A member whose catalog differs is sent this node's at most so often, unless either changes.
+/// A member whose catalog differs is told this node's head at most so often, unless either changes.
 const PUSH_AGAIN_MS: u64 = 1_000;
 
 /// What an answer says beside its entries. The other rooms hear of the entries first.
@@ -160,7 +160,7 @@ impl Membership {
         if named.chain(asked.map(|asked| asked.session)).all(|session| session == self.session()) {
             self.answered(turn, from, knows_you, keeps_you);
         }
-        self.compared_catalogs(from, catalog);
+        self.compared_catalogs(catalog);
         self.try_to_join(turn);
         if self.is_leaving() {
             return;
@@ -290,7 +290,7 @@ impl Membership {
         let mut learned = false;
         for entry in news {
             if entry.node == from {
-                self.compared_catalogs(from, entry.catalog);
+                self.compared_catalogs(entry.catalog);
             }
             match entry.node == self.own.node {
                 true => self.learn_of_myself(turn, from, &entry),
@@ -400,7 +400,7 @@ impl Membership {
         turn.send(node, Message::Gossip(gossip));
     }
 
-    /// A member whose catalog differs is sent this one; what it has more comes back.
+    /// A member whose catalog differs is told this node's head; whoever is behind then catches up.
     fn compare_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
         let mine = self.own.catalog;
         if theirs == mine {
@@ -413,7 +413,7 @@ impl Membership {
         let again = peer.pushed.is_none_or(|(at, digests)| digests != both || lived_ms - at >= PUSH_AGAIN_MS);
         if again {
             peer.pushed = Some((lived_ms, both));
-            self.asks.push(Ask::PushCatalog(from));
+            self.asks.push(Ask::TellHead(from));
         }
     }
 }

@@ -221,7 +221,6 @@ impl Membership {
     /// This disk may lack what was acknowledged in this node's name (R17).
     pub(super) fn begin_refill(&mut self, turn: &mut Turn) {
         self.identity.now.refilling = true;
-        self.catches_up_anew();
         self.asks.push(Ask::OwnDiskIsNew);
         self.store_identity(turn);
     }

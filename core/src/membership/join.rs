@@ -17,6 +17,7 @@ use super::rivals::Rivals;
 use super::{Ask, Membership, Task};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::CatalogDigest;
+use crate::config::Config;
 use crate::event::{Effect, Effects, Event, Notice, Record, StorageFailure};
 use crate::id::NodeId;
 use crate::life::Remembered;
@@ -44,8 +45,6 @@ pub(super) struct Arrival {
     /// A member has this boot on its disk.
     kept: bool,
     catalog: Compared,
-    /// Members all of whose catalog this process has had.
-    caught_up: BTreeSet<NodeId>,
     /// What the others make of this node's disk.
     pub(super) words: Words,
     /// Who hears another process of this name.
@@ -87,7 +86,6 @@ impl Arrival {
             recognised: BTreeSet::new(),
             kept: false,
             catalog: Compared::No,
-            caught_up: BTreeSet::new(),
             words: Words::default(),
             rivals: Rivals::default(),
         }
@@ -113,11 +111,6 @@ impl Membership {
         self.arrival.service == Service::Leaving
     }
 
-    /// This disk comes after another one: what that one held of the catalog the others have to say.
-    pub(super) fn catches_up_anew(&mut self) {
-        self.arrival.caught_up.clear();
-    }
-
     /// Whether this node has read what it knew of the members before its boot.
     pub(crate) fn has_read(&self) -> bool {
         self.arrival.has_read()
@@ -130,7 +123,7 @@ impl Membership {
 
     /// Whether a member has judged this boot and keeps it, if there are members. No other boot counts its ticks on: an old disk that
     /// serves unheard would catch up with the tick by which the members tell that it is old.
-    pub(super) fn is_kept(&self) -> bool {
+    pub(crate) fn is_kept(&self) -> bool {
         self.arrival.kept || self.peers.is_empty()
     }
 
@@ -210,19 +203,29 @@ impl Membership {
     }
 
     /// A member has said what its catalog comes to.
-    pub(crate) fn compared_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
+    pub(super) fn compared_catalogs(&mut self, theirs: CatalogDigest) {
         if theirs == self.own.catalog {
-            let arrival = &mut self.arrival;
-            arrival.catalog = Compared::Equal;
-            arrival.caught_up.insert(from);
+            self.arrival.catalog = Compared::Equal;
         }
     }
 
-    /// Whether this node knows all that a majority may have stored with the disk that this one came after (R18): of any majority that this
-    /// node was in, one of so many others was in it, too.
-    pub(crate) fn knows_what_was_agreed(&self) -> bool {
-        let needed = (self.peers.len() / 2 + 1).min(self.peers.len());
-        !self.is_refilling() || self.arrival.caught_up.len() >= needed
+    /// This node has stored another document, which a member that has answered may have, too.
+    pub(super) fn compare_with_answers(&mut self, turn: &mut Turn) {
+        if self.arrival.answered.iter().any(|node| self.catalog_of(*node) == Some(self.own.catalog)) {
+            self.arrival.catalog = Compared::Equal;
+            self.try_to_join(turn);
+        }
+    }
+
+    /// Whether every member has had its time to call this disk an old one, and none does. Only such a disk votes (R18).
+    pub(crate) fn is_judged(&self, config: &Config) -> bool {
+        let is_gone =
+            |node: &NodeId| self.lost.get(node).is_some_and(|disk| !self.has_replaced(*node, *disk));
+        let all_answered = self.arrival.answered.len() == self.peers.len();
+        self.is_serving()
+            && !self.arrival.words.are_against()
+            && (self.is_kept() || self.peers.keys().all(is_gone))
+            && (all_answered || self.patience_is_over(config.join_patience_ms))
     }
 
     /// A member has answered, and said whether it knew this node, and keeps that it has booted.
@@ -348,7 +351,6 @@ fn is_no_data(message: &Message) -> bool {
     matches!(
         message,
         Message::Gossip(_)
-            | Message::CatalogPush { .. }
             | Message::Agreement(_)
             | Message::PluginFetch { .. }
             | Message::PluginChunk { .. }

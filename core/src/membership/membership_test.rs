@@ -408,6 +408,7 @@ fn an_idle_round_of_gossip_costs_a_few_words_for_each_member() {
 fn what_a_catalog_needs_is_known_to_all_after_a_lost_message_too() {
     let mut cluster = Cluster::new(5);
     cluster.live(500);
+    cluster.keyspace("first", Policy::Siblings);
     cluster.cut.extend([(0, 4), (4, 0)]);
     let settings = crate::catalog::Settings::new(Policy::Siblings);
     let request = crate::admin::AdminRequest::CreateKeyspace { name: "k".into(), settings };

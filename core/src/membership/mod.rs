@@ -9,7 +9,7 @@
 //!
 //! Everything is reckoned in the node's own time (see [`detector`]); no decision reads a clock that
 //! may jump. In: gossip, links, the period. Out: states for the coordinator, entries for the
-//! catalog and the fence, notices. Absent: who the members are, which the configuration says.
+//! catalog and the fence, notices. Absent: who the members are, which the document says.
 
 mod clocks;
 mod deadlines;
@@ -33,10 +33,11 @@ pub use clocks::ClockOffset;
 pub(crate) use identity::RunningIdentity;
 pub use view::MemberView;
 
-use crate::catalog::{Catalog, CatalogDigest, Protocol};
+use crate::catalog::{CatalogDigest, Protocol};
 use crate::config::Config;
 use crate::event::{Record, StorageFailure};
 use crate::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
+use crate::layout::Document;
 use crate::life::ADDRESS_BYTES_MAX;
 use crate::moment::Told;
 use crate::mutant::Mutant;
@@ -60,8 +61,8 @@ pub(crate) enum Ask {
     Refill,
     /// Members have said something new of themselves, perhaps of their catalogs and plugins.
     Learned,
-    /// A member's catalog differs: the member is sent this node's.
-    PushCatalog(NodeId),
+    /// A member's document differs: the member is told which one this node has.
+    TellHead(NodeId),
     /// A write of the identity is durable: what waited for a tick or for a dot goes on.
     IdentityIsDurable,
     /// This comes back by [`Membership::go_on`], once the asks before it are carried out.
@@ -100,7 +101,7 @@ pub(crate) struct Membership {
     /// All other members.
     peers: BTreeMap<NodeId, Peer>,
     /// Whose disk may not come back, and which one, as the members have agreed.
-    lost: Option<(NodeId, DiskId)>,
+    lost: BTreeMap<NodeId, DiskId>,
     /// Of all members, as they say.
     dead_actors: BTreeSet<ActorId>,
     /// How often this node has learned of more of them since its boot.
@@ -209,7 +210,7 @@ impl Membership {
             own: Entry { node: config.node, revision: 1, life, catalog, ready: Vec::new() },
             beat: 1,
             peers: others.map(|id| (id, Peer::default())).collect(),
-            lost: None,
+            lost: BTreeMap::new(),
             dead_actors: BTreeSet::new(),
             deaths: 0,
             due: Millis(0),
@@ -235,10 +236,10 @@ impl Membership {
     }
 
     /// Begins with what was known of the members before this boot, which is on the disk. `ready`: the plugins that are compiled.
-    pub(crate) fn start(&mut self, turn: &mut Turn, catalog: &Catalog, ready: Vec<PluginHash>) {
+    pub(crate) fn start(&mut self, turn: &mut Turn, document: &Document, ready: Vec<PluginHash>) {
         self.look_at_clock(turn);
-        self.follow_lost(turn, catalog);
-        (self.own.catalog, self.own.ready) = (catalog.digest(), ready);
+        self.follow_lost(turn, &document.layout.lost);
+        (self.own.catalog, self.own.ready) = (document.head.digest, ready);
         let first = 1 + turn.random() % turn.config.gossip_period_ms.max(1);
         self.beat_at(turn, turn.now.after(first));
         self.read_members(turn);

@@ -17,9 +17,8 @@
 //! of this disk, or an identity above the other one. Absent: who is heard under a name (`rivals`).
 
 use super::Membership;
-use crate::catalog::Catalog;
 use crate::event::{Effect, Notice};
-use crate::id::NodeId;
+use crate::id::{DiskId, NodeId};
 use crate::life::{Entry, Life};
 use crate::message::gossip::Beat;
 use crate::mutant::Mutant;
@@ -124,24 +123,18 @@ impl Membership {
     }
 
     /// The members may have agreed that a disk is lost: what its member says of keys counts no more.
-    pub(crate) fn follow_lost(&mut self, turn: &mut Turn, catalog: &Catalog) {
-        let agreed = catalog.lost.as_ref().filter(|lost| lost.is_agreed);
-        let lost = agreed.map(|lost| (lost.node, lost.disk));
-        if self.lost == lost {
-            return;
-        }
-        self.lost = lost;
-        if let Some((node, disk)) = lost
-            && node != self.own.node
-            && self.is_forgotten(node)
-        {
-            turn.effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
+    pub(crate) fn follow_lost(&mut self, turn: &mut Turn, lost: &BTreeMap<NodeId, DiskId>) {
+        let before = std::mem::replace(&mut self.lost, lost.clone());
+        for (&node, &disk) in lost {
+            if before.get(&node) != Some(&disk) && node != self.own.node && self.is_forgotten(node) {
+                turn.effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
+            }
         }
     }
 
     /// Why this disk is to be given up, if so many say so.
     pub(super) fn must_leave(&self) -> Option<RejoinReason> {
-        if self.lost == Some((self.own.node, self.identity.now().disk)) {
+        if self.lost.get(&self.own.node) == Some(&self.identity.now().disk) {
             return Some(RejoinReason::Forgotten);
         }
         let by = self.arrival.words.old.len();

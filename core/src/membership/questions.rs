@@ -46,7 +46,7 @@ impl Membership {
     pub(crate) fn may_speak_of_keys(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
         let Some(entry) = &peer.entry else { return false };
-        peer.speaks == Some(entry.life.session) && self.lost != Some((node, entry.life.disk))
+        peer.speaks == Some(entry.life.session) && self.lost.get(&node) != Some(&entry.life.disk)
     }
 
     /// The newest protocol of a peer, as it said when its link came up.
@@ -71,7 +71,7 @@ impl Membership {
 
     /// Whether a member was away for so long that what it has on its disk may not come back.
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {
-        self.entry(node).is_some_and(|entry| self.lost == Some((node, entry.life.disk)))
+        self.entry(node).is_some_and(|entry| self.lost.get(&node) == Some(&entry.life.disk))
     }
 
     /// Whether a member has come with another disk since it lost one.

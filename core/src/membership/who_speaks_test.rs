@@ -43,9 +43,9 @@ fn what_a_peer_says_of_keys_counts_once_its_disk_was_judged_on_this_link() {
     assert!(say(&mut cluster, 72), "it was judged");
     // A disk that was forgotten says nothing of keys, however well it is linked.
     let disk = cluster.nodes[2].membership.identity().now().disk;
-    cluster.nodes[0].membership.lost = Some((from, disk));
+    cluster.nodes[0].membership.lost.insert(from, disk);
     assert!(!say(&mut cluster, 73));
-    cluster.nodes[0].membership.lost = None;
+    cluster.nodes[0].membership.lost.clear();
     // A new link is judged anew.
     cluster.run();
     cluster.queue.push_back((0, Event::Link { peer: from, up: false }));
@@ -186,7 +186,7 @@ fn a_process_that_was_succeeded_while_it_stood_still_serves_no_more_once_a_major
     say(&mut cluster, 1);
     assert!(!cluster.nodes[0].membership.is_serving());
     // What makes a disk old, or forgotten, is no reason to set it aside while another process is heard.
-    cluster.lose(0, 0, true);
+    cluster.lose(0, 0);
     assert!(cluster.empty.is_empty() && !cluster.nodes[0].membership.is_serving());
     // Nobody answers it any more, as members do not answer a process while they hear another.
     cluster.isolate(0);
@@ -213,7 +213,7 @@ fn a_process_whose_disk_is_old_waits_for_the_other_to_be_silent_and_ends_for_no_
             cluster.queue.push_back((0, Event::Message { from: cluster.id(by), message }));
             cluster.run();
         }
-        cluster.lose(0, 0, true);
+        cluster.lose(0, 0);
         cluster.live(500);
         assert!(!cluster.nodes[0].membership.is_serving());
     }

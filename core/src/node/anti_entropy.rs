@@ -32,7 +32,7 @@ impl Node {
         visit: impl FnOnce(&mut AntiEntropy, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
         visit(&mut self.anti_entropy, &mut turn, &place);
@@ -70,7 +70,7 @@ impl Node {
 
     /// How equal this node is with each of its peers, and since when.
     pub fn repair_views(&mut self, now: Millis) -> Vec<RepairView> {
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members: Members::default() };
         self.anti_entropy.views(now, &place)
     }

@@ -17,8 +17,8 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Coordinator, &mut Turn, &Sight),
     ) {
-        let Node { config, ring, keyspaces, membership, fence, .. } = self;
-        let sight = Sight { config, ring, keyspaces, membership, graves: &fence.graves };
+        let Node { config, keyspaces, membership, fence, .. } = self;
+        let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
         visit(&mut self.coordinator, &mut self.desk.turn(now, config, &mut self.counters, effects), &sight);
         self.carry_out_of_coordinator(now, effects);
     }
@@ -53,7 +53,7 @@ impl Node {
 
     /// What the rooms on the path of a request see.
     pub(crate) fn sight(&self) -> Sight<'_> {
-        let Node { config, ring, keyspaces, membership, fence, .. } = self;
-        Sight { config, ring, keyspaces, membership, graves: &fence.graves }
+        let Node { config, keyspaces, membership, fence, .. } = self;
+        Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves }
     }
 }

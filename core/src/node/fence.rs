@@ -36,7 +36,7 @@ impl Node {
         visit: impl FnOnce(&mut Fence, &mut Turn, &Sight) -> T,
     ) -> T {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let writes = UnderWay(&self.replica, &self.writes);
         let sight = Sight {
             config: &self.config,

@@ -25,14 +25,14 @@ impl Node {
         visit: impl FnOnce(&mut Hints, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         visit(&mut self.hints, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
         for ask in self.hints.asks() {
             match ask {
                 Ask::Gathered(wanted, state) => self.hints_gathered(now, wanted, state, effects),
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
-                Ask::PushCatalog(to) => self.push_catalog(now, to, effects),
+                Ask::TellHead(to) => self.tell_head(now, to, effects),
                 Ask::LookedThrough(target) => self.membership.drain.looked_through(target),
             }
         }

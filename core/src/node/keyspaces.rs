@@ -4,9 +4,11 @@
 //! be changed, and who has to agree.
 
 use super::Node;
+use crate::admin::ChainView;
 use crate::event::Effects;
 use crate::id::{Millis, NodeId};
 use crate::keyspaces::Keyspaces;
+use crate::layout::{Document, Ledger};
 use crate::membership::Membership;
 use crate::turn::Turn;
 
@@ -23,9 +25,24 @@ impl Node {
         self.carry_out_of_membership(now, effects);
     }
 
-    /// A member is sent this node's catalog.
-    pub(crate) fn push_catalog(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
-        self.keyspaces.push_catalog(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), to);
+    /// The latest document of the chain that this node knows.
+    pub fn document(&self) -> &Document {
+        self.keyspaces.document()
+    }
+
+    /// That document, and this node's votes on the next one. For checks.
+    pub fn ledger(&self) -> &Ledger {
+        self.keyspaces.ledger()
+    }
+
+    /// The chain as operators see it.
+    pub fn chain(&self) -> ChainView {
+        self.keyspaces.chain_view(&self.config, &self.membership)
+    }
+
+    /// A member is told which document this node has.
+    pub(crate) fn tell_head(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
+        self.keyspaces.tell_head(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), to);
     }
 
     /// Members may have said that they know and hold more.

@@ -36,9 +36,10 @@ impl Node {
                 Ask::OwnDiskIsNew => self.anti_entropy.refill_begins(),
                 Ask::Refill => self.round_at(now),
                 Ask::Learned => self.members_are_ready(now, effects),
-                Ask::PushCatalog(to) => self.push_catalog(now, to, effects),
+                Ask::TellHead(to) => self.tell_head(now, to, effects),
                 Ask::IdentityIsDurable => {
                     self.enter_fence(now, effects, Fence::tick_is_durable);
+                    self.enter_keyspaces(now, effects, Keyspaces::say_votes);
                     for active in self.membership.release_held() {
                         self.enter_replica(now, effects, |room, turn, rooms| room.work(turn, rooms, &active));
                     }
@@ -50,11 +51,11 @@ impl Node {
 
     /// A period of gossip.
     pub(super) fn gossip_period(&mut self, now: Millis, effects: &mut Effects) {
-        if self.enter_membership(now, effects, Membership::begin_period) {
-            self.enter_keyspaces(now, effects, Keyspaces::forget_one);
-        }
+        let may_forget = self.enter_membership(now, effects, Membership::begin_period);
         self.enter_membership(now, effects, Membership::look_after_itself);
-        self.enter_keyspaces(now, effects, |room, turn, _| room.write_again(turn));
+        self.enter_keyspaces(now, effects, |room, turn, membership| {
+            room.period(turn, membership, may_forget)
+        });
         self.members_are_ready(now, effects);
         let ready = self.keyspaces.ready();
         self.enter_membership(now, effects, |room, turn| room.end_period(turn, ready));
@@ -112,7 +113,7 @@ impl Node {
         self.membership.is_reachable(node)
     }
 
-    /// All members, this one included, in the order of the configuration.
+    /// All members, this one included, by name.
     pub fn members(&self, now: Millis) -> Vec<MemberView> {
         self.membership.views(&self.config, now)
     }

@@ -21,7 +21,8 @@ impl Node {
 
     /// Looks which keyspaces are gone by now.
     pub(super) fn purge_due(&mut self, now: Millis, effects: &mut Effects) {
-        let gone = self.keyspaces.gone_keyspaces(&self.config, &self.membership, now);
+        let turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let gone = self.keyspaces.gone_keyspaces(&turn, &self.membership);
         gone.iter().for_each(|keyspace| self.anti_entropy.forget(*keyspace));
         self.enter_purge(now, effects, |purge, turn| purge.woken(turn, &gone));
     }

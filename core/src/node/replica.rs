@@ -44,8 +44,17 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Replica, &mut Turn, &mut Beside),
     ) {
-        let Node { config, ring, keyspaces, membership, writes, fence, anti_entropy, hints, .. } = self;
-        let mut rooms = Beside { config, ring, keyspaces, membership, writes, fence, anti_entropy, hints };
+        let Node { config, keyspaces, membership, writes, fence, anti_entropy, hints, .. } = self;
+        let mut rooms = Beside {
+            config,
+            ring: keyspaces.ring(),
+            keyspaces,
+            membership,
+            writes,
+            fence,
+            anti_entropy,
+            hints,
+        };
         visit(&mut self.replica, &mut self.desk.turn(now, config, &mut self.counters, effects), &mut rooms);
         self.carry_out_of_replica(now, effects);
     }

@@ -36,7 +36,7 @@ impl Node {
         visit: impl FnOnce(&mut Scrub, &mut Turn, &Placement),
     ) {
         let members = self.members_now();
-        let (ring, keyspaces, copies) = (&self.ring, &self.keyspaces, &self.replica);
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
         visit(&mut self.scrub, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
         self.do_for_scrub(now, effects);
@@ -116,7 +116,11 @@ impl Node {
         let stale = LeafRecord { stale: true, ..LeafRecord::default() }.record();
         let leaves = self.anti_entropy.doubt_leaves(&from, &to);
         let leaves = leaves.into_iter().map(|key| WriteOp::Put { key, record: stale.clone() });
-        let held = [self.membership.identity().now().op(false), self.keyspaces.catalog_op()];
+        if from <= storage_key::journal() && storage_key::document() < to {
+            let ops = self.keyspaces.ledger_ops();
+            self.refill_write(now, None, ops, effects);
+        }
+        let held = [self.membership.identity().now().op(false)];
         // Before it has read what it knew of the members, a node would write that it knows nothing.
         let members = self.membership.has_read().then(|| self.membership.op());
         let held = held.into_iter().chain(members).chain(self.keyspaces.module_ops());

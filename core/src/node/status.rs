@@ -36,6 +36,7 @@ impl Node {
         let (hints, hint_bytes) = self.hints.totals();
         // Ages are left to the view.
         let collection = self.collection(Millis(0));
+        let chain = self.chain();
         let metrics = vec![
             ("writes", "client writes coordinated", c.writes),
             ("reads", "client reads coordinated", c.reads),
@@ -140,6 +141,17 @@ impl Node {
             ("hints_malformed", "hints that did not decode or are of no keyspace", c.hints_malformed),
             ("hints", "hints kept now", hints),
             ("hint_bytes", "what they take", hint_bytes),
+            ("chain_version", "version of the latest document that this node knows", chain.head.version),
+            (
+                "chain_voters_unlisted",
+                "voters on a new disk, whose votes do not count yet",
+                chain.unlisted.len() as u64,
+            ),
+            (
+                "chain_forked",
+                "members that have another document of one version than this node",
+                chain.forked.len() as u64,
+            ),
             ("keys_active", "keys with work under way", self.replica.under_way() as u64),
             ("timers", "timers pending", self.desk.timers.len() as u64),
         ];

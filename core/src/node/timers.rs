@@ -54,9 +54,6 @@ impl Node {
                         scrub.woken(turn, place, leaves_are_known)
                     });
                 }
-                Timer::Proposal(op) => self.enter_keyspaces(now, effects, |room, turn, membership| {
-                    room.proposal_due(turn, membership, op)
-                }),
                 Timer::Scan(op) => {
                     self.enter_scans(now, effects, |scans, turn, place| scans.woken(turn, place, op))
                 }

@@ -21,8 +21,8 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Writes, &mut Turn, &Sight) -> T,
     ) -> T {
-        let Node { config, ring, keyspaces, membership, fence, .. } = self;
-        let sight = Sight { config, ring, keyspaces, membership, graves: &fence.graves };
+        let Node { config, keyspaces, membership, fence, .. } = self;
+        let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
         let mut turn = self.desk.turn(now, config, &mut self.counters, effects);
         let result = visit(&mut self.writes, &mut turn, &sight);
         self.carry_out_of_writes(now, effects);
@@ -71,7 +71,7 @@ impl Node {
             let Err(refusal) = result else { return room.acknowledged(turn, sight, op, from) };
             if refusal == Refusal::UnknownKeyspace {
                 // The peer is told of the keyspace, so that the next write finds it there.
-                sight.keyspaces.push_catalog(turn, from);
+                sight.keyspaces.tell_head(turn, from);
             }
             room.refused_by(turn, sight, op, from);
         });

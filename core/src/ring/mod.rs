@@ -91,6 +91,27 @@ impl RingNode {
     }
 }
 
+/// How the tokens of a member follow from its weight. The two functions agree for weights of 0 and 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenFunction {
+    /// As many equal parts as tokens, so that another weight moves every token. For clusters whose keys were placed so.
+    EqualParts = 1,
+    /// More weight only adds tokens.
+    Nested = 2,
+}
+
+impl TokenFunction {
+    /// The node to which a [`Ring`] gives the tokens of this function.
+    pub fn apply(self, node: &RingNode) -> RingNode {
+        match self {
+            TokenFunction::EqualParts if node.weight > 0.0 => {
+                RingNode { weight: 1.0, vnodes: node.points(), ..node.clone() }
+            }
+            _ => node.clone(),
+        }
+    }
+}
+
 /// All virtual nodes in token order.
 #[derive(Clone, Debug)]
 pub struct Ring {
@@ -108,7 +129,7 @@ impl Ring {
         nodes.dedup_by_key(|node| node.id);
         let mut points = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
-            points.extend(vnode_tokens(node.id, node.points()).map(|token| (token, index as u32)));
+            points.extend(vnode_tokens(node).map(|token| (token, index as u32)));
         }
         // Equal tokens of two nodes: the smaller id keeps it, on every node alike.
         points.sort_unstable();
@@ -142,20 +163,24 @@ impl Ring {
     }
 }
 
-/// The tokens of a node's virtual nodes: one in each of `points` equal parts of the circle, at a
-/// hashed place within it. Against tokens hashed anywhere this takes the luck of the count out
-/// of the spread (see the test), and a token still depends on nothing but its own node.
-fn vnode_tokens(node: NodeId, points: u32) -> impl Iterator<Item = u64> {
-    let width = if points == 0 { 0 } else { u64::MAX / u64::from(points) };
-    (0..points).map(move |i| {
+/// The tokens of a node's virtual nodes. The circle has `vnodes` equal parts, and each unit of weight puts one token into each part, at
+/// a hashed place. Against tokens hashed anywhere this takes the luck of the count out of the spread (see the test). A fraction of a
+/// unit takes the parts in the order of their reversed bits, which is even at any length: more weight only adds tokens.
+fn vnode_tokens(node: &RingNode) -> impl Iterator<Item = u64> {
+    let (id, parts) = (node.id, node.vnodes.max(1));
+    let width = u64::MAX / u64::from(parts);
+    let mut order: Vec<u32> = (0..parts).collect();
+    order.sort_unstable_by_key(|part| part.reverse_bits());
+    (0..node.points()).map(move |nth| {
+        let part = order[(nth % parts) as usize];
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"merganser vnode");
-        hasher.update(&node.0.to_be_bytes());
-        hasher.update(&i.to_be_bytes());
+        hasher.update(&id.0.to_be_bytes());
+        hasher.update(&(nth - nth % parts + part).to_be_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hasher.finalize().as_bytes()[..8]);
         let place = (u128::from(u64::from_be_bytes(first)) * u128::from(width)) >> 64;
-        u64::from(i) * width + place as u64
+        u64::from(part) * width + place as u64
     })
 }
 

@@ -136,3 +136,23 @@ fn territories_are_all_slots_in_order_and_say_what_a_walk_says() {
         assert_eq!(next, None);
     }
 }
+
+#[test]
+fn more_weight_moves_slots_only_to_that_node_and_about_as_many_as_its_share_grows_by() {
+    let ring = |weight| Ring::new(vec![node("a", "", weight), node("b", "", 1.0), node("c", "", 1.0)]);
+    for (before, after) in [(0.25, 0.5), (0.5, 1.0), (1.0, 1.3), (1.0, 2.0), (2.0, 3.7)] {
+        let (old, new) = (ring(before), ring(after));
+        let owners =
+            Slot::all().map(|slot| [&old, &new].map(|ring| ring.primaries(slot.first_token(), 1)[0]));
+        let moved: Vec<NodeId> = owners.filter(|[was, is]| was != is).map(|[_, is]| is).collect();
+        assert!(moved.iter().all(|to| *to == NodeId::from_name("a")), "{before} to {after}");
+        let least = after / (after + 2.0) - before / (before + 2.0);
+        assert!(moved.len() as f64 / 65_536.0 < 1.25 * least, "{before} to {after}: {}", moved.len());
+    }
+}
+
+#[test]
+fn a_cluster_from_before_nested_tokens_keeps_one_token_in_each_equal_part() {
+    let ring = Ring::new(vec![TokenFunction::EqualParts.apply(&node("a", "", 1.5))]);
+    assert!(ring.points.iter().map(|(token, _)| token / (u64::MAX / 384)).eq(0..384));
+}

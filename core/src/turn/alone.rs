@@ -11,9 +11,10 @@ use crate::counters::Counters;
 use crate::event::{Effect, Effects};
 use crate::id::{ActorId, DiskId, Dot, Millis, NodeId, Ticket};
 use crate::keyspaces::Keyspaces;
+use crate::layout::{Document, Layout, Ledger};
 use crate::membership::Membership;
 use crate::placement::{Copies, Members, Placement};
-use crate::ring::{Ring, RingNode};
+use crate::ring::{RingNode, TokenFunction};
 use crate::target::Target;
 use crate::version::{Content, DotSet, KeyState, Siblings, Stamp, Version};
 use bytes::Bytes;
@@ -28,7 +29,6 @@ pub(crate) struct Alone {
     /// Keys that are being written.
     pub(crate) copies: BTreeMap<Bytes, KeyState>,
     desk: Desk,
-    ring: Ring,
     keyspaces: Keyspaces,
 }
 
@@ -58,10 +58,15 @@ impl Alone {
             members: Members { reachable, is_serving: true, ..Members::default() },
             copies: BTreeMap::new(),
             desk: Desk::new(own),
-            ring: Ring::new((1..=count).map(ring).collect()),
-            keyspaces: Keyspaces::new(catalog, &config),
+            keyspaces: Keyspaces::new(Alone::ledger(&config, catalog), &config),
             config,
         }
+    }
+
+    /// The ledger of a first disk, with the first document of these members.
+    pub(crate) fn ledger(config: &Config, catalog: Catalog) -> Ledger {
+        let layout = Layout::first(&config.members, TokenFunction::Nested);
+        Ledger::new(Document::first(layout, catalog), DiskId(config.node.0))
     }
 
     /// A key of that keyspace.
@@ -89,7 +94,8 @@ impl Alone {
         let own = self.config.node.0;
         let identity = Identity::first(Owner::default(), ActorId(own), DiskId(own));
         let mut membership = Membership::new(&self.config, identity, own);
-        let asked = self.turn(|turn, _| membership.start(turn, &Catalog::default(), Vec::new()));
+        let ledger = Alone::ledger(&self.config, Catalog::default());
+        let asked = self.turn(|turn, _| membership.start(turn, ledger.document(), Vec::new()));
         let joined = self.turn(|turn, _| membership.read(turn, Alone::tickets(&asked)[0], Ok(None)));
         for ticket in Alone::tickets(&joined) {
             self.turn(|turn, _| membership.written(turn, ticket, true));
@@ -111,8 +117,13 @@ impl Alone {
     pub(crate) fn turn(&mut self, visit: impl FnOnce(&mut Turn, &Placement)) -> Effects {
         let mut effects = Effects::new();
         let (own, members) = (self.config.node, self.members.clone());
-        let place =
-            Placement { own, ring: &self.ring, keyspaces: &self.keyspaces, copies: &self.copies, members };
+        let place = Placement {
+            own,
+            ring: self.keyspaces.ring(),
+            keyspaces: &self.keyspaces,
+            copies: &self.copies,
+            members,
+        };
         visit(&mut self.desk.turn(self.now, &self.config, &mut self.counters, &mut effects), &place);
         effects
     }

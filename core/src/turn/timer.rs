@@ -44,8 +44,6 @@ pub(crate) enum Timer {
     Scrub,
     /// Look for what is to be collected; forget graves.
     Collect,
-    /// An operator's change waits for answers, or for its next attempt.
-    Proposal(OpId),
     /// Replicas are late with their part of a scan.
     Scan(OpId),
     /// Look which keyspaces are gone.

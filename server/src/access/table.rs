@@ -71,6 +71,8 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     // Keys are shown to those who may read their keyspace.
     ("merganser.v1.Cluster/HotKeys", METRICS),
     ("merganser.v1.Cluster/Finalize", OPERATOR),
+    ("merganser.v1.Cluster/GetChange", OPERATOR),
+    ("merganser.v1.Cluster/Recover", OPERATOR),
     ("merganser.v1.Cluster/RenewContextKey", OPERATOR),
     ("merganser.v1.Operations/Drain", OPERATOR),
     ("merganser.v1.Operations/Resume", OPERATOR),

@@ -7,7 +7,7 @@
 use crate::peers::Outbox;
 use crate::traces::{Parent, TraceParent};
 use bytes::Bytes;
-use merganser_core::admin::{AdminReply, AdminRequest};
+use merganser_core::admin::{AdminReply, AdminRequest, ChainView};
 use merganser_core::anti_entropy::RepairView;
 use merganser_core::catalog::Protocol;
 use merganser_core::event::{Record, ScanPage, StorageFailure};
@@ -108,6 +108,8 @@ pub(crate) struct Snapshot {
     pub(crate) drained: bool,
     /// All members, as it takes them to be.
     pub(crate) members: Vec<MemberView>,
+    /// Its document, and who votes on the next one.
+    pub(crate) chain: ChainView,
     /// What it keeps for others.
     pub(crate) hints: Vec<HintView>,
     /// How equal its data is to that of others.

@@ -225,8 +225,9 @@ impl Driver {
             let keyspaces = &self.node.catalog().keyspaces;
             let all = &self.metrics.requests_by_keyspace;
             self.under_way.requests.keep(all, |name| keyspaces.contains_key(name));
-            let topology =
-                self.directory.topology(self.node.catalog(), |id| self.under_way.links.contains_key(&id));
+            let topology = self
+                .directory
+                .topology(self.node.ring(), self.node.catalog(), |id| self.under_way.links.contains_key(&id));
             self.topology.send_replace(Arc::new(topology));
         }
     }
@@ -316,8 +317,13 @@ impl Driver {
                 self.under_way.topology_changed = true;
                 self.access.follow(self.node.catalog());
                 self.finalized();
-                tracing::info!("catalog_changed");
+                tracing::info!(version = self.node.document().head.version, "catalog_changed");
             }
+            Notice::Forked { node, version } => tracing::error!(
+                peer = self.directory.name(*node),
+                version,
+                "the chain has forked; run `merganser cluster recover` through a node of the side that is to hold"
+            ),
             Notice::HintsHome { target } => tracing::info!(target = ?target, "hints_home"),
             Notice::ReadRepair { .. } => m.notices_read_repair.add(1),
             Notice::Joined { recognised } => {
@@ -446,6 +452,7 @@ impl Driver {
             actor: status.incarnation.actor.0,
             drained: self.node.drain(now).is_some(),
             members: self.node.members(now),
+            chain: self.node.chain(),
             hints: self.node.hints(now),
             repair: self.node.repair_views(now),
             scrub: self.node.scrub(),

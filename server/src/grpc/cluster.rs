@@ -3,13 +3,15 @@
 use super::{Shared, gone, problem, views};
 use crate::access::Asker;
 use crate::driver::Snapshot;
-use merganser_core::admin::{AdminReply, AdminRequest, BasicsView};
+use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView};
 use merganser_core::catalog::Right;
+use merganser_core::layout::NoChangeId;
 use merganser_proto::v1::cluster_server::Cluster;
 use merganser_proto::v1::{
-    CollectionReply, CollectionRequest, FinalizeReply, FinalizeRequest, HintsReply, HintsRequest,
-    HotKeysReply, HotKeysRequest, RenewContextKeyReply, RenewContextKeyRequest, RepairReply, RepairRequest,
-    StatusReply, StatusRequest, TopologyReply, TopologyRequest,
+    CollectionReply, CollectionRequest, FinalizeReply, FinalizeRequest, GetChangeReply, GetChangeRequest,
+    HintsReply, HintsRequest, HotKeysReply, HotKeysRequest, RecoverReply, RecoverRequest,
+    RenewContextKeyReply, RenewContextKeyRequest, RepairReply, RepairRequest, StatusReply, StatusRequest,
+    TopologyReply, TopologyRequest,
 };
 use serde_json::{Value, json};
 use std::pin::Pin;
@@ -27,13 +29,23 @@ impl ClusterService {
         self.0.door.look().await.ok_or_else(gone)
     }
 
+    /// Asks core; `pick` takes what the reply is to hold.
+    async fn ask<T>(
+        &self,
+        asker: &Asker,
+        request: AdminRequest,
+        pick: fn(AdminReply) -> Option<T>,
+    ) -> Result<T, Status> {
+        match self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
+            AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
+            reply => pick(reply).ok_or_else(|| Status::internal("core answered another question")),
+        }
+    }
+
     /// Changes what holds for the cluster as a whole.
     async fn change(&self, asker: &Asker, request: AdminRequest) -> Result<BasicsView, Status> {
-        match self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
-            AdminReply::Basics(view) => Ok(view),
-            AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
-        }
+        self.ask(asker, request, |reply| if let AdminReply::Basics(view) = reply { Some(view) } else { None })
+            .await
     }
 }
 
@@ -54,6 +66,7 @@ impl Cluster for ClusterService {
             uptime_ms: directory.started.elapsed().as_millis() as u64,
             incarnation: snapshot.actor,
             nodes: views::nodes(&snapshot, directory),
+            chain: Some(views::chain(&snapshot.chain, directory)),
             metrics: snapshot.metrics,
             insecure: directory.tls.is_none(),
             drained: snapshot.drained,
@@ -80,6 +93,28 @@ impl Cluster for ClusterService {
         let view = asker.change(what, self.change(&asker, request)).await?;
         let waiting = self.0.directory.names(&view.waiting);
         Ok(Response::new(RenewContextKeyReply { keys: view.context_keys, waiting }))
+    }
+
+    async fn get_change(&self, call: Request<GetChangeRequest>) -> Result<Response<GetChangeReply>, Status> {
+        let change = call.get_ref().change.parse().map_err(|error: NoChangeId| {
+            problem::admin_status(AdminProblem::InvalidArgument {
+                field: "change",
+                reason: error.to_string(),
+            })
+        })?;
+        let pick = |reply| if let AdminReply::Outcome { holds } = reply { Some(holds) } else { None };
+        let holds = self.ask(&Asker::of(&call)?, AdminRequest::GetOutcome { change }, pick).await?;
+        Ok(Response::new(GetChangeReply { holds }))
+    }
+
+    async fn recover(&self, call: Request<RecoverRequest>) -> Result<Response<RecoverReply>, Status> {
+        let asker = Asker::of(&call)?;
+        let lost = call.into_inner().lost;
+        let pick = |reply| if let AdminReply::Chain(view) = reply { Some(view) } else { None };
+        let view = asker
+            .change(json!({ "lost": lost }), self.ask(&asker, AdminRequest::Recover { lost }, pick))
+            .await?;
+        Ok(Response::new(RecoverReply { chain: Some(views::chain(&view, &self.0.directory)) }))
     }
 
     async fn hints(&self, _: Request<HintsRequest>) -> Result<Response<HintsReply>, Status> {

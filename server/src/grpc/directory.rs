@@ -8,7 +8,7 @@ use crate::peers::{Finalized, Refusals};
 use crate::tls::Tls;
 use merganser_core::catalog::{Catalog, Protocol};
 use merganser_core::id::NodeId;
-use merganser_core::ring::Ring;
+use merganser_core::ring::{Ring, RingNode};
 use merganser_proto::v1::{TopologyKeyspace, TopologyNode, TopologyReply};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,6 @@ pub(crate) struct Directory {
     pub(crate) started: Instant,
     /// The newest that this node speaks.
     pub(crate) protocol: Protocol,
-    vnodes: u32,
     /// Why members are not linked.
     pub(crate) refusals: Arc<Refusals>,
     /// What handshakes go by.
@@ -51,7 +50,6 @@ impl Directory {
             this: NodeId::from_name(&config.node.name),
             started: Instant::now(),
             protocol: config.protocol(),
-            vnodes: config.cluster.vnodes,
             refusals: Arc::default(),
             finalized: Arc::default(),
             tls,
@@ -73,13 +71,18 @@ impl Directory {
     }
 
     /// As clients see it. `linked`: whether the link to a peer is up.
-    pub(crate) fn topology(&self, catalog: &Catalog, linked: impl Fn(NodeId) -> bool) -> TopologyReply {
-        let node = |(id, Entry { member, .. }): (NodeId, &Entry)| TopologyNode {
+    pub(crate) fn topology(
+        &self,
+        ring: &Ring,
+        catalog: &Catalog,
+        linked: impl Fn(NodeId) -> bool,
+    ) -> TopologyReply {
+        let node = |((id, Entry { member, .. }), placed): ((NodeId, &Entry), &RingNode)| TopologyNode {
             name: member.name.clone(),
             client_address: member.client_address.clone(),
             zone: member.zone.clone(),
-            weight: member.weight,
-            vnodes: self.vnodes,
+            weight: placed.weight,
+            vnodes: placed.vnodes,
             up: id == self.this || linked(id),
         };
         let keyspaces = catalog.keyspaces.values().map(|entry| TopologyKeyspace {
@@ -89,7 +92,8 @@ impl Directory {
         });
         TopologyReply {
             layout_version: LAYOUT_VERSION,
-            nodes: self.entries().map(node).collect(),
+            // Both are in the order of ids.
+            nodes: self.entries().zip(ring.nodes()).map(node).collect(),
             keyspaces: keyspaces.collect(),
         }
     }

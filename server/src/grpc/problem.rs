@@ -23,6 +23,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         Problem::NotEnoughReplicas { needed, reachable, refilling } => (
             Code::Unavailable,
             Some(Detail::NotEnoughReplicas(v1::NotEnoughReplicas {
+                of_voters: false,
                 needed: *needed,
                 reachable: *reachable,
                 refilling: *refilling,
@@ -32,6 +33,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         Problem::Uncertain { dot, context, acks } => (
             Code::DeadlineExceeded,
             Some(Detail::Uncertain(v1::Uncertain {
+                change: String::new(),
                 dot: dot.map(convert::dot),
                 acks: Some(convert::acks(acks, directory)),
                 context: context.clone(),
@@ -179,17 +181,19 @@ pub(crate) fn admin_status(problem: AdminProblem) -> Status {
             let revision = revision.map_or_else(String::new, |revision| revision.to_string());
             (Code::Aborted, Some(Detail::Conflict(v1::Conflict { revision })))
         }
-        AdminProblem::NoMajority { reachable, members } => (
+        AdminProblem::NoMajority { reachable, needed } => (
             Code::Unavailable,
             Some(Detail::NotEnoughReplicas(v1::NotEnoughReplicas {
-                needed: members / 2 + 1,
+                needed,
                 reachable,
                 refilling: 0,
+                of_voters: true,
             })),
         ),
-        AdminProblem::Uncertain { .. } => {
-            (Code::DeadlineExceeded, Some(Detail::Uncertain(v1::Uncertain::default())))
-        }
+        AdminProblem::Uncertain { change } => (
+            Code::DeadlineExceeded,
+            Some(Detail::Uncertain(v1::Uncertain { change: change.to_string(), ..Default::default() })),
+        ),
         AdminProblem::LimitReached { what, limit, unused } => (
             Code::ResourceExhausted,
             Some(Detail::LimitReached(v1::LimitReached { what: what.into(), limit, unused })),

@@ -4,11 +4,12 @@
 
 use super::directory::Directory;
 use crate::driver::Snapshot;
+use merganser_core::admin::ChainView;
 use merganser_core::handoff::HintState;
 use merganser_core::membership::MemberState;
 use merganser_proto::v1::{
-    CollectionProgress, CollectionReply, Equality, HintsFor, HintsReply, HotKey, HotKeysReply, NodeStatus,
-    RepairReply, Scrub,
+    Chain, CollectionProgress, CollectionReply, Equality, HintsFor, HintsReply, HotKey, HotKeysReply,
+    NodeStatus, RepairReply, Scrub,
     node_status::{Health, Link},
 };
 
@@ -55,6 +56,16 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
         }
     };
     directory.entries().map(node).collect()
+}
+
+pub(super) fn chain(view: &ChainView, directory: &Directory) -> Chain {
+    Chain {
+        generation: view.head.generation,
+        version: view.head.version,
+        voters: directory.names(&view.voters),
+        unlisted: directory.names(&view.unlisted),
+        forked: directory.names(&view.forked),
+    }
 }
 
 pub(super) fn hints(snapshot: Snapshot, directory: &Directory) -> HintsReply {

@@ -221,6 +221,19 @@ pub const FIGURES: &[Figure] = &[
         None,
     ),
     figure(
+        "`chain_voters_unlisted`, `chain_forked`",
+        "0",
+        "a voter on a new disk waits for a majority of the voters, or members hold different settings; `cluster status` says which. \
+         Start the other voters, or see `cluster recover --help`",
+        Some(alarm(
+            "ChainNeedsOperator",
+            "merganser_chain_voters_unlisted + merganser_chain_forked > 0",
+            "10m",
+            "warning",
+            "{{ $labels.node }} knows of a voter that cannot vote, or of a fork: `merganser cluster status` says which.",
+        )),
+    ),
+    figure(
         "`clock_offset_ms`",
         "within ± 100",
         "this node's clock is not that of most members: beyond 500 it refuses writes (below). Set it right (NTP)",

@@ -1,6 +1,6 @@
 //! What all members must have been told alike, or one node writes a key where another does not look for it.
 //!
-//! In: the members' list and `cluster.vnodes`. Out: a digest of each part for the first frame of a link; which parts differ.
+//! In: the members and vnodes of the document (see `boot`). Out: a digest of each part for the first frame of a link; which parts differ.
 //! Absent: addresses, which each node may know by another name.
 
 use crate::config::Cluster;
@@ -27,6 +27,7 @@ pub(super) fn of(cluster: &Cluster) -> Layout {
         zones: digest(|member| member.zone.as_bytes().to_vec()),
         weights: digest(|member| member.weight.to_be_bytes().to_vec()),
         vnodes: cluster.vnodes,
+        message_format: merganser_core::message::FORMAT.into(),
     }
 }
 
@@ -43,6 +44,9 @@ pub(super) fn difference(ours: &Layout, theirs: &Layout) -> Option<String> {
     }
     if ours.vnodes != theirs.vnodes {
         parts.push(format!("vnodes (`cluster.vnodes` is {} there and {} here)", theirs.vnodes, ours.vnodes));
+    }
+    if ours.message_format != theirs.message_format {
+        parts.push("formats of messages (it runs another build)".to_owned());
     }
     (!parts.is_empty()).then(|| parts.join(" and "))
 }

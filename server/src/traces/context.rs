@@ -11,6 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// In front of a message that belongs to a trace. Core's own messages never begin with it.
 const TRACED: u8 = 2;
+const _: () = assert!(TRACED != merganser_core::message::FORMAT);
 const ENVELOPE_BYTES: usize = 1 + 16 + 8;
 
 /// A span that is recorded, as what comes of it names it.

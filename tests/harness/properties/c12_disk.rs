@@ -23,12 +23,11 @@ pub fn on_given_up(name: &str, reason: RejoinReason, is_right: bool) -> Check {
     }
 }
 
-/// Members have agreed that a disk is lost: so many have stored that, of so many; and another one may be about to be given up.
-pub fn on_lost(stored: usize, members: usize, beside_another: bool) -> Check {
-    match stored > members / 2 {
-        false => broken("C12", format!("a disk counts as lost, and {stored} of {members} members know")),
-        true if beside_another => broken("C12", "two disks count as lost at once".to_owned()),
-        true => Ok(()),
+/// A decree gives a disk up. `beside_another`: a member still runs on a disk that an earlier decree gave up.
+pub fn on_lost(beside_another: bool) -> Check {
+    match beside_another {
+        true => broken("C12", "two disks count as lost at once".to_owned()),
+        false => Ok(()),
     }
 }
 

@@ -23,7 +23,6 @@ pub fn is_of_keys(message: &Message) -> bool {
     !matches!(
         message,
         Message::Gossip(_)
-            | Message::CatalogPush { .. }
             | Message::Agreement(_)
             | Message::PluginFetch { .. }
             | Message::PluginChunk { .. }

@@ -6,17 +6,11 @@
 
 use super::{Check, broken};
 use merganser_core::catalog::{Catalog, Protocol};
-use merganser_core::message::{Agreement, Claim, Message, NotHeld};
+use merganser_core::message::{Agreement, Message};
 
 /// Whether the receiver's release does not know what this asks: it is as if nobody had asked.
 pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
-    let is_later = |claim: &Claim| matches!(claim, Claim::Basics { .. } | Claim::Founds);
-    match message {
-        Message::Agreement(Agreement::Hold { claims, .. }) => {
-            speaks < Protocol::NEWEST && claims.iter().any(is_later)
-        }
-        _ => speaks < Protocol::NEWEST && is_new(message),
-    }
+    speaks < Protocol::NEWEST && is_new(message)
 }
 
 /// Whether only the latest release knows it, and a sender sees to that.
@@ -51,9 +45,10 @@ pub fn on_told(to: &str, speaks: Protocol, message: &Message) -> Check {
 /// What the receiver is to write down.
 fn kept(message: &Message) -> Option<&Catalog> {
     match message {
-        Message::CatalogPush { catalog } => Some(catalog),
-        Message::Agreement(Agreement::Store { entries, .. }) => Some(entries),
-        Message::Agreement(Agreement::NotHeld { reason: NotHeld::Known { entries }, .. }) => Some(entries),
+        Message::Agreement(Agreement::Document(document)) => Some(&document.catalog),
+        Message::Agreement(Agreement::Chosen(decrees)) => {
+            decrees.iter().map(|decree| &decree.entries).max_by_key(|entries| entries.protocol())
+        }
         _ => None,
     }
 }

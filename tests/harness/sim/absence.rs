@@ -5,10 +5,10 @@
 //! Absent: who forgets whom, which is core's.
 
 use super::faults::{FaultKind, Undo};
-use super::machine::Process;
+use super::machine::{Machine, Process};
 use super::world::{Due, World};
 use crate::properties::{Check, c12_disk};
-use merganser_core::catalog::{Catalog, Lost};
+use merganser_core::layout::Layout;
 use merganser_core::membership::RejoinReason;
 
 /// Periods of gossip after which a member that is silent counts as down, by one that has no doubt in itself.
@@ -38,28 +38,17 @@ impl World {
         }
     }
 
-    /// A node holds that the members have agreed to a disk's being lost. A majority of them has stored that, and who lost one before has
-    /// another by now: both disks may hold what no other does.
-    pub(super) fn judge_lost(&mut self, catalog: &Catalog) -> Check {
-        let Some(lost) = catalog.lost.as_ref().filter(|lost| lost.is_agreed) else { return Ok(()) };
-        let known = self.presence.lost.as_ref();
-        if known.is_some_and(|known| known.revision >= lost.revision) {
+    /// A decree may give a disk up. Whoever lost one before has another by now: both disks may hold what no other does.
+    pub(super) fn judge_lost(&mut self, before: &Layout, after: &Layout) -> Check {
+        if before.lost == after.lost {
             return Ok(());
         }
-        let has_stored = |process: &Process| {
-            let stored = process.node.catalog().lost.as_ref();
-            stored.is_some_and(|stored| stored.revision >= lost.revision)
+        let still_has = |machine: &Machine| {
+            let life = machine.process.as_ref().and_then(|process| process.node.life_of(machine.id));
+            life.is_some_and(|life| before.lost.get(&machine.id) == Some(&life.disk))
         };
-        let stored = self.machines.iter().filter(|it| it.process.as_ref().is_none_or(has_stored)).count();
-        let still_has = |known: &Lost| {
-            let of = self.machines.iter().filter(|machine| machine.id == known.node);
-            let disks = of.filter_map(|it| Some(it.process.as_ref()?.node.life_of(known.node)?.disk));
-            known.node != lost.node && disks.into_iter().any(|disk| disk == known.disk)
-        };
-        c12_disk::on_lost(stored, self.machines.len(), known.is_some_and(still_has))?;
-        self.presence.lost = Some(lost.clone());
         self.count("disk lost");
-        Ok(())
+        c12_disk::on_lost(self.machines.iter().any(still_has))
     }
 
     /// A node gives its disk up. It is old, or a majority must say so: that it was forgotten, or that another process is the node, for
@@ -69,22 +58,18 @@ impl World {
         let machine = &self.machines[node];
         let (id, session) = (machine.id, self.session(node));
         let begun_us = machine.process.as_ref().map_or(0, |process| process.begun_us);
-        let lost = machine.process.as_ref().and_then(|process| process.node.catalog().lost.as_ref());
-        let revision = lost.map(|lost| lost.revision);
-        let says_so = |process: &Process| match reason {
-            _ if process.begun_us > begun_us => true,
-            RejoinReason::Forgotten => {
-                process.node.catalog().lost.as_ref().map(|lost| lost.revision) >= revision
-            }
-            RejoinReason::OldDisk => process.node.life_of(id).is_some_and(|life| life.session != session),
+        let says_so = |process: &Process| {
+            process.begun_us > begun_us
+                || process.node.life_of(id).is_some_and(|life| life.session != session)
         };
-        // That a disk is lost its own node has agreed to, too, where others may have obeyed already.
-        let asked =
-            || self.machines.iter().filter(|other| reason == RejoinReason::Forgotten || other.id != id);
+        let asked = || self.machines.iter().filter(|other| other.id != id);
         let said = asked().filter(|other| other.process.as_ref().is_none_or(says_so)).count();
         let is_said = said >= (self.machines.len() / 2 + 1).min(asked().count());
         let is_right = match reason {
-            RejoinReason::Forgotten => is_said,
+            // C31 has judged who chose the document.
+            RejoinReason::Forgotten => machine.process.as_ref().is_some_and(|Process { node, .. }| {
+                node.life_of(id).is_some_and(|life| node.document().layout.lost.get(&id) == Some(&life.disk))
+            }),
             RejoinReason::OldDisk => {
                 machine.is_rolled_back || is_said && (machine.displaced || node == self.machines.spare())
             }

@@ -61,6 +61,7 @@ impl World {
             match effect {
                 Effect::Write { ticket, ops, durability } => {
                     self.judge_ops(node, &ops)?;
+                    self.note_votes(node, &ops);
                     if durability == Durability::Sync {
                         self.machines[node].promises.submitted(ticket.0, &ops);
                     } else {
@@ -80,7 +81,10 @@ impl World {
                         durability,
                     });
                 }
-                Effect::Send { to, message } => self.send(node, to, &message)?,
+                Effect::Send { to, message } => {
+                    self.judge_vote(node, &message)?;
+                    self.send(node, to, &message)?;
+                }
                 Effect::Reply { ticket, outcome } => {
                     self.judge_refusal(node, &outcome)?;
                     self.reply(node, ticket, outcome)?;

@@ -349,8 +349,8 @@ impl World {
         }
         let is_sound = self.machines.iter().all(|machine| machine.rot.is_none());
         // Of the catalog every node has a copy, and gossip brings it to those that came back empty.
-        let all = self.catalog.keyspaces.len();
-        let knows = |process: &super::machine::Process| process.node.catalog().keyspaces.len() == all;
+        let all = self.first.catalog.keyspaces.len();
+        let knows = |process: &super::machine::Process| process.node.catalog().keyspaces.len() >= all;
         let is_known = self.machines.iter().all(|machine| machine.process.as_ref().is_some_and(knows));
         // A disk that was put back is no replica before its node has joined: the members may yet refuse it.
         let mut put_back = self.machines.iter().filter(|machine| machine.is_rolled_back);

@@ -11,10 +11,11 @@ use crate::properties::c12_disk::Promises;
 use crate::properties::{Check, broken};
 use bytes::Bytes;
 use merganser_core::boot::{self, Incarnation};
-use merganser_core::catalog::{Catalog, Protocol};
+use merganser_core::catalog::Protocol;
 use merganser_core::config::Config;
 use merganser_core::event::{Durability, Record, StorageFailure, WriteOp};
 use merganser_core::id::{ActorId, Millis, NodeId};
+use merganser_core::layout::{Document, Ledger};
 use merganser_core::mutant::Mutant;
 use merganser_core::version::{KeyState, codec};
 use merganser_core::{Node, fold, handoff, storage_key};
@@ -220,7 +221,7 @@ impl Machine {
         &mut self,
         options: &Options,
         config: Config,
-        initial: &Catalog,
+        initial: &Document,
         fresh: Fresh,
         now_us: u64,
     ) -> Result<(), BootFailure> {
@@ -262,23 +263,26 @@ impl Machine {
             Some(Bug::MarkerNotSynced) => merganser_storage::Durability::None,
             _ => merganser_storage::Durability::Sync,
         };
-        let catalog = match read(storage_key::catalog())? {
-            Some(record) => Catalog::decode(record.body).map_err(|error| damaged("catalog", &error))?,
-            None if recovery.created && self.boots > 0 => Catalog::default(),
-            None => initial.clone(),
-        };
-        if catalog.protocol() > self.protocol() {
-            return Err(damaged("catalog", &format!("is of protocol {}", catalog.protocol())));
-        }
+        let body = |key| read(key).map(|record| record.map(|record| record.body));
+        let (document, journal) = (body(storage_key::document())?, body(storage_key::journal())?);
         let mut ops = vec![to_op(renewed)];
-        if self.boots == 0 {
-            let record = merganser_storage::Record { head: Bytes::new(), body: catalog.encode() };
-            ops.push(Op::Put { key: storage_key::catalog(), record });
+        let ledger = if document.is_none() && !(recovery.created && self.boots > 0) {
+            let mut ledger = Ledger::new(initial.clone(), identity.disk);
+            ledger.doubt_disk();
+            ops.extend(ledger.take_write().into_iter().flatten().map(to_op));
+            ledger
+        } else {
+            Ledger::open(document, journal, &config.members, identity.disk)
+                .map_err(|error| damaged("ledger", &error))?
+        };
+        let protocol = ledger.document().catalog.protocol();
+        if protocol > self.protocol() {
+            return Err(damaged("catalog", &format!("is of protocol {protocol}")));
         }
         db.write(ops, durability).map_err(|error| BootFailure::Disk(error.to_string()))?;
         self.boots += 1;
         self.last_actor = Some(identity.incarnation.actor);
-        let node = Node::new(config, identity, catalog, fresh.seed);
+        let node = Node::new(config, identity, ledger, fresh.seed);
         self.process = Some(Process {
             node,
             db,

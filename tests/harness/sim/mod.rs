@@ -15,6 +15,7 @@
 mod absence;
 mod answers;
 pub mod bug;
+mod chain;
 mod clients;
 mod clocks;
 mod dice;

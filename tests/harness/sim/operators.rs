@@ -8,11 +8,13 @@ use super::settle::LOOK_US;
 use super::upgrade;
 use super::world::{Due, World};
 use crate::properties::c18_operators::{Asked, Outcome, Setting, Wish, at_end};
-use crate::properties::{Check, broken};
+use crate::properties::{Check, Violation, broken};
 use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
-use merganser_core::catalog::{Catalog, Change, Policy, Settings};
+use merganser_core::catalog::{CatalogDigest, Change, Policy, Settings};
 use merganser_core::event::Event;
 use merganser_core::id::ClientTicket;
+use merganser_core::layout::{ChangeId, Head};
+use std::collections::BTreeMap;
 
 /// Keyspaces that operators fight over.
 const NAMES: [&str; 3] = ["operated-0", "operated-1", DROPPED];
@@ -20,18 +22,27 @@ const NAMES: [&str; 3] = ["operated-0", "operated-1", DROPPED];
 const DROPPED: &str = "dropped";
 /// Operators' tickets, apart from those of clients.
 const TICKETS: u64 = 1 << 62;
+/// Of a question about the chain, at the end.
+const AT_END: ClientTicket = ClientTicket(TICKETS);
+/// Of a recovery that a nervous operator tries amid the faults: it must do no harm, whatever he is told.
+const UNHEEDED: ClientTicket = ClientTicket(TICKETS - 1);
+const RECOVERY_PERMILLE: u64 = 50;
 /// Within so many looks all nodes must have one catalog.
 const LOOKS_MAX: u64 = 200;
 
 /// All that operators have asked.
 pub(super) struct Operators {
     asked: Vec<Asked>,
+    /// Changes that were told as uncertain, by their place in `asked`.
+    uncertain: BTreeMap<usize, ChangeId>,
+    /// The answer to the last question about the chain itself.
+    told: Option<AdminReply>,
     dice: Dice,
 }
 
 impl Operators {
     pub(super) fn new(dice: Dice) -> Operators {
-        Operators { asked: Vec::new(), dice }
+        Operators { asked: Vec::new(), uncertain: BTreeMap::new(), told: None, dice }
     }
 }
 
@@ -54,6 +65,12 @@ impl World {
         let Some(process) = machine.process.as_ref().filter(|_| machine.paused_until_us.is_none()) else {
             return Ok(());
         };
+        if self.operators.dice.chance(RECOVERY_PERMILLE) {
+            return self.feed(
+                node,
+                Event::Admin { ticket: UNHEEDED, request: AdminRequest::Recover { lost: Vec::new() } },
+            );
+        }
         let knows = process.node.catalog().keyspaces.contains_key(name);
         // Each change is known by its figure.
         let figure = self.operators.asked.len() as u32 + 1;
@@ -65,14 +82,20 @@ impl World {
         };
         let request = match wish {
             Wish::Create => {
-                let mut settings = Settings::new(Policy::Siblings);
+                let mut settings =
+                    Settings::new(if figure.is_multiple_of(2) { Policy::Siblings } else { Policy::Lww });
                 (settings.siblings_max, settings.key_rate_max) = (figure, Some(figure));
                 AdminRequest::CreateKeyspace { name: name.to_owned(), settings }
             }
             Wish::Drop => AdminRequest::DropKeyspace { name: name.to_owned(), keep_ms: 0 },
             Wish::Set(setting) => {
                 let change = match setting {
-                    Setting::SiblingsMax => Change { siblings_max: Some(figure), ..Change::default() },
+                    // Another configuration begins an epoch.
+                    Setting::SiblingsMax => Change {
+                        siblings_max: Some(figure),
+                        plugin_config: Some(figure.to_string().into()),
+                        ..Change::default()
+                    },
                     Setting::KeyRateMax => Change { key_rate_max: Some(Some(figure)), ..Change::default() },
                 };
                 AdminRequest::UpdateKeyspace { name: name.to_owned(), change, if_revision: None }
@@ -91,16 +114,21 @@ impl World {
         if ticket == upgrade::TICKET {
             return self.upgrade_told(reply);
         }
-        let asked = ticket.0.checked_sub(TICKETS + 1).and_then(|index| usize::try_from(index).ok());
-        let Some(asked) = asked.and_then(|index| self.operators.asked.get_mut(index)) else { return };
+        if matches!(reply, AdminReply::Chain(_)) {
+            self.count("chain recovered");
+        }
+        if ticket == AT_END {
+            self.operators.told = Some(reply.clone());
+        }
+        let Some(index) = ticket.0.checked_sub(TICKETS + 1).map(|index| index as usize) else { return };
+        let Some(asked) = self.operators.asked.get_mut(index) else { return };
         let (outcome, what) = match reply {
-            AdminReply::Failed(AdminProblem::Uncertain { .. }) => (Outcome::Unknown, "operator unsure"),
+            AdminReply::Failed(AdminProblem::Uncertain { change }) => {
+                self.operators.uncertain.insert(index, *change);
+                (Outcome::Unknown, "operator unsure")
+            }
             AdminReply::Failed(_) => (Outcome::NotDone, "operator refused"),
-            AdminReply::Keyspaces(_)
-            | AdminReply::Dropped(_)
-            | AdminReply::Plugins(_)
-            | AdminReply::Principals(_)
-            | AdminReply::Basics(_) => (Outcome::Done { at_us: self.now_us }, "operator served"),
+            _ => (Outcome::Done { at_us: self.now_us }, "operator served"),
         };
         asked.outcome = outcome;
         let is_dropped = asked.wish == Wish::Drop && matches!(outcome, Outcome::Done { .. });
@@ -110,23 +138,58 @@ impl World {
         }
     }
 
-    /// C18: all nodes come to one catalog, and what operators were told holds in it.
+    /// C18: the chain goes on, all nodes come to one document, and what operators were told holds in it.
     pub(super) fn judge_operators(&mut self) -> Check {
         if self.operators.asked.is_empty() {
             return Ok(());
         }
-        for _ in 0..LOOKS_MAX {
-            let catalogs: Vec<&Catalog> = self.catalogs().collect();
-            if catalogs.windows(2).all(|two| two[0].keyspaces == two[1].keyspaces) {
-                let catalog = catalogs.first().copied().cloned().unwrap_or_default();
-                return at_end(&self.operators.asked, &catalog);
+        if self.chain.is_forked || !self.chain_goes_on()? {
+            self.ask_at_end(AdminRequest::Recover { lost: Vec::new() })?;
+            if !self.chain_goes_on()? {
+                return broken(
+                    "C18",
+                    format!("nothing can be changed after a recovery: {:?}", self.operators.told),
+                );
             }
-            self.run_for(LOOK_US)?;
         }
-        broken("C18", "the nodes do not come to one catalog".into())
+        self.wait_for("the nodes do not come to one document", |world| {
+            (1..world.machines.len()).all(|node| world.head(node) == world.head(0))
+        })?;
+        if self.chain.is_forked {
+            self.count("fork ended");
+            return Ok(());
+        }
+        let Some(process) = &self.machines[0].process else { return Ok(()) };
+        let document = process.node.document();
+        for (index, change) in &self.operators.uncertain {
+            if document.holds(*change) == Some(false) {
+                self.operators.asked[*index].outcome = Outcome::NotDone;
+            }
+        }
+        at_end(&self.operators.asked, &document.catalog)
     }
 
-    fn catalogs(&self) -> impl Iterator<Item = &Catalog> {
-        self.machines.iter().filter_map(|machine| Some(machine.process.as_ref()?.node.catalog()))
+    /// Whether the next version can be decided.
+    fn chain_goes_on(&mut self) -> Result<bool, Violation> {
+        let version = self.head(0).map_or(0, |head| head.version + 1);
+        self.ask_at_end(AdminRequest::GetOutcome {
+            change: ChangeId { version, digest: CatalogDigest([0; 16]) },
+        })?;
+        Ok(self.operators.told == Some(AdminReply::Outcome { holds: false }))
+    }
+
+    fn ask_at_end(&mut self, request: AdminRequest) -> Check {
+        self.operators.told = None;
+        self.feed(0, Event::Admin { ticket: AT_END, request })?;
+        self.wait_for("an operator gets no answer", |world| world.operators.told.is_some())
+    }
+
+    fn wait_for(&mut self, otherwise: &str, is_so: impl Fn(&World) -> bool) -> Check {
+        self.wait_until(LOOKS_MAX * LOOK_US, &is_so)?;
+        if is_so(self) { Ok(()) } else { broken("C18", otherwise.into()) }
+    }
+
+    fn head(&self, node: usize) -> Option<Head> {
+        self.machines[node].process.as_ref().map(|process| process.node.document().head)
     }
 }

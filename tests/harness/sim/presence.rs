@@ -7,7 +7,7 @@
 use super::faults::{FaultKind, Undo};
 use super::world::{Due, World};
 use crate::properties::{Check, c13_presence, c14_progress};
-use merganser_core::catalog::{Lost, Protocol};
+use merganser_core::catalog::Protocol;
 use merganser_core::event::{Event, Notice};
 use merganser_core::id::NodeId;
 use merganser_core::membership::MemberState;
@@ -31,8 +31,6 @@ pub(super) struct Presence {
     linked: BTreeMap<(usize, NodeId), u64>,
     /// Links that nodes were told are down.
     down: BTreeSet<(usize, NodeId)>,
-    /// The disk that was lost last, as the members have agreed.
-    pub(super) lost: Option<Lost>,
 }
 
 impl World {
@@ -139,14 +137,7 @@ impl World {
                 Ok(())
             }
             Notice::Member { node: member, state: MemberState::Down } => self.judge_down(node, *member),
-            Notice::CatalogChanged => {
-                let process = self.machines[node].process.as_ref();
-                let Some(catalog) = process.map(|process| process.node.catalog().clone()) else {
-                    return Ok(());
-                };
-                self.learn_context_keys(&catalog);
-                self.judge_lost(&catalog)
-            }
+            Notice::CatalogChanged => self.judge_document(node),
             _ => Ok(()),
         }
     }

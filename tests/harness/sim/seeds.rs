@@ -92,11 +92,12 @@ pub fn hunt(bug: Bug, first_seed: u64, budget: u64, ops: u64, threads: usize) ->
 fn at_home(bug: Bug, drawn: Options) -> Options {
     let mut options = Options { bug: Some(bug), ..drawn };
     if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
-        options.no_room_permille = options.no_room_permille.max(400);
-        // Writes of active keys, and many while one is on its way to the disk.
-        options.keyspaces = 1;
+        // Puts of a lattice wait for a join while an earlier batch is on its way to the disk, and every acknowledgement counts.
+        (options.keyspaces, options.interval_keyspaces, options.none_keyspaces) = (1 << 4, 0, 0);
         (options.clients, options.keys, options.think_us_max) = (12, 1, 2_000);
-        options.disk_us_max = 15_000;
+        (options.no_room_permille, options.disk_us_max, options.plugin_us_max) = (200, 5_000, 4_000);
+        (options.write_quorum, options.blind_permille) = (options.replicas, 900);
+        (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
     }
     let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGrave];
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
@@ -112,8 +113,13 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         // Clients write what they have not read, and delete what they wrote.
         (options.keyspaces, options.clients, options.blind_permille) = (1 << 4, 3, 500);
     }
-    if [Mutant::RevisionBelow, Mutant::BothCreatesSayOk].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
-        options.operator_period_us = 20_000;
+    if let Bug::Core(
+        Mutant::TieBreakByClock | Mutant::PromiseNotSynced | Mutant::NewDiskVotes | Mutant::BothCreatesSayOk,
+    ) = bug
+    {
+        // Operators meet often, messages get lost, and disks are replaced.
+        (options.operator_period_us, options.loss_permille) = (20_000, 100);
+        options.faults |= FaultKind::DiskLoss.bit();
     }
     if [Mutant::ClockUnchecked, Mutant::BlindBelow].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
         // Registers, written blindly by many, while clocks are off.

@@ -91,7 +91,7 @@ impl World {
     }
 
     /// Time goes on until something is so, or for so long.
-    fn wait_until(&mut self, us_max: u64, is_so: impl Fn(&World) -> bool) -> Check {
+    pub(super) fn wait_until(&mut self, us_max: u64, is_so: impl Fn(&World) -> bool) -> Check {
         let until = self.now_us + us_max;
         while !is_so(self) && self.now_us < until {
             self.run_for(LOOK_US)?;
@@ -119,6 +119,7 @@ impl World {
 
     /// Waits until all replicas agree and all hints are home, then judges.
     pub(super) fn come_together(&mut self) -> Check {
+        self.judge_operators()?;
         self.trace.note(self.now_us, "==", [2, 0, 0], || "coming together".into());
         let begun = self.now_us;
         self.wait_until_whole()?;
@@ -133,7 +134,6 @@ impl World {
         self.wait_until_joined()?;
         self.wait_until_small()?;
         self.judge_members()?;
-        self.judge_operators()?;
         let ends = self.ends();
         ends.iter().try_for_each(|end| properties::at_end(&self.history, end))?;
         self.judge_listings(&ends)?;

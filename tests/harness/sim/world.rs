@@ -22,14 +22,17 @@ use super::trace::Trace;
 use super::upgrade::{self, Upgrade};
 use super::workload;
 use crate::history::{History, KeyIndex};
+use crate::properties::c25_one_kind::Kinds;
+use crate::properties::c31_one_chain::Chain;
 use crate::properties::{Check, Violation, broken, c14_progress};
 use bytes::Bytes;
-use merganser_core::catalog::{Catalog, ContextKey};
+use merganser_core::catalog::ContextKey;
 use merganser_core::config::{Config, Member};
 use merganser_core::event::{Effects, Event};
-use merganser_core::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
+use merganser_core::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
+use merganser_core::layout::{Document, Layout};
 use merganser_core::message::Message;
-use merganser_core::ring::RingNode;
+use merganser_core::ring::{RingNode, TokenFunction};
 use merganser_core::version::{DotSet, Sealer};
 use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
 
@@ -122,7 +125,10 @@ pub(super) struct World {
     pub(super) sealer: Sealer,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
-    pub(super) catalog: Catalog,
+    /// The document with which all nodes begin.
+    pub(super) first: Document,
+    pub(super) chain: Chain,
+    pub(super) kinds: Kinds,
     pub(super) dice: Dice,
     pub(super) fault_dice: Dice,
     pub(super) client_dice: Dice,
@@ -159,6 +165,15 @@ impl World {
         let (mut catalog, keys) = workload::keyspaces(&options);
         let mut machines = Machines::new(options.nodes);
         upgrade::begins_with(&options, &mut catalog, &mut machines);
+        let member = |machine: &Machine| Member {
+            name: machine.name.clone(),
+            ring: RingNode { id: machine.id, zone: String::new(), weight: 1.0, vnodes: 8 },
+        };
+        let members: Vec<Member> = machines.iter().map(member).collect();
+        let mut layout = Layout::first(&members, TokenFunction::Nested);
+        // A cluster that is being upgraded has its first decree before it.
+        layout.disks.extend(machines.iter().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
+        let first = Document::first(layout, catalog);
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
             keys.iter().enumerate().map(|(i, key)| ((key.keyspace_id, key.key.clone()), i)).collect();
@@ -179,7 +194,9 @@ impl World {
             sealer: Sealer::new(&[ContextKey::of_secret(SECRET)], ""),
             trace: Trace::new(lines),
             coverage: Coverage::new(),
-            catalog,
+            chain: Chain::new(&first),
+            kinds: Kinds::default(),
+            first,
             dice: dice.fork(2),
             fault_dice: dice.fork(3),
             client_dice: dice.fork(4),
@@ -205,7 +222,7 @@ impl World {
 
     /// All processes start.
     pub(super) fn begin(&mut self) -> Check {
-        self.learn_context_keys(&self.catalog.clone());
+        self.learn_context_keys(&self.first.catalog.clone());
         for node in 0..self.machines.len() {
             if self.options.skew_ms_max > 0 {
                 let skew = self.dice.below(2 * self.options.skew_ms_max + 1) as i64;
@@ -347,11 +364,7 @@ impl World {
     }
 
     fn config(&self, node: usize) -> Config {
-        let member = |machine: &Machine| Member {
-            name: machine.name.clone(),
-            ring: RingNode { id: machine.id, zone: String::new(), weight: 1.0, vnodes: 8 },
-        };
-        let members = self.machines.iter().map(member).collect();
+        let members = self.first.layout.members.clone();
         let mut config = Config::new(self.machines[node].id, members, SECRET.to_vec());
         config.built_in = Plugin::ALL.iter().map(|plugin| plugin.entry()).collect();
         config.timeout_ms = 1_000;
@@ -386,9 +399,13 @@ impl World {
     pub(super) fn boot(&mut self, node: usize) -> Check {
         self.last_seen.retain(|(whose, _), _| *whose != node);
         let config = self.config(node);
-        let fresh = Fresh { actor: self.dice.next(), disk: self.dice.next(), seed: self.dice.next() };
+        let mut fresh = Fresh { actor: self.dice.next(), disk: self.dice.next(), seed: self.dice.next() };
+        if self.machines[node].boots == 0 && node != self.machines.spare() {
+            // The disk that the first document lists.
+            fresh.disk = self.machines[node].id.0;
+        }
         let machine = &mut self.machines[node];
-        let booted = machine.boot(&self.options, config, &self.catalog, fresh, self.now_us);
+        let booted = machine.boot(&self.options, config, &self.first, fresh, self.now_us);
         let (boots, name) = (machine.boots, machine.name.clone());
         self.trace.note(self.now_us, "up", [node as u64, boots, booted.is_ok().into()], || {
             format!("{name} [{boots}] {booted:?}")

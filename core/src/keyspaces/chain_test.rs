@@ -1,0 +1,251 @@
+//! The chain when proposers die, disks are lost and majorities never come back, told as stories of whole clusters (R18).
+
+use super::keyspaces_test::{agreed, ask, create, is_done, replies, send};
+use crate::admin::{AdminProblem, AdminReply, AdminRequest};
+use crate::catalog::{Policy, Settings};
+use crate::event::Notice;
+use crate::layout::ChangeId;
+use crate::membership::RejoinReason;
+use crate::request::{Basis, Level};
+use crate::story::{Cluster, values};
+
+fn keyspace(name: &str) -> AdminRequest {
+    create(name, Settings::new(Policy::Siblings))
+}
+
+fn recover(lost: &[&str]) -> AdminRequest {
+    AdminRequest::Recover { lost: lost.iter().map(|name| name.to_string()).collect() }
+}
+
+/// A cluster whose chain has begun, with the keyspace `k`.
+fn begin(members: usize) -> Cluster {
+    let mut cluster = Cluster::new(members);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.live(1_000);
+    cluster
+}
+
+fn problem(reply: AdminReply) -> String {
+    match reply {
+        AdminReply::Failed(problem) => problem.to_string(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn names(cluster: &Cluster) -> Vec<&str> {
+    agreed(cluster).keyspaces.keys().map(String::as_str).collect()
+}
+
+fn wipe(cluster: &mut Cluster, node: usize) {
+    cluster.disks[node].clear();
+    cluster.boot(node);
+}
+
+fn lose_identity(cluster: &mut Cluster, node: usize) {
+    cluster.disks[node].remove(&crate::storage_key::identity());
+    cluster.boot(node);
+}
+
+/// Node 0 is cut off at the moment at which `acceptor` has accepted the decree for its request.
+fn uncertain(cluster: &mut Cluster, request: AdminRequest, acceptor: usize) -> ChangeId {
+    send(cluster, 0, request);
+    cluster.run_until(|cluster| cluster.nodes[acceptor].ledger().accepted().is_some());
+    cluster.queue.retain(|(_, event)| !matches!(event, crate::event::Event::Message { .. }));
+    cluster.isolate(0);
+    match &replies(cluster)[..] {
+        [AdminReply::Failed(AdminProblem::Uncertain { change })] => *change,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn an_uncertain_change_has_one_outcome_through_every_node_and_for_ever() {
+    for (acceptor, holds) in [(0, false), (1, true)] {
+        let mut cluster = begin(3);
+        let change = uncertain(&mut cluster, keyspace("x"), acceptor);
+        assert_eq!(
+            cluster.nodes[2].catalog().keyspaces.contains_key("x"),
+            holds,
+            "a voter ends what it has accepted"
+        );
+        assert!(
+            problem(ask(&mut cluster, 0, AdminRequest::GetOutcome { change }))
+                .contains("must agree, and 1 can")
+        );
+        for node in [2, 1, 0] {
+            assert_eq!(
+                ask(&mut cluster, node, AdminRequest::GetOutcome { change }),
+                AdminReply::Outcome { holds }
+            );
+            cluster.cut.clear();
+        }
+        assert_eq!(names(&cluster).contains(&"x"), holds);
+    }
+}
+
+#[test]
+fn a_blackout_after_any_step_leaves_one_chain_on_which_changes_go_on() {
+    for steps in 0..45 {
+        let mut cluster = begin(3);
+        send(&mut cluster, 0, keyspace("x"));
+        let done = std::cell::Cell::new(0);
+        cluster.run_until(|_| done.replace(done.get() + 1) == steps);
+        let was_chosen = cluster.nodes.iter().any(|node| node.catalog().keyspaces.contains_key("x"));
+        cluster.stopped.extend(0..3);
+        cluster.admin.clear();
+        (0..3).rev().for_each(|node| cluster.boot(node));
+        assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))), "{steps}");
+        assert!(names(&cluster).contains(&"x") || !was_chosen, "{steps}");
+    }
+}
+
+#[test]
+fn a_disk_that_has_lost_its_votes_votes_again_once_the_others_have_listed_it() {
+    for lose_votes in [wipe, Cluster::boot_without_catalog, lose_identity] {
+        let mut cluster = begin(3);
+        cluster.crash(0, true);
+        lose_votes(&mut cluster, 1);
+        assert!(problem(ask(&mut cluster, 2, keyspace("x"))).contains("must agree, and 1 can"));
+        assert_eq!(cluster.nodes[1].chain().unlisted, [cluster.id(1)]);
+        cluster.boot(0);
+        cluster.live(3_000);
+        cluster.crash(0, true);
+        assert!(is_done(&ask(&mut cluster, 2, keyspace("x"))));
+    }
+}
+
+#[test]
+fn many_wishes_through_all_nodes_at_once_all_hold() {
+    let mut cluster = begin(4);
+    (0..80).for_each(|number| send(&mut cluster, number % 4, keyspace(&format!("k{number}"))));
+    assert_eq!(replies(&mut cluster).iter().filter(|reply| is_done(reply)).count(), 80);
+    (0..4).for_each(|node| cluster.boot(node));
+    assert_eq!((names(&cluster).len(), cluster.nodes[3].document().head.version), (81, 82));
+}
+
+#[test]
+fn the_last_node_recovers_the_chain_with_what_it_had_accepted_and_the_others_come_back_empty() {
+    let mut cluster = begin(3);
+    cluster.wrote(0, Level::All, "before", Basis::Blind);
+    send(&mut cluster, 0, keyspace("x"));
+    cluster.run_until(|cluster| cluster.nodes[2].ledger().accepted().is_some());
+    cluster.stopped.extend([0, 1]);
+    cluster.boot(2);
+    cluster.live(20_000);
+    assert!(problem(ask(&mut cluster, 2, keyspace("y"))).contains("cluster recover"));
+    assert_eq!(values(&cluster.get(2, Level::One)), ["before"], "reads never needed a voter");
+
+    let AdminReply::Chain(chain) = ask(&mut cluster, 2, recover(&["n0", "n1"])) else { panic!("refused") };
+    assert_eq!((chain.head.generation, chain.voters), (2, vec![cluster.id(2)]));
+    assert!(problem(ask(&mut cluster, 2, recover(&["n0", "n1"]))).contains("nothing needs to be recovered"));
+    assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))));
+
+    cluster.boot(0);
+    assert_eq!(cluster.empty, [(0, RejoinReason::Forgotten)]);
+    (0..2).for_each(|node| wipe(&mut cluster, node));
+    cluster.live(30_000);
+    assert_eq!((names(&cluster), cluster.nodes[0].chain().voters.len()), (vec!["k", "x", "y"], 3));
+    assert_eq!(values(&cluster.get(0, Level::All)), ["before"]);
+}
+
+#[test]
+fn a_recovery_that_could_do_harm_is_refused() {
+    let rows: [(&[usize], &[&str], &str); 5] = [
+        (&[0, 1], &["n0", "n7"], "there is no member"),
+        (&[0, 1], &["n0", "n1", "n2"], "n2 is not lost"),
+        (&[0], &["n0", "n1"], "n1 is not lost"),
+        (&[0, 1], &["n0"], "start n1 first"),
+        (&[0], &["n0"], "2 of 3 voters are there"),
+    ];
+    for (dead, named, reason) in rows {
+        let mut cluster = begin(3);
+        dead.iter().for_each(|node| cluster.crash(*node, true));
+        cluster.live(20_000);
+        let said = problem(ask(&mut cluster, 2, recover(named)));
+        assert!(said.contains(reason), "{said}");
+    }
+}
+
+#[test]
+fn where_most_voters_have_new_disks_a_recovery_names_nobody() {
+    let mut cluster = begin(3);
+    (0..2).for_each(|node| wipe(&mut cluster, node));
+    assert!(problem(ask(&mut cluster, 0, keyspace("x"))).contains("must agree, and 1 can"));
+    assert!(is_done(&ask(&mut cluster, 0, recover(&[]))));
+    cluster.crash(2, true);
+    assert!(is_done(&ask(&mut cluster, 1, keyspace("x"))));
+}
+
+#[test]
+fn two_wiped_nodes_begin_no_second_chain_while_the_third_is_away() {
+    let mut cluster = begin(3);
+    cluster.stopped.extend(0..3);
+    (0..2).for_each(|node| wipe(&mut cluster, node));
+    assert!(problem(ask(&mut cluster, 0, keyspace("x"))).contains("3 voters must agree"));
+    cluster.boot(2);
+    cluster.live(2_000);
+    assert_eq!(names(&cluster), ["k"]);
+}
+
+#[test]
+fn a_recovery_that_was_not_chosen_is_dropped_when_the_lost_nodes_come_back() {
+    let mut cluster = begin(5);
+    (2..5).for_each(|node| cluster.crash(node, true));
+    cluster.live(20_000);
+    let change = uncertain(&mut cluster, recover(&["n2", "n3", "n4"]), 0);
+    cluster.cut.clear();
+    (2..5).for_each(|node| cluster.boot(node));
+    assert_eq!(
+        ask(&mut cluster, 0, AdminRequest::GetOutcome { change }),
+        AdminReply::Outcome { holds: false }
+    );
+    assert_eq!(cluster.empty, []);
+}
+
+#[test]
+fn an_uncertain_question_names_the_change_that_it_was_about() {
+    let mut cluster = begin(3);
+    let change = format!("3-{:032}", 0).parse().unwrap();
+    assert_eq!(uncertain(&mut cluster, AdminRequest::GetOutcome { change }, 1), change);
+}
+
+#[test]
+fn a_cut_of_long_ago_is_no_reason_for_a_recovery() {
+    let mut cluster = begin(3);
+    cluster.isolate(0);
+    assert!(!is_done(&ask(&mut cluster, 0, keyspace("x"))));
+    cluster.cut.clear();
+    cluster.crash(2, true);
+    cluster.live(130_000);
+    assert!(problem(ask(&mut cluster, 0, recover(&["n2"]))).contains("nothing needs to be recovered"));
+}
+
+#[test]
+fn an_image_from_before_a_vote_is_an_old_disk() {
+    let mut cluster = begin(3);
+    let image = cluster.disks[1].clone();
+    cluster.keyspace("x", Policy::Siblings);
+    cluster.disks[1] = image;
+    cluster.boot(1);
+    assert_eq!(cluster.empty, [(1, RejoinReason::OldDisk)]);
+}
+
+#[test]
+fn a_fork_is_told_by_both_sides_and_ends_with_a_recovery_on_the_side_that_is_to_hold() {
+    let mut cluster = begin(3);
+    cluster.isolate(0);
+    cluster.decree(0, |_| {});
+    ["x", "y"].into_iter().for_each(|name| assert!(is_done(&ask(&mut cluster, 1, keyspace(name)))));
+    cluster.cut.clear();
+    cluster.live(5_000);
+    assert_eq!(cluster.notices.iter().filter(|notice| matches!(notice, Notice::Forked { .. })).count(), 4);
+    assert_eq!(
+        (cluster.nodes[0].catalog().keyspaces.len(), cluster.nodes[1].chain().forked),
+        (1, vec![cluster.id(0)])
+    );
+    assert!(is_done(&ask(&mut cluster, 1, recover(&[]))));
+    assert_eq!(names(&cluster), ["k", "x", "y"]);
+    assert!(
+        cluster.nodes.iter().all(|node| node.chain().forked.is_empty() && node.chain().voters.len() == 3)
+    );
+}

@@ -1,0 +1,250 @@
+//! The bytes of documents, decrees and votes, for disks and peers (docs/formats.md).
+//!
+//! In: bytes that are never trusted. Out: values of which the rest of `layout` may assume that their numbers can be raised, their voters
+//! are members, and their decrees have the base that is named beside them. Absent: the bytes of the catalog's entries.
+
+use super::chain::Acceptor;
+use super::{Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question, Terms, Vote};
+use crate::catalog::{COUNTER_MAX, Catalog, CatalogDigest, Protocol};
+use crate::config::Member;
+use crate::id::{DiskId, Millis, NodeId};
+use crate::ring::{RingNode, TokenFunction};
+use crate::wire::{Malformed, Reader, Writer};
+use bytes::{BufMut, Bytes, BytesMut};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Follows the formats of a catalog that stood alone under the same storage key.
+pub(super) const DOCUMENT_FORMAT: u8 = 5;
+
+fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
+    Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
+}
+
+fn read_u32(r: &mut Reader, what: &'static str) -> Result<u32, Malformed> {
+    u32::try_from(r.varint(what)?).map_err(|_| Malformed(what))
+}
+
+fn read_flag(r: &mut Reader, what: &'static str) -> Result<bool, Malformed> {
+    Some(r.u8(what)?).filter(|flag| *flag <= 1).map(|flag| flag == 1).ok_or(Malformed(what))
+}
+
+fn put_option<T>(b: &mut BytesMut, value: Option<T>, put: impl FnOnce(T, &mut BytesMut)) {
+    b.put_u8(u8::from(value.is_some()));
+    if let Some(value) = value {
+        put(value, b);
+    }
+}
+
+fn read_option<T>(
+    r: &mut Reader,
+    read: impl FnOnce(&mut Reader) -> Result<T, Malformed>,
+) -> Result<Option<T>, Malformed> {
+    read_flag(r, "presence")?.then(|| read(r)).transpose()
+}
+
+impl Head {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        b.varint(self.generation);
+        b.varint(self.version);
+        b.put_slice(&self.digest.0);
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<Head, Malformed> {
+        let (generation, version) = (read_number(r, "generation")?, read_number(r, "version")?);
+        Ok(Head { generation, version, digest: CatalogDigest(r.array("digest")?) })
+    }
+}
+
+impl Layout {
+    pub(super) fn put(&self, b: &mut BytesMut) {
+        b.put_u8(self.tokens as u8);
+        b.varint(self.members.len() as u64);
+        for Member { name, ring } in &self.members {
+            b.bytes(name.as_bytes());
+            b.put_u64(ring.id.0);
+            b.bytes(ring.zone.as_bytes());
+            b.put_f64(ring.weight);
+            b.varint(u64::from(ring.vnodes));
+            b.put_u8(u8::from(self.voters.contains(&ring.id)));
+            for disks in [&self.disks, &self.lost] {
+                put_option(b, disks.get(&ring.id), |disk, b| b.put_u64(disk.0));
+            }
+        }
+    }
+
+    fn read(r: &mut Reader) -> Result<Layout, Malformed> {
+        let tokens = match r.u8("token function")? {
+            1 => TokenFunction::EqualParts,
+            2 => TokenFunction::Nested,
+            _ => return Err(Malformed("token function")),
+        };
+        let (mut members, mut voters) = (Vec::new(), BTreeSet::new());
+        let (mut disks, mut lost) = (BTreeMap::new(), BTreeMap::new());
+        for _ in 0..r.count(22, "members")? {
+            let (name, id, zone) = (r.string("member")?, NodeId(r.u64("member")?), r.string("zone")?);
+            let (weight, vnodes) = (f64::from_bits(r.u64("weight")?), read_u32(r, "vnodes")?);
+            members.push(Member { name, ring: RingNode { id, zone, weight, vnodes } });
+            voters.extend(read_flag(r, "voter")?.then_some(id));
+            for disks in [&mut disks, &mut lost] {
+                disks.extend(read_option(r, |r| r.u64("disk"))?.map(|disk| (id, DiskId(disk))));
+            }
+        }
+        if voters.is_empty() {
+            return Err(Malformed("voters"));
+        }
+        Ok(Layout { tokens, members, voters, disks, lost })
+    }
+}
+
+impl Document {
+    pub(super) fn encode(&self) -> Bytes {
+        let mut bytes = BytesMut::new();
+        self.put(&mut bytes);
+        bytes.freeze()
+    }
+
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        b.put_u8(DOCUMENT_FORMAT);
+        self.head.put(b);
+        b.varint(self.history.len() as u64);
+        self.history.iter().for_each(|digest| b.put_slice(&digest.0));
+        self.layout.put(b);
+        self.catalog.put(b);
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<Document, Malformed> {
+        if r.u8("document format")? != DOCUMENT_FORMAT {
+            return Err(Malformed("document format, which is that of a later release"));
+        }
+        let head = Head::read(r)?;
+        let count = Some(r.count(16, "history")?).filter(|count| *count <= HISTORY_MAX);
+        let history = (0..count.ok_or(Malformed("history"))?).map(|_| r.array("history").map(CatalogDigest));
+        let history = history.collect::<Result<_, _>>()?;
+        Ok(Document { head, history, layout: Layout::read(r)?, catalog: Catalog::read(r)? })
+    }
+}
+
+impl Decree {
+    pub(super) fn put(&self, b: &mut BytesMut) {
+        self.base.put(b);
+        b.put_u64(self.by.0);
+        b.varint(self.at.0);
+        b.put_u64(self.nonce);
+        b.put_u8(u8::from(self.recovers));
+        put_option(b, self.layout.as_ref(), Layout::put);
+        self.entries.put(b);
+    }
+
+    fn read(r: &mut Reader) -> Result<Arc<Decree>, Malformed> {
+        Ok(Arc::new(Decree {
+            base: Head::read(r)?,
+            by: NodeId(r.u64("proposer")?),
+            at: Millis(r.varint("time")?),
+            nonce: r.u64("nonce")?,
+            recovers: read_flag(r, "recovery")?,
+            layout: read_option(r, Layout::read)?,
+            entries: Catalog::read(r)?,
+        }))
+    }
+
+    fn read_on(r: &mut Reader, base: Head) -> Result<Arc<Decree>, Malformed> {
+        Some(Decree::read(r)?).filter(|decree| decree.base == base).ok_or(Malformed("base of a decree"))
+    }
+
+    pub(crate) fn put_all(decrees: &[Arc<Decree>], b: &mut BytesMut) {
+        b.varint(decrees.len() as u64);
+        decrees.iter().for_each(|decree| decree.put(b));
+    }
+
+    pub(crate) fn read_all(r: &mut Reader) -> Result<Vec<Arc<Decree>>, Malformed> {
+        (0..r.count(40, "decrees")?).map(|_| Decree::read(r)).collect()
+    }
+}
+
+impl Ballot {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        b.varint(self.number);
+        b.put_u64(self.session);
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<Ballot, Malformed> {
+        Ok(Ballot { number: read_number(r, "ballot")?, session: r.u64("ballot")? })
+    }
+}
+
+fn put_offer(b: &mut BytesMut, offer: Option<&Offer>) {
+    put_option(b, offer, |(ballot, decree), b| {
+        ballot.put(b);
+        decree.put(b);
+    });
+}
+
+fn read_offer(r: &mut Reader, base: Head) -> Result<Option<Offer>, Malformed> {
+    read_option(r, |r| Ok((Ballot::read(r)?, Decree::read_on(r, base)?)))
+}
+
+impl Acceptor {
+    pub(super) fn put(&self, b: &mut BytesMut) {
+        self.promised.put(b);
+        put_offer(b, self.accepted.as_ref());
+    }
+
+    pub(super) fn read(r: &mut Reader, base: Head) -> Result<Acceptor, Malformed> {
+        Ok(Acceptor { promised: Ballot::read(r)?, accepted: read_offer(r, base)? })
+    }
+}
+
+impl Question {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        self.base.put(b);
+        self.ballot.put(b);
+        put_option(b, self.decree.as_deref(), Decree::put);
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<Question, Malformed> {
+        let (base, ballot) = (Head::read(r)?, Ballot::read(r)?);
+        Ok(Question { base, ballot, decree: read_option(r, |r| Decree::read_on(r, base))? })
+    }
+}
+
+impl Terms {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        put_option(b, self.protocol, |protocol, b| b.varint(u64::from(protocol.0)));
+        put_option(b, self.away, |node, b| b.put_u64(node.0));
+        b.put_u8(u8::from(self.recovers));
+    }
+
+    pub(crate) fn read(r: &mut Reader) -> Result<Terms, Malformed> {
+        Ok(Terms {
+            protocol: read_option(r, |r| read_u32(r, "protocol"))?.map(Protocol),
+            away: read_option(r, |r| r.u64("member"))?.map(NodeId),
+            recovers: read_flag(r, "recovery")?,
+        })
+    }
+}
+
+impl Vote {
+    pub(crate) fn put(&self, b: &mut BytesMut) {
+        match self {
+            Vote::Promised(offer) => {
+                b.put_u8(1);
+                put_offer(b, offer.as_ref());
+            }
+            Vote::Accepted => b.put_u8(2),
+            Vote::Outbid(number) => {
+                b.put_u8(3);
+                b.varint(*number);
+            }
+        }
+    }
+
+    pub(crate) fn read(r: &mut Reader, base: Head) -> Result<Vote, Malformed> {
+        match r.u8("vote")? {
+            1 => read_offer(r, base).map(Vote::Promised),
+            2 => Ok(Vote::Accepted),
+            3 => read_number(r, "ballot").map(Vote::Outbid),
+            _ => Err(Malformed("vote")),
+        }
+    }
+}

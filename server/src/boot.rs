@@ -1,0 +1,127 @@
+//! From an open database to a node: who the node is, and the document that it knew.
+//!
+//! In: the configuration, the node's own records. Out: a node that has not started, or why this disk is not to be used. Absent: what the
+//! records mean, which is core's.
+
+use crate::config::Config;
+use crate::error::Error;
+use crate::{owner, resolve, store};
+use bytes::Bytes;
+use merganser_core::config::Config as CoreConfig;
+use merganser_core::event::Record;
+use merganser_core::id::{DiskId, NodeId};
+use merganser_core::layout::{Layout, Ledger};
+use merganser_core::{Node, boot, storage_key};
+use merganser_storage::{Db, Durability};
+use rand::Rng;
+use rand::rngs::StdRng;
+
+/// Who this node is and what it knew: read from disk, and synced before anything is served.
+pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<Node, Error> {
+    let (identity, _) = own_record(config, db, storage_key::identity(), "who this node is")?;
+    let (identity, op) = boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
+        .map_err(|refusal| owner::refused(config, &refusal))?;
+    let (document, document_is_lost) = own_record(config, db, storage_key::document(), "the catalog")?;
+    let (journal, journal_is_lost) = own_record(config, db, storage_key::journal(), "the catalog")?;
+    let (members, catalog_is_lost) = (config.core_members(), document_is_lost || journal_is_lost);
+    let ledger = match catalog_is_lost {
+        // Votes may be lost: this node votes as another disk, once the others have listed that.
+        true => Ledger::open(None, None, &members, DiskId(random.random())),
+        false => Ledger::open(document.map(|it| it.body), journal.map(|it| it.body), &members, identity.disk),
+    };
+    let ledger = ledger.map_err(|error| Error::Damaged { what: "the catalog", reason: error.to_string() })?;
+    let (finalized, protocol) = (ledger.document().catalog.protocol(), config.protocol());
+    if finalized > protocol {
+        return Err(Error::TooOld { finalized, speaks: protocol });
+    }
+    follow_layout(config, &ledger.document().layout)?;
+    db.write(vec![store::op(op)], Durability::Sync)?;
+    let incarnation = identity.incarnation;
+    tracing::info!(
+        node = config.node.name,
+        disk = ?identity.disk,
+        boots = identity.boots,
+        actor = ?incarnation.actor,
+        issued = incarnation.issued,
+        "booted"
+    );
+    let limits = &config.limits;
+    let this = NodeId::from_name(&config.node.name);
+    // Until the cluster has keys for them, contexts are sealed with the secret that all nodes hold for longest.
+    let secret = config.cluster.secret.each().last().unwrap_or_default();
+    let core = CoreConfig {
+        built_in: resolve::built_in(),
+        built_in_compiled: false,
+        timeout_ms: limits.timeout_ms,
+        timeout_ms_max: limits.timeout_ms_max,
+        hedge_ms: limits.hedge_ms,
+        address: config.this_member()?.peer_address.clone(),
+        cluster: config.cluster.name.clone(),
+        fresh_secret: random.random(),
+        protocol,
+        gossip_period_ms: limits.gossip_period_ms,
+        forget_ms: config.repair.forget_h * 3_600_000,
+        collect_period_ms: config.repair.collect_period_ms,
+        grave_ms: config.repair.grave_s * 1_000,
+        hint_bytes_max: config.repair.hint_mb << 20,
+        hint_age_ms_max: config.repair.hint_h * 3_600_000,
+        hint_rate_bytes_per_s: config.repair.mb_per_s << 20,
+        anti_entropy_period_ms: config.repair.period_ms,
+        repair_bytes_per_s: config.repair.mb_per_s << 20,
+        scrub_period_ms: config.repair.scrub_period_h * 3_600_000,
+        scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
+        cost_in_flight_max: limits.in_flight_mb << 20,
+        view_cache_bytes: (limits.view_cache_mb << 20) as usize,
+        in_flight_max: limits.in_flight as usize,
+        ..CoreConfig::new(this, config.core_members(), secret.as_bytes().to_vec())
+    };
+    let mut node = Node::new(core, identity, ledger, random.random());
+    if catalog_is_lost {
+        node.lacks_catalog();
+    }
+    Ok(node)
+}
+
+/// One of this node's own records, and whether it is lost: what its block said the other members know as well, or, of
+/// who this node is, need not know. Without other members there is nobody to ask.
+fn own_record(
+    config: &Config,
+    db: &Db,
+    key: Bytes,
+    what: &'static str,
+) -> Result<(Option<Record>, bool), Error> {
+    match db.get(&key) {
+        Ok(record) => Ok((record.map(store::to_core), false)),
+        Err(merganser_storage::Error::Corruption { .. }) if config.cluster.members.len() > 1 => {
+            tracing::error!(what, "own_record_damaged");
+            Ok((None, true))
+        }
+        Err(error @ merganser_storage::Error::Corruption { .. }) => {
+            Err(Error::Damaged { what, reason: error.to_string() })
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// The stored keys lie where the document says, so its zones, weights and vnodes replace the configured ones. Addresses stay the
+/// configuration's, which must therefore name the same members.
+fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
+    let configured = Layout::first(&config.core_members(), layout.tokens);
+    if !configured.nodes().eq(layout.nodes()) {
+        return Err(Error::OtherMembers {
+            stored: layout.members.iter().map(|member| member.name.clone()).collect(),
+        });
+    }
+    if configured.members != layout.members {
+        tracing::warn!(
+            "zones, weights or vnodes in the configuration are not those of the stored layout, and are ignored"
+        );
+    }
+    for stored in &layout.members {
+        config.cluster.vnodes = stored.ring.vnodes;
+        for member in config.cluster.members.iter_mut().filter(|member| member.name == stored.name) {
+            (member.zone, member.weight) = (stored.ring.zone.clone(), stored.ring.weight);
+        }
+    }
+    Ok(())
+}
