@@ -107,10 +107,13 @@ impl Topology {
         reach: impl Fn(&str) -> Reach,
     ) -> Vec<Arc<str>> {
         let walk = match target.and_then(|(keyspace, key)| Some((*self.keyspaces.get(keyspace)?, key))) {
-            Some(((id, n), key)) => self.ring.preference(ring::token(id, key), n, self.members.len()),
-            None => Vec::new(),
+            Some(((id, n), key)) => {
+                let token = ring::token(id, key);
+                [&self.ring.primaries(token, n)[..], self.ring.stand_ins(token, n)]
+            }
+            None => [&[][..]; 2],
         };
-        let on_walk = walk.iter().filter_map(|id| self.members.get(id));
+        let on_walk = walk.into_iter().flatten().filter_map(|id| self.members.get(id));
         let known =
             on_walk.chain(self.members.values()).map(|member| (Arc::clone(&member.address), member.up));
         let all = known.chain(seeds.iter().map(|seed| (Arc::clone(seed), true)));

@@ -10,6 +10,7 @@ use crate::request::{
     Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Presence, Problem, QueryReply, Request,
     Resolution, Scan, ScanReply, Show, SiblingView, Sloppiness, Want, WriteReply,
 };
+use crate::ring::PlanVersion;
 use crate::storage_key;
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
@@ -24,6 +25,8 @@ use pages::Pages;
 pub enum Message {
     /// Take this state in. With an op: acknowledge once what you hold durably covers it.
     Replicate {
+        /// By which the receiver was chosen.
+        plan: PlanVersion,
         /// None: a repair, nobody waits.
         op: Option<OpId>,
         /// Of the key.
@@ -36,6 +39,8 @@ pub enum Message {
     /// Keep this state for `target`, a primary of the key that does not answer, and send it home
     /// once it does. Acknowledged as a Replicate.
     Hint {
+        /// By which the receiver was chosen.
+        plan: PlanVersion,
         /// To match the reply.
         op: OpId,
         /// For whom.
@@ -56,6 +61,8 @@ pub enum Message {
     },
     /// What do you hold?
     Read {
+        /// By which the receiver was chosen.
+        plan: PlanVersion,
         /// To match the reply.
         op: OpId,
         /// Of the key.
@@ -76,6 +83,8 @@ pub enum Message {
     },
     /// A client's request, for a replica of its key to coordinate. Never forwarded twice.
     Forward {
+        /// By which the receiver was chosen.
+        plan: PlanVersion,
         /// To match the reply.
         op: OpId,
         /// As the client sent it.
@@ -174,8 +183,9 @@ impl Message {
         b.reserve(self.size_hint_bytes());
         b.put_u8(FORMAT);
         match self {
-            Message::Replicate { op, keyspace, key, record } => {
+            Message::Replicate { plan, op, keyspace, key, record } => {
                 b.put_u8(1);
+                b.varint(plan.0);
                 b.put_u64(op.map_or(0, |op| op.0));
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
@@ -186,8 +196,9 @@ impl Message {
                 b.put_u64(op.0);
                 b.put_u8(result.map_or_else(refusal_byte, |()| 0));
             }
-            Message::Read { op, keyspace, key, unless, as_stand_in } => {
+            Message::Read { plan, op, keyspace, key, unless, as_stand_in } => {
                 b.put_u8(3);
+                b.varint(plan.0);
                 b.put_u64(op.0);
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
@@ -217,8 +228,9 @@ impl Message {
                     }
                 }
             }
-            Message::Forward { op, request } => {
+            Message::Forward { plan, op, request } => {
                 b.put_u8(5);
+                b.varint(plan.0);
                 b.put_u64(op.0);
                 put_request(b, request);
             }
@@ -255,8 +267,9 @@ impl Message {
                 b.varint(*size_bytes);
                 b.bytes(bytes);
             }
-            Message::Hint { op, target, keyspace, key, record } => {
+            Message::Hint { plan, op, target, keyspace, key, record } => {
                 b.put_u8(12);
+                b.varint(plan.0);
                 b.put_u64(op.0);
                 b.put_u64(target.0);
                 b.varint(u64::from(keyspace.0));
@@ -282,8 +295,9 @@ impl Message {
         }
         let message = match r.u8("message kind")? {
             1 => {
-                let op = r.u64("op")?;
+                let (plan, op) = (read_plan(&mut r)?, r.u64("op")?);
                 Message::Replicate {
+                    plan,
                     op: (op != 0).then_some(OpId(op)),
                     keyspace: read_keyspace(&mut r)?,
                     key: r.bytes("key")?,
@@ -298,10 +312,10 @@ impl Message {
                 },
             },
             3 => {
-                let (op, keyspace) = (OpId(r.u64("op")?), read_keyspace(&mut r)?);
+                let (plan, op, keyspace) = (read_plan(&mut r)?, OpId(r.u64("op")?), read_keyspace(&mut r)?);
                 let (key, flags) = (r.bytes("key")?, r.u8("read flags")?);
                 let unless = if flags & 1 == 0 { None } else { Some(Digest(r.array("digest")?)) };
-                Message::Read { op, keyspace, key, unless, as_stand_in: flags & 2 != 0 }
+                Message::Read { plan, op, keyspace, key, unless, as_stand_in: flags & 2 != 0 }
             }
             4 => Message::ReadReply {
                 op: OpId(r.u64("op")?),
@@ -315,7 +329,11 @@ impl Message {
                     _ => return Err(Malformed("answer")),
                 },
             },
-            5 => Message::Forward { op: OpId(r.u64("op")?), request: read_request(&mut r)? },
+            5 => Message::Forward {
+                plan: read_plan(&mut r)?,
+                op: OpId(r.u64("op")?),
+                request: read_request(&mut r)?,
+            },
             6 => Message::Forwarded { op: OpId(r.u64("op")?), outcome: read_outcome(&mut r)? },
             13 => Message::Agreement(Agreement::read(&mut r)?),
             8 => Message::Gossip(Gossip::read(&mut r)?),
@@ -329,6 +347,7 @@ impl Message {
                 bytes: r.bytes("chunk")?,
             },
             12 => Message::Hint {
+                plan: read_plan(&mut r)?,
                 op: OpId(r.u64("op")?),
                 target: NodeId(r.u64("target")?),
                 keyspace: read_keyspace(&mut r)?,
@@ -341,6 +360,17 @@ impl Message {
         };
         r.end("message")?;
         Ok(message)
+    }
+
+    /// The placement by which the sender chose the receiver, of a message that belongs to a request.
+    pub(crate) fn plan(&self) -> Option<PlanVersion> {
+        match self {
+            Message::Replicate { plan, .. }
+            | Message::Hint { plan, .. }
+            | Message::Read { plan, .. }
+            | Message::Forward { plan, .. } => Some(*plan),
+            _ => None,
+        }
     }
 
     /// Whether it carries states of keys to where they are stored.
@@ -365,7 +395,7 @@ impl Message {
             left.map(|left| *record = left).is_some()
         };
         match self {
-            Message::Replicate { op, keyspace, key, record } => sift_one(*keyspace, key, *op, record),
+            Message::Replicate { op, keyspace, key, record, .. } => sift_one(*keyspace, key, *op, record),
             Message::Hint { op, keyspace, key, record, .. } => sift_one(*keyspace, key, Some(*op), record),
             Message::Tree(
                 Exchange::States { keyspace, states, .. } | Exchange::Take { keyspace, states, .. },
@@ -427,6 +457,10 @@ fn read_refusal(byte: u8) -> Result<Refusal, Malformed> {
         7 => Ok(Refusal::TooLarge),
         _ => Err(Malformed("refusal")),
     }
+}
+
+fn read_plan(r: &mut Reader) -> Result<PlanVersion, Malformed> {
+    r.varint("plan").map(PlanVersion)
 }
 
 fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {

@@ -179,19 +179,23 @@ impl Node {
         if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
             self.desk.client_work.note(now);
         }
+        if message.plan().is_some_and(|plan| plan != self.ring().version()) {
+            // One of the two lacks a document.
+            self.tell_head(now, from, effects);
+        }
         match message {
-            Message::Replicate { op, keyspace, key, record } => {
+            Message::Replicate { op, keyspace, key, record, .. } => {
                 let sent = Sent { from, keyspace, key, record };
                 self.enter_replica(now, effects, |room, turn, rooms| room.replicate(turn, rooms, sent, op));
             }
             Message::Replicated { op, result } => self.replicated(now, from, op, result, effects),
-            Message::Hint { op, target, keyspace, key, record } => {
+            Message::Hint { op, target, keyspace, key, record, .. } => {
                 let sent = Sent { from, keyspace, key, record };
                 self.enter_replica(now, effects, |room, turn, rooms| {
                     room.stand_in(turn, rooms, sent, op, target)
                 });
             }
-            Message::Read { op, keyspace, key, unless, as_stand_in } => {
+            Message::Read { op, keyspace, key, unless, as_stand_in, .. } => {
                 let read = PeerRead { from, op, unless };
                 self.enter_replica(now, effects, |room, turn, rooms| {
                     room.show(turn, &rooms.sight(), read, keyspace, &key, as_stand_in)
@@ -199,9 +203,11 @@ impl Node {
             }
             Message::ReadReply { op, answer } => self
                 .enter_reads(now, effects, |room, turn, sight| room.replied(turn, sight, from, op, answer)),
-            Message::Forward { op, request } => self.enter_coordinator(now, effects, |room, turn, sight| {
-                room.begin_for_peer(turn, sight, from, op, request)
-            }),
+            Message::Forward { op, request, .. } => {
+                self.enter_coordinator(now, effects, |room, turn, sight| {
+                    room.begin_for_peer(turn, sight, from, op, request)
+                })
+            }
             Message::Forwarded { op, outcome } => {
                 self.enter_coordinator(now, effects, |room, turn, sight| {
                     room.forwarded(turn, sight, op, outcome)

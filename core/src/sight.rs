@@ -42,10 +42,8 @@ impl<'a> Sight<'a> {
 
     /// Those beyond a key's primaries that can be reached, nearest first; perhaps this node.
     pub(crate) fn reachable_stand_ins(&self, target: &Target) -> Vec<NodeId> {
-        let mut walk = self.ring.preference(target.token, target.n(), usize::MAX);
-        walk.drain(..target.n().min(walk.len()));
-        walk.retain(|node| self.is_reachable(*node));
-        walk
+        let stand_ins = self.ring.stand_ins(target.token, target.n());
+        stand_ins.iter().copied().filter(|node| self.is_reachable(*node)).collect()
     }
 
     /// Whether this node and another one speak as this release does, and not as the one before it.

@@ -14,7 +14,7 @@ use merganser_core::event::{Effect, Effects, Event, PageWanted, Record, ScanPage
 use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
 use merganser_core::layout::{Document, Layout, Ledger};
 use merganser_core::message::Message;
-use merganser_core::ring::{RingNode, Token, TokenFunction, VNODES_DEFAULT, token};
+use merganser_core::ring::{PlanVersion, RingNode, Token, TokenFunction, VNODES_DEFAULT, token};
 use merganser_core::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
 use merganser_core::{Node, fold, storage_key};
 use std::collections::{BTreeMap, VecDeque};
@@ -245,7 +245,13 @@ impl Pair {
     pub fn write_one(&mut self, number: u32) {
         let key = Bytes::copy_from_slice(&number.to_be_bytes());
         let record = codec::record(&state(number, true));
-        let message = Message::Replicate { op: None, keyspace: self.keys.keyspace, key, record };
+        let message = Message::Replicate {
+            plan: PlanVersion::FIRST,
+            op: None,
+            keyspace: self.keys.keyspace,
+            key,
+            record,
+        };
         self.queue.push_back((0, Event::Message { from: NodeId::from_name("b"), message }));
         self.deliver();
     }

@@ -7,7 +7,7 @@ use crate::id::{ActorId, ClientTicket, Dot, RequestId};
 use crate::leaf::{Share, Sum};
 use crate::message::Message;
 use crate::request::{Basis, Level, Operation, Request};
-use crate::ring::{Slot, token};
+use crate::ring::{PlanVersion, Slot, token};
 use crate::storage_key;
 use crate::story::*;
 use crate::version::{DotSet, Fragments, KeyState, Stamp, Standing, codec};
@@ -231,7 +231,7 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
         state.joined(&claims, Bytes::copy_from_slice(value.as_bytes()), Standing::valid(1));
         let record = codec::record(&KeyState::Lattice(state));
         let key = Bytes::from_static(b"key");
-        let message = Message::Replicate { op: None, keyspace, key, record };
+        let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
         let from = cluster.nodes[1 - node].config.node;
         cluster.queue.push_back((node, Event::Message { from, message }));
     }

@@ -85,7 +85,7 @@ impl Coordinator {
         let durability = admitted.target.entry.settings.durability;
         self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability });
         turn.set_timer(deadline, Timer::Forward(op));
-        turn.send(to, Message::Forward { op, request });
+        turn.send(to, Message::Forward { plan: sight.ring.version(), op, request });
         Ok(())
     }
 

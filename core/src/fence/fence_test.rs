@@ -9,6 +9,7 @@ use crate::message::Message;
 use crate::message::fence::{Fate, FenceMessage, Subject};
 use crate::node::Node;
 use crate::request::{Basis, Level, Operation, Outcome, Presence};
+use crate::ring::PlanVersion;
 use crate::storage_key;
 use crate::story::{Cluster, named, values};
 use crate::version::{KeyState, codec};
@@ -85,7 +86,7 @@ fn arrives(cluster: &mut Cluster, from: usize, to: usize, state: &KeyState) {
     let keyspace = target(&cluster.nodes[0]).entry.id;
     let (key, record) = (Bytes::from_static(b"key"), codec::record(state));
     let from = cluster.nodes[from].config.node;
-    let message = Message::Replicate { op: None, keyspace, key, record };
+    let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
     cluster.queue.push_back((to, Event::Message { from, message }));
     cluster.run();
 }
@@ -294,7 +295,8 @@ fn a_primary_that_could_not_shorten_a_context_says_so_and_is_told_again() {
         cluster.disks[node].insert(target.storage_key.clone(), record);
     }
     let of = (target.entry.id, target.key.clone(), codec::record(&whole));
-    let message = Message::Replicate { op: None, keyspace: of.0, key: of.1, record: of.2 };
+    let message =
+        Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace: of.0, key: of.1, record: of.2 };
     let mut leaving = Effects::new();
     leaving.push(Effect::Send { to: cluster.nodes[0].config.node, message });
     cluster.nodes[late].fence.graves.gate(&mut leaving, 0);

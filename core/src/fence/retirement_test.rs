@@ -6,6 +6,7 @@ use crate::id::{ActorId, RequestId};
 use crate::message::Message;
 use crate::plugin::{PluginAnswer, PluginCall};
 use crate::request::{Basis, Level, Operation, Outcome, Presence, WriteReply};
+use crate::ring::PlanVersion;
 use crate::story::{Cluster, Says, named, values};
 use crate::version::{Fragments, KeyState, codec};
 use bytes::Bytes;
@@ -222,7 +223,7 @@ fn a_replica_that_was_away_and_one_that_says_what_was_long_ago_change_nothing() 
     for to in 0..3 {
         let record = codec::record(&KeyState::Lattice(old.clone()));
         let (keyspace, key) = (target.entry.id, target.key.clone());
-        let message = Message::Replicate { op: None, keyspace, key, record };
+        let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
         let from = cluster.id((to + 1) % 3);
         cluster.queue.push_back((to, Event::Message { from, message }));
         cluster.run();

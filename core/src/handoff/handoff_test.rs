@@ -7,7 +7,7 @@ use crate::event::{Effect, Effects, Event, Notice, WriteOp};
 use crate::id::{ActorId, ClientTicket, Dot, KeyspaceId, RequestId, Ticket};
 use crate::message::{Message, Refusal};
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness, Want};
-use crate::ring::token;
+use crate::ring::{PlanVersion, token};
 use crate::story::*;
 use crate::version::{KeyState, Register, Stamp, codec};
 use std::collections::BTreeSet;
@@ -424,6 +424,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
     let record = codec::record(&KeyState::Lww(Register::of(dot, version)));
     let (from, op) = (scene.id(0), OpId(77));
     let hint = |target: NodeId, record: &Record| Message::Hint {
+        plan: PlanVersion::FIRST,
         op,
         target,
         keyspace: Scene::keyspace(),

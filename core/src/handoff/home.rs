@@ -376,10 +376,10 @@ impl Hints {
         let leaving = Leaving { target, to, id, storage_key, gives_up, since: turn.now, then, state: again };
         self.leaving.insert(op, leaving);
         match state {
-            Some(state) => self.send_state(turn, op, &of, state),
+            Some(state) => self.send_state(turn, place, op, &of, state),
             // What this node holds now: what is loaded is newer than what is stored.
             None => match place.copies.state(&of.storage_key).map(codec::record) {
-                Some(state) => self.send_state(turn, op, &of, state),
+                Some(state) => self.send_state(turn, place, op, &of, state),
                 None => {
                     let key = of.storage_key.clone();
                     let ticket = self.tasks.ticket(turn, Task::Own(op, Box::new(of)));
@@ -401,7 +401,7 @@ impl Hints {
         let Some(leaving) = self.leaving.get(&op) else { return };
         let (target, id) = (leaving.target, leaving.id);
         match result {
-            Ok(Some(record)) => return self.send_state(turn, op, of, record),
+            Ok(Some(record)) => return self.send_state(turn, place, op, of, record),
             Ok(None) => {
                 if let Some(leaving) = self.leaving.remove(&op) {
                     self.arrived(turn, target, id, leaving.storage_key);
@@ -412,12 +412,12 @@ impl Hints {
         self.go_home(turn, place, target);
     }
 
-    fn send_state(&mut self, turn: &mut Turn, op: OpId, of: &Target, record: Record) {
+    fn send_state(&mut self, turn: &mut Turn, place: &Placement, op: OpId, of: &Target, record: Record) {
         let Some(leaving) = self.leaving.get(&op) else { return };
         let to = leaving.to;
         self.budget.spend(record.head.len() + record.body.len() + KEY_COST_BYTES);
         let (keyspace, key) = (of.entry.id, of.key.clone());
-        turn.send(to, Message::Replicate { op: Some(op), keyspace, key, record });
+        turn.send(to, Message::Replicate { plan: place.ring.version(), op: Some(op), keyspace, key, record });
         if turn.mutant(Mutant::HintDroppedBeforeAck)
             && let Some(leaving) = self.leaving.remove(&op)
         {
@@ -449,7 +449,7 @@ impl Hints {
                     leaving.to = next;
                 }
                 if let Some((of, state)) = leaving.state.clone() {
-                    self.send_state(turn, op, &of, state);
+                    self.send_state(turn, place, op, &of, state);
                 }
                 return;
             }

@@ -3,10 +3,13 @@
 use super::keyspaces_test::{agreed, ask, create, is_done, replies, send};
 use crate::admin::{AdminProblem, AdminReply, AdminRequest};
 use crate::catalog::{Policy, Settings};
-use crate::event::Notice;
+use crate::event::{Effect, Event, Notice};
+use crate::id::OpId;
 use crate::layout::ChangeId;
 use crate::membership::RejoinReason;
+use crate::message::{Agreement, Message};
 use crate::request::{Basis, Level};
+use crate::ring::PlanVersion;
 use crate::story::{Cluster, values};
 
 fn keyspace(name: &str) -> AdminRequest {
@@ -50,7 +53,7 @@ fn lose_identity(cluster: &mut Cluster, node: usize) {
 fn uncertain(cluster: &mut Cluster, request: AdminRequest, acceptor: usize) -> ChangeId {
     send(cluster, 0, request);
     cluster.run_until(|cluster| cluster.nodes[acceptor].ledger().accepted().is_some());
-    cluster.queue.retain(|(_, event)| !matches!(event, crate::event::Event::Message { .. }));
+    cluster.queue.retain(|(_, event)| !matches!(event, Event::Message { .. }));
     cluster.isolate(0);
     match &replies(cluster)[..] {
         [AdminReply::Failed(AdminProblem::Uncertain { change })] => *change,
@@ -248,4 +251,27 @@ fn a_fork_is_told_by_both_sides_and_ends_with_a_recovery_on_the_side_that_is_to_
     assert!(
         cluster.nodes.iter().all(|node| node.chain().forked.is_empty() && node.chain().voters.len() == 3)
     );
+}
+
+#[test]
+fn a_request_by_a_later_plan_is_served_and_its_sender_is_asked_for_the_document() {
+    let mut cluster = begin(3);
+    let (from, keyspace) = (cluster.id(1), agreed(&cluster).keyspaces["k"].id);
+    for (plan, asks) in [(PlanVersion::FIRST, false), (PlanVersion(2), true)] {
+        let message = Message::Read {
+            plan,
+            op: OpId(1),
+            keyspace,
+            key: "key".into(),
+            unless: None,
+            as_stand_in: false,
+        };
+        let mut effects = Vec::new();
+        cluster.nodes[0].handle(cluster.now, Event::Message { from, message }, &mut effects);
+        let is_head = |effect: &Effect| {
+            matches!(effect, Effect::Send { message: Message::Agreement(Agreement::At(_)), .. })
+        };
+        assert_eq!(effects.iter().any(is_head), asks);
+        assert!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })));
+    }
 }

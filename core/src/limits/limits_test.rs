@@ -7,6 +7,7 @@ use crate::event::{Effect, Event, Notice};
 use crate::id::{Millis, OpId};
 use crate::message::{Message, ReadAnswer, Refusal};
 use crate::request::{Basis, GetReply, Level, Operation, Outcome, Problem, Want};
+use crate::ring::PlanVersion;
 use crate::story::{Cluster, values};
 use crate::version::codec;
 use bytes::Bytes;
@@ -180,7 +181,13 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
         Effect::Send { to, message: Message::ReadReply { op, answer } },
         Effect::Send {
             to,
-            message: Message::Replicate { op: None, keyspace: target.entry.id, key: target.key, record },
+            message: Message::Replicate {
+                plan: PlanVersion::FIRST,
+                op: None,
+                keyspace: target.entry.id,
+                key: target.key,
+                record,
+            },
         },
     ];
     cluster.nodes[inside].keep_to_frames(Millis(0), 0, &mut effects);

@@ -7,6 +7,7 @@ use crate::id::OpId;
 use crate::message::Message;
 use crate::presence::Rival;
 use crate::request::{Basis, Level};
+use crate::ring::PlanVersion;
 use crate::storage_key;
 use crate::story::*;
 use bytes::Bytes;
@@ -24,8 +25,13 @@ fn what_a_peer_says_of_keys_counts_once_its_disk_was_judged_on_this_link() {
     cluster.crash(2, true);
     let from = cluster.id(2);
     let say = |cluster: &mut Cluster, op| {
-        let message =
-            Message::Replicate { op: Some(OpId(op)), keyspace, key: key.clone(), record: record.clone() };
+        let message = Message::Replicate {
+            plan: PlanVersion::FIRST,
+            op: Some(OpId(op)),
+            keyspace,
+            key: key.clone(),
+            record: record.clone(),
+        };
         let mut effects = Effects::new();
         cluster.nodes[0].handle(cluster.now, Event::Message { from, message }, &mut effects);
         let answered =

@@ -193,7 +193,7 @@ impl Read {
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(turn.config.node);
         let as_stand_in = !self.quorum.primaries.contains(&to);
-        turn.send(to, Message::Read { op, keyspace, key, unless, as_stand_in });
+        turn.send(to, Message::Read { plan: self.plan, op, keyspace, key, unless, as_stand_in });
     }
 
     /// Sees to it that one more replica is asked if the answers are late.

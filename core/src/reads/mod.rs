@@ -26,6 +26,7 @@ use crate::plugin::PluginAnswer;
 use crate::quorum::Tally;
 use crate::quorum::read::ReadQuorum;
 use crate::request::Outcome;
+use crate::ring::PlanVersion;
 use crate::sight::Sight;
 use crate::target::Target;
 use crate::turn::{Asks, Owner, Tasks, Turn};
@@ -87,6 +88,8 @@ struct Read {
     /// What the read must find, at whichever replica.
     at_least: Context,
     quorum: ReadQuorum,
+    /// By which the quorum's primaries were chosen.
+    plan: PlanVersion,
     /// The join of all answers so far.
     merged: KeyState,
     /// What the plugin was asked, if its answer may serve other reads.
@@ -156,6 +159,7 @@ impl Reads {
             goal,
             at_least,
             quorum: ReadQuorum::new(turn.config.node, primaries, Tally::new(needed, sloppy)),
+            plan: sight.ring.version(),
             call: None,
             viewed_at: sight.membership.wall_time(turn.now),
             deadline,

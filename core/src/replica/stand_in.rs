@@ -99,8 +99,6 @@ impl Replica {
 
 /// Whether `primary` is a primary of the key, and this node comes after the primaries.
 fn may_stand_in(sight: &Sight, of: &Target, primary: NodeId) -> bool {
-    let (own, primaries) = (sight.config.node, sight.primaries(of));
-    primaries.contains(&primary)
-        && !primaries.contains(&own)
-        && sight.ring.preference(of.token, of.n(), usize::MAX).contains(&own)
+    sight.primaries(of).contains(&primary)
+        && sight.ring.stand_ins(of.token, of.n()).contains(&sight.config.node)
 }

@@ -14,7 +14,8 @@
 
 mod preference;
 
-pub use preference::{Primaries, Territory};
+use preference::Territories;
+pub use preference::{Primaries, STAND_INS_MAX, Territory};
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::key;
@@ -22,6 +23,15 @@ use std::sync::OnceLock;
 
 /// Virtual nodes for each unit of weight.
 pub const VNODES_DEFAULT: u32 = 256;
+
+/// Names a placement. A message about a key carries the version by which its sender chose the receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PlanVersion(pub u64);
+
+impl PlanVersion {
+    /// Of the members with which a cluster begins.
+    pub const FIRST: PlanVersion = PlanVersion(1);
+}
 
 /// A position on the circle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -119,7 +129,7 @@ pub struct Ring {
     /// (token, index into `nodes`), sorted by token; unique tokens.
     points: Vec<(u64, u32)>,
     /// By the number of copies of a key: worked out when it is first asked for.
-    by_copies: Vec<OnceLock<Vec<Territory>>>,
+    by_copies: Vec<OnceLock<Territories>>,
 }
 
 impl Ring {
@@ -136,6 +146,11 @@ impl Ring {
         points.dedup_by_key(|(token, _)| *token);
         let by_copies = vec![OnceLock::new(); nodes.len() + 1];
         Ring { nodes, points, by_copies }
+    }
+
+    /// Members do not change yet, so every ring is its cluster's first.
+    pub fn version(&self) -> PlanVersion {
+        PlanVersion::FIRST
     }
 
     /// The members, by id.

@@ -2,8 +2,8 @@
 //!
 //! In: a ring and a token. Out: node ids; the first N are the primaries, the rest the stand-ins
 //! in their order. Zones: the primaries take a node of a zone not yet present while there is
-//! one, so that N copies lie in min(N, zones) zones. Every request asks for primaries, so all of them are worked out
-//! once for each N. Absent: who is up.
+//! one, so that N copies lie in min(N, zones) zones. The ring is walked once for each N; a request
+//! looks its nodes up by binary search. Absent: who is up.
 
 use super::{Ring, Slot, Token};
 use crate::id::NodeId;
@@ -23,10 +23,21 @@ pub struct Territory {
     pub primaries: Primaries,
 }
 
+/// A key has so many stand-ins at most: no other node ever keeps a copy of it (P2).
+pub const STAND_INS_MAX: usize = 8;
+
+/// The placement of all slots for one number of copies.
+#[derive(Clone, Debug)]
+pub(super) struct Territories {
+    by_primaries: Vec<Territory>,
+    /// The last slot of each run of slots that have the same stand-ins, and those.
+    stand_ins: Vec<(Slot, Box<[NodeId]>)>,
+}
+
 impl Ring {
     /// The first `count` nodes of the walk from the slot of `token`, fewer if the ring has fewer. Of them,
     /// the first `n` are spread over zones; stand-ins follow in plain walk order.
-    pub fn preference(&self, token: Token, n: usize, count: usize) -> Vec<NodeId> {
+    pub(crate) fn preference(&self, token: Token, n: usize, count: usize) -> Vec<NodeId> {
         let count = count.min(self.nodes.len());
         let mut walk: Vec<u32> = Vec::with_capacity(count);
         let zoned = self.nodes.iter().any(|node| !node.zone.is_empty());
@@ -61,10 +72,21 @@ impl Ring {
 
     /// All slots, in order, in territories that have the same primaries where there are `n` copies of a key.
     pub fn territories(&self, n: usize) -> &[Territory] {
+        &self.walked(n).by_primaries
+    }
+
+    /// The nodes that stand in for the primaries of `token`, nearest first.
+    pub fn stand_ins(&self, token: Token, n: usize) -> &[NodeId] {
+        let runs = &self.walked(n).stand_ins;
+        &runs[runs.partition_point(|(last, _)| *last < token.slot())].1
+    }
+
+    fn walked(&self, n: usize) -> &Territories {
         self.by_copies[n.min(self.nodes.len())].get_or_init(|| self.walk_all(n))
     }
 
-    fn walk_all(&self, n: usize) -> Vec<Territory> {
+    fn walk_all(&self, n: usize) -> Territories {
+        let mut stand_ins: Vec<(Slot, Box<[NodeId]>)> = Vec::new();
         let mut territories: Vec<Territory> = Vec::new();
         let mut next = Some(Slot(0));
         while let Some(first) = next {
@@ -72,14 +94,19 @@ impl Ring {
             // Slots up to that of the first point not before them begin their walk at it.
             let point = self.points.get(self.points.partition_point(|(point, _)| *point < from));
             let last = point.map_or(Slot(u16::MAX), |(point, _)| Token(*point).slot());
-            let primaries = self.preference(first.first_token(), n, n);
+            let mut primaries = self.preference(first.first_token(), n, n + STAND_INS_MAX);
+            let further = primaries.split_off(n.min(primaries.len()));
+            match stand_ins.last_mut() {
+                Some((end, nodes)) if nodes[..] == further => *end = last,
+                _ => stand_ins.push((last, further.into())),
+            }
             match territories.last_mut() {
                 Some(territory) if territory.primaries[..] == primaries => territory.last = last,
                 _ => territories.push(Territory { first, last, primaries: primaries.into() }),
             }
             next = last.0.checked_add(1).map(Slot);
         }
-        territories
+        Territories { by_primaries: territories, stand_ins }
     }
 
     /// Moves nodes of zones not yet present to the front, among the first `n`, keeping the walk

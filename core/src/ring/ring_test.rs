@@ -122,13 +122,15 @@ fn small_and_empty_rings_give_short_lists() {
 fn territories_are_all_slots_in_order_and_say_what_a_walk_says() {
     let named = ["a1", "a2", "b1", "b2", "c1"].map(|name| node(name, &name[..1], 1.0));
     for (ring, n) in
-        [(plain(7), 3), (plain(3), 3), (plain(2), 5), (Ring::new(named.into()), 3), (Ring::new(vec![]), 3)]
+        [(plain(14), 3), (plain(3), 3), (plain(2), 5), (Ring::new(named.into()), 3), (Ring::new(vec![]), 3)]
     {
         let mut next = Some(0);
         for territory in ring.territories(n) {
             assert_eq!(Some(territory.first.0), next);
             for slot in [territory.first, territory.last] {
                 assert_eq!(territory.primaries[..], ring.preference(slot.first_token(), n, n));
+                let all = [&territory.primaries, ring.stand_ins(slot.last_token(), n)].concat();
+                assert_eq!(all, ring.preference(slot.first_token(), n, n + STAND_INS_MAX));
                 assert_eq!(*ring.primaries(slot.last_token(), n), territory.primaries);
             }
             next = territory.last.0.checked_add(1);

@@ -61,7 +61,10 @@ impl Writes {
         let others = || primaries.iter().copied().filter(|node| *node != own);
         for to in others().filter(|node| sight.is_reachable(*node)) {
             let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
-            turn.send(to, Message::Replicate { op: Some(op), keyspace, key, record });
+            turn.send(
+                to,
+                Message::Replicate { plan: sight.ring.version(), op: Some(op), keyspace, key, record },
+            );
         }
         let silent_at = turn.now.after(patience_ms.max(1));
         let quorum = WriteQuorum::new(own, primaries, tallies);
@@ -160,7 +163,17 @@ impl Replication {
                     );
                     let (keyspace, key, record) =
                         (self.target.entry.id, self.target.key.clone(), self.record.clone());
-                    turn.send(to, Message::Hint { op, target: primary, keyspace, key, record });
+                    turn.send(
+                        to,
+                        Message::Hint {
+                            plan: sight.ring.version(),
+                            op,
+                            target: primary,
+                            keyspace,
+                            key,
+                            record,
+                        },
+                    );
                 }
                 // A stand-in coordinator needs no marker: its own copy is a hint for every primary.
                 Verdict::Hopeless if self.quorum.primary_of(turn.config.node).is_some() => {

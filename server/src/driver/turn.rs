@@ -514,10 +514,10 @@ fn same(a: &Message, b: &Message) -> bool {
     let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
     match (a, b) {
         (
-            Message::Replicate { op, keyspace, key, record },
-            Message::Replicate { op: op_b, keyspace: keyspace_b, key: key_b, record: record_b },
+            Message::Replicate { plan, op, keyspace, key, record },
+            Message::Replicate { plan: plan_b, op: op_b, keyspace: keyspace_b, key: key_b, record: record_b },
         ) => {
-            op == op_b
+            (plan, op) == (plan_b, op_b)
                 && keyspace == keyspace_b
                 && shared(key, key_b)
                 && shared(&record.head, &record_b.head)

@@ -14,9 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// The layout follows from the configuration and does not change while a cluster runs.
-const LAYOUT_VERSION: u64 = 1;
-
 pub(crate) struct Directory {
     pub(crate) cluster: String,
     pub(crate) this: NodeId,
@@ -91,7 +88,7 @@ impl Directory {
             id: entry.id.0,
         });
         TopologyReply {
-            layout_version: LAYOUT_VERSION,
+            layout_version: ring.version().0,
             // Both are in the order of ids.
             nodes: self.entries().zip(ring.nodes()).map(node).collect(),
             keyspaces: keyspaces.collect(),

@@ -22,6 +22,7 @@ use merganser_core::id::{NodeId, Ticket};
 use merganser_core::membership::Gossip;
 use merganser_core::message::Message;
 use merganser_core::plugin::{PluginAnswer, PluginCall, PluginFacts};
+use merganser_core::ring::PlanVersion;
 use merganser_core::storage_key;
 use merganser_core::version::{KeyState, Kind, codec};
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind};
@@ -433,8 +434,13 @@ impl World {
                 record = codec::record(&KeyState::empty(other));
             }
         }
-        let message =
-            Box::new(Message::Replicate { op: None, keyspace: *keyspace, key: key.clone(), record });
+        let message = Box::new(Message::Replicate {
+            plan: PlanVersion::FIRST,
+            op: None,
+            keyspace: *keyspace,
+            key: key.clone(),
+            record,
+        });
         self.schedule(self.options.delay_us_min, Due::Refused { from: node, to: peer, boot, message });
     }
 
