@@ -91,7 +91,7 @@ impl AntiEntropy {
         let tree = self.trees.get(&keyspace);
         let mine = root_sum(tree, &shared);
         if !stale && mine == Some(theirs) {
-            self.all_proven(turn.now, place, from, keyspace);
+            self.all_proven(turn.now, from, keyspace);
             send(turn, from, Exchange::Same { op });
         } else {
             let sums = branch_sums(tree, &shared);

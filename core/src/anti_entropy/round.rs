@@ -114,7 +114,7 @@ fn branch_sum(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Option<Sum> 
 /// The sum of a tree over all slots that are shared; None: not known.
 pub(super) fn root_sum(tree: Option<&Tree>, shared: &SlotSet) -> Option<Sum> {
     let mut all = Sum::default();
-    for branch in shared.branches() {
+    for branch in tree.iter().flat_map(|tree| tree.known_branches()) {
         all.join(branch_sum(tree, shared, branch)?);
     }
     Some(all)
@@ -264,7 +264,7 @@ impl AntiEntropy {
         let Some(round) = self.round.as_mut().filter(|round| round.peer == from) else { return };
         let Some(question) = round.asked.remove(&answer.op()) else { return };
         match (question.about, answer) {
-            (About::Root, Exchange::Same { .. }) => self.root_answered(turn, place, from),
+            (About::Root, Exchange::Same { .. }) => self.root_answered(turn, from),
             (About::Root, Exchange::Branches { sums, .. }) => self.branches_answered(turn, sums),
             (About::Branch(branch), Exchange::Leaves { sums, .. }) => {
                 self.leaves_answered(turn, branch, &sums)
@@ -276,10 +276,10 @@ impl AntiEntropy {
         self.go_on_with_round(turn, place);
     }
 
-    fn root_answered(&mut self, turn: &mut Turn, place: &Placement, peer: NodeId) {
+    fn root_answered(&mut self, turn: &mut Turn, peer: NodeId) {
         let pass = self.round.as_ref().and_then(|round| round.pass.as_ref());
         if let Some(keyspace) = pass.map(|pass| pass.keyspace) {
-            self.all_proven(turn.now, place, peer, keyspace);
+            self.all_proven(turn.now, peer, keyspace);
         }
     }
 

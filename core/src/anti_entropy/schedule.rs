@@ -27,11 +27,23 @@ const WISH_MS: u64 = 3_600_000;
 /// What is known of a keyspace and a peer.
 #[derive(Default)]
 pub(crate) struct Known {
-    /// By branch, when it was last found equal.
+    /// When all branches were last found equal at once.
+    all_proven: Option<Millis>,
+    /// By branch, when it was last found equal since then.
     proven: BTreeMap<u8, Millis>,
     differing: BTreeSet<u8>,
     keys_sent: u64,
     bytes_sent: u64,
+}
+
+impl Known {
+    /// Since when each of the shared branches was found equal at least once.
+    fn equal_since(&self, shared: &SlotSet) -> Option<Millis> {
+        if self.proven.is_empty() {
+            return self.all_proven;
+        }
+        shared.branches().map(|branch| self.proven.get(&branch).copied().or(self.all_proven)).min().flatten()
+    }
 }
 
 /// By keyspace and peer.
@@ -67,20 +79,18 @@ impl AntiEntropy {
     /// How equal this node is with each of its peers, and since when.
     pub(crate) fn views(&mut self, now: Millis, place: &Placement) -> Vec<RepairView> {
         let entries: Vec<_> = place.keyspaces.all().collect();
-        let mut views = Vec::new();
+        let (mut views, mut branches) = (Vec::new(), BTreeMap::new());
         for entry in entries {
             let n = entry.settings.n as usize;
             for peer in self.shared.peers(place.ring, place.own, n) {
                 let Some(shared) = self.shared_with(place, peer, entry.id) else { continue };
                 let known = self.proofs.entry((entry.id, peer)).or_default();
-                let proven = |branch: u8| known.proven.get(&branch).copied();
-                let oldest = shared.branches().map(proven).min().flatten();
                 views.push(RepairView {
                     keyspace: entry.name.clone(),
                     peer,
-                    proven_equal_ms_ago: oldest.map(|at| now.since(at)),
+                    proven_equal_ms_ago: known.equal_since(&shared).map(|at| now.since(at)),
                     branches_differing: known.differing.len(),
-                    branches: shared.branches().count(),
+                    branches: *branches.entry((n, peer)).or_insert_with(|| shared.branches().count()),
                     keys_sent: known.keys_sent,
                     bytes_sent: known.bytes_sent,
                 });
@@ -136,9 +146,8 @@ impl AntiEntropy {
             let peers: Vec<NodeId> = self.shared.peers(place.ring, place.own, n);
             peers.into_iter().all(|peer| {
                 let Some(shared) = self.shared_with(place, peer, entry.id) else { return false };
-                let proven = self.proofs.get(&(entry.id, peer)).map(|known| &known.proven);
-                let at = |branch: u8| proven.and_then(|proven| proven.get(&branch));
-                is_excused(peer) || shared.branches().all(|branch| at(branch).is_some_and(|at| *at >= since))
+                let proven = self.proofs.get(&(entry.id, peer)).and_then(|known| known.equal_since(&shared));
+                is_excused(peer) || proven >= Some(since)
             })
         })
     }
@@ -248,10 +257,10 @@ impl AntiEntropy {
     }
 
     /// All branches of a keyspace were found equal.
-    pub(super) fn all_proven(&mut self, now: Millis, place: &Placement, peer: NodeId, keyspace: KeyspaceId) {
-        let Some(shared) = self.shared_with(place, peer, keyspace) else { return };
+    pub(super) fn all_proven(&mut self, now: Millis, peer: NodeId, keyspace: KeyspaceId) {
         let known = self.proofs.entry((keyspace, peer)).or_default();
-        known.proven.extend(shared.branches().map(|branch| (branch, now)));
+        known.all_proven = Some(now);
+        known.proven.clear();
         known.differing.clear();
     }
 

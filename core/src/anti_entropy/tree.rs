@@ -126,6 +126,11 @@ impl Tree {
         branch.map_or(Some(Sum::default()), |branch| (branch.stale == 0).then_some(branch.sum))
     }
 
+    /// The branches that stand for anything.
+    pub(crate) fn known_branches(&self) -> impl Iterator<Item = u8> + '_ {
+        (0..=u8::MAX).zip(&self.branches).filter_map(|(number, branch)| branch.as_ref().map(|_| number))
+    }
+
     /// How many leaves are stale.
     pub(crate) fn stale(&self) -> usize {
         self.branches.iter().flatten().map(|branch| branch.stale).sum()
