@@ -36,7 +36,7 @@ pub(crate) use take::Sent;
 
 use crate::draft::{Applied, Draft, Home, Phase};
 use crate::fence::LetGo;
-use crate::handoff::{Wanted, stand_in_key};
+use crate::handoff::{Recipient, stand_in_key};
 use crate::id::{NodeId, OpId};
 use crate::placement::Copies;
 use crate::target::Target;
@@ -52,7 +52,7 @@ use store::Batch;
 /// What the replica wants of other rooms once it is done. What it needs in the middle of its work is in [`Neighbours`].
 pub(crate) enum Ask {
     /// This node stands in: gather its hints of a key.
-    Gather(Target, Wanted),
+    Gather(Target, Recipient),
     /// A key holds siblings; the latest has this stamp.
     Conflict(Target, Stamp),
 }

@@ -60,7 +60,7 @@ pub(crate) struct AntiEntropy {
     /// When each peer was last asked.
     asked: BTreeMap<NodeId, Millis>,
     /// This node's own round.
-    round: Option<round::Round>,
+    round: Option<round::RepairRound>,
     takings: take::Takings,
     /// Scans under way for peers.
     serving: usize,

@@ -45,13 +45,13 @@ const PATIENCE_FACTOR: u64 = 4;
 const UNANSWERED_MAX: u32 = 4;
 
 /// A round with one peer.
-pub(crate) struct Round {
+pub(crate) struct RepairRound {
     pub(super) peer: NodeId,
     /// Each with the number of its next pass.
     todo: VecDeque<(KeyspaceId, u32)>,
     pub(super) pass: Option<Pass>,
     /// Questions under way, and until when.
-    asked: BTreeMap<OpId, Question>,
+    asked: BTreeMap<OpId, Outstanding>,
     unanswered: u32,
     /// Nothing differed.
     pub(super) idle: bool,
@@ -73,7 +73,7 @@ pub(crate) struct Pass {
 }
 
 #[derive(Clone, Copy)]
-struct Question {
+struct Outstanding {
     until: Millis,
     about: About,
 }
@@ -85,10 +85,10 @@ pub(super) enum About {
     Work(OpId),
 }
 
-impl Round {
-    pub(super) fn new(peer: NodeId, todo: Vec<KeyspaceId>) -> Round {
+impl RepairRound {
+    pub(super) fn new(peer: NodeId, todo: Vec<KeyspaceId>) -> RepairRound {
         let todo = todo.into_iter().map(|keyspace| (keyspace, 0)).collect();
-        Round { peer, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
+        RepairRound { peer, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
     }
 
     /// The work of a slot, by its id.
@@ -174,7 +174,7 @@ impl AntiEntropy {
         // The peer may first have to read, and paces what it sends.
         let until = turn.now.after(PATIENCE_FACTOR * turn.config.timeout_ms);
         let round = self.round.as_mut()?;
-        round.asked.insert(op, Question { until, about });
+        round.asked.insert(op, Outstanding { until, about });
         Some((round.peer, op))
     }
 

@@ -3,7 +3,7 @@
 //! A round begins every period, jittered, with the peer that was asked longest ago, unless one is under way: a round goes on for as
 //! long as it finds much to repair. In: time, links. Out: rounds, paced messages, the view of operators. Absent: what a round does.
 
-use super::round::{Round, send};
+use super::round::{RepairRound, send};
 use super::shared::SlotSet;
 use super::{AntiEntropy, Ask};
 use crate::budget::KEY_COST_BYTES;
@@ -187,7 +187,7 @@ impl AntiEntropy {
         let longest_ago = reachable.min_by_key(|(peer, _)| asked.get(peer).copied());
         let Some((peer, keyspaces)) = longest_ago else { return };
         self.asked.insert(peer, turn.now);
-        self.round = Some(Round::new(peer, keyspaces));
+        self.round = Some(RepairRound::new(peer, keyspaces));
         self.check_round(turn, place);
     }
 

@@ -36,7 +36,7 @@ pub(crate) enum LetGo {
 /// What a member has under way for owners.
 #[derive(Default)]
 pub(super) struct Member {
-    asked: BTreeMap<RoundOf, Question>,
+    asked: BTreeMap<RoundOf, Inquiry>,
     /// The last answer to each owner, for a question that comes twice.
     answered: BTreeMap<NodeId, (OpId, Vec<bool>, u64)>,
     /// Keys of a round whose end is not durable yet.
@@ -56,7 +56,7 @@ pub(super) struct Counts {
     pub(super) retired: u64,
 }
 
-struct Question {
+struct Inquiry {
     subjects: Vec<(Target, KeyState, Subject)>,
     confirmed: Vec<bool>,
     /// Once this is durable, everything before the question is.
@@ -143,11 +143,11 @@ impl Fence {
             self.member.asked.keys().filter(|(whose, _)| *whose == owner).copied().collect();
         given_up.into_iter().for_each(|old| drop(self.take_question(old)));
         let tick = TICK_UNKNOWN;
-        self.member.asked.insert(of, Question { subjects: known, confirmed, tick, unread: None });
-        self.asks.push(Ask::Tick(Behind::Question(of)));
+        self.member.asked.insert(of, Inquiry { subjects: known, confirmed, tick, unread: None });
+        self.asks.push(Ask::Tick(Behind::Inquiry(of)));
     }
 
-    fn take_question(&mut self, of: RoundOf) -> Option<Question> {
+    fn take_question(&mut self, of: RoundOf) -> Option<Inquiry> {
         let question = self.member.asked.remove(&of)?;
         for (target, _, _) in &question.subjects {
             self.graves.answered(&target.storage_key, of.1);
@@ -354,7 +354,7 @@ impl Fence {
     /// What had asked for a tick knows which one it is.
     pub(crate) fn ticked(&mut self, behind: Behind, tick: u64) {
         match behind {
-            Behind::Question(of) => {
+            Behind::Inquiry(of) => {
                 self.member.asked.get_mut(&of).into_iter().for_each(|question| question.tick = tick);
             }
             Behind::Ends(of, targets) => self.member.behind.push((tick, of, targets)),

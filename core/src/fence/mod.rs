@@ -97,7 +97,7 @@ pub(crate) enum Ask {
 /// What waits for a tick.
 pub(crate) enum Behind {
     /// An owner's question.
-    Question(RoundOf),
+    Inquiry(RoundOf),
     /// Ends of a round.
     Ends(RoundOf, Vec<Target>),
 }

@@ -66,7 +66,7 @@ fn a_hint_goes_home_once_its_target_can_be_reached_and_is_removed_once_it_has_ar
 fn what_is_kept_of_a_key_is_joined_for_whoever_asks() {
     let (mut hints, mut alone, target, op) = stand_in();
     let WriteOp::Merge { key: kept, record } = op else { panic!("{op:?}") };
-    let wanted = Wanted::Read(OpId(7));
+    let wanted = Recipient::Read(OpId(7));
     let effects = alone.turn(|turn, place| hints.gather(turn, place, &target, wanted));
     assert_eq!(effects.len(), 3, "a hint for each primary");
     for effect in effects {
@@ -75,7 +75,7 @@ fn what_is_kept_of_a_key_is_joined_for_whoever_asks() {
         let read = Ok((key == kept).then(|| record.clone()));
         alone.turn(|turn, place| hints.read(turn, place, ticket, read));
     }
-    let Some(Ask::Gathered(Wanted::Read(OpId(7)), Ok(gathered))) = hints.asks().pop() else {
+    let Some(Ask::Gathered(Recipient::Read(OpId(7)), Ok(gathered))) = hints.asks().pop() else {
         panic!("it is known")
     };
     assert_eq!(gathered.digest(), Alone::state().digest());

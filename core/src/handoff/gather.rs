@@ -14,7 +14,7 @@ use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
 
 /// Who wants the state.
-pub(crate) enum Wanted {
+pub(crate) enum Recipient {
     /// An active key, by its name in that map.
     Active(Bytes),
     /// A read that this node coordinates.
@@ -28,7 +28,7 @@ pub(super) struct Gather {
     left: usize,
     state: KeyState,
     failed: Option<String>,
-    wanted: Wanted,
+    wanted: Recipient,
     object: Bytes,
 }
 
@@ -39,13 +39,13 @@ pub(crate) fn stand_in_key(target: &Target, primaries: &[NodeId]) -> Bytes {
 
 impl Hints {
     /// Reads what is kept of a key as hints.
-    pub(crate) fn gather(&mut self, turn: &mut Turn, place: &Placement, target: &Target, wanted: Wanted) {
+    pub(crate) fn gather(&mut self, turn: &mut Turn, place: &Placement, target: &Target, wanted: Recipient) {
         let primaries = place.ring.primaries(target.token, target.n());
         let gather = turn.op();
         let state = KeyState::empty(target.entry.settings.policy.kind());
         let object = target.storage_key.clone();
         let active = stand_in_key(target, primaries);
-        if !matches!(wanted, Wanted::Active(_))
+        if !matches!(wanted, Recipient::Active(_))
             && let Some(loaded) = place.copies.state(&active).cloned()
         {
             return self.asks.push(Ask::Gathered(wanted, Ok(loaded)));

@@ -54,7 +54,7 @@ pub(super) struct PassOf {
 }
 
 /// All hints for one target, looked at once.
-pub(super) struct Pass {
+pub(super) struct Delivery {
     /// Tells it from those before it.
     number: u64,
     /// Only those that are too old, to whoever else may have them.
@@ -178,7 +178,7 @@ impl Hints {
         }
         shelf.pass_begins();
         self.passes_begun += 1;
-        let pass = Pass {
+        let pass = Delivery {
             number: self.passes_begun,
             gives_up: !is_home,
             next: Some(storage_key::hints(target).0),

@@ -19,7 +19,7 @@ mod keep;
 mod record;
 mod shelf;
 
-pub(crate) use gather::{Wanted, stand_in_key};
+pub(crate) use gather::{Recipient, stand_in_key};
 pub(crate) use keep::Kept;
 pub(crate) use record::fold;
 pub use record::{Hint, hint, record};
@@ -34,7 +34,7 @@ use crate::turn::{self, Owner, PageSize, Tasks, Turn};
 use crate::version::KeyState;
 use bytes::Bytes;
 use gather::Gather;
-use home::{Leaving, Pass, PassOf};
+use home::{Delivery, Leaving, PassOf};
 use shelf::{HintId, Shelves};
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ pub(crate) struct Hints {
     is_counting: bool,
     /// Of those that are being counted some cannot be read.
     is_damaged: bool,
-    passes: BTreeMap<NodeId, Pass>,
+    passes: BTreeMap<NodeId, Delivery>,
     passes_begun: u64,
     /// When a target is next looked at.
     rests: BTreeMap<NodeId, Millis>,
@@ -88,7 +88,7 @@ impl turn::Task for Task {
 #[expect(clippy::large_enum_variant, reason = "nearly all asks are of the large one")]
 pub(crate) enum Ask {
     /// Tell whoever wanted to know what this node keeps of a key as hints.
-    Gathered(Wanted, Result<KeyState, String>),
+    Gathered(Recipient, Result<KeyState, String>),
     /// These ranges cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
     /// Tell this member the catalog: it lacks a keyspace.

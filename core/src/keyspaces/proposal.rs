@@ -41,7 +41,7 @@ const PROPOSALS_MAX: usize = 128;
 pub(super) struct Proposals {
     /// The first one is under way.
     queue: VecDeque<Proposal>,
-    attempt: Option<Attempt>,
+    attempt: Option<Bid>,
     /// The highest number of a ballot that was used or heard of for the next version.
     highest: u64,
     rests_until_ms: u64,
@@ -63,7 +63,7 @@ struct Proposal {
     offered: Option<Arc<Decree>>,
 }
 
-struct Attempt {
+struct Bid {
     proposer: Proposer,
     electorate: Electorate,
     terms: Terms,
@@ -188,14 +188,14 @@ impl Keyspaces {
         let ballot = Ballot { number: *highest, session: membership.session() };
         let proposer = Proposer::new(ballot, Arc::new(decree), electorate.clone(), turn.config.planted());
         let proposer = proposer.after(first.offered.clone());
-        *attempt = Some(Attempt { proposer, electorate, terms });
+        *attempt = Some(Bid { proposer, electorate, terms });
         self.ask_members(turn, membership);
         Ok(())
     }
 
     /// Asks those that have not agreed yet. This node asks itself though it may be no voter: so it ends after a crash what it began.
     fn ask_members(&mut self, turn: &mut Turn, membership: &mut Membership) {
-        let Some(Attempt { proposer, electorate, terms }) = &self.proposals.attempt else { return };
+        let Some(Bid { proposer, electorate, terms }) = &self.proposals.attempt else { return };
         let (question, terms, own) = (proposer.question().clone(), *terms, turn.config.node);
         for to in electorate.members(self.layout()) {
             if membership.is_linked(to) && !proposer.has_agreed(to) {
@@ -216,7 +216,7 @@ impl Keyspaces {
         disk: DiskId,
         vote: Vote,
     ) {
-        let Proposals { queue, attempt: Some(Attempt { proposer, .. }), .. } = &mut self.proposals else {
+        let Proposals { queue, attempt: Some(Bid { proposer, .. }), .. } = &mut self.proposals else {
             return;
         };
         let document = self.ledger.document();
@@ -271,7 +271,7 @@ impl Keyspaces {
     }
 
     fn why_not_chosen(&self, membership: &Membership) -> AdminProblem {
-        let Some(Attempt { proposer, electorate, .. }) = &self.proposals.attempt else {
+        let Some(Bid { proposer, electorate, .. }) = &self.proposals.attempt else {
             return match self.proposals.is_stuck(membership) {
                 true => self.no_majority(0),
                 false => AdminProblem::Refused(

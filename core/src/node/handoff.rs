@@ -4,7 +4,7 @@
 
 use super::Node;
 use crate::event::{Effect, Effects};
-use crate::handoff::{Ask, HintView, Hints, Wanted};
+use crate::handoff::{Ask, HintView, Hints, Recipient};
 use crate::id::Millis;
 use crate::message::{Message, ReadAnswer, Refusal};
 use crate::placement::Placement;
@@ -42,17 +42,17 @@ impl Node {
     fn hints_gathered(
         &mut self,
         now: Millis,
-        wanted: Wanted,
+        wanted: Recipient,
         result: Result<KeyState, String>,
         effects: &mut Effects,
     ) {
         match wanted {
-            Wanted::Active(active) => self
+            Recipient::Active(active) => self
                 .enter_replica(now, effects, |room, turn, rooms| room.loaded(turn, rooms, &active, result)),
-            Wanted::Read(op) => {
+            Recipient::Read(op) => {
                 self.enter_reads(now, effects, |room, turn, sight| room.own_copy(turn, sight, op, result))
             }
-            Wanted::Peer { to, op, unless } => {
+            Recipient::Peer { to, op, unless } => {
                 let answer = match result {
                     Ok(state) if unless == Some(state.digest()) => ReadAnswer::Same,
                     Ok(state) => ReadAnswer::State((!state.is_empty()).then(|| codec::record(&state))),

@@ -4,7 +4,7 @@
 
 use super::Node;
 use crate::event::Effects;
-use crate::handoff::Wanted;
+use crate::handoff::Recipient;
 use crate::id::Millis;
 use crate::placement::Copies;
 use crate::reads::{Ask, Reads};
@@ -44,7 +44,7 @@ impl Node {
                     })
                 }
                 Ask::Gather(op, target) => self.enter_hints(now, effects, |room, turn, place| {
-                    room.gather(turn, place, &target, Wanted::Read(op))
+                    room.gather(turn, place, &target, Recipient::Read(op))
                 }),
                 Ask::Repair { op, target, state, record, others } => {
                     self.enter_replica(now, effects, |room, turn, rooms| {

@@ -32,12 +32,12 @@ pub(crate) struct Purge {
     due: BTreeMap<KeyspaceId, Millis>,
     /// Nothing is left of these.
     done: BTreeSet<KeyspaceId>,
-    under_way: Option<Pass>,
+    under_way: Option<Sweep>,
     tasks: Tasks<Task>,
 }
 
 /// A keyspace that is looked through.
-struct Pass {
+struct Sweep {
     keyspace: KeyspaceId,
     /// Ranges that are still to be looked through, the next one last.
     ranges: Vec<(Bytes, Bytes)>,
@@ -81,7 +81,7 @@ impl Purge {
         let (from, to) = storage_key::objects(keyspace);
         let evidence = (storage_key::evidence(&from), storage_key::evidence(&to));
         let ranges = vec![evidence, storage_key::leaves_of(keyspace), (from, to)];
-        self.under_way = Some(Pass { keyspace, ranges, has_removed: false });
+        self.under_way = Some(Sweep { keyspace, ranges, has_removed: false });
         self.read(turn);
     }
 
@@ -141,7 +141,7 @@ impl Purge {
 
     /// A keyspace was looked through. What was written meanwhile is found the next time.
     fn end(&mut self, turn: &mut Turn) {
-        let Some(Pass { keyspace, has_removed, .. }) = self.under_way.take() else { return };
+        let Some(Sweep { keyspace, has_removed, .. }) = self.under_way.take() else { return };
         match has_removed {
             true => drop(self.due.insert(keyspace, turn.now.after(QUIET_MS))),
             false => {

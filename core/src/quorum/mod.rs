@@ -57,7 +57,7 @@ pub(crate) fn overlapping_writes(settings: &Settings) -> u32 {
 
 /// One replica's answer, as the rule sees it.
 #[derive(Clone, Copy)]
-struct Vote {
+struct Ack {
     node: NodeId,
     /// The node whose copy this one is in the end: a stand-in's copy goes home to a primary.
     place: NodeId,
@@ -84,7 +84,7 @@ impl Tally {
     }
 
     /// Takes a vote. False: such a vote does not count for this request.
-    fn add(&mut self, Vote { node, place, stands_in }: Vote) -> bool {
+    fn add(&mut self, Ack { node, place, stands_in }: Ack) -> bool {
         if stands_in && !self.sloppy {
             return false;
         }

@@ -8,7 +8,7 @@
 //! In: the order in which to ask, answers. Out: verdicts, who lags. Absent: whose vote counts (the file above); states, messages
 //! and timers (`reads/gather`).
 
-use super::{Tally, Verdict, Vote};
+use super::{Ack, Tally, Verdict};
 use crate::id::{Millis, NodeId};
 use crate::request::Problem;
 use crate::ring::Primaries;
@@ -91,7 +91,7 @@ impl ReadQuorum {
         let (Answer::Holds(digest) | Answer::Refilling(digest)) = answer else { return false };
         self.answers.push((node, digest));
         let stands_in = matches!(answer, Answer::Refilling(_)) || !self.primaries.contains(&node);
-        let counts = self.tally.add(Vote { node, place: node, stands_in });
+        let counts = self.tally.add(Ack { node, place: node, stands_in });
         self.uncounted += u32::from(!counts);
         counts
     }

@@ -8,7 +8,7 @@
 //! In: what became of the state at each node. Out: verdicts, writes that are met. Absent: whose vote counts (the file above);
 //! messages and time (`writes/replication`).
 
-use super::{Tally, Verdict, Vote};
+use super::{Ack, Tally, Verdict};
 use crate::id::{NodeId, OpId};
 use crate::request::Acks;
 
@@ -62,18 +62,18 @@ impl WriteQuorum {
             (Answer::Durable, Some(place)) => {
                 self.places[place].is_held = true;
                 let place = self.places[place].primary;
-                self.vote(Vote { node: from, place, stands_in: place != from })
+                self.vote(Ack { node: from, place, stands_in: place != from })
             }
             // A stand-in coordinator's copy is one for whichever place lacks one.
             (Answer::Durable, None) if from == self.own => {
-                self.vote(Vote { node: from, place: from, stands_in: true })
+                self.vote(Ack { node: from, place: from, stands_in: true })
             }
             (Answer::Missing { stand_ins }, Some(place)) => self.cover(place, stand_ins),
             (_, None) => Verdict::Wait,
         }
     }
 
-    fn vote(&mut self, vote: Vote) -> Verdict {
+    fn vote(&mut self, vote: Ack) -> Verdict {
         let mut verdict = Verdict::Wait;
         for (_, tally) in &mut self.writes {
             debug_assert!(!tally.is_met(), "a write that is met is taken before the next answer");

@@ -5,7 +5,7 @@
 use super::{ActiveKey, Ask, Job, Neighbours, Replica, Task};
 use crate::draft::Home;
 use crate::event::{Effect, Record, StorageFailure};
-use crate::handoff::Wanted;
+use crate::handoff::Recipient;
 use crate::id::{KeyspaceId, NodeId, OpId, Ticket};
 use crate::leaf::Share;
 use crate::message::{Message, ReadAnswer, Refusal};
@@ -32,7 +32,7 @@ impl Replica {
         active.draft.begin_reading();
         let name = active.name.clone();
         if active.draft.home != Home::Object {
-            return self.asks.push(Ask::Gather(active.draft.target.clone(), Wanted::Active(name)));
+            return self.asks.push(Ask::Gather(active.draft.target.clone(), Recipient::Active(name)));
         }
         let ticket = self.tasks.ticket(turn, Task::Load(name.clone()));
         turn.effects.push(Effect::Read { ticket, key: name });
@@ -114,7 +114,7 @@ impl Replica {
         };
         if as_stand_in {
             let PeerRead { from: to, op, unless } = read;
-            return self.asks.push(Ask::Gather(Target::new(entry, key), Wanted::Peer { to, op, unless }));
+            return self.asks.push(Ask::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
         }
         let storage_key = storage_key::object(keyspace, key);
         if let Some(state) = self.state(&storage_key) {

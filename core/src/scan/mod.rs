@@ -95,7 +95,7 @@ pub(crate) enum Ended {
 /// All that are under way, for askers of the type `W`.
 pub(crate) struct Scans<W> {
     /// By the round that each is in.
-    rounds: BTreeMap<OpId, Round<W>>,
+    rounds: BTreeMap<OpId, Leg<W>>,
     /// Peers' questions that wait for the disk.
     serving: usize,
     tasks: Tasks<Task>,
@@ -113,7 +113,7 @@ impl turn::Task for Task {
 }
 
 /// One question to the replicas of some slots.
-struct Round<W> {
+struct Leg<W> {
     whose: W,
     wanted: Wanted,
     /// The part of the range that these slots hold.
@@ -169,7 +169,7 @@ impl<W: Copy> Scans<W> {
             return self.ended.push((whose, nothing));
         }
         let enough_at = turn.now.after(wanted.deadline.since(turn.now) / 2);
-        let round = Round {
+        let round = Leg {
             whose,
             part: wanted.range.clone(),
             records_max: if wanted.show == Show::Counts {
@@ -192,7 +192,7 @@ impl<W: Copy> Scans<W> {
     }
 
     /// Asks the replicas of the next slots.
-    fn go_on(&mut self, turn: &mut Turn, place: &Placement, mut round: Round<W>) {
+    fn go_on(&mut self, turn: &mut Turn, place: &Placement, mut round: Leg<W>) {
         let (entry, needed) = (round.wanted.entry.clone(), round.wanted.needed);
         let (end, primaries) = ahead(place.ring, &entry, &round.wanted.range.from);
         let mut replicas: Vec<NodeId> =
@@ -223,7 +223,7 @@ impl<W: Copy> Scans<W> {
         turn: &mut Turn,
         place: &Placement,
         (op, replica): (OpId, NodeId),
-        round: &mut Round<W>,
+        round: &mut Leg<W>,
         gives_values: bool,
     ) {
         round.waiting.push(replica);
@@ -322,7 +322,7 @@ impl<W: Copy> Scans<W> {
         answer: Option<Answer>,
         in_full: bool,
     ) {
-        let waits = |round: &mut Round<W>| round.waiting.iter().position(|replica| *replica == by);
+        let waits = |round: &mut Leg<W>| round.waiting.iter().position(|replica| *replica == by);
         let Some(at) = self.rounds.get_mut(&op).and_then(waits) else { return };
         let Some(mut round) = self.rounds.remove(&op) else { return };
         round.waiting.swap_remove(at);
@@ -355,7 +355,7 @@ impl<W: Copy> Scans<W> {
     }
 
     /// Too few replicas can answer: what was found before is told first.
-    fn give_up(&mut self, round: Round<W>, reachable: u32) {
+    fn give_up(&mut self, round: Leg<W>, reachable: u32) {
         let ended = match round.found.is_empty() && round.counts.keys == 0 {
             false => Ended::Page { found: round.found, counts: round.counts, rest: Some(round.wanted.range) },
             true => Ended::Failed(Problem::NotEnoughReplicas {
@@ -368,7 +368,7 @@ impl<W: Copy> Scans<W> {
     }
 }
 
-impl<W> Round<W> {
+impl<W> Leg<W> {
     /// Takes what enough replicas hold; whether the page ends with that.
     fn takes_in(&mut self, turn: &Turn) -> bool {
         // What one of them has not looked at it may hold.

@@ -54,11 +54,11 @@ const SERVED_MAX: usize = 8;
 /// What the scrub is about, and what it has seen.
 #[derive(Default)]
 pub(crate) struct Scrub {
-    pass: Option<Pass>,
+    pass: Option<Tour>,
     pass_started: Option<Millis>,
     timer: Option<Millis>,
     /// Single records that were asked for.
-    wanted: BTreeMap<OpId, replace::Wanted>,
+    wanted: BTreeMap<OpId, replace::Fetching>,
     /// What cannot be read, as far as it is known.
     damaged: Ranges,
     refill: Option<Refill>,
@@ -122,7 +122,7 @@ enum Then {
 }
 
 /// A walk over all keys of this node.
-struct Pass {
+struct Tour {
     /// Not yet begun.
     keyspaces: VecDeque<KeyspaceId>,
     keyspace: KeyspaceId,
@@ -207,7 +207,7 @@ impl Scrub {
     pub(crate) fn view(&self) -> ScrubView {
         let Seen { passes, records, bytes, rot_found, divergences, repaired, lost, evidence_dropped } =
             self.seen;
-        let place = |pass: &Pass| (pass.keyspace, storage_key::slot_at(&pass.cursor));
+        let place = |pass: &Tour| (pass.keyspace, storage_key::slot_at(&pass.cursor));
         ScrubView {
             slot: self.pass.as_ref().map(place),
             pass_started_ms: self.pass_started.map(|at| at.0),
@@ -294,7 +294,7 @@ impl Scrub {
             return false;
         };
         let (cursor, to) = storage_key::objects(keyspace);
-        self.pass = Some(Pass { keyspaces, keyspace, cursor, to });
+        self.pass = Some(Tour { keyspaces, keyspace, cursor, to });
         true
     }
 

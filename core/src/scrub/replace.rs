@@ -32,7 +32,7 @@ pub(super) enum Reason {
 }
 
 /// A record that was asked for, or has come and waits for one's own to be read.
-pub(super) struct Wanted {
+pub(super) struct Fetching {
     peer: NodeId,
     target: Target,
     /// None: one's own does not decode.
@@ -77,7 +77,7 @@ impl Scrub {
         }
         let op = turn.op();
         let until = turn.now.after(4 * turn.config.timeout_ms);
-        let wanted = Wanted { peer, target: target.clone(), causal, reason, until, came: None };
+        let wanted = Fetching { peer, target: target.clone(), causal, reason, until, came: None };
         self.wanted.insert(op, wanted);
         let range = (target.storage_key.clone(), storage_key::after(&target.storage_key));
         fetch_range(turn, peer, op, target.entry.id, range, Vec::new());
@@ -192,7 +192,9 @@ impl Scrub {
 
     /// One's own record, which the peer's is to replace.
     pub(super) fn own_read(&mut self, op: OpId, result: Result<Option<Record>, StorageFailure>) {
-        let Some(Wanted { peer, target, causal, reason, came, .. }) = self.wanted.remove(&op) else { return };
+        let Some(Fetching { peer, target, causal, reason, came, .. }) = self.wanted.remove(&op) else {
+            return;
+        };
         if let (Some((state, record)), Ok(Some(own))) = (came, result) {
             let replacement = Box::new(Replacement { peer, target, causal, reason, own });
             self.asks.push(Ask::Sift { replacement, state, record });

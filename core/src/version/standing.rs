@@ -18,12 +18,12 @@ pub const REASON_BYTES_MAX: usize = 160;
 pub struct Standing {
     /// The policy epoch of the verdict; 0 where there is none.
     epoch: u64,
-    verdict: Verdict,
+    verdict: Ruling,
 }
 
 /// What the plugin said of a fragment.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Verdict {
+enum Ruling {
     Unvalidated,
     Valid,
     Aside(String),
@@ -42,11 +42,11 @@ pub enum Counts<'a> {
 
 impl Standing {
     /// Not judged.
-    pub const UNVALIDATED: Standing = Standing { epoch: 0, verdict: Verdict::Unvalidated };
+    pub const UNVALIDATED: Standing = Standing { epoch: 0, verdict: Ruling::Unvalidated };
 
     /// The plugin vouches for it.
     pub fn valid(epoch: u64) -> Standing {
-        Standing { epoch, verdict: Verdict::Valid }
+        Standing { epoch, verdict: Ruling::Valid }
     }
 
     /// Set aside; the reason is cut to [`REASON_BYTES_MAX`].
@@ -56,21 +56,21 @@ impl Standing {
         while kept.len() > REASON_BYTES_MAX {
             kept.pop();
         }
-        Standing { epoch, verdict: Verdict::Aside(kept) }
+        Standing { epoch, verdict: Ruling::Aside(kept) }
     }
 
     /// How it counts in a policy epoch.
     pub fn counts(&self, epoch: u64) -> Counts<'_> {
         match &self.verdict {
-            Verdict::Valid => Counts::Valid,
-            Verdict::Aside(reason) if self.epoch >= epoch => Counts::Aside(reason),
-            Verdict::Unvalidated | Verdict::Aside(_) => Counts::Unvalidated,
+            Ruling::Valid => Counts::Valid,
+            Ruling::Aside(reason) if self.epoch >= epoch => Counts::Aside(reason),
+            Ruling::Unvalidated | Ruling::Aside(_) => Counts::Unvalidated,
         }
     }
 
     /// Joined or to be joined, whatever the epoch.
     pub fn is_valid(&self) -> bool {
-        self.verdict == Verdict::Valid
+        self.verdict == Ruling::Valid
     }
 
     /// The epoch of the verdict.
@@ -81,8 +81,8 @@ impl Standing {
     /// Why it was set aside, in whatever epoch.
     pub fn reason(&self) -> Option<&str> {
         match &self.verdict {
-            Verdict::Aside(reason) => Some(reason),
-            Verdict::Unvalidated | Verdict::Valid => None,
+            Ruling::Aside(reason) => Some(reason),
+            Ruling::Unvalidated | Ruling::Valid => None,
         }
     }
 }
