@@ -255,6 +255,11 @@ impl Keyspaces {
         self.by_id.values().cloned()
     }
 
+    /// The ids from `first` on, in order.
+    pub(crate) fn ids_from(&self, first: KeyspaceId) -> impl Iterator<Item = KeyspaceId> + '_ {
+        self.by_id.range(first..).map(|(id, _)| *id)
+    }
+
     /// Names that are not removed, built-in ones first.
     fn plugins(&self) -> impl Iterator<Item = &PluginEntry> {
         self.built_in.iter().chain(self.catalog().live_plugins())

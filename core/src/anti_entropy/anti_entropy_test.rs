@@ -272,3 +272,23 @@ fn repair_keeps_to_its_budget_and_comes_to_its_end() {
     }
     assert!(took > 6_000, "{took}");
 }
+
+#[test]
+fn of_a_hundred_keyspaces_only_the_one_that_differs_gets_a_pass() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    (1..100).for_each(|number| cluster.keyspace(&format!("k{number}"), Policy::Siblings));
+    cluster.nodes[0].config.hint_bytes_max = 0;
+    cluster.isolate(2);
+    cluster.write(0, Level::Quorum, b"key", "value");
+    cluster.cut.clear();
+    cluster.live(40_000);
+    let differs = cluster.nodes[0].catalog().keyspaces["k"].id;
+    assert!(cluster.disks[2].contains_key(&storage_key::object(differs, b"key")));
+    let passed =
+        |it: &Exchange| if let Exchange::Root { keyspace, .. } = it { Some(*keyspace) } else { None };
+    let mut passed: Vec<_> = cluster.exchanges.iter().filter_map(passed).collect();
+    passed.dedup();
+    assert_eq!(passed, [differs]);
+    assert!(cluster.nodes[2].repair_views(cluster.now).iter().all(|view| view.proven_equal_ms_ago.is_some()));
+}

@@ -16,6 +16,7 @@ mod answer;
 mod compare;
 mod lost_leaves;
 mod rescans;
+mod roots;
 mod round;
 mod schedule;
 mod shared;

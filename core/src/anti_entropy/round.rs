@@ -47,8 +47,10 @@ const UNANSWERED_MAX: u32 = 4;
 /// A round with one peer.
 pub(crate) struct RepairRound {
     pub(super) peer: NodeId,
+    /// Keyspaces whose roots were not compared yet.
+    pub(super) unasked: VecDeque<KeyspaceId>,
     /// Each with the number of its next pass.
-    todo: VecDeque<(KeyspaceId, u32)>,
+    pub(super) todo: VecDeque<(KeyspaceId, u32)>,
     pub(super) pass: Option<Pass>,
     /// Questions under way, and until when.
     asked: BTreeMap<OpId, Outstanding>,
@@ -80,15 +82,16 @@ struct Outstanding {
 
 #[derive(Clone, Copy)]
 pub(super) enum About {
+    Roots,
     Root,
     Branch(u8),
     Work(OpId),
 }
 
 impl RepairRound {
-    pub(super) fn new(peer: NodeId, todo: Vec<KeyspaceId>) -> RepairRound {
-        let todo = todo.into_iter().map(|keyspace| (keyspace, 0)).collect();
-        RepairRound { peer, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
+    pub(super) fn new(peer: NodeId, keyspaces: Vec<KeyspaceId>) -> RepairRound {
+        let (unasked, todo) = (keyspaces.into(), VecDeque::new());
+        RepairRound { peer, unasked, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
     }
 
     /// The work of a slot, by its id.
@@ -183,6 +186,13 @@ impl AntiEntropy {
         loop {
             let Some(round) = self.round.as_mut() else { return };
             let Some(pass) = round.pass.as_mut() else {
+                if !round.asked.is_empty() {
+                    return;
+                }
+                if !round.unasked.is_empty() {
+                    self.ask_roots(turn, place);
+                    continue;
+                }
                 match round.todo.pop_front() {
                     Some((keyspace, number)) => self.begin_comparison(turn, place, keyspace, number),
                     None => return self.end_round(turn, place),
@@ -264,6 +274,7 @@ impl AntiEntropy {
         let Some(round) = self.round.as_mut().filter(|round| round.peer == from) else { return };
         let Some(question) = round.asked.remove(&answer.op()) else { return };
         match (question.about, answer) {
+            (About::Roots, Exchange::Equal { keyspaces, .. }) => self.roots_answered(turn, &keyspaces),
             (About::Root, Exchange::Same { .. }) => self.root_answered(turn, from),
             (About::Root, Exchange::Branches { sums, .. }) => self.branches_answered(turn, sums),
             (About::Branch(branch), Exchange::Leaves { sums, .. }) => {
@@ -289,7 +300,7 @@ impl AntiEntropy {
         round.unanswered += 1;
         let Some(pass) = round.pass.as_mut() else { return };
         match about {
-            About::Root => {}
+            About::Roots | About::Root => {}
             About::Branch(branch) => {
                 pass.under_way.remove(&branch);
             }

@@ -87,8 +87,9 @@ impl Fence {
         let walk = &self.walk;
         let Some((at, to)) = walk.ranges.last().filter(|_| !walk.is_reading) else { return };
         let within = |(first, end): Range| (first.max(at.clone()), end.min(to.clone()));
-        let keyspaces = sight.place.keyspaces.all().map(|entry| within(storage_key::objects(entry.id)));
-        let Some((from, to)) = keyspaces.filter(|(from, to)| from < to).min() else {
+        let keyspaces = sight.place.keyspaces.ids_from(storage_key::keyspace_of(at));
+        let mut keyspaces = keyspaces.map(|id| within(storage_key::objects(id)));
+        let Some((from, to)) = keyspaces.find(|(from, to)| from < to) else {
             self.walk.ranges.pop();
             return self.walk_ended(sight);
         };

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   asker                                         answerer (keeps nothing between two messages)
+//!     Roots of many keyspaces ─▶                ◀─ Equal: these need no comparison
 //!     Root: the sum of all slots that both hold ─▶
 //!                                               ◀─ Same, or Branches: 256 sums
 //!     AskLeaves of a branch ─▶                  ◀─ Leaves: 256 sums
@@ -25,12 +26,28 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// Keys in one message.
 pub(crate) const KEYS_MAX: usize = if cfg!(test) { 16 } else { 1024 };
+/// Keyspaces in one message: each root may be a sum over thousands of leaves.
+pub(crate) const ROOTS_MAX: usize = 32;
 /// Bytes of heads or states in one message, but for a single one that is larger.
 pub(crate) const BYTES_MAX: usize = 256 << 10;
 
 /// One message of an exchange.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
+    /// Of which of these keyspaces do we hold the same?
+    Roots {
+        /// To match the answer.
+        op: OpId,
+        /// Each with its sum over all slots that both hold.
+        sums: Vec<(KeyspaceId, Sum)>,
+    },
+    /// Of these.
+    Equal {
+        /// Of the question.
+        op: OpId,
+        /// Some of the question's.
+        keyspaces: Vec<KeyspaceId>,
+    },
     /// Do we hold the same?
     Root {
         /// To match the answer.
@@ -186,6 +203,8 @@ impl Exchange {
     pub fn op(&self) -> OpId {
         match self {
             Exchange::Root { op, .. }
+            | Exchange::Roots { op, .. }
+            | Exchange::Equal { op, .. }
             | Exchange::Same { op }
             | Exchange::Branches { op, .. }
             | Exchange::AskLeaves { op, .. }
@@ -216,6 +235,8 @@ impl Exchange {
             states.iter().map(|(key, record)| key.len() + record.head.len() + record.body.len() + 8).sum()
         };
         32 + match self {
+            Exchange::Roots { sums, .. } => 21 * sums.len(),
+            Exchange::Equal { keyspaces, .. } => 5 * keyspaces.len(),
             Exchange::Branches { .. } | Exchange::Leaves { .. } => 32 + 256 * 8,
             Exchange::Keys { from, to, keys, unread, .. } => {
                 let unread = unread.iter().map(|(from, to)| from.len() + to.len() + 4).sum::<usize>();
@@ -305,6 +326,19 @@ impl Exchange {
                 b.varint(u64::from(*stored));
             }
             Exchange::Unable { op } => start(12, op),
+            Exchange::Roots { op, sums } => {
+                start(13, op);
+                b.varint(sums.len() as u64);
+                for (keyspace, sum) in sums {
+                    b.varint(u64::from(keyspace.0));
+                    b.put_u128(sum.0);
+                }
+            }
+            Exchange::Equal { op, keyspaces } => {
+                start(14, op);
+                b.varint(keyspaces.len() as u64);
+                keyspaces.iter().for_each(|keyspace| b.varint(u64::from(keyspace.0)));
+            }
         }
     }
 
@@ -319,6 +353,9 @@ impl Exchange {
             _ => Err(Malformed("keys")),
         };
         let number = |r: &mut Reader| u32::try_from(r.varint("number")?).map_err(|_| Malformed("number"));
+        let roots = |r: &mut Reader| {
+            Some(r.count(1, "roots")?).filter(|it| *it <= ROOTS_MAX).ok_or(Malformed("roots"))
+        };
         Ok(match kind {
             1 => Exchange::Root {
                 op,
@@ -368,6 +405,15 @@ impl Exchange {
             10 => Exchange::Take { op, keyspace: keyspace(r)?, states: read_states(r)? },
             11 => Exchange::Taken { op, stored: number(r)? },
             12 => Exchange::Unable { op },
+            13 => {
+                let sums =
+                    (0..roots(r)?).map(|_| Ok((keyspace(r)?, Sum(u128::from_be_bytes(r.array("sum")?)))));
+                Exchange::Roots { op, sums: sums.collect::<Result<_, Malformed>>()? }
+            }
+            14 => Exchange::Equal {
+                op,
+                keyspaces: (0..roots(r)?).map(|_| keyspace(r)).collect::<Result<_, _>>()?,
+            },
             _ => return Err(Malformed("exchange kind")),
         })
     }
@@ -403,6 +449,8 @@ mod tests {
         sums.set(200, Some(Sum(u128::MAX - 5)));
         let digest = Digest([9; 16]);
         let all = [
+            Exchange::Roots { op, sums: vec![(keyspace, Sum(7)); ROOTS_MAX] },
+            Exchange::Equal { op, keyspaces: vec![keyspace; 2] },
             Exchange::Root { op, keyspace, sum: Sum(1 << 100), stale: true },
             Exchange::Same { op },
             Exchange::Branches { op, sums: sums.clone() },
