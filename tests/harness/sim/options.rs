@@ -155,11 +155,14 @@ pub enum Profile {
     Repeats,
     /// Machines crash again and again, with keys of lattices.
     Crashes,
+    /// Operators change much for many seconds, while faults outlast their patience and disks are lost or put back.
+    Operators,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 4] = [Profile::Windows, Profile::Pipelines, Profile::Repeats, Profile::Crashes];
+    pub const ALL: [Profile; 5] =
+        [Profile::Windows, Profile::Pipelines, Profile::Repeats, Profile::Crashes, Profile::Operators];
 
     /// The sort that prints as `name`, in lower case.
     pub fn of_name(name: &str) -> anyhow::Result<Profile> {
@@ -176,6 +179,18 @@ impl Profile {
             Profile::Pipelines => options.pipeline_permille = dice.between(100, 700),
             Profile::Repeats => options.repeat_permille = dice.between(50, 400),
             Profile::Crashes => options.becomes_crashes(dice),
+            Profile::Operators => {
+                (options.keyspaces, options.clients, options.think_us_max) = (1, 2, 400_000);
+                (options.list_period_us, options.gossip_period_ms) = (0, 250);
+                options.operator_period_us = dice.between(50_000, 500_000);
+                (options.fault_period_us, options.fault_us_max) =
+                    (dice.between(100_000, 800_000), dice.between(500_000, 12_000_000));
+                options.faults |= FaultKind::Partition.bit() | FaultKind::PowerLoss.bit();
+                // No promise outlives the only disk of a key.
+                if options.replicas > 1 {
+                    options.faults |= FaultKind::DiskLoss.bit();
+                }
+            }
         }
         options
     }

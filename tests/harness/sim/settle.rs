@@ -78,7 +78,8 @@ impl World {
                 }
             }
         }
-        self.run_for(LULL_US)?;
+        // The end of a long fault is still to come: it sets a clock right, or brings links up once more.
+        self.run_for(LULL_US.max(self.options.fault_us_max + 2 * LOOK_US))?;
         // What has rotted is read by nobody before it is repaired, and a replaced disk does not vote before it is refilled (R17).
         let is_repaired = |machine: &Machine| {
             let is_rotten = machine.rot.as_ref().is_some_and(Rot::is_noticed);
