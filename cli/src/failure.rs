@@ -137,6 +137,9 @@ fn exit_of(error: &Error) -> Exit {
 fn facts(error: &Error) -> Value {
     match error {
         Error::Unavailable { node, sent, .. } => json!({ "node": node, "sent": sent }),
+        Error::Stale { missing } => {
+            json!({ "missing": missing.iter().map(ToString::to_string).collect::<Vec<_>>() })
+        }
         Error::UncertainChange { change } => json!({ "change": change }),
         Error::NotEnoughReplicas { needed, reachable } | Error::NoMajority { needed, reachable } => {
             json!({ "needed": needed, "reachable": reachable })

@@ -80,7 +80,10 @@ pub enum Error {
         context: Context,
     },
     /// No replica within reach holds all that the context of an operation or query covers. Nothing was done.
-    Stale,
+    Stale {
+        /// Of each run of writes that is missing the last one, 16 at most.
+        missing: Vec<Dot>,
+    },
     /// A key, value, or reply beyond its limit.
     TooLarge {
         /// `key`, `value`, `reply`, …
@@ -245,7 +248,7 @@ impl Error {
             Error::SiblingLimit { .. } => "sibling_limit",
             Error::OperandLimit { .. } => "operand_limit",
             Error::Changed { .. } => "changed",
-            Error::Stale => "stale",
+            Error::Stale { .. } => "stale",
             Error::TooLarge { .. } => "too_large",
             Error::InvalidValue { .. } => "invalid_value",
             Error::ContextRequired => "context_required",
@@ -305,7 +308,7 @@ impl Error {
                 "the key has changed, or has a value, against the condition of the write; nothing was done"
                     .into()
             }
-            Error::Stale => {
+            Error::Stale { .. } => {
                 "no replica within reach holds all that the context covers; nothing was done".into()
             }
             Error::TooLarge { what, size_bytes, limit_bytes } => {
@@ -391,7 +394,7 @@ impl Error {
                 "try again once the plugin has joined them, or get the siblings, see why it has not, and delete them"
             }
             Error::Changed { .. } => "get the key again, and decide anew",
-            Error::Stale => "try again, or get the key again and use the context of that reply",
+            Error::Stale { .. } => "try again, or get the key again and use the context of that reply",
             Error::TooLarge { what, .. } => match what.as_str() {
                 "key" => "choose a shorter key",
                 "context" => "get the key again and write with the context of that reply",
@@ -504,7 +507,7 @@ impl Error {
                 context: Context::from_bytes(d.context),
             },
             Detail::Changed(d) => Error::Changed { context: Context::from_bytes(d.context) },
-            Detail::Stale(_) => Error::Stale,
+            Detail::Stale(d) => Error::Stale { missing: d.missing.into_iter().map(dot).collect() },
             Detail::DiskFull(d) => Error::DiskFull { node: d.node },
             Detail::NotServing(d) => Error::NotServing { node: d.node },
             Detail::TooLarge(d) => {

@@ -98,7 +98,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             "the key has changed, or has a value, against the condition of the write; nothing was done",
         ),
         (
-            problem(Code::Unavailable, Detail::Stale(v1::Stale {})),
+            problem(Code::Unavailable, Detail::Stale(v1::Stale::default())),
             "stale",
             "no replica within reach holds all that the context covers; nothing was done",
         ),

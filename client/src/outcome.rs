@@ -56,7 +56,7 @@ impl Uncertain {
         }
         match pending.keyspace.get_after(pending.key()?, &self.context).await {
             Ok(_) => Ok(true),
-            Err(Error::Stale) => Ok(false),
+            Err(Error::Stale { .. }) => Ok(false),
             Err(error) => Err(error),
         }
     }

@@ -70,7 +70,7 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
         // Nor is a clock set right; those of most nodes are.
         Error::ClockSkew { .. } if first_round => (other, Duration::ZERO),
         // Another one may reach a replica that holds as much.
-        Error::Stale if first_round => (other, Duration::ZERO),
+        Error::Stale { .. } if first_round => (other, Duration::ZERO),
         // One that is stopped while the others work.
         Error::NotServing { .. } if first_round => (other, Duration::ZERO),
         Error::Unavailable { .. }

@@ -47,6 +47,6 @@ pub(crate) struct Looked {
     pub(crate) viewed_at: Millis,
     /// Whether enough replicas answered.
     pub(crate) quorum: Result<(), Problem>,
-    /// The state covers all that the read had to find.
-    pub(crate) is_caught_up: bool,
+    /// Whether the state covers all that the read had to find.
+    pub(crate) caught_up: Result<(), Problem>,
 }

@@ -546,7 +546,10 @@ pub enum Problem {
     #[error(
         "no replica within reach holds all that the context covers; nothing was done; try again, or read the key anew"
     )]
-    Stale,
+    Stale {
+        /// Of each run of writes that is missing the last one, 16 at most.
+        missing: Vec<Dot>,
+    },
     /// Longer or larger than allowed.
     #[error("{what} has {size_bytes} bytes, the limit is {limit_bytes}")]
     TooLarge {

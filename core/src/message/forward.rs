@@ -548,7 +548,11 @@ fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.varint(*size_bytes_max);
             b.bytes(context);
         }
-        Problem::Stale => b.put_u8(21),
+        Problem::Stale { missing } => {
+            b.put_u8(21);
+            b.varint(missing.len() as u64);
+            missing.iter().for_each(|dot| put_dot(b, *dot));
+        }
         Problem::Changed { context } => {
             b.put_u8(25);
             b.bytes(context);
@@ -644,7 +648,7 @@ fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
             size_bytes_max: r.varint("limit")?,
             context: r.bytes("context")?,
         },
-        21 => Problem::Stale,
+        21 => Problem::Stale { missing: read_dots(r)? },
         25 => Problem::Changed { context: r.bytes("context")? },
         22 => Problem::DiskFull { node: r.string("node")? },
         23 => Problem::NotServing { node: r.string("node")? },

@@ -79,7 +79,7 @@ fn a_write_that_reaches_too_few_is_uncertain_and_its_retry_has_no_second_effect(
     };
     // Whoever wants to know what became of it looks for what the answer covered.
     let look = || Operation::Get { want: Want::Resolved, at_least: vec![context.clone()] };
-    assert_eq!(cluster.ask(1, Level::Quorum, look()), Outcome::Failed(Problem::Stale));
+    assert_eq!(cluster.ask(1, Level::Quorum, look()), Outcome::Failed(Problem::Stale { missing: vec![dot] }));
     cluster.cut.clear();
     assert!(matches!(cluster.ask(1, Level::One, look()), Outcome::Got(_)));
     match cluster.put_as(0, Level::Quorum, "v", Basis::Blind, id) {

@@ -20,12 +20,12 @@ mod waiters;
 
 use crate::admitted::{Admitted, Goal, Looked};
 use crate::event::Record;
-use crate::id::{Millis, NodeId, OpId};
+use crate::id::{Dot, Millis, NodeId, OpId};
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
 use crate::quorum::Tally;
 use crate::quorum::read::ReadQuorum;
-use crate::request::Outcome;
+use crate::request::{Outcome, Problem};
 use crate::ring::PlanVersion;
 use crate::sight::Sight;
 use crate::target::Target;
@@ -37,6 +37,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use view_cache::{CallId, ViewCache};
 use waiters::{Route, Waiter};
+
+/// Writes that a `Stale` names: gRPC carries an error in headers, which are small.
+const MISSING_NAMED_MAX: usize = 16;
 
 /// What reads want of other rooms.
 pub(crate) enum Ask {
@@ -122,14 +125,22 @@ impl Read {
         self.at_least.is_within(&self.merged)
     }
 
+    /// Names what the read had to find and has not.
+    fn stale(&self) -> Problem {
+        let missing = self.at_least.seen.minus(&self.merged.seen());
+        let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
+        Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
+    }
+
     /// What the read found, without what had expired by then.
     fn live(&self) -> Cow<'_, KeyState> {
         self.merged.live_at(self.viewed_at)
     }
 
     fn into_looked(self) -> Looked {
-        let (quorum, is_caught_up) = (self.quorum.result(), self.is_caught_up());
-        Looked { target: self.target, state: self.merged, viewed_at: self.viewed_at, quorum, is_caught_up }
+        let quorum = self.quorum.result();
+        let caught_up = if self.is_caught_up() { Ok(()) } else { Err(self.stale()) };
+        Looked { target: self.target, state: self.merged, viewed_at: self.viewed_at, quorum, caught_up }
     }
 }
 

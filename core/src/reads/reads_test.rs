@@ -163,7 +163,8 @@ fn where_nobody_within_reach_holds_what_a_session_has_seen_it_is_told_so() {
         let (mut cluster, context) = with_one_that_lags(policy.clone());
         cluster.crash(0, true);
         cluster.crash(1, true);
-        assert_eq!(read_after(&mut cluster, &context), Outcome::Failed(Problem::Stale), "{policy:?}");
+        let stale = Problem::Stale { missing: vec![cluster.nodes[0].last_dot()] };
+        assert_eq!(read_after(&mut cluster, &context), Outcome::Failed(stale), "{policy:?}");
         assert_eq!(values(&cluster.get(2, Level::One)), ["old"]);
     }
 }

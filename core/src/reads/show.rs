@@ -33,7 +33,10 @@ impl Reads {
                 let Some(read) = self.finish(turn, op) else { return };
                 return self.asks.push(Ask::Looked(write, read.into_looked()));
             }
-            _ if !read.is_caught_up() => return self.fail(turn, op, Problem::Stale),
+            _ if !read.is_caught_up() => {
+                let stale = read.stale();
+                return self.fail(turn, op, stale);
+            }
             Goal::Outcome(write) => {
                 let Some(read) = self.finish(turn, op) else { return };
                 let effect = super::effect::of(write, &read.merged, read.viewed_at);

@@ -118,7 +118,7 @@ impl Reads {
             return self.view_done(turn, sight, shown, answer);
         }
         read.note_silence(turn.now, &mut self.paces, op);
-        let problem = read.quorum.result().err().unwrap_or(Problem::Stale);
+        let problem = read.quorum.result().err().unwrap_or_else(|| read.stale());
         match is_over {
             true => self.fail(turn, op, problem),
             false => self.answer(&late, Outcome::Failed(problem)),

@@ -342,9 +342,9 @@ fn an_operation_with_a_context_is_applied_to_a_state_that_covers_it_or_not_at_al
     let reply = cluster.wrote(0, Level::Keyspace, "a", Basis::Unsaid);
     // The lagging one reaches nobody: nothing is done.
     let stale = apply(&mut cluster, 2, "x", Some(reply.context.clone()));
-    assert_eq!(stale, Outcome::Failed(Problem::Stale));
+    assert!(matches!(&stale, Outcome::Failed(Problem::Stale { missing }) if missing.len() == 1), "{stale:?}");
     let stale = query(&mut cluster, 2, Level::One, Some(reply.context.clone()));
-    assert_eq!(stale, Outcome::Failed(Problem::Stale));
+    assert!(matches!(&stale, Outcome::Failed(Problem::Stale { missing }) if missing.len() == 1), "{stale:?}");
     cluster.cut.clear();
     match query(&mut cluster, 2, Level::One, Some(reply.context.clone())) {
         Outcome::Queried(QueryReply { result, .. }) => assert_eq!(result, "a"),

@@ -38,8 +38,7 @@ impl Writes {
         debug_assert!(!write.has_dot(), "a write looks before it has a dot");
         let may_go_on = write.judge_condition(sight, &looked).and_then(|()| match &looked.state {
             KeyState::Lww(register) => write.rise_above(sight.membership.wall_time(turn.now), register),
-            _ if looked.is_caught_up => Ok(()),
-            _ => Err(Problem::Stale),
+            _ => looked.caught_up.clone(),
         });
         if let Err(problem) = may_go_on {
             return self.refuse(turn, sight, op, problem);

@@ -118,7 +118,7 @@ impl Write {
             }
             Some(Origin::Client { .. } | Origin::Peer { .. } | Origin::Scan { .. }) | None => true,
         };
-        if is_entitled { Ok(()) } else { Err(Problem::Stale) }
+        if is_entitled { Ok(()) } else { Err(Problem::Stale { missing: Vec::new() }) }
     }
 
     /// The write is in the draft's state, and goes to the replicas with that state.

@@ -55,7 +55,7 @@ impl Writes {
             Change::Seal { actors, did } => {
                 // What all replicas had agreed on may not be there any more.
                 if shown.is_none() || fragments.len() != 1 || known.minus(&known.without(actors)) != *did {
-                    return Err(Problem::Stale);
+                    return Err(Problem::Stale { missing: Vec::new() });
                 }
             }
             Change::Put { .. } | Change::Delete { .. } | Change::Again(_) => return Ok(Attempt::Over),
@@ -128,7 +128,7 @@ impl Writes {
         let is_gone = |base: &DotSet| !fragments.iter().any(|fragment| base.within(&fragment.claim));
         if fragments.epoch != applying.resets || applying.base.as_ref().is_some_and(is_gone) {
             if let Change::Seal { .. } = write.change {
-                return Err(Problem::Stale);
+                return Err(Problem::Stale { missing: Vec::new() });
             }
             fill(draft, &applying.issued);
             return Ok(Applied::NeedsPlugin);

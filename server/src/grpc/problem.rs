@@ -70,7 +70,10 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         Problem::Changed { context } => {
             (Code::Aborted, Some(Detail::Changed(v1::Changed { context: context.clone() })))
         }
-        Problem::Stale => (Code::Unavailable, Some(Detail::Stale(v1::Stale {}))),
+        Problem::Stale { missing } => {
+            let missing = missing.iter().copied().map(convert::dot).collect();
+            (Code::Unavailable, Some(Detail::Stale(v1::Stale { missing })))
+        }
         Problem::TooLarge { what, size_bytes, limit_bytes } => (
             // A reply is too large for this call, not the request wrong.
             if *what == "reply" { Code::OutOfRange } else { Code::InvalidArgument },

@@ -159,7 +159,7 @@ fn class(problem: &Problem) -> usize {
         // This node may not, and others may.
         Problem::DiskFull { .. }
         | Problem::ClockSkew { .. }
-        | Problem::Stale
+        | Problem::Stale { .. }
         | Problem::NotServing { .. } => 3,
         Problem::NotEnoughReplicas { .. } => 4,
         Problem::Uncertain { .. } => 5,

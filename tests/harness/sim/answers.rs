@@ -401,7 +401,7 @@ fn outcome_name(outcome: &Outcome) -> &'static str {
             Problem::Uncertain { .. } => "failed: uncertain",
             Problem::SiblingLimit { .. } => "failed: sibling limit",
             Problem::Changed { .. } => "failed: changed",
-            Problem::Stale => "failed: stale",
+            Problem::Stale { .. } => "failed: stale",
             Problem::InvalidValue { .. } => "failed: invalid value",
             Problem::ContextRequired => "failed: context required",
             Problem::UnknownKeyspace { .. } => "failed: unknown keyspace",
