@@ -87,3 +87,14 @@ fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_b
         "{outcome:?}"
     );
 }
+
+#[test]
+fn a_new_disk_whose_keys_have_no_other_replica_waits_for_nobody() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("k", Settings::of_members(Policy::Siblings, 1));
+    cluster.disks[0].clear();
+    cluster.boot(0);
+    assert!(cluster.nodes[0].is_refilling());
+    cluster.live(15_000);
+    assert!(!cluster.nodes[0].is_refilling());
+}

@@ -108,15 +108,20 @@ impl AntiEntropy {
 
     /// A round is over: the next one begins with its period, or soon while this disk is being refilled.
     pub(super) fn after_round(&mut self, turn: &mut Turn, place: &Placement) {
-        let mut is_refilling = place.members.is_refilling;
-        if is_refilling && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer)) {
-            is_refilling = false;
-            self.asks.push(Ask::Refilled);
-        }
-        if is_refilling || self.is_wanted_equal(turn, place) {
+        if !self.end_refill(place) || self.is_wanted_equal(turn, place) {
             let at = turn.now.after(REFILL_PAUSE_MS);
             self.begin_round_at(turn.timers(), at);
         }
+    }
+
+    /// Ends a refill that has nothing left to prove. False: this disk is still being refilled.
+    fn end_refill(&mut self, place: &Placement) -> bool {
+        if !place.members.is_refilling {
+            return true;
+        }
+        let is_proven = self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
+        self.asks.extend(is_proven.then_some(Ask::Refilled));
+        is_proven
     }
 
     /// An operator wants to know that all copies are equal.
@@ -185,7 +190,13 @@ impl AntiEntropy {
         let asked = &self.asked;
         let reachable = keyspaces.into_iter().filter(|(peer, _)| place.is_reachable(*peer));
         let longest_ago = reachable.min_by_key(|(peer, _)| asked.get(peer).copied());
-        let Some((peer, keyspaces)) = longest_ago else { return };
+        let Some((peer, keyspaces)) = longest_ago else {
+            // A disk that shares no key with anybody has nobody to wait for. One that knows no keyspace yet cannot say.
+            if place.keyspaces.all().next().is_some() {
+                self.end_refill(place);
+            }
+            return;
+        };
         self.asked.insert(peer, turn.now);
         self.round = Some(RepairRound::new(peer, keyspaces));
         self.check_round(turn, place);
