@@ -60,6 +60,20 @@ impl Reader {
         Err(Malformed(what))
     }
 
+    /// A varint that must fit into 32 bits.
+    pub(crate) fn varint_u32(&mut self, what: &'static str) -> Result<u32, Malformed> {
+        u32::try_from(self.varint(what)?).map_err(|_| Malformed(what))
+    }
+
+    /// One byte that must be 0 or 1.
+    pub(crate) fn flag(&mut self, what: &'static str) -> Result<bool, Malformed> {
+        match self.u8(what)? {
+            0 => Ok(false),
+            1 => Ok(true),
+            _ => Err(Malformed(what)),
+        }
+    }
+
     /// A count of things of which each takes at least `bytes_each`: bounded by what is left.
     pub fn count(&mut self, bytes_each: usize, what: &'static str) -> Result<usize, Malformed> {
         let count = self.varint(what)?;

@@ -65,7 +65,6 @@ struct Proposal {
 
 struct Bid {
     proposer: Proposer,
-    electorate: Electorate,
     terms: Terms,
 }
 
@@ -186,18 +185,18 @@ impl Keyspaces {
         first.attempts += 1;
         *highest = self.ledger.promised().max(*highest) + first.attempts;
         let ballot = Ballot { number: *highest, session: membership.session() };
-        let proposer = Proposer::new(ballot, Arc::new(decree), electorate.clone(), turn.config.planted());
+        let proposer = Proposer::new(ballot, Arc::new(decree), electorate, turn.config.planted());
         let proposer = proposer.after(first.offered.clone());
-        *attempt = Some(Bid { proposer, electorate, terms });
+        *attempt = Some(Bid { proposer, terms });
         self.ask_members(turn, membership);
         Ok(())
     }
 
     /// Asks those that have not agreed yet. This node asks itself though it may be no voter: so it ends after a crash what it began.
     fn ask_members(&mut self, turn: &mut Turn, membership: &mut Membership) {
-        let Some(Bid { proposer, electorate, terms }) = &self.proposals.attempt else { return };
+        let Some(Bid { proposer, terms }) = &self.proposals.attempt else { return };
         let (question, terms, own) = (proposer.question().clone(), *terms, turn.config.node);
-        for to in electorate.members(self.layout()) {
+        for to in proposer.electorate().members(self.layout()) {
             if membership.is_linked(to) && !proposer.has_agreed(to) {
                 turn.send(to, Message::Agreement(Agreement::Ask(question.clone(), terms)));
             }
@@ -271,7 +270,7 @@ impl Keyspaces {
     }
 
     fn why_not_chosen(&self, membership: &Membership) -> AdminProblem {
-        let Some(Bid { proposer, electorate, .. }) = &self.proposals.attempt else {
+        let Some(Bid { proposer, .. }) = &self.proposals.attempt else {
             return match self.proposals.is_stuck(membership) {
                 true => self.no_majority(0),
                 false => AdminProblem::Refused(
@@ -279,6 +278,7 @@ impl Keyspaces {
                 ),
             };
         };
+        let electorate = proposer.electorate();
         let silent = electorate.members(self.layout()).into_iter().filter(|node| !proposer.has_agreed(*node));
         match self.names(silent) {
             silent if silent.is_empty() || *electorate == Electorate::Majority => {

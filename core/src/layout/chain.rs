@@ -162,6 +162,11 @@ impl Proposer {
         &self.question
     }
 
+    /// Whose votes this attempt needs.
+    pub(crate) fn electorate(&self) -> &Electorate {
+        &self.electorate
+    }
+
     /// Whether a member has agreed to the present question.
     pub fn has_agreed(&self, node: NodeId) -> bool {
         self.ayes.contains_key(&node)

@@ -21,14 +21,6 @@ fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
 }
 
-fn read_u32(r: &mut Reader, what: &'static str) -> Result<u32, Malformed> {
-    u32::try_from(r.varint(what)?).map_err(|_| Malformed(what))
-}
-
-fn read_flag(r: &mut Reader, what: &'static str) -> Result<bool, Malformed> {
-    Some(r.u8(what)?).filter(|flag| *flag <= 1).map(|flag| flag == 1).ok_or(Malformed(what))
-}
-
 fn put_option<T>(b: &mut BytesMut, value: Option<T>, put: impl FnOnce(T, &mut BytesMut)) {
     b.put_u8(u8::from(value.is_some()));
     if let Some(value) = value {
@@ -40,7 +32,7 @@ fn read_option<T>(
     r: &mut Reader,
     read: impl FnOnce(&mut Reader) -> Result<T, Malformed>,
 ) -> Result<Option<T>, Malformed> {
-    read_flag(r, "presence")?.then(|| read(r)).transpose()
+    r.flag("presence")?.then(|| read(r)).transpose()
 }
 
 impl Head {
@@ -83,9 +75,9 @@ impl Layout {
         let (mut disks, mut lost) = (BTreeMap::new(), BTreeMap::new());
         for _ in 0..r.count(22, "members")? {
             let (name, id, zone) = (r.string("member")?, NodeId(r.u64("member")?), r.string("zone")?);
-            let (weight, vnodes) = (f64::from_bits(r.u64("weight")?), read_u32(r, "vnodes")?);
+            let (weight, vnodes) = (f64::from_bits(r.u64("weight")?), r.varint_u32("vnodes")?);
             members.push(Member { name, ring: RingNode { id, zone, weight, vnodes } });
-            voters.extend(read_flag(r, "voter")?.then_some(id));
+            voters.extend(r.flag("voter")?.then_some(id));
             for disks in [&mut disks, &mut lost] {
                 disks.extend(read_option(r, |r| r.u64("disk"))?.map(|disk| (id, DiskId(disk))));
             }
@@ -142,7 +134,7 @@ impl Decree {
             by: NodeId(r.u64("proposer")?),
             at: Millis(r.varint("time")?),
             nonce: r.u64("nonce")?,
-            recovers: read_flag(r, "recovery")?,
+            recovers: r.flag("recovery")?,
             layout: read_option(r, Layout::read)?,
             entries: Catalog::read(r)?,
         }))
@@ -217,9 +209,9 @@ impl Terms {
 
     pub(crate) fn read(r: &mut Reader) -> Result<Terms, Malformed> {
         Ok(Terms {
-            protocol: read_option(r, |r| read_u32(r, "protocol"))?.map(Protocol),
+            protocol: read_option(r, |r| r.varint_u32("protocol"))?.map(Protocol),
             away: read_option(r, |r| r.u64("member"))?.map(NodeId),
-            recovers: read_flag(r, "recovery")?,
+            recovers: r.flag("recovery")?,
         })
     }
 }

@@ -133,14 +133,14 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         6 => Operation::Scan(Scan {
             sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
             backwards: r.u8("direction")? != 0,
-            limit: read_u32(r, "limit")?,
+            limit: r.varint_u32("limit")?,
             show: match r.varint("show")? {
                 0 => Show::Keys,
                 1 => Show::Counts,
                 bytes => Show::Values { bytes_max: u32::try_from(bytes - 2).map_err(|_| Malformed("show"))? },
             },
             page: read_optional(r)?,
-            segment: Segment { index: read_u32(r, "segment")?, count: read_u32(r, "segments")? },
+            segment: Segment { index: r.varint_u32("segment")?, count: r.varint_u32("segments")? },
         }),
         9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
         10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
@@ -240,7 +240,7 @@ const NAMED_MAX: usize = 7;
 fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
     let count = r.count(8, "acks")?;
     let replicas: Vec<NodeId> = (0..count).map(|_| r.u64("ack").map(NodeId)).collect::<Result<_, _>>()?;
-    let needed = read_u32(r, "needed")?;
+    let needed = r.varint_u32("needed")?;
     let stand_ins = r.u8("stand-ins")?;
     // Of the earlier release nobody knows which they are: the last to answer, say.
     let stands_in = |place: usize| match stand_ins & STAND_INS_NAMED {
@@ -341,7 +341,7 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             dot: read_dot(r)?,
             context: r.bytes("context")?,
             acks: read_acks(r)?,
-            siblings: read_u32(r, "siblings")?,
+            siblings: r.varint_u32("siblings")?,
             unvalidated: read_text(r)?,
             // The node that has forwarded the write says so itself.
             durability: Durability::None,
@@ -474,10 +474,6 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
         },
         _ => return Err(Malformed("resolution")),
     })
-}
-
-fn read_u32(r: &mut Reader, what: &'static str) -> Result<u32, Malformed> {
-    u32::try_from(r.varint(what)?).map_err(|_| Malformed(what))
 }
 
 /// Names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they cross a
@@ -624,9 +620,9 @@ fn put_problem(b: &mut BytesMut, problem: &Problem) {
 fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
     Ok(match r.u8("problem")? {
         1 => Problem::NotEnoughReplicas {
-            needed: read_u32(r, "needed")?,
-            reachable: read_u32(r, "reachable")?,
-            refilling: read_u32(r, "refilling")?,
+            needed: r.varint_u32("needed")?,
+            reachable: r.varint_u32("reachable")?,
+            refilling: r.varint_u32("refilling")?,
         },
         kind @ (2 | 26) => {
             let dot = if r.u8("dot")? == 0 { None } else { Some(read_dot(r)?) };
@@ -635,15 +631,15 @@ fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
             Problem::Uncertain { dot, context, acks }
         }
         3 => Problem::SiblingLimit {
-            siblings: read_u32(r, "siblings")?,
-            limit: read_u32(r, "limit")?,
+            siblings: r.varint_u32("siblings")?,
+            limit: r.varint_u32("limit")?,
             size_bytes: r.varint("size")?,
             limit_bytes: r.varint("limit")?,
             context: r.bytes("context")?,
         },
         20 => Problem::OperandLimit {
-            operands: read_u32(r, "operands")?,
-            operands_max: read_u32(r, "limit")?,
+            operands: r.varint_u32("operands")?,
+            operands_max: r.varint_u32("limit")?,
             size_bytes: r.varint("size")?,
             size_bytes_max: r.varint("limit")?,
             context: r.bytes("context")?,
@@ -668,13 +664,13 @@ fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         6 => Problem::ContextRequired,
         7 => Problem::InvalidContext { forged: r.u8("forged")? != 0 },
         8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
-        9 => Problem::Overloaded { retry_after_ms: read_u32(r, "retry")? },
+        9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },
         10 => Problem::InvalidArgument { field: read_name(r)?, reason: r.string("reason")? },
         11 => Problem::Unresolved { reason: r.string("reason")? },
         12 => Problem::ClockSkew { node: r.string("node")?, ahead_ms: r.u64("ahead")?.cast_signed() },
         13 => Problem::Storage { reason: r.string("reason")? },
         14 => {
-            Problem::KeyTooHot { limit_per_s: read_u32(r, "limit")?, retry_after_ms: read_u32(r, "retry")? }
+            Problem::KeyTooHot { limit_per_s: r.varint_u32("limit")?, retry_after_ms: r.varint_u32("retry")? }
         }
         15 => Problem::Late,
         16 => Problem::RequestIdReused,

@@ -134,7 +134,7 @@ impl Gossip {
     pub(crate) fn read(r: &mut Reader) -> Result<Gossip, Malformed> {
         Ok(match r.u8("gossip kind")? {
             1 => Gossip::Digest {
-                joining: read_flag(r)?,
+                joining: r.flag("flag")?,
                 running_ms: r.varint("running")?,
                 stamped_ms: r.varint("stamped")?,
                 catalog: CatalogDigest(r.array("catalog digest")?),
@@ -144,7 +144,7 @@ impl Gossip {
                 let (running_ms, stamped_ms) = (r.varint("running")?, r.varint("stamped")?);
                 let (wall, asked) = (Millis(r.varint("wall")?), Moment::read(r)?);
                 let catalog = CatalogDigest(r.array("catalog digest")?);
-                let (knows_you, keeps_you) = (read_flag(r)?, read_flag(r)?);
+                let (knows_you, keeps_you) = (r.flag("flag")?, r.flag("flag")?);
                 let beats = read_beats(r)?;
                 let news = read_news(r)?;
                 let want =
@@ -168,14 +168,6 @@ impl Gossip {
             4 => Gossip::InUse(Rival::read(r)?),
             _ => return Err(Malformed("gossip kind")),
         })
-    }
-}
-
-fn read_flag(r: &mut Reader) -> Result<bool, Malformed> {
-    match r.u8("flag")? {
-        0 => Ok(false),
-        1 => Ok(true),
-        _ => Err(Malformed("flag")),
     }
 }
 
