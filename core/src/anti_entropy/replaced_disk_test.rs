@@ -43,12 +43,24 @@ fn a_replaced_disk_does_not_count_in_strict_reads_until_it_was_proven_equal_and_
 }
 
 #[test]
-fn a_sloppy_read_takes_the_answer_of_a_replaced_disk_and_says_that_it_is_sloppy() {
+fn a_sloppy_read_counts_a_replaced_disk_for_a_value_and_never_for_not_found() {
     let mut cluster = second_disk_is_lost();
     cluster.isolate(0);
-    match cluster.get_sloppy(2, Level::Quorum) {
-        Outcome::Got(reply) => assert!(reply.acks.is_sloppy(), "{reply:?}"),
-        other => panic!("{other:?}"),
+    for at in [1, 2] {
+        let outcome = cluster.get_sloppy(at, Level::Quorum);
+        assert!(
+            matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { refilling: 1, .. })),
+            "{outcome:?}"
+        );
+    }
+    cluster.wrote(2, Level::Quorum, "later", Basis::Blind);
+    for at in [1, 2] {
+        match cluster.get_sloppy(at, Level::Quorum) {
+            Outcome::Got(reply) => {
+                assert!(reply.acks.is_sloppy() && values(&reply) == ["later"], "{reply:?}")
+            }
+            other => panic!("{other:?}"),
+        }
     }
 }
 

@@ -68,7 +68,10 @@ fn reads_go_as_their_cases_say() {
     };
     play(include_str!("read_cases.txt"), begin, |(own, quorum), from, said| {
         let (now, digest) = (Millis(0), KeyState::empty(Kind::Lattice).digest());
-        let answer = match said {
+        if said.ends_with(" a value") {
+            quorum.accept_refilling();
+        }
+        let answer = match said.trim_end_matches(" a value") {
             "holds" => read::Answer::Holds(digest),
             "refilling" => read::Answer::Refilling(digest),
             "refused" => read::Answer::Refused,

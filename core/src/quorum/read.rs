@@ -39,16 +39,34 @@ pub(crate) struct ReadQuorum {
     answers: Vec<(NodeId, Digest)>,
     /// Replicas that cannot say. A link may repeat a refusal.
     refused: Vec<NodeId>,
-    /// Answers that did not count.
-    uncounted: u32,
+    /// Replicas that have answered and do not count, since they are being refilled.
+    uncounted: Vec<NodeId>,
+    /// See [`ReadQuorum::accept_refilling`].
+    accepts_refilling: bool,
 }
 
 impl ReadQuorum {
     /// A read at the coordinator `own` that has asked nobody yet.
     pub(crate) fn new(own: NodeId, primaries: Primaries, tally: Tally) -> ReadQuorum {
         let answers = Vec::with_capacity(tally.needed() as usize);
-        let (unasked, asked) = (Vec::new(), Vec::new());
-        ReadQuorum { own, primaries, tally, unasked, asked, answers, refused: Vec::new(), uncounted: 0 }
+        let (unasked, asked, refused, uncounted) = Default::default();
+        ReadQuorum {
+            own,
+            primaries,
+            tally,
+            unasked,
+            asked,
+            answers,
+            refused,
+            uncounted,
+            accepts_refilling: false,
+        }
+    }
+
+    /// The read will not end in "not found". Only from now on a disk that is being refilled counts, and only as a stand-in (R17).
+    pub(crate) fn accept_refilling(&mut self) {
+        self.accepts_refilling = true;
+        self.uncounted.retain(|&node| !self.tally.add(Ack { node, place: node, stands_in: true }));
     }
 
     /// These are the other replicas that may be asked, best last.
@@ -90,9 +108,11 @@ impl ReadQuorum {
     fn count(&mut self, node: NodeId, answer: Answer) -> bool {
         let (Answer::Holds(digest) | Answer::Refilling(digest)) = answer else { return false };
         self.answers.push((node, digest));
-        let stands_in = matches!(answer, Answer::Refilling(_)) || !self.primaries.contains(&node);
-        let counts = self.tally.add(Ack { node, place: node, stands_in });
-        self.uncounted += u32::from(!counts);
+        let is_refilling = matches!(answer, Answer::Refilling(_));
+        let stands_in = is_refilling || !self.primaries.contains(&node);
+        let counts =
+            (self.accepts_refilling || !is_refilling) && self.tally.add(Ack { node, place: node, stands_in });
+        self.uncounted.extend((!counts).then_some(node));
         counts
     }
 
@@ -153,7 +173,7 @@ impl ReadQuorum {
 
     /// Whether enough replicas have answered, in words for a client.
     pub(crate) fn result(&self) -> Result<(), Problem> {
-        let (needed, refilling) = (self.tally.needed(), self.uncounted);
+        let (needed, refilling) = (self.tally.needed(), self.uncounted.len() as u32);
         match self.tally.missing() {
             0 => Ok(()),
             missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, refilling }),

@@ -10,6 +10,7 @@
 
 use super::pace::Paces;
 use super::{Ask, Awaits, Read, Reads, Task};
+use crate::admitted::Goal;
 use crate::event::{Effect, Record, StorageFailure};
 use crate::fence::Graves;
 use crate::id::{Dot, Millis, NodeId, OpId, Ticket};
@@ -70,6 +71,7 @@ impl Reads {
         if let Ok(state) = state {
             read.merged = state;
         }
+        read.note_value();
         if read.quorum.tally.is_met() {
             return self.met(turn, sight, op);
         }
@@ -119,6 +121,7 @@ impl Reads {
         let least_ms = if matches!(answer, ReadAnswer::Refused(_)) { turn.config.hedge_ms } else { 0 };
         self.paces.answered(from, now.since(asked_at).max(least_ms));
         let (answer, reused) = read.merge(turn.config.node, answer);
+        read.note_value();
         let verdict = read.quorum.add_result(now, from, answer);
         if let Verdict::Ask(next) = verdict {
             read.ask(turn, op, next);
@@ -230,6 +233,13 @@ impl Read {
             ReadAnswer::Refused(_) => None,
         };
         (digest.map_or(Answer::Refused, holds), Vec::new())
+    }
+
+    /// Tells the quorum once no client can be told "not found". A write's look tells no client, and must not hold the write up (P2).
+    fn note_value(&mut self) {
+        if self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::Look { .. }) {
+            self.quorum.accept_refilling();
+        }
     }
 
     /// Nobody holds what was collected any more, so the read need not find that.
