@@ -77,8 +77,8 @@ fn a_decree_replaces_the_entries_that_it_names_and_no_others() {
 fn a_name_whose_id_another_name_has_gets_another_id() {
     let other = KeyspaceEntry { id: KeyspaceEntry::id_of("x"), ..entry("y", 1) };
     let catalog = Catalog { keyspaces: [("y".into(), other.clone())].into(), ..Catalog::default() };
-    assert_ne!(catalog.new_id("x", other.revision), other.id);
-    assert_eq!(catalog.new_id("z", other.revision), KeyspaceEntry::id_of("z"));
+    assert_ne!(catalog.new_id("x", other.revision, 1), other.id);
+    assert_eq!(catalog.new_id("z", other.revision, 1), KeyspaceEntry::id_of("z"));
 }
 
 #[test]

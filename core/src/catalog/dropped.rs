@@ -53,11 +53,14 @@ impl Catalog {
         gone
     }
 
-    /// The id of a new keyspace: that of its name, or another one where that was used before.
-    pub(crate) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
-        // A counter comes once.
-        let others = (0u64..).map(|nth| KeyspaceEntry::id_of(&format!("{name}/{}/{nth}", revision.counter)));
-        let of_name = (!self.dropped.contains_key(name)).then(|| KeyspaceEntry::id_of(name));
+    /// The id of a new keyspace: that of its name, or another one where that was used before. A recovery may discard versions whose
+    /// keyspaces have left keys on the disks, so each `generation` of the chain has ids of its own.
+    pub(crate) fn new_id(&self, name: &str, revision: Revision, generation: u64) -> KeyspaceId {
+        // A counter comes once in a generation.
+        let others = (0u64..)
+            .map(|nth| KeyspaceEntry::id_of(&format!("{name}/{generation}/{}/{nth}", revision.counter)));
+        let of_name =
+            (generation == 1 && !self.dropped.contains_key(name)).then(|| KeyspaceEntry::id_of(name));
         let mut ids = of_name.into_iter().chain(others);
         ids.find(|id| self.user_of(*id).is_none()).expect("a catalog has far fewer ids than there are")
     }

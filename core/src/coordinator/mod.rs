@@ -89,7 +89,7 @@ impl Coordinator {
         deadline: Millis,
     ) -> Result<(), Problem> {
         let Some(entry) = sight.keyspaces.by_name(&request.keyspace) else {
-            return Err(Problem::UnknownKeyspace { keyspace: request.keyspace });
+            return Err(sight.keyspaces.unknown(sight.config, sight.membership, request.keyspace));
         };
         let needed = quorum::needed(&entry.settings, request.level, request.operation.is_write())?;
         if !key::parts(&request.key).1.is_empty() && knows_older_member(sight) {

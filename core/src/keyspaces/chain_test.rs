@@ -2,13 +2,13 @@
 
 use super::keyspaces_test::{agreed, ask, create, is_done, replies, send};
 use crate::admin::{AdminProblem, AdminReply, AdminRequest};
-use crate::catalog::{Policy, Settings};
+use crate::catalog::{KeyspaceEntry, Policy, Settings};
 use crate::event::{Effect, Event, Notice};
 use crate::id::OpId;
 use crate::layout::ChangeId;
 use crate::membership::RejoinReason;
 use crate::message::{Agreement, Message};
-use crate::request::{Basis, Level};
+use crate::request::{Basis, Level, Outcome, Problem};
 use crate::ring::PlanVersion;
 use crate::story::{Cluster, values};
 
@@ -177,6 +177,22 @@ fn where_most_voters_have_new_disks_a_recovery_names_nobody() {
     assert!(is_done(&ask(&mut cluster, 0, recover(&[]))));
     cluster.crash(2, true);
     assert!(is_done(&ask(&mut cluster, 1, keyspace("x"))));
+    let id = cluster.nodes[1].catalog().keyspaces["x"].id;
+    assert_ne!(id, KeyspaceEntry::id_of("x"), "a discarded version may have left keys under that id");
+}
+
+#[test]
+fn a_wiped_node_that_is_alone_neither_denies_a_keyspace_nor_recovers_an_empty_chain() {
+    let mut cluster = begin(3);
+    cluster.stopped.extend(0..3);
+    wipe(&mut cluster, 2);
+    cluster.live(20_000);
+    let outcome = cluster.get_outcome(2, Level::One);
+    assert!(matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { .. })), "{outcome:?}");
+    assert!(problem(ask(&mut cluster, 2, recover(&["n0", "n1"]))).contains("no settings to recover"));
+    (0..2).for_each(|node| cluster.boot(node));
+    cluster.live(2_000);
+    assert_eq!(names(&cluster), ["k"]);
 }
 
 #[test]
@@ -246,7 +262,9 @@ fn a_fork_is_told_by_both_sides_and_ends_with_a_recovery_on_the_side_that_is_to_
         (cluster.nodes[0].catalog().keyspaces.len(), cluster.nodes[1].chain().forked),
         (1, vec![cluster.id(0)])
     );
-    assert!(is_done(&ask(&mut cluster, 1, recover(&[]))));
+    assert!(
+        matches!(ask(&mut cluster, 1, recover(&[])), AdminReply::Chain(chain) if chain.forked.is_empty())
+    );
     assert_eq!(names(&cluster), ["k", "x", "y"]);
     assert!(
         cluster.nodes.iter().all(|node| node.chain().forked.is_empty() && node.chain().voters.len() == 3)

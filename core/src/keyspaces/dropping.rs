@@ -104,7 +104,7 @@ impl Keyspaces {
         let entry = self.live(name)?;
         let dropped = self.catalog().dropping(entry.clone(), Millis(0), revision);
         let mut entries = of_dropped([dropped]);
-        let id = self.catalog().new_id(name, revision);
+        let id = self.new_id(name, revision);
         entries.keyspaces.insert(name.to_owned(), KeyspaceEntry { id, revision, ..entry });
         Ok(Plan::new(entries))
     }

@@ -92,6 +92,10 @@ impl Keyspaces {
             if self.can_follow(turn.config, decree.layout.as_ref(), &decree.entries)
                 && self.ledger.learn(decree)
             {
+                if decree.recovers {
+                    // The new generation replaces what is beyond a fork.
+                    self.forked.clear();
+                }
                 self.index(decree.entries.keyspaces.keys().chain(decree.entries.dropped.keys()));
             }
         }

@@ -16,6 +16,7 @@ use crate::config::Config;
 use crate::id::{DiskId, NodeId};
 use crate::layout::{Electorate, Layout, Terms};
 use crate::membership::Membership;
+use crate::request::Problem;
 use std::collections::BTreeSet;
 
 impl Keyspaces {
@@ -48,6 +49,16 @@ impl Keyspaces {
         let linked =
             self.layout().voters.iter().filter(|node| **node == config.node || membership.is_linked(**node));
         linked.filter(|node| self.may_be_listed(config, membership, **node)).count()
+    }
+
+    /// Why a keyspace that the document lacks cannot be served. An empty disk knows that there is none only once it has met all voters (R17).
+    pub(crate) fn unknown(&self, config: &Config, membership: &Membership, keyspace: String) -> Problem {
+        let (needed, reachable) =
+            (self.layout().votes_needed() as u32, self.reachable_voters(config, membership) as u32);
+        match self.document().is_blank() && reachable < needed {
+            true => Problem::NotEnoughReplicas { needed, reachable, refilling: 0 },
+            false => Problem::UnknownKeyspace { keyspace },
+        }
     }
 
     /// The layout that a plan changes. The first decree lists every disk that this node has heard of.
@@ -90,6 +101,12 @@ impl Keyspaces {
         membership: &Membership,
         lost: &[String],
     ) -> Result<Plan, AdminProblem> {
+        if self.document().is_blank() {
+            // Such a node knows no principals either, so anybody may have asked.
+            let reason = "this node has no settings to recover, and would erase those of the others; start a node that has its disk. \
+                          A new cluster needs all voters once, or a member list without the missing ones";
+            return Err(AdminProblem::Refused(reason.to_owned()));
+        }
         let mut layout = self.next_layout(membership);
         for name in lost {
             let Some(node) =

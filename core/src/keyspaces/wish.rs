@@ -8,10 +8,10 @@ use super::Keyspaces;
 use crate::admin::{AdminProblem, PrincipalChange};
 use crate::catalog::{
     CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
-    PLUGINS_MAX, PluginEntry, PluginRef, Policy, Revision, Settings,
+    PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use crate::config::Config;
-use crate::id::{Millis, PluginHash};
+use crate::id::{KeyspaceId, Millis, PluginHash};
 use crate::layout::{ChangeId, Electorate, Layout, Terms};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
@@ -148,6 +148,12 @@ impl Keyspaces {
         Ok(plan)
     }
 
+    /// The id of a new keyspace. An earlier release reads only ids that follow from names.
+    pub(super) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
+        let is_read = self.catalog().protocol() >= Protocol::NEWEST;
+        self.catalog().new_id(name, revision, if is_read { self.document().head.generation } else { 1 })
+    }
+
     fn plan_creation(
         &self,
         config: &Config,
@@ -167,7 +173,7 @@ impl Keyspaces {
             );
             return Err(AdminProblem::Refused(reason));
         }
-        let id = self.catalog().new_id(name, revision);
+        let id = self.new_id(name, revision);
         within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
         self.check_quorums(config, &settings, None)?;

@@ -135,6 +135,11 @@ impl Document {
         Document { head, history: VecDeque::new(), layout, catalog }
     }
 
+    /// Whether this is what any empty disk derives from the configuration: the document of a new cluster, or of a wiped node.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.head.version == 1 && self.catalog.keyspaces.is_empty()
+    }
+
     /// Becomes the next version.
     ///
     /// Panics if the decree was made for another document.
