@@ -141,7 +141,10 @@ fn facts(error: &Error) -> Value {
             json!({ "missing": missing.iter().map(ToString::to_string).collect::<Vec<_>>() })
         }
         Error::UncertainChange { change } => json!({ "change": change }),
-        Error::NotEnoughReplicas { needed, reachable } | Error::NoMajority { needed, reachable } => {
+        Error::NotEnoughReplicas { needed, reachable, refilling } => {
+            json!({ "needed": needed, "reachable": reachable, "refilling": refilling })
+        }
+        Error::NoMajority { needed, reachable } => {
             json!({ "needed": needed, "reachable": reachable })
         }
         Error::Uncertain(write) => json!({
@@ -220,7 +223,7 @@ mod tests {
 
     #[test]
     fn facts_stand_beside_code_and_hint() {
-        let error = anyhow::Error::new(Error::NotEnoughReplicas { needed: 2, reachable: 1 });
+        let error = anyhow::Error::new(Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 });
         assert_eq!(tell(&error).json()["error"]["reachable"], 1);
     }
 }

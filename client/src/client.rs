@@ -226,6 +226,8 @@ impl Client {
         let mut next = Next::At(0, Instant::now());
         // Who was asked first of those who are.
         let mut silent = None;
+        // That a node misses others says more than that one of those others gave no answer.
+        let mut too_few = None;
         loop {
             let alone = under_way.is_empty();
             let (candidate, began, outcome) = tokio::select! {
@@ -264,6 +266,9 @@ impl Client {
                 Err(error) => error,
             };
             fate.note(&error);
+            if matches!(error, Error::NotEnoughReplicas { .. } | Error::NoMajority { .. }) {
+                too_few = Some(error.clone());
+            }
             let standing = Standing {
                 attempts,
                 candidate,
@@ -272,14 +277,23 @@ impl Client {
             };
             let jitter = self.inner.random.lock().random();
             let step = match repeat {
+                Repeat::Never if matches!(error, Error::Unavailable { sent: true, .. }) => {
+                    tracing::debug!(%error, "a change got no answer");
+                    return Err(Error::UncertainChange { change: None });
+                }
+                // Another attempt would be cut short, and leave uncertain what is certain now.
+                Repeat::Never if standing.remaining < 2 * began.elapsed() => Step::GiveUp,
                 Repeat::Never if may_have_had_effect(&error) => Step::GiveUp,
                 _ => retry::next(&settings.patience, standing, &error, jitter),
             };
             match step {
                 // The other attempt may yet succeed, unless this one is for certain all that will be.
                 Step::GiveUp if !under_way.is_empty() && retry::is_curable(&error) => next = Next::Nobody,
-                Step::GiveUp if repeat == Repeat::Write => return Err(fate.outcome(error)),
-                Step::GiveUp => return Err(error),
+                Step::GiveUp => {
+                    let error =
+                        too_few.filter(|_| matches!(error, Error::Unavailable { .. })).unwrap_or(error);
+                    return Err(if repeat == Repeat::Write { fate.outcome(error) } else { error });
+                }
                 Step::Ask { candidate, after } => {
                     tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "asking again");
                     next = Next::At(candidate, Instant::now() + after);
@@ -362,13 +376,7 @@ fn told(limit: Duration) -> Duration {
 }
 
 fn may_have_had_effect(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Unavailable { sent: true, .. }
-            | Error::Uncertain(_)
-            | Error::UncertainChange { .. }
-            | Error::Server { .. }
-    )
+    matches!(error, Error::Uncertain(_) | Error::UncertainChange { .. } | Error::Server { .. })
 }
 
 pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {

@@ -33,6 +33,8 @@ pub enum Error {
         needed: u32,
         /// What the coordinator could reach.
         reachable: u32,
+        /// More that answered and do not count: their disks were replaced, and are being refilled.
+        refilling: u32,
     },
     /// The write may or may not become visible.
     Uncertain(Box<Uncertain>),
@@ -45,8 +47,8 @@ pub enum Error {
     },
     /// An operator's change may or may not be made.
     UncertainChange {
-        /// For [`crate::Admin::change_holds`].
-        change: String,
+        /// For [`crate::Admin::change_holds`]. None: the node that was asked gave no answer.
+        change: Option<String>,
     },
     /// The key has too many siblings, or too many bytes in them, for a put that does not replace enough of them.
     SiblingLimit {
@@ -277,13 +279,23 @@ impl Error {
     pub fn what(&self) -> String {
         match self {
             Error::Unavailable { node, reason, .. } => format!("no node answered; {node}: {reason}"),
-            Error::NotEnoughReplicas { needed, reachable } => {
+            Error::NotEnoughReplicas { needed, reachable, refilling: 0 } => {
                 format!("{needed} replicas are needed and {reachable} can be reached; nothing was changed")
+            }
+            Error::NotEnoughReplicas { needed, reachable, refilling } => {
+                format!(
+                    "{needed} replicas are needed and {reachable} can answer, beside {refilling} whose disk is being refilled"
+                )
             }
             Error::NoMajority { needed, reachable } => {
                 format!("nothing was changed: {needed} voters must agree, and {reachable} can")
             }
-            Error::UncertainChange { change } => format!("the change {change} may or may not be made"),
+            Error::UncertainChange { change: None } => {
+                "the node got the change and gave no answer; the change may or may not be made".to_owned()
+            }
+            Error::UncertainChange { change: Some(change) } => {
+                format!("the change {change} may or may not be made")
+            }
             Error::Uncertain(write) => {
                 let dot = write.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
                 let (acks, needed) = (write.replicas.len(), write.needed);
@@ -383,6 +395,9 @@ impl Error {
             Error::NoMajority { .. } => {
                 "keys are read and written as before; start the other voters, or if they are gone for good see `merganser cluster recover --help`"
             }
+            Error::UncertainChange { change: None } => {
+                "see by `merganser cluster status` that most voters run, and look at what holds before you ask again"
+            }
             Error::UncertainChange { .. } => {
                 "`merganser cluster outcome CHANGE` says which, once most voters are there"
             }
@@ -477,9 +492,9 @@ impl Error {
             Detail::NotEnoughReplicas(d) if d.of_voters => {
                 Error::NoMajority { needed: d.needed, reachable: d.reachable }
             }
-            Detail::Uncertain(d) if !d.change.is_empty() => Error::UncertainChange { change: d.change },
+            Detail::Uncertain(d) if !d.change.is_empty() => Error::UncertainChange { change: Some(d.change) },
             Detail::NotEnoughReplicas(d) => {
-                Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable }
+                Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable, refilling: d.refilling }
             }
             Detail::Uncertain(d) => {
                 let acks = d.acks.unwrap_or_default();

@@ -39,7 +39,7 @@ fn each_error_leads_to_its_step() {
         ("a second round waits", unavailable(false), standing(3, 2), ask(0, 80)),
         (
             "too few replicas: another node may reach more",
-            Error::NotEnoughReplicas { needed: 2, reachable: 1 },
+            Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 },
             standing(1, 0),
             ask(1, 20),
         ),
@@ -123,7 +123,7 @@ fn outcome(attempts: impl IntoIterator<Item = Error>) -> Error {
 
 #[test]
 fn an_attempt_of_unknown_fate_makes_the_write_uncertain_whatever_fails_later() {
-    let few = Error::NotEnoughReplicas { needed: 2, reachable: 1 };
+    let few = Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 };
     assert_eq!(outcome([unavailable(false), few.clone()]).code(), "not_enough_replicas");
     assert_eq!(outcome([unavailable(false)]).code(), "unavailable");
     assert_eq!(outcome([unavailable(true)]).code(), "uncertain");

@@ -286,6 +286,24 @@ async fn too_large_and_too_long_are_refused_before_anything_is_sent() {
 }
 
 #[tokio::test]
+async fn a_node_that_is_down_does_not_hide_what_another_attempt_was_told() {
+    let nodes = nodes(["a"]).await;
+    nodes[0].will([few()].into_iter().chain(vec![Answer::Plain(Code::Unavailable); 9]));
+    let error = client(&nodes).await.keyspace("carts").get("k").await.unwrap_err();
+    assert_eq!(error.code(), "not_enough_replicas");
+    assert!(nodes[0].seen().len() > 1);
+}
+
+#[tokio::test]
+async fn an_upload_whose_node_fails_is_uncertain_and_goes_to_no_other_node() {
+    let nodes = nodes(["a", "b"]).await;
+    nodes.iter().for_each(|node| node.will([Answer::Plain(Code::Unavailable)]));
+    let error = client(&nodes).await.admin().upload_plugin("mine", "module", |_| {}).await.unwrap_err();
+    assert!(matches!(error, Error::UncertainChange { change: None }), "{error:?}");
+    assert_eq!(nodes.iter().filter(|node| !node.uploaded().is_empty()).count(), 1);
+}
+
+#[tokio::test]
 async fn a_module_is_uploaded_whole_and_tells_how_far_it_is() {
     let [node] = nodes(["a"]).await;
     let admin = client(std::slice::from_ref(&node)).await.admin();

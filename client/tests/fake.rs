@@ -452,6 +452,9 @@ impl plugins_server::Plugins for Node {
         while let Some(part) = parts.message().await? {
             self.inner.uploaded.lock().push(part);
         }
+        if let Some(Answer::Plain(code)) = self.inner.script.lock().pop_front() {
+            return Err(Status::new(code, "as the script says"));
+        }
         Ok(Response::new(v1::UploadReply { ready: vec![self.name.into()], ..Default::default() }))
     }
 
