@@ -3,7 +3,7 @@
 //! ```text
 //!   before a start   directory · ports · peers that can be reached ─┐
 //!   at any time      room · open files · memory · certificates ─────┼─▶ findings, each with its advice
-//!   while it runs    clock · peers · disk · plugins ────────────────┘
+//!   while it runs    clock · peers · chain · disk · plugins ────────┘
 //! ```
 //!
 //! In: a configuration, what the system says, a look at the node. Out: a finding for each thing that was looked at, sound ones too.
@@ -16,6 +16,7 @@ use crate::grpc::Directory;
 use crate::metrics::machine::Machine;
 use crate::owner;
 use crate::tls::Tls;
+use merganser_core::admin::ChainView;
 use merganser_core::membership::MemberState;
 use rustix::fs::{Access, access};
 use rustix::process::{Resource, getrlimit};
@@ -38,7 +39,7 @@ pub enum Verdict {
 /// One thing that was looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// `disk`, `files`, `memory`, `ports`, `certificates`, `clock`, `peers`, `plugins`.
+    /// `disk`, `files`, `memory`, `ports`, `certificates`, `clock`, `peers`, `chain`, `plugins`.
     pub area: &'static str,
     /// How bad it is.
     pub verdict: Verdict,
@@ -88,8 +89,34 @@ pub(crate) fn examine_running(config: &Config, snapshot: &Snapshot, directory: &
     findings.push(disk(snapshot));
     findings.push(clock(snapshot, directory));
     findings.extend(peers(snapshot, directory));
+    findings.push(chain(&snapshot.chain, directory));
     findings.push(plugins(snapshot));
     findings
+}
+
+fn chain(ChainView { voters, unlisted, forked, .. }: &ChainView, directory: &Directory) -> Finding {
+    if !forked.is_empty() {
+        let what = format!("other settings hold at {}", directory.names(forked).join(", "));
+        let advice = "run `merganser cluster recover` through a node of the side that is to hold";
+        return finding("chain", Verdict::Broken, what, advice);
+    }
+    let what = format!(
+        "{} of {} voters have the disk whose votes count",
+        voters.len() - unlisted.len(),
+        voters.len()
+    );
+    match unlisted.len() {
+        0 => sound("chain", what),
+        few if 2 * few < voters.len() => {
+            finding("chain", Verdict::Warning, what, "start all voters: they list a new disk by themselves")
+        }
+        _ => finding(
+            "chain",
+            Verdict::Broken,
+            what,
+            "no setting can change; see `merganser cluster recover --help`",
+        ),
+    }
 }
 
 /// What holds whether the node runs or not.

@@ -119,4 +119,11 @@ async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_ch
     cluster.say("restart b").await.unwrap();
     says(&cluster, "cluster status", "voters: a, b, c").await;
     says(&cluster, "get before key --read all", "value").await;
+
+    // Most voters lose their disks at once.
+    for line in ["kill b", "wipe a", "wipe b"] {
+        cluster.say(line).await.unwrap();
+    }
+    says(&cluster, "doctor", "no setting can change").await;
+    says(&cluster, "cluster status", "until `merganser cluster recover` is run").await;
 }

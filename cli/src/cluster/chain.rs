@@ -53,15 +53,21 @@ pub(super) async fn outcome(change: &str, global: &Global, output: Output) -> Re
     Ok(if holds { Exit::Ok } else { Exit::NotFound })
 }
 
+/// Whether most voters still have the disks whose votes count.
+fn has_majority(chain: &Chain) -> bool {
+    2 * chain.unlisted.len() < chain.voters.len()
+}
+
 pub(super) fn text(chain: &Chain) -> String {
     let Chain { generation, version, voters, unlisted, forked } = chain;
     let mut text =
         format!("settings: version {version} of generation {generation}; voters: {}", voters.join(", "));
     if !unlisted.is_empty() {
-        text += &format!(
-            "\nnot voting: {}, until a majority of the voters has listed the new disk",
-            unlisted.join(", ")
-        );
+        let until = match has_majority(chain) {
+            true => "a majority of the voters has listed the new disk",
+            false => "`merganser cluster recover` is run",
+        };
+        text += &format!("\nnot voting: {}, until {until}", unlisted.join(", "));
     }
     if !forked.is_empty() {
         text += &format!(
