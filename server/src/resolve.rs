@@ -89,7 +89,7 @@ impl Plugins {
         let of_loader = Arc::clone(&shared);
         std::thread::Builder::new().name("plugin-load".into()).spawn(move || {
             niceness::yield_to_others();
-            loads::run(&loads, |load| of_loader.load(load));
+            loads::run(&loads, loads::AGAIN, |load| of_loader.load(load));
         })?;
         Ok(Plugins { shared, loader })
     }
@@ -110,7 +110,7 @@ impl Plugins {
         if !self.shared.lanes.has_room(&lane, &call) {
             return refused("too many plugin calls wait on this node");
         }
-        let permit = self.shared.breaker(&lane, |breaker, now| breaker.permit(now));
+        let permit = self.shared.breaker(&lane, |breaker, now| breaker.permit(&call.key().key, now));
         if let Permit::No { .. } = permit {
             return refused("quarantined: it failed for too many keys; it is tried again soon");
         }
@@ -192,7 +192,7 @@ impl Shared {
         let (outcome, stats) = self.host.call(&plugin, job.call);
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
         let change = match self.note(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
-            true => self.breaker(&lane, |breaker, now| breaker.note(&outcome, now)),
+            true => self.breaker(&lane, |breaker, now| breaker.note(&outcome, stats.micros, now)),
             false => Change::None,
         };
         if outcome.is_err() {

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 /// How long one that failed for a passing reason waits, when nothing else is to do.
-const AGAIN: Duration = Duration::from_secs(5);
+pub(super) const AGAIN: Duration = Duration::from_secs(5);
 
 /// Something to be compiled, or to be forgotten.
 pub(super) enum Load {
@@ -46,14 +46,14 @@ impl Waiting {
 }
 
 /// Runs loads until nobody can send any more. `settle` says whether a load is done with.
-pub(super) fn run(loads: &Receiver<Load>, mut settle: impl FnMut(&Load) -> bool) {
+pub(super) fn run(loads: &Receiver<Load>, again: Duration, mut settle: impl FnMut(&Load) -> bool) {
     let mut waiting = Waiting::default();
     loop {
         while let Ok(load) = loads.try_recv() {
             waiting.take(load, &mut settle);
         }
         let Some(load) = waiting.built_in.pop_front().or_else(|| waiting.uploaded.pop_front()) else {
-            match loads.recv_timeout(AGAIN) {
+            match loads.recv_timeout(again) {
                 Ok(load) => waiting.take(load, &mut settle),
                 Err(RecvTimeoutError::Timeout) => waiting.uploaded.append(&mut waiting.again),
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -80,7 +80,7 @@ mod tests {
         sender.send(Load::BuiltIn(PluginHash([3; 32]))).unwrap();
         let mut sender = Some(sender);
         let mut order = Vec::new();
-        run(&loads, |load| {
+        run(&loads, AGAIN, |load| {
             match load {
                 Load::Uploaded(hash, _) => order.push(hash.0[0]),
                 Load::BuiltIn(hash) => {
@@ -98,6 +98,22 @@ mod tests {
     }
 
     #[test]
+    fn one_that_failed_for_a_passing_reason_is_tried_again_after_the_others() {
+        let (sender, loads) = mpsc::channel();
+        for number in [1, 2] {
+            sender.send(Load::Uploaded(PluginHash([number; 32]), Bytes::new())).unwrap();
+        }
+        let (mut sender, mut order) = (Some(sender), Vec::new());
+        run(&loads, Duration::ZERO, |load| {
+            let Load::Uploaded(hash, _) = load else { return true };
+            order.push(hash.0[0]);
+            sender.take_if(|_| order.len() == 3);
+            order.len() > 1
+        });
+        assert_eq!(order, [1, 2, 1]);
+    }
+
+    #[test]
     fn what_was_removed_before_it_was_compiled_is_not_compiled() {
         let (sender, loads) = mpsc::channel();
         let upload = |number: u8| Load::Uploaded(PluginHash([number; 32]), Bytes::new());
@@ -107,7 +123,7 @@ mod tests {
         }
         drop(sender);
         let mut order = Vec::new();
-        run(&loads, |load| {
+        run(&loads, AGAIN, |load| {
             order.push(match load {
                 Load::Uploaded(hash, _) | Load::BuiltIn(hash) => hash.0[0],
                 Load::Keep(_) => 0,
