@@ -11,6 +11,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 /// Sets of [`Recent`], a power of two.
 const SETS_BITS: u32 = 14;
+const SETS: usize = 1 << SETS_BITS;
+const PAGE_SETS: usize = 32;
 /// Requests in all: some hundred megabytes, or 50,000 a second for as long as they are kept.
 const REQUESTS_MAX: usize = if cfg!(test) { 200_000 } else { 1_000_000 };
 /// How long an id is kept, by this node's own time: several times what a client waits for one attempt.
@@ -22,7 +24,8 @@ const KEPT_MS: u64 = 20_000;
 /// tree cost more than the rest of a small put's decisions. So an id belongs to one of many small sets, each with an
 /// order of its own. Each note looks after two sets, its own and the next in turn: what is too old leaves them.
 pub(crate) struct Recent {
-    sets: Vec<Set>,
+    /// Sets are made a page at a time, when one of them is first written to.
+    pages: Vec<Vec<Set>>,
     held: usize,
     /// Looked after next.
     turn: usize,
@@ -66,13 +69,19 @@ impl RecentWrite {
 
 impl Default for Recent {
     fn default() -> Recent {
-        Recent { sets: (0..1 << SETS_BITS).map(|_| Set::default()).collect(), held: 0, turn: 0 }
+        Recent { pages: (0..SETS / PAGE_SETS).map(|_| Vec::new()).collect(), held: 0, turn: 0 }
     }
 }
 
 impl Recent {
     pub(crate) fn get(&self, id: RecentId) -> Option<RecentWrite> {
-        self.sets[set_of(id)].writes.iter().find(|noted| noted.id == id).map(|noted| noted.write)
+        let set = set_of(id);
+        self.pages[set / PAGE_SETS]
+            .get(set % PAGE_SETS)?
+            .writes
+            .iter()
+            .find(|noted| noted.id == id)
+            .map(|noted| noted.write)
     }
 
     /// Whether there is no room for one more: nothing is forgotten before its time.
@@ -83,9 +92,11 @@ impl Recent {
     pub(crate) fn set(&mut self, id: RecentId, write: RecentWrite, now_ms: u64) {
         let set = set_of(id);
         let turn = self.turn;
-        self.turn = (turn + 1) % self.sets.len();
+        self.turn = (turn + 1) % SETS;
         [set, turn].into_iter().for_each(|set| self.look_after(set, now_ms));
-        let writes = &mut self.sets[set].writes;
+        let page = &mut self.pages[set / PAGE_SETS];
+        page.resize_with(PAGE_SETS, Set::default);
+        let writes = &mut page[set % PAGE_SETS].writes;
         if let Some(known) = writes.iter_mut().find(|noted| noted.id == id) {
             (known.write, known.at_ms) = (write, now_ms);
             return;
@@ -95,14 +106,18 @@ impl Recent {
     }
 
     pub(crate) fn forget(&mut self, id: RecentId) {
-        let writes = &mut self.sets[set_of(id)].writes;
+        let Some(Set { writes }) = self.made(set_of(id)) else { return };
         let before = writes.len();
         writes.retain(|noted| noted.id != id);
         self.held -= before - writes.len();
     }
 
+    fn made(&mut self, set: usize) -> Option<&mut Set> {
+        self.pages[set / PAGE_SETS].get_mut(set % PAGE_SETS)
+    }
+
     fn look_after(&mut self, set: usize, now_ms: u64) {
-        let writes = &mut self.sets[set].writes;
+        let Some(Set { writes }) = self.made(set) else { return };
         let is_over = |noted: &Noted| {
             matches!(noted.write, RecentWrite::Minted { .. }) && noted.at_ms + KEPT_MS < now_ms
         };
@@ -177,7 +192,7 @@ mod tests {
             assert!(number % 1_000 != 0 || recent.get(id(oldest)) == Some(minted(oldest)), "{number}");
         }
         assert!(recent.held < 6 * KEPT_MS as usize, "{}", recent.held);
-        assert_eq!(recent.held, recent.sets.iter().map(|set| set.writes.len()).sum::<usize>());
+        assert_eq!(recent.held, recent.pages.iter().flatten().map(|set| set.writes.len()).sum::<usize>());
         assert!(recent.get(id(1)).is_none());
     }
 

@@ -22,8 +22,9 @@ impl Membership {
 
     /// Whether messages of keys to `node` have a chance now; none has while this node does not serve.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
-        let is_there = self.is_linked(node) && self.state_of(node) != MemberState::Down;
-        node == self.own.node || (is_there && self.is_serving())
+        let is_heard =
+            || self.peers.get(&node).is_some_and(|peer| peer.detector.state() != MemberState::Down);
+        node == self.own.node || (self.is_serving() && self.is_linked(node) && is_heard())
     }
 
     /// Which boot of this node this is.
@@ -71,7 +72,9 @@ impl Membership {
 
     /// Whether a member was away for so long that what it has on its disk may not come back.
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {
-        self.entry(node).is_some_and(|entry| self.lost.get(&node) == Some(&entry.life.disk))
+        self.lost
+            .get(&node)
+            .is_some_and(|lost| self.entry(node).is_some_and(|entry| entry.life.disk == *lost))
     }
 
     /// Whether a member has come with another disk since it lost one.
