@@ -131,12 +131,19 @@ pub enum Mutant {
     SealsWithUnknownKey,
     /// What repair remembers of a range of a large slot stays when a key in the range is written.
     TwigOutlivesWrite,
+    /// A node takes a new actor for each record that it refuses.
+    RefusalCostsActor,
+    /// Clients may give a key any number of bytes.
+    KeyOutgrowsRecord,
+    /// A put with a context that covers nothing passes the limit of siblings (B10).
+    StaleContextPassesLimit,
 }
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
-    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by runs of repeats, `SetMovesPin` and `DropByTime` by tests of `keyspaces`.
-    pub const ALL: [Mutant; 57] = [
+    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by `writes/retry_test`, `KeyOutgrowsRecord` and `StaleContextPassesLimit` by
+    /// `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`.
+    pub const ALL: [Mutant; 58] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -194,5 +201,6 @@ impl Mutant {
         Mutant::SessionIgnored,
         Mutant::ListSkips,
         Mutant::TwigOutlivesWrite,
+        Mutant::RefusalCostsActor,
     ];
 }

@@ -132,6 +132,17 @@ fn counters_add_up_and_maps_settle_field_by_field() {
 }
 
 #[test]
+fn a_reset_takes_off_what_it_saw_and_its_retry_takes_off_nothing() {
+    let ten = apply("pn-counter", None, "+10", (1, 1));
+    let unseen = apply("pn-counter", Some(ten.clone()), "+2", (2, 1));
+    let five = apply("pn-counter", Some(apply("pn-counter", Some(ten), "reset", (1, 2))), "+5", (1, 3));
+    let operation = Operation { op_id: "(1, 2)".into(), ..operation("reset", (3, 1)) };
+    let retry = Call::Apply { key: KeyInfo::default(), state: Some(five), operation };
+    let retried = value(HOST.call(&plugin("pn-counter"), retry).0.unwrap());
+    assert_eq!(query("pn-counter", &merge("pn-counter", vec![retried, unseen]), ""), "7");
+}
+
+#[test]
 fn what_is_no_state_is_rejected_and_never_traps() {
     let poisons: [&[u8]; 4] =
         [b"\xff", b"MOS3\xff\xff\xff\xff\xff\xff\xff\xff\xff\x7f", b"\x85\x6f\x4a\x83garbage", b"MPN9"];

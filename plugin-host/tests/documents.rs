@@ -121,3 +121,10 @@ fn what_joins_made_larger_than_operations_may_is_read_and_grows_no_more() {
     let refused = apply(Some(joined), file("maps-64"));
     assert!(matches!(refused, Ok(Answer::Rejected { kind: RejectionKind::TooLarge, .. })), "{refused:?}");
 }
+
+#[test]
+fn an_operation_on_a_document_beyond_half_of_its_limit_is_warned_of() {
+    for (name, warnings) in [("maps-64", 0), ("nulls-300000-aa", 1)] {
+        assert_eq!(crate::log::count(|| value(apply(None, file(name)))).1, warnings, "{name}");
+    }
+}

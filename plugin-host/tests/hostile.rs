@@ -1,7 +1,6 @@
 //! Whatever a module does, the host lives, says what happened, and answers the next call (P7, R7).
 
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use merganser_plugin_host::{
 
 use crate::built_ins::{HOST as BUILT_INS, kept, plugin, sibling};
 use crate::guests::{resolver, resolver_with, resolver_with_allocator};
+use crate::log;
 
 /// Small limits, so that the hostile come to their end soon.
 static HOST: LazyLock<Host> = LazyLock::new(|| Host::new(limits()).expect("an engine"));
@@ -189,23 +189,6 @@ fn every_call_gets_a_fresh_instance() {
 
 #[test]
 fn a_flood_of_log_lines_is_bounded_and_the_last_is_shown() {
-    struct Counter(&'static AtomicUsize);
-    impl tracing::Subscriber for Counter {
-        fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-            metadata.target() == "merganser::plugin"
-        }
-        fn new_span(&self, _: &tracing::span::Attributes<'_>) -> tracing::span::Id {
-            tracing::span::Id::from_u64(1)
-        }
-        fn record(&self, _: &tracing::span::Id, _: &tracing::span::Record<'_>) {}
-        fn record_follows_from(&self, _: &tracing::span::Id, _: &tracing::span::Id) {}
-        fn event(&self, _: &tracing::Event<'_>) {
-            self.0.fetch_add(1, Ordering::Relaxed);
-        }
-        fn enter(&self, _: &tracing::span::Id) {}
-        fn exit(&self, _: &tracing::span::Id) {}
-    }
-    static LINES: AtomicUsize = AtomicUsize::new(0);
     let flood = resolver(
         "(local.set $at (i32.const 1000))
          (loop $more
@@ -213,8 +196,8 @@ fn a_flood_of_log_lines_is_bounded_and_the_last_is_shown() {
            (br_if $more (local.tee $at (i32.sub (local.get $at) (i32.const 1)))))
          (unreachable)",
     );
-    let failure = tracing::subscriber::with_default(Counter(&LINES), || resolve(&flood)).unwrap_err();
-    assert_eq!(LINES.load(Ordering::Relaxed), limits().log_lines_max + 1);
+    let (failure, lines) = log::count(|| resolve(&flood).unwrap_err());
+    assert_eq!(lines, limits().log_lines_max + 1);
     assert!(
         matches!(&failure, Failure::Trap(text) if text.contains("last error logged: guest")),
         "{failure:?}"
@@ -332,4 +315,51 @@ fn the_same_call_costs_the_same_fuel() {
     assert_eq!(first.0, second.0);
     assert_eq!(first.1.fuel, second.1.fuel);
     assert_eq!(first.1.memory_bytes, second.1.memory_bytes);
+}
+
+const LOG: &str = "(call $log (i32.const 3) (i32.const 16) (i32.const 5))";
+
+#[test]
+fn a_panic_of_the_host_ends_one_call_and_is_not_the_plugins_fault() {
+    let guest = resolver(&format!("{LOG} (global.get $out)"));
+    let outcome = log::listen(|| panic!("inside of a host function"), || resolve(&guest));
+    assert!(matches!(outcome, Err(Failure::Host(_))), "{outcome:?}");
+    assert_eq!(resolve(&guest), Ok(kept("")));
+}
+
+#[test]
+fn memory_that_other_calls_hold_is_the_hosts_lack_and_comes_back() {
+    static SMALL: LazyLock<Host> = LazyLock::new(|| {
+        let limits = Limits {
+            concurrent_calls: 2,
+            memory_base_bytes: 1 << 20,
+            memory_max_bytes: 16 << 20,
+            ..limits()
+        };
+        Host::new(limits).expect("an engine")
+    });
+    let guest = resolver(&format!("(drop (memory.grow (i32.const 200))) {LOG} (global.get $out)"));
+    let hash = SMALL.load(&guest).unwrap().hash;
+    let call = move || {
+        let key = KeyInfo { budget: Some(16), ..KeyInfo::default() };
+        SMALL.call(&hash, Call::Resolve { key, siblings: conflict() }).0
+    };
+    let (meanwhile, second) = std::sync::mpsc::channel();
+    assert_eq!(log::listen(move || meanwhile.send(call()).unwrap(), call), Ok(kept("")));
+    assert!(matches!(second.try_recv(), Ok(Err(Failure::Host(_)))));
+    assert_eq!(call(), Ok(kept("")));
+}
+
+/// As what jco makes of JavaScript.
+#[test]
+fn a_component_with_three_memories_is_loaded_and_answers() {
+    let mut component = merganser_plugin_host::admit(&resolver("(global.get $out)")).unwrap().to_vec();
+    let inner = r#"(component (core module $m (memory 1)) (core instance (instantiate $m)) (core instance (instantiate $m)))"#;
+    let inner = wat::parse_str(inner).unwrap();
+    let nested = wasmparser::Validator::new().validate_all(&component).unwrap().as_ref().component_count();
+    // Section 4 holds a component; section 5 makes one instance of it, without arguments.
+    component.extend([4, inner.len() as u8].iter().chain(&inner).chain(&[5, 4, 1, 0, nested as u8, 0]));
+    assert!(!HOST.load(&component).unwrap().wrapped);
+    let (answer, stats) = resolve_on(&HOST, &component);
+    assert_eq!((answer, stats.memory_bytes), (Ok(kept("")), 3 << 16));
 }

@@ -9,3 +9,4 @@ mod fuzzed;
 mod guests;
 mod hostile;
 mod laws;
+mod log;

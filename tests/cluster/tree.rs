@@ -165,3 +165,18 @@ fn hashes(root: &Path) -> BTreeMap<PathBuf, blake3::Hash> {
     }
     hashes
 }
+
+#[tokio::test]
+async fn an_import_that_skips_a_file_stores_the_others_and_does_not_end_with_0() {
+    let tree = tempfile::tempdir().unwrap();
+    fs::write(tree.path().join("small"), "kept").unwrap();
+    fs::write(tree.path().join("large"), vec![0; FILE_BYTES_MAX as usize + 1]).unwrap();
+    let cluster = LocalCluster::start(executable()).await.unwrap();
+    let run = async |words: &[&str]| merganser(&cluster, &cluster.addresses(), words).await;
+    text(&run(&["keyspace", "create", "files"]).await);
+    assert_eq!(
+        run(&["import", "--keyspace", "files", tree.path().to_str().unwrap()]).await.status.code(),
+        Some(1)
+    );
+    assert!(text(&run(&["get", "files", "small"]).await).contains("kept"));
+}

@@ -72,6 +72,7 @@ fn assert_covered(sum: &Summary) {
         "plugin rejected",
         "plugin unresolved",
         "queried",
+        "record refused",
         "rejoined empty",
         "request beside another",
         "retry",

@@ -1,7 +1,7 @@
 //! What operators change, through several nodes at once.
 
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, KeyspaceView};
-use crate::catalog::{Catalog, Change, PLUGIN_BUDGET_MAX, PluginRef, Policy, Settings};
+use crate::catalog::{Catalog, Change, PLUGIN_BUDGET_MAX, PluginEntry, PluginRef, Policy, Settings};
 use crate::event::Event;
 use crate::id::{ClientTicket, PluginHash};
 use crate::plugin::{PluginFacts, World};
@@ -217,6 +217,25 @@ fn no_change_of_a_keyspace_moves_its_plugin_and_going_back_is_attaching_the_old_
         let policy = Some(resolver("cart", hash));
         let view = one(ask(&mut cluster, 1, update("k", Change { policy, ..Change::default() })));
         assert_eq!((view.entry.settings.policy, view.entry.epoch), (resolver("cart", hash), epoch));
+    }
+}
+
+#[test]
+fn the_beginning_of_a_hash_means_a_plugin_only_if_it_is_long_enough_and_begins_no_other() {
+    let mut cluster = Cluster::new(1);
+    cluster.decree(0, |decree| {
+        for (name, fourth) in [("one", 0x10), ("other", 0x20)] {
+            let mut hash = PluginHash([0xab; 32]);
+            hash.0[3] = fourth;
+            let entry = PluginEntry { built_in: false, ..crate::story::plugin(hash, name, World::Resolver) };
+            decree.entries.plugins.insert((hash, name.to_owned()), entry);
+        }
+    });
+    for (said, expected) in
+        [("ababa", "NotFound"), ("ababab", "begins several hashes"), ("ababab2", "\"other\"")]
+    {
+        let reply = format!("{:?}", ask(&mut cluster, 0, AdminRequest::GetPlugin { plugin: said.into() }));
+        assert!(reply.contains(expected), "{said}: {reply}");
     }
 }
 

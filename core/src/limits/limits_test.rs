@@ -199,3 +199,22 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
     cluster.queue.push_back((inside, Event::TimerFired));
     cluster.run();
 }
+
+#[cfg(feature = "mutants")]
+#[test]
+fn a_limit_that_does_not_bind_is_noticed() {
+    use crate::mutant::Mutant::{KeyOutgrowsRecord, StaleContextPassesLimit};
+    for (mutant, siblings_max, room) in [(KeyOutgrowsRecord, 64, 16), (StaleContextPassesLimit, 3, 3)] {
+        for (planted, expected) in [(None, room), (Some(mutant), room + 1)] {
+            let mut cluster = Cluster::new(1);
+            cluster
+                .keyspace_with("k", Settings { siblings_max, ..Settings::of_members(Policy::Siblings, 1) });
+            cluster.nodes[0].config.mutant = planted;
+            let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
+            for number in 0..=room {
+                cluster.put(0, Level::One, &large(number), Basis::Context(first.clone()));
+            }
+            assert_eq!(held(&cluster), [expected], "{planted:?}");
+        }
+    }
+}

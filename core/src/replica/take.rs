@@ -49,7 +49,12 @@ impl Replica {
         let sight = rooms.sight();
         let (target, state) = match sent.decode(sight.keyspaces) {
             Ok(decoded) => decoded,
-            Err(refusal) => return rooms.complete(turn, completions, Err(refusal)),
+            Err(refusal) => {
+                if turn.mutant(Mutant::RefusalCostsActor) {
+                    rooms.membership().renew(turn);
+                }
+                return rooms.complete(turn, completions, Err(refusal));
+            }
         };
         if turn.mutant(Mutant::LateHintOverwrites) && !sight.primaries(&target).contains(&sent.from) {
             let durability = target.entry.settings.durability;

@@ -256,7 +256,10 @@ fn room_for_sibling(
     let Some(state @ KeyState::Causal(siblings)) = draft.state() else { return Ok(()) };
     let limit = draft.target.entry.settings.siblings_max;
     let count = siblings.len_distinct(now) as u32;
-    let is_blind = !siblings.iter().any(|(dot, _)| seen.contains(*dot));
+    let is_blind = match sight.config.has(Mutant::StaleContextPassesLimit) {
+        true => seen.is_empty(),
+        false => !siblings.iter().any(|(dot, _)| seen.contains(*dot)),
+    };
     let is_one_too_many = is_blind && count >= limit;
     let is_same = |(dot, version): &(Dot, Version), value: &Bytes| {
         !seen.contains(*dot) && version.content.value() == Some(value)
@@ -267,7 +270,8 @@ fn room_for_sibling(
     };
     let after = siblings.size_bytes(seen) + put_bytes;
     let grows = put_bytes > 0 && after > siblings.size_bytes(&DotSet::new());
-    let is_too_large = grows && after > CLIENT_STATE_BYTES_MAX;
+    let is_too_large =
+        grows && after > CLIENT_STATE_BYTES_MAX && !sight.config.has(Mutant::KeyOutgrowsRecord);
     if !is_one_too_many && !is_too_large {
         return Ok(());
     }

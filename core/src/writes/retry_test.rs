@@ -161,3 +161,16 @@ fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_
     cluster.damage[0].clear();
     assert!(matches!(put(&mut cluster), Outcome::Wrote(third) if third.dot == first.dot));
 }
+
+#[cfg(feature = "mutants")]
+#[test]
+fn a_retry_that_takes_effect_elsewhere_is_noticed() {
+    for policy in [Policy::Siblings, Policy::Lww] {
+        let mut cluster = begin(&policy);
+        cluster.nodes[1].config.mutant = Some(crate::mutant::Mutant::RetryElsewhereTakesEffect);
+        delete(&mut cluster, 0);
+        cluster.pass(50);
+        again(&mut cluster, 1, "v1", 100);
+        assert_eq!(cluster.get(2, Level::All).presence, Presence::Found, "{policy:?}");
+    }
+}

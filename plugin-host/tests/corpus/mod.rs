@@ -17,8 +17,7 @@ const CPU_TICKS_MAX: u64 = 200;
 
 static HOST: LazyLock<Host> = LazyLock::new(|| {
     let program = PathBuf::from(env!("CARGO_BIN_EXE_compile-plugin"));
-    let limits = Limits { fuel_base: 20_000_000, memory_base_bytes: 16 << 20, ..Limits::default() };
-    Host::with(limits, Compiler::Child { program, args: Vec::new() }, None).expect("an engine")
+    Host::with(Limits::default(), Compiler::Child { program, args: Vec::new() }, None).expect("an engine")
 });
 
 /// One of the corpus: what it is, and a part of what must be said of it.
@@ -55,13 +54,13 @@ fn outcome(wasm: &[u8]) -> String {
     }
 }
 
-/// CPU of this thread's process and of the children it has waited for, in hundredths of a second.
-fn children_ticks() -> u64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+/// CPU of this thread and of the children that the process has waited for, in hundredths of a second.
+fn cpu_ticks() -> u64 {
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap_or_default();
     let after_name = stat.rsplit(") ").next().unwrap_or_default();
     let fields: Vec<u64> = after_name.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
-    // Fields 16 and 17 of proc(5), which counts from 1 and has two before these.
-    fields.iter().skip(13).take(2).sum()
+    // Fields 14 to 17 of proc(5), which counts from 1 and has two before these.
+    fields.iter().skip(11).take(4).sum()
 }
 
 #[test]
@@ -74,10 +73,10 @@ fn each_is_refused_or_ended_by_name_and_soon() {
             let file = PathBuf::from(dir).join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".wasm");
             std::fs::write(file, wasm).expect("the directory is there");
         }
-        let before = children_ticks();
+        let before = cpu_ticks();
         let outcome = outcome(wasm);
         // The child's own limit of memory (256 MiB) is the system's; its CPU is looked at here.
-        let ticks = children_ticks() - before;
+        let ticks = cpu_ticks() - before;
         if !outcome.contains(said) || outcome.chars().any(char::is_control) {
             wrong.push(format!("{name} ({} bytes): {outcome:?}, not {said:?}", wasm.len()));
         }

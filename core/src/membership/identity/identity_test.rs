@@ -95,6 +95,23 @@ fn a_node_that_crashes_a_hundred_times_lists_no_actor_that_did_nothing() {
 }
 
 #[test]
+fn a_context_stays_small_through_a_thousand_starts_that_each_write() {
+    let mut cluster = cluster(Policy::Siblings);
+    let mut most = 0;
+    for i in 0..1_000 {
+        cluster.boot(0);
+        cluster.live(1_000);
+        let context = cluster.get(0, Level::Quorum).context;
+        most = most.max(context.len());
+        cluster.wrote(0, Level::Quorum, &i.to_string(), Basis::Context(context));
+    }
+    assert!(most < 2 << 10, "{most} bytes");
+    cluster.live(120_000);
+    assert!(named(&cluster, 1).len() <= 4 && former(&cluster, 0) < 8);
+    assert_eq!(values(&cluster.get(2, Level::All)), ["999"]);
+}
+
+#[test]
 fn actors_that_wrote_before_a_crash_are_retired_and_leave_the_list_also_after_a_member_was_away() {
     let mut cluster = cluster(Policy::Siblings);
     cluster.crash(2, true);
