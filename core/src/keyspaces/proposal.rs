@@ -68,6 +68,13 @@ struct Bid {
     terms: Terms,
 }
 
+impl Bid {
+    /// Whether the survivors are offered a decree that one of them had accepted before the recovery began.
+    fn clears_way_for_recovery(&self) -> bool {
+        self.terms.recovers && self.proposer.question().decree.as_ref().is_some_and(|decree| !decree.recovers)
+    }
+}
+
 impl Proposals {
     /// Whether a vote answers the attempt under way.
     pub(super) fn asks(&self, base: Head, ballot: Ballot) -> bool {
@@ -248,7 +255,13 @@ impl Keyspaces {
     /// This node has a later document: the first wish is done, or is planned anew.
     pub(super) fn version_is_decided(&mut self, turn: &mut Turn, membership: &mut Membership) {
         let queue = std::mem::take(&mut self.proposals.queue);
-        self.proposals = Proposals { queue, voted_ms: self.proposals.voted_ms, ..Proposals::default() };
+        // What a recovery ends on its way was chosen without the voters, who are as stuck as before.
+        let stuck_ms = self
+            .proposals
+            .stuck_ms
+            .filter(|_| self.proposals.attempt.as_ref().is_some_and(Bid::clears_way_for_recovery));
+        self.proposals =
+            Proposals { queue, voted_ms: self.proposals.voted_ms, stuck_ms, ..Proposals::default() };
         if let Some(mut first) = self.proposals.queue.pop_front() {
             let offered = first.offered.take();
             match offered.map(|decree| (self.document().holds(decree.id()), decree)) {
