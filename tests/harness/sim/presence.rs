@@ -101,6 +101,11 @@ impl World {
         c13_presence::is_of_keys(message) && known.is_none_or(|life| life.session != session)
     }
 
+    /// Whether a link has carried the messages of two boots, as no server's link does.
+    pub(super) fn has_link_of_two_boots(&self) -> bool {
+        self.presence.linked.values().any(|session| *session == 0)
+    }
+
     /// Whether a node was told of the boot that runs at another: a server's connection would have ended with the one before.
     pub(super) fn knows_boot(&self, node: usize, of: usize) -> bool {
         self.machines[of].process.is_some()

@@ -134,6 +134,10 @@ impl World {
         }
         self.wait_until_joined()?;
         self.wait_until_small()?;
+        // A late word of a dead boot makes that boot a namesake, until the detector gives it up.
+        self.wait_until(NAMESAKE_US_MAX, |world| {
+            !world.has_link_of_two_boots() || world.judge_members().is_ok()
+        })?;
         self.judge_members()?;
         let ends = self.ends();
         ends.iter().try_for_each(|end| properties::at_end(&self.history, end))?;
