@@ -102,9 +102,9 @@ impl World {
                 Ok(())
             }
             Message::ReadReply { op, answer: ReadAnswer::State(Some(record)) } => {
-                // An answer may come to the other process of the name that asked.
+                // An answer may come to the other process of the name that asked, also once the second one has ended.
                 let asked = |peer: usize| self.reads.get(&(peer, *op)).copied();
-                match asked(peer).or_else(|| asked(self.namesake(peer)?)) {
+                match asked(peer).or_else(|| asked(self.namesake(peer).unwrap_or(self.machines.spare()))) {
                     Some(index) => self.judge(node, index, record),
                     None => broken("C9", format!("an answer to a read that nobody made: {op:?}")),
                 }
