@@ -1,7 +1,8 @@
 //! The quorum rule: how many replicas a request needs, and whose answer counts (semantics §3). Pure.
 //!
 //! The whole rule is in this file. Distinct nodes count, never messages. A primary and its stand-ins count once together. A
-//! stand-in counts only for a sloppy request. [`read`] and [`write`](mod@write) apply the rule to answers as they come, and say whom to ask
+//! stand-in counts only for a sloppy request. A disk that is being refilled counts as a stand-in does, and only while the read holds
+//! a value (R17). [`read`] and [`write`](mod@write) apply the rule to answers as they come, and say whom to ask
 //! next; `read_cases.txt` and `write_cases.txt` show them at work. A scan counts replicas for each range itself (`scan`).
 //!
 //! In: levels, votes. Out: whether the votes are enough. Absent: messages, time, what the replicas hold.
@@ -56,22 +57,32 @@ pub(crate) fn overlapping_writes(settings: &Settings) -> u32 {
 }
 
 /// One replica's answer, as the rule sees it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Ack {
     node: NodeId,
     /// The node whose copy this one is in the end: a stand-in's copy goes home to a primary.
     place: NodeId,
-    /// The node is no primary, or is being refilled (R17).
-    stands_in: bool,
+    role: Role,
+}
+
+/// As what a replica answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Primary,
+    StandIn,
+    /// The replica may lack what it held before its disk was replaced.
+    Refilling,
 }
 
 /// The votes for one request.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
-    acks: Acks,
-    /// The place of each of `acks.replicas`.
-    places: Vec<NodeId>,
+    needed: u32,
     sloppy: bool,
+    /// At most one of each node, whether it counts or not.
+    acks: Vec<Ack>,
+    /// The read would not end in "not found" now. A later answer may bring the delete of its value.
+    pub(crate) has_value: bool,
     /// The bug `Mutant::DuplicateAcksCounted`.
     pub(crate) counts_messages: bool,
 }
@@ -80,27 +91,37 @@ impl Tally {
     /// No votes yet; `needed` will be enough.
     pub(crate) fn new(needed: u32, sloppy: bool) -> Tally {
         assert!(needed > 0, "a quorum of nobody is none");
-        Tally { acks: Acks { needed, ..Acks::default() }, places: Vec::new(), sloppy, counts_messages: false }
+        Tally { needed, sloppy, acks: Vec::new(), has_value: false, counts_messages: false }
     }
 
-    /// Takes a vote. False: such a vote does not count for this request.
-    fn add(&mut self, Ack { node, place, stands_in }: Ack) -> bool {
-        if stands_in && !self.sloppy {
-            return false;
+    fn counts(&self, role: Role) -> bool {
+        match role {
+            Role::Primary => true,
+            Role::StandIn => self.sloppy,
+            Role::Refilling => self.sloppy && self.has_value,
         }
-        if self.counts_messages {
-            self.acks.replicas.push(node);
-        } else if !self.acks.replicas.contains(&node) && !self.places.contains(&place) {
-            self.acks.replicas.push(node);
-            self.places.push(place);
-            self.acks.stand_ins.extend(stands_in.then_some(node));
+    }
+
+    fn counted(&self) -> impl Iterator<Item = &Ack> {
+        self.acks.iter().filter(|ack| self.counts(ack.role))
+    }
+
+    fn add(&mut self, ack: Ack) {
+        let is_twin = self.acks.iter().any(|other| other.node == ack.node)
+            || self.counted().any(|other| other.place == ack.place);
+        if !is_twin || self.counts_messages {
+            self.acks.push(ack);
         }
-        true
     }
 
     /// How many more votes are needed.
     pub(crate) fn missing(&self) -> u32 {
-        self.acks.needed.saturating_sub(self.acks.replicas.len() as u32)
+        self.needed.saturating_sub(self.counted().count() as u32)
+    }
+
+    /// How many replicas have answered and do not count.
+    fn uncounted(&self) -> u32 {
+        (self.acks.len() - self.counted().count()) as u32
     }
 
     pub(crate) fn is_met(&self) -> bool {
@@ -108,7 +129,7 @@ impl Tally {
     }
 
     pub(crate) fn needed(&self) -> u32 {
-        self.acks.needed
+        self.needed
     }
 
     /// Whether stand-ins count.
@@ -118,7 +139,13 @@ impl Tally {
 
     /// Who counted, for the reply.
     pub(crate) fn into_acks(self) -> Acks {
-        debug_assert!(self.sloppy || !self.acks.is_sloppy(), "no stand-in counts for a strict request");
-        self.acks
+        let stand_ins = self.counted().filter(|ack| ack.role != Role::Primary);
+        let acks = Acks {
+            needed: self.needed,
+            replicas: self.counted().map(|ack| ack.node).collect(),
+            stand_ins: stand_ins.map(|ack| ack.node).collect(),
+        };
+        debug_assert!(self.sloppy || !acks.is_sloppy(), "no stand-in counts for a strict request");
+        acks
     }
 }

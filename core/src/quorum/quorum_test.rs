@@ -68,23 +68,22 @@ fn reads_go_as_their_cases_say() {
     };
     play(include_str!("read_cases.txt"), begin, |(own, quorum), from, said| {
         let (now, digest) = (Millis(0), KeyState::empty(Kind::Lattice).digest());
-        if said.ends_with(" a value") {
-            quorum.accept_refilling();
-        }
-        let answer = match said.trim_end_matches(" a value") {
+        let (said, what) = said.split_once(' ').unwrap_or((said, ""));
+        let has_value = what == "a value" || (quorum.tally.has_value && what != "its delete");
+        let answer = match said {
             "holds" => read::Answer::Holds(digest),
             "refilling" => read::Answer::Refilling(digest),
             "refused" => read::Answer::Refused,
             other => panic!("no answer: {other}"),
         };
         let verdicts = if from == *own {
-            quorum.add_own(answer);
+            quorum.add_own(answer, has_value);
             match quorum.tally.missing() {
                 0 => vec![Verdict::Met],
                 missing => (0..missing).filter_map(|_| quorum.ask_best(now)).map(Verdict::Ask).collect(),
             }
         } else {
-            vec![quorum.add_result(now, from, answer)]
+            vec![quorum.add_result(now, from, answer, has_value)]
         };
         match verdicts[..] {
             [Verdict::Met] => vec![met(quorum.tally.clone().into_acks())],

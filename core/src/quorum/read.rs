@@ -8,7 +8,7 @@
 //! In: the order in which to ask, answers. Out: verdicts, who lags. Absent: whose vote counts (the file above); states, messages
 //! and timers (`reads/gather`).
 
-use super::{Ack, Tally, Verdict};
+use super::{Ack, Role, Tally, Verdict};
 use crate::id::{Millis, NodeId};
 use crate::request::Problem;
 use crate::ring::Primaries;
@@ -39,34 +39,14 @@ pub(crate) struct ReadQuorum {
     answers: Vec<(NodeId, Digest)>,
     /// Replicas that cannot say. A link may repeat a refusal.
     refused: Vec<NodeId>,
-    /// Replicas that have answered and do not count, since they are being refilled.
-    uncounted: Vec<NodeId>,
-    /// See [`ReadQuorum::accept_refilling`].
-    accepts_refilling: bool,
 }
 
 impl ReadQuorum {
     /// A read at the coordinator `own` that has asked nobody yet.
     pub(crate) fn new(own: NodeId, primaries: Primaries, tally: Tally) -> ReadQuorum {
         let answers = Vec::with_capacity(tally.needed() as usize);
-        let (unasked, asked, refused, uncounted) = Default::default();
-        ReadQuorum {
-            own,
-            primaries,
-            tally,
-            unasked,
-            asked,
-            answers,
-            refused,
-            uncounted,
-            accepts_refilling: false,
-        }
-    }
-
-    /// The read will not end in "not found". Only from now on a disk that is being refilled counts, and only as a stand-in (R17).
-    pub(crate) fn accept_refilling(&mut self) {
-        self.accepts_refilling = true;
-        self.uncounted.retain(|&node| !self.tally.add(Ack { node, place: node, stands_in: true }));
+        let (unasked, asked, refused) = Default::default();
+        ReadQuorum { own, primaries, tally, unasked, asked, answers, refused }
     }
 
     /// These are the other replicas that may be asked, best last.
@@ -76,14 +56,20 @@ impl ReadQuorum {
         self.unasked = others;
     }
 
-    /// Takes the own copy, which is read before any other.
-    pub(crate) fn add_own(&mut self, answer: Answer) {
+    /// Takes the own copy, which is read before any other. `has_value`: see [`Tally::has_value`].
+    pub(crate) fn add_own(&mut self, answer: Answer, has_value: bool) {
         debug_assert!(self.asked.is_empty() && self.answers.is_empty(), "the own copy comes first, and once");
-        self.count(self.own, answer);
+        self.count(self.own, answer, has_value);
     }
 
     /// Takes another replica's answer. The node of an `Ask` counts as asked `now`.
-    pub(crate) fn add_result(&mut self, now: Millis, from: NodeId, answer: Answer) -> Verdict {
+    pub(crate) fn add_result(
+        &mut self,
+        now: Millis,
+        from: NodeId,
+        answer: Answer,
+        has_value: bool,
+    ) -> Verdict {
         if self.awaited_since(from).is_none() {
             return Verdict::Wait;
         }
@@ -93,10 +79,13 @@ impl ReadQuorum {
             }
             self.refused.push(from);
         }
-        let counts = self.count(from, answer);
+        let missing = self.tally.missing();
+        self.count(from, answer, has_value);
         if self.tally.is_met() {
             Verdict::Met
-        } else if !counts && let Some(next) = self.ask_best(now) {
+        } else if self.tally.missing() >= missing
+            && let Some(next) = self.ask_best(now)
+        {
             Verdict::Ask(next)
         } else if self.is_exhausted() {
             Verdict::Hopeless
@@ -105,15 +94,16 @@ impl ReadQuorum {
         }
     }
 
-    fn count(&mut self, node: NodeId, answer: Answer) -> bool {
-        let (Answer::Holds(digest) | Answer::Refilling(digest)) = answer else { return false };
+    fn count(&mut self, node: NodeId, answer: Answer, has_value: bool) {
+        self.tally.has_value = has_value;
+        let (digest, role) = match answer {
+            Answer::Holds(digest) if self.primaries.contains(&node) => (digest, Role::Primary),
+            Answer::Holds(digest) => (digest, Role::StandIn),
+            Answer::Refilling(digest) => (digest, Role::Refilling),
+            Answer::Refused => return,
+        };
         self.answers.push((node, digest));
-        let is_refilling = matches!(answer, Answer::Refilling(_));
-        let stands_in = is_refilling || !self.primaries.contains(&node);
-        let counts =
-            (self.accepts_refilling || !is_refilling) && self.tally.add(Ack { node, place: node, stands_in });
-        self.uncounted.extend((!counts).then_some(node));
-        counts
+        self.tally.add(Ack { node, place: node, role });
     }
 
     /// The best replica that was not asked yet. It counts as asked `now`.
@@ -173,7 +163,7 @@ impl ReadQuorum {
 
     /// Whether enough replicas have answered, in words for a client.
     pub(crate) fn result(&self) -> Result<(), Problem> {
-        let (needed, refilling) = (self.tally.needed(), self.uncounted.len() as u32);
+        let (needed, refilling) = (self.tally.needed(), self.tally.uncounted());
         match self.tally.missing() {
             0 => Ok(()),
             missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, refilling }),

@@ -8,7 +8,7 @@
 //! In: what became of the state at each node. Out: verdicts, writes that are met. Absent: whose vote counts (the file above);
 //! messages and time (`writes/replication`).
 
-use super::{Ack, Tally, Verdict};
+use super::{Ack, Role, Tally, Verdict};
 use crate::id::{NodeId, OpId};
 use crate::request::Acks;
 
@@ -62,11 +62,12 @@ impl WriteQuorum {
             (Answer::Durable, Some(place)) => {
                 self.places[place].is_held = true;
                 let place = self.places[place].primary;
-                self.vote(Ack { node: from, place, stands_in: place != from })
+                let role = if place == from { Role::Primary } else { Role::StandIn };
+                self.vote(Ack { node: from, place, role })
             }
             // A stand-in coordinator's copy is one for whichever place lacks one.
             (Answer::Durable, None) if from == self.own => {
-                self.vote(Ack { node: from, place: from, stands_in: true })
+                self.vote(Ack { node: from, place: from, role: Role::StandIn })
             }
             (Answer::Missing { stand_ins }, Some(place)) => self.cover(place, stand_ins),
             (_, None) => Verdict::Wait,
@@ -77,7 +78,8 @@ impl WriteQuorum {
         let mut verdict = Verdict::Wait;
         for (_, tally) in &mut self.writes {
             debug_assert!(!tally.is_met(), "a write that is met is taken before the next answer");
-            if tally.add(vote) && tally.is_met() {
+            tally.add(vote);
+            if tally.is_met() {
                 verdict = Verdict::Met;
             }
         }

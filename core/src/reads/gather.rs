@@ -62,16 +62,16 @@ impl Reads {
         state: Result<KeyState, String>,
     ) {
         let Some(read) = self.reads.get_mut(&op) else { return };
-        read.quorum.add_own(match &state {
+        let answer = match &state {
             Ok(state) if sight.answers_in_full() => Answer::Holds(state.digest()),
             Ok(state) => Answer::Refilling(state.digest()),
             // Damaged is not "not found": the others are asked instead.
             Err(_) => Answer::Refused,
-        });
+        };
         if let Ok(state) = state {
             read.merged = state;
         }
-        read.note_value();
+        read.quorum.add_own(answer, read.has_value());
         if read.quorum.tally.is_met() {
             return self.met(turn, sight, op);
         }
@@ -121,8 +121,7 @@ impl Reads {
         let least_ms = if matches!(answer, ReadAnswer::Refused(_)) { turn.config.hedge_ms } else { 0 };
         self.paces.answered(from, now.since(asked_at).max(least_ms));
         let (answer, reused) = read.merge(turn.config.node, answer);
-        read.note_value();
-        let verdict = read.quorum.add_result(now, from, answer);
+        let verdict = read.quorum.add_result(now, from, answer, read.has_value());
         if let Verdict::Ask(next) = verdict {
             read.ask(turn, op, next);
         }
@@ -235,11 +234,9 @@ impl Read {
         (digest.map_or(Answer::Refused, holds), Vec::new())
     }
 
-    /// Tells the quorum once no client can be told "not found". A write's look tells no client, and must not hold the write up (P2).
-    fn note_value(&mut self) {
-        if self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::Look { .. }) {
-            self.quorum.accept_refilling();
-        }
+    /// Whether no client would be told "not found" now. A write's look tells no client, and must not hold the write up (P2).
+    fn has_value(&self) -> bool {
+        self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::Look { .. })
     }
 
     /// Nobody holds what was collected any more, so the read need not find that.
