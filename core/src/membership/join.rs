@@ -12,7 +12,7 @@
 //! at all; the shell sets its data directory aside and starts anew with an empty one. In: what
 //! members know of this node. Out: whether this node serves. Absent: what they make of its disk; setting aside.
 
-use super::own_disk::Words;
+use super::own_disk::{Judgement, Words};
 use super::rivals::Rivals;
 use super::{Ask, Membership, Task};
 use crate::admin::{AdminProblem, AdminReply};
@@ -223,7 +223,7 @@ impl Membership {
             |node: &NodeId| self.lost.get(node).is_some_and(|disk| !self.has_replaced(*node, *disk));
         let all_answered = self.arrival.answered.len() == self.peers.len();
         self.is_serving()
-            && !self.arrival.words.are_against()
+            && self.judge_disk() == Judgement::Undisputed
             && (self.is_kept() || self.peers.keys().all(is_gone))
             && (all_answered || self.patience_is_over(config.join_patience_ms))
     }
@@ -240,16 +240,15 @@ impl Membership {
     }
 
     pub(crate) fn try_to_join(&mut self, turn: &mut Turn) {
-        if let Some(reason) = self.must_leave() {
-            return self.rejoin_empty(turn, reason);
+        match self.judge_disk() {
+            Judgement::GivenUp(reason) => return self.rejoin_empty(turn, reason),
+            Judgement::Disputed => return,
+            Judgement::Undisputed => {}
         }
         if !self.arrival.is_joining() || !self.arrival.has_read() || !self.identity.is_durable() {
             return;
         }
-        if self.arrival.catalog == Compared::Missing
-            || self.arrival.words.are_against()
-            || self.gives_way_to_rival()
-        {
+        if self.arrival.catalog == Compared::Missing || self.gives_way_to_rival() {
             return;
         }
         let is_alone = self.peers.is_empty();

@@ -26,6 +26,17 @@ use crate::presence::RejoinReason;
 use crate::turn::Turn;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// What a node makes of its own disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Judgement {
+    /// No member has said anything against the disk.
+    Undisputed,
+    /// A minority calls the disk old. The disk does not vote, and a node that is joining waits.
+    Disputed,
+    /// The disk is to be set aside.
+    GivenUp(RejoinReason),
+}
+
 /// What each member said last.
 #[derive(Default)]
 pub(super) struct Words {
@@ -36,11 +47,6 @@ pub(super) struct Words {
 }
 
 impl Words {
-    /// Whether anybody has said what this disk is given up for once most say so.
-    pub(super) fn are_against(&self) -> bool {
-        !self.old.is_empty()
-    }
-
     /// A member that knew this process may know another by now.
     pub(super) fn known_no_more(&mut self, from: NodeId) {
         self.known.remove(&from);
@@ -132,19 +138,23 @@ impl Membership {
         }
     }
 
-    /// Why this disk is to be given up, if so many say so.
-    pub(super) fn must_leave(&self) -> Option<RejoinReason> {
-        if self.lost.get(&self.own.node) == Some(&self.identity.now().disk) {
-            return Some(RejoinReason::Forgotten);
-        }
+    /// What all that the members have said of this node's disk comes to.
+    pub(super) fn judge_disk(&self) -> Judgement {
         let by = self.arrival.words.old.len();
-        let is_said = by >= self.words_needed() || self.mutant(Mutant::MinorityOutdates);
-        (by > 0 && is_said).then_some(RejoinReason::OldDisk)
+        if self.lost.get(&self.own.node) == Some(&self.identity.now().disk) {
+            Judgement::GivenUp(RejoinReason::Forgotten)
+        } else if by == 0 {
+            Judgement::Undisputed
+        } else if by >= self.words_needed() || self.mutant(Mutant::MinorityOutdates) {
+            Judgement::GivenUp(RejoinReason::OldDisk)
+        } else {
+            Judgement::Disputed
+        }
     }
 
     /// Something was said of this disk: is anything decided by that?
     fn weigh_words(&mut self, turn: &mut Turn) {
-        if let Some(reason) = self.must_leave() {
+        if let Judgement::GivenUp(reason) = self.judge_disk() {
             return self.rejoin_empty(turn, reason);
         }
         let (others, needed) = (self.peers.len(), self.words_needed());
