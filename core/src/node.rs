@@ -8,7 +8,6 @@ use crate::boot;
 use crate::catalog::Catalog;
 use crate::config::Config;
 use crate::coordinator::Coordinator;
-use crate::counters::Counters;
 use crate::event::{Effects, Event};
 use crate::fence::Fence;
 use crate::handoff::Hints;
@@ -49,7 +48,7 @@ pub use status::Status;
 
 /// One member of a cluster: all of its decisions.
 pub struct Node {
-    pub(crate) config: Config,
+    pub(crate) desk: Desk,
     pub(crate) keyspaces: Keyspaces,
     coordinator: Coordinator,
     pub(crate) reads: Reads,
@@ -61,8 +60,6 @@ pub struct Node {
     pub(crate) anti_entropy: AntiEntropy,
     pub(crate) scrub: Scrub,
     pub(crate) fence: Fence,
-    pub(crate) counters: Counters,
-    pub(crate) desk: Desk,
     pub(crate) membership: Membership,
 }
 
@@ -78,10 +75,10 @@ impl Node {
         );
         // A heart that beats without end leaves no time for anything else.
         config.gossip_period_ms = config.gossip_period_ms.max(1);
-        let mut desk = Desk::new(seed);
-        let session = desk.random();
+        let mut desk = Desk::new(config, seed);
+        let session = desk.numbers.random();
         Node {
-            keyspaces: Keyspaces::new(ledger, &config),
+            keyspaces: Keyspaces::new(ledger, &desk.config),
             coordinator: Coordinator::default(),
             reads: Reads::default(),
             writes: Writes::default(),
@@ -92,21 +89,19 @@ impl Node {
             anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
             fence: Fence::default(),
-            counters: Counters::default(),
+            membership: Membership::new(&desk.config, identity, session),
             desk,
-            membership: Membership::new(&config, identity, session),
-            config,
         }
     }
 
     /// Begins its own work: call once, before any event.
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
-        let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let turn = &mut self.desk.turn(now, effects);
         self.membership.start(turn, self.keyspaces.document(), self.keyspaces.ready());
         self.keyspaces.start(turn);
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
         self.enter_hints(now, effects, |hints, turn, _| hints.count(turn, None));
-        let first = self.desk.random_below(self.config.anti_entropy_period_ms);
+        let first = self.desk.numbers.random_below(self.desk.config.anti_entropy_period_ms);
         self.round_at(now.after(first));
         self.enter_scrub(now, effects, |scrub, turn, _| scrub.start(turn));
         self.enter_fence(now, effects, |fence, turn, _| fence.start(turn));
@@ -115,15 +110,14 @@ impl Node {
 
     /// Takes in one event and says what to do.
     pub fn handle(&mut self, now: Millis, event: Event, effects: &mut Effects) {
-        let turn = &mut self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let turn = &mut self.desk.turn(now, effects);
         self.membership.look_at_clock(turn);
         if !self.membership.admits(turn, &event) {
             return;
         }
         let first = effects.len();
         self.take(now, event, effects);
-        self.membership
-            .hold_tongue(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), first);
+        self.membership.hold_tongue(&mut self.desk.turn(now, effects), first);
         self.fence.graves.gate(effects, first);
         self.keep_to_frames(now, first, effects);
     }

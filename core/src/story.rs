@@ -317,7 +317,7 @@ impl Cluster {
             Effect::Reply { ticket, outcome } => assert!(self.outcomes.insert(ticket, outcome).is_none()),
             Effect::AdminReply { reply, .. } => self.admin.push(reply),
             Effect::Send { to, message } => {
-                let (to, from) = (self.index(to), self.nodes[at].config.node);
+                let (to, from) = (self.index(to), self.nodes[at].desk.config.node);
                 let message = Message::decode(message.encode()).expect("what a node sends decodes");
                 match &message {
                     Message::Tree(exchange) => self.exchanges.push(exchange.clone()),

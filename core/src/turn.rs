@@ -26,6 +26,7 @@ pub(crate) use desk::{Desk, Owner};
 pub(crate) use tasks::{Task, Tasks};
 pub(crate) use timer::{Timer, Timers};
 
+use crate::budget::ClientWork;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::event::{Durability, Effect, Effects, Notice, PageWanted, Record, StorageFailure, WriteOp};
@@ -36,6 +37,8 @@ use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::version::{KeyState, Kind, codec};
 use bytes::Bytes;
+use desk::Numbers;
+use reports::Reports;
 
 /// See the head of this file.
 pub(crate) struct Turn<'a> {
@@ -43,7 +46,11 @@ pub(crate) struct Turn<'a> {
     pub(crate) config: &'a Config,
     pub(crate) counters: &'a mut Counters,
     pub(crate) effects: &'a mut Effects,
-    desk: &'a mut Desk,
+    numbers: &'a mut Numbers,
+    timers: &'a mut Timers,
+    client_work: &'a ClientWork,
+    load: &'a mut load::Load,
+    reports: &'a mut Reports,
 }
 
 /// How much of a range is read at once, and whether with its values.
@@ -83,17 +90,17 @@ impl PageSize {
 impl Turn<'_> {
     /// A ticket for an answer of storage or a plugin. The node brings the answer to `owner`, who knows what it is for.
     pub(crate) fn ticket(&mut self, owner: Owner) -> Ticket {
-        self.desk.ticket_of(owner)
+        self.numbers.ticket_of(owner)
     }
 
     /// The number of a round trip to a peer.
     pub(crate) fn op(&mut self) -> OpId {
-        self.desk.op()
+        self.numbers.op()
     }
 
     /// A write that nobody waits for.
     pub(crate) fn write(&mut self, ops: Vec<WriteOp>, durability: Durability) {
-        let ticket = self.desk.ticket();
+        let ticket = self.numbers.ticket();
         self.effects.push(Effect::Write { ticket, ops, durability });
     }
 
@@ -103,34 +110,34 @@ impl Turn<'_> {
 
     /// Chance, from the shell's seed.
     pub(crate) fn random(&mut self) -> u64 {
-        self.desk.random()
+        self.numbers.random()
     }
 
     /// A number from 0 to below `bound`; 0 if that is 0.
     pub(crate) fn random_below(&mut self, bound: u64) -> u64 {
-        self.desk.random_below(bound)
+        self.numbers.random_below(bound)
     }
 
     pub(crate) fn timers(&mut self) -> &mut Timers {
-        &mut self.desk.timers
+        self.timers
     }
 
     pub(crate) fn set_timer(&mut self, at: Millis, timer: Timer) {
-        self.desk.timers.set(at, timer);
+        self.timers.set(at, timer);
     }
 
     pub(crate) fn clear_timer(&mut self, at: Millis, timer: Timer) {
-        self.desk.timers.clear(at, timer);
+        self.timers.clear(at, timer);
     }
 
     /// What clients have under way: the coordinator takes a request on, and whichever room answers makes room again.
     pub(crate) fn load(&mut self) -> &mut load::Load {
-        &mut self.desk.load
+        self.load
     }
 
     /// What of a rate is left for work that nobody waits for.
     pub(crate) fn unhurried(&self, bytes_per_s: u64) -> u64 {
-        self.desk.client_work.leaves(self.now, bytes_per_s)
+        self.client_work.leaves(self.now, bytes_per_s)
     }
 
     /// What repair may weigh each second: less while clients are at work.
@@ -140,7 +147,7 @@ impl Turn<'_> {
 
     /// A record does not decode, or its block is damaged: said once.
     pub(crate) fn corrupt_record(&mut self, key: Bytes, reason: String) {
-        self.desk.reports.corrupt_record(key, reason, self.counters, self.effects);
+        self.reports.corrupt_record(key, reason, self.counters, self.effects);
     }
 
     /// The state that a record of storage holds, or why there is none. A record that is unsound is said once.
@@ -175,12 +182,12 @@ impl Turn<'_> {
 
     /// A range was repaired: whatever is wrong there from now on is something else.
     pub(crate) fn forget_corrupt(&mut self, from: &Bytes, to: &Bytes) {
-        self.desk.reports.forget_corrupt(from, to);
+        self.reports.forget_corrupt(from, to);
     }
 
     /// A state is too large to be stored here, or to be sent: said once in a while.
     pub(crate) fn key_too_large(&mut self, target: &Target, size_bytes: usize) {
-        self.desk.reports.key_too_large(target, size_bytes, self.counters, self.effects);
+        self.reports.key_too_large(target, size_bytes, self.counters, self.effects);
     }
 
     /// Whether to behave as this bug does. Always false outside of simulations.

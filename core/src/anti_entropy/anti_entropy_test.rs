@@ -129,7 +129,7 @@ fn a_registers_leaves_are_read_anew_once_and_then_a_round_is_as_cheap() {
     cluster.keyspace("k", Policy::Lww);
     (0..300).for_each(|i| cluster.write(i % 3, Level::All, &key(i), "v"));
     cluster.rounds(2);
-    let rescanned: Vec<u64> = cluster.nodes.iter().map(|node| node.counters.leaves_rescanned).collect();
+    let rescanned: Vec<u64> = cluster.nodes.iter().map(|node| node.desk.counters.leaves_rescanned).collect();
     assert!(rescanned.iter().all(|count| (250..=300).contains(count)), "{rescanned:?}");
     assert_eq!(cluster.states_sent(), 0);
     cluster.exchanges.clear();
@@ -138,7 +138,7 @@ fn a_registers_leaves_are_read_anew_once_and_then_a_round_is_as_cheap() {
     cluster.write(0, Level::All, &key(1), "w");
     cluster.rounds(2);
     for (node, before) in rescanned.iter().enumerate() {
-        assert_eq!(cluster.nodes[node].counters.leaves_rescanned, before + 1);
+        assert_eq!(cluster.nodes[node].desk.counters.leaves_rescanned, before + 1);
     }
 }
 
@@ -146,7 +146,7 @@ fn a_registers_leaves_are_read_anew_once_and_then_a_round_is_as_cheap() {
 fn of_many_keys_only_the_one_that_differs_travels() {
     let mut cluster = Cluster::new(3);
     // No hints, which would bring it sooner.
-    cluster.nodes.iter_mut().for_each(|node| node.config.hint_bytes_max = 0);
+    cluster.nodes.iter_mut().for_each(|node| node.desk.config.hint_bytes_max = 0);
     cluster.keyspace("k", Policy::Siblings);
     (0..2_000).for_each(|i| cluster.write(0, Level::All, &key(i), "v"));
     cluster.isolate(2);
@@ -172,7 +172,7 @@ fn an_empty_disk_is_refilled_and_a_full_one_needs_no_reading_anew() {
     cluster.exchanges.clear();
     cluster.rounds(2);
     assert_eq!(cluster.states_sent(), 0, "its leaves are as they were");
-    assert_eq!(cluster.nodes[1].counters.leaves_rescanned, 0);
+    assert_eq!(cluster.nodes[1].desk.counters.leaves_rescanned, 0);
     cluster.crash(2, true);
     cluster.disks[2].clear();
     cluster.boot(2);
@@ -232,7 +232,7 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
         let record = codec::record(&KeyState::Lattice(state));
         let key = Bytes::from_static(b"key");
         let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
-        let from = cluster.nodes[1 - node].config.node;
+        let from = cluster.nodes[1 - node].desk.config.node;
         cluster.queue.push_back((node, Event::Message { from, message }));
     }
     cluster.run();
@@ -246,9 +246,9 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
 fn repair_keeps_to_its_budget_and_comes_to_its_end() {
     let mut cluster = Cluster::new(2);
     // No hints, which would bring it sooner.
-    cluster.nodes.iter_mut().for_each(|node| node.config.hint_bytes_max = 0);
+    cluster.nodes.iter_mut().for_each(|node| node.desk.config.hint_bytes_max = 0);
     let rate = 64 << 10;
-    cluster.nodes.iter_mut().for_each(|node| node.config.repair_bytes_per_s = rate);
+    cluster.nodes.iter_mut().for_each(|node| node.desk.config.repair_bytes_per_s = rate);
     cluster.keyspace("k", Policy::Siblings);
     cluster.isolate(0);
     let value = "x".repeat(4_000);
@@ -278,7 +278,7 @@ fn of_a_hundred_keyspaces_only_the_one_that_differs_gets_a_pass() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     (1..100).for_each(|number| cluster.keyspace(&format!("k{number}"), Policy::Siblings));
-    cluster.nodes[0].config.hint_bytes_max = 0;
+    cluster.nodes[0].desk.config.hint_bytes_max = 0;
     cluster.isolate(2);
     cluster.write(0, Level::Quorum, b"key", "value");
     cluster.cut.clear();

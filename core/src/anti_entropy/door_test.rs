@@ -37,7 +37,7 @@ impl Replica {
     fn writes(&mut self, key: &str) {
         let (_, write) =
             self.room.change(&Alone::target(key), Share::NONE, Share::of(b"key", &Alone::state()));
-        self.room.written(&self.alone.config, write, true);
+        self.room.written(&self.alone.desk.config, write, true);
     }
 
     fn is_proven(&mut self) -> bool {

@@ -24,7 +24,7 @@ fn filled(policy: Policy) -> Cluster {
 
 /// One node alone stores a key, and keeps no hint of it. Answers how many heads all nodes read until they are equal.
 fn heads_read_for(cluster: &mut Cluster, node: usize, index: usize) -> usize {
-    cluster.nodes[node].config.hint_bytes_max = 0;
+    cluster.nodes[node].desk.config.hint_bytes_max = 0;
     cluster.heads_read.clear();
     cluster.isolate(node);
     cluster.write(node, Level::One, &item(index), "late");

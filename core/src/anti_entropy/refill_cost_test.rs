@@ -18,7 +18,7 @@ fn equal_cluster(policy: Policy) -> Cluster {
     (0..KEYS).for_each(|i| cluster.write(i % 3, Level::All, &key(i), "v"));
     cluster.live(30_000);
     cluster.assert_equal(KEYS);
-    cluster.nodes[1].config.repair_bytes_per_s = 64 << 10;
+    cluster.nodes[1].desk.config.repair_bytes_per_s = 64 << 10;
     cluster.exchanges.clear();
     cluster.checks.clear();
     cluster
@@ -61,7 +61,8 @@ fn a_lost_table_is_taken_once_from_the_others_together() {
         cluster.live(60_000);
         assert_eq!(sent(&cluster), (0, KEYS), "{:?}", policy());
         cluster.assert_equal(KEYS);
-        let counted: u64 = [0, 2].map(|node| cluster.nodes[node].counters.exchange_keys_sent).iter().sum();
+        let counted: u64 =
+            [0, 2].map(|node| cluster.nodes[node].desk.counters.exchange_keys_sent).iter().sum();
         assert_eq!(counted, KEYS as u64, "an operator sees it");
     }
 }
@@ -90,7 +91,7 @@ fn a_repair_that_had_to_stop_goes_on_where_it_was() {
 fn what_only_one_of_the_others_holds_is_there_when_the_range_is_given_up() {
     for policy in POLICIES {
         let mut cluster = equal_cluster(policy());
-        cluster.nodes.iter_mut().for_each(|node| node.config.hint_bytes_max = 0);
+        cluster.nodes.iter_mut().for_each(|node| node.desk.config.hint_bytes_max = 0);
         // Of each of the others: keys that are new, and new versions.
         let newer: Vec<(usize, usize)> =
             (0..40).map(|i| (if i % 2 == 0 { 0 } else { 2 }, KEYS - 20 + i)).collect();

@@ -72,7 +72,9 @@ fn owner(cluster: &Cluster) -> usize {
     cluster
         .nodes
         .iter()
-        .position(|node| super::collector(node.ring(), &node.membership, &target) == Some(node.config.node))
+        .position(|node| {
+            super::collector(node.ring(), &node.membership, &target) == Some(node.desk.config.node)
+        })
         .expect("somebody does")
 }
 
@@ -85,7 +87,7 @@ fn target(node: &Node) -> crate::target::Target {
 fn arrives(cluster: &mut Cluster, from: usize, to: usize, state: &KeyState) {
     let keyspace = target(&cluster.nodes[0]).entry.id;
     let (key, record) = (Bytes::from_static(b"key"), codec::record(state));
-    let from = cluster.nodes[from].config.node;
+    let from = cluster.nodes[from].desk.config.node;
     let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
     cluster.queue.push_back((to, Event::Message { from, message }));
     cluster.run();
@@ -181,7 +183,7 @@ fn a_member_that_is_away_holds_collection_up_and_is_named() {
     live(&mut cluster);
     assert!(held(&cluster)[owner].is_some());
     let view = &views(&cluster)[owner];
-    assert_eq!(view.waiting_for, [cluster.nodes[away].config.node]);
+    assert_eq!(view.waiting_for, [cluster.nodes[away].desk.config.node]);
     assert!(view.blocked > 0 && view.tombstones_known == 1 && view.oldest_ms > Some(0));
     cluster.cut.clear();
     live(&mut cluster);
@@ -298,7 +300,7 @@ fn a_primary_that_could_not_shorten_a_context_says_so_and_is_told_again() {
     let message =
         Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace: of.0, key: of.1, record: of.2 };
     let mut leaving = Effects::new();
-    leaving.push(Effect::Send { to: cluster.nodes[0].config.node, message });
+    leaving.push(Effect::Send { to: cluster.nodes[0].desk.config.node, message });
     cluster.nodes[late].fence.graves.gate(&mut leaving, 0);
     leaving.into_iter().for_each(|effect| cluster.perform(late, effect));
     cluster.run();

@@ -81,7 +81,7 @@ fn words(cluster: &mut Cluster, node: usize) -> Vec<String> {
 }
 
 fn retire_calls(cluster: &Cluster) -> u64 {
-    cluster.nodes.iter().map(|node| node.counters.plugin_failures).sum()
+    cluster.nodes.iter().map(|node| node.desk.counters.plugin_failures).sum()
 }
 
 fn owner(cluster: &Cluster) -> usize {
@@ -90,7 +90,9 @@ fn owner(cluster: &Cluster) -> usize {
     cluster
         .nodes
         .iter()
-        .position(|node| super::collector(node.ring(), &node.membership, &target) == Some(node.config.node))
+        .position(|node| {
+            super::collector(node.ring(), &node.membership, &target) == Some(node.desk.config.node)
+        })
         .expect("somebody does")
 }
 

@@ -39,7 +39,7 @@ impl Scene {
     }
 
     pub(crate) fn id(&self, place: usize) -> NodeId {
-        self.cluster.nodes[self.walk[place]].config.node
+        self.cluster.nodes[self.walk[place]].desk.config.node
     }
 
     fn object() -> Bytes {
@@ -55,7 +55,8 @@ impl Scene {
         let node = self.walk[place];
         let others: Vec<usize> = (0..self.cluster.nodes.len()).filter(|other| *other != node).collect();
         for other in others.into_iter().filter(|other| !self.down.contains(other)) {
-            let (peer, there) = (self.cluster.nodes[node].config.node, self.cluster.nodes[other].config.node);
+            let (peer, there) =
+                (self.cluster.nodes[node].desk.config.node, self.cluster.nodes[other].desk.config.node);
             self.cluster.queue.push_back((other, Event::Link { peer, up }));
             self.cluster.queue.push_back((node, Event::Link { peer: there, up }));
         }
@@ -466,7 +467,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         [Effect::Send { message: Message::Replicated { result: Ok(()), .. }, .. }]
     ));
     // A node that has no room left says so, and the write asks the next one.
-    scene.cluster.nodes[scene.walk[4]].config.hint_bytes_max = 10;
+    scene.cluster.nodes[scene.walk[4]].desk.config.hint_bytes_max = 10;
     refused(send(&mut scene, 4, hint(primary, &record)), Refusal::HintsFull);
     let view = scene.cluster.nodes[scene.walk[4]].hints(now).remove(0);
     assert_eq!((view.count, view.dropped), (0, 1));
@@ -475,7 +476,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
 #[test]
 fn a_stand_in_without_room_is_passed_over_at_once() {
     let mut scene = Scene::new(5, Policy::Siblings);
-    scene.cluster.nodes[scene.walk[3]].config.hint_bytes_max = 10;
+    scene.cluster.nodes[scene.walk[3]].desk.config.hint_bytes_max = 10;
     scene.down(2);
     let reply = scene.wrote(0, Level::All, "v", Basis::Blind);
     assert!(reply.acks.replicas.contains(&scene.id(4)));
@@ -519,7 +520,7 @@ fn hints_that_damage_hides_at_the_start_go_home_once_it_is_given_up() {
 #[test]
 fn a_hint_may_be_held_until_those_from_before_the_start_are_counted() {
     let mut scene = Scene::new(3, Policy::Siblings);
-    let config = scene.cluster.nodes[0].config.clone();
+    let config = scene.cluster.nodes[0].desk.config.clone();
     let ledger = scene.cluster.nodes[0].ledger().clone();
     let identity =
         crate::boot::Identity::first(crate::boot::Owner::default(), ActorId(1), crate::id::DiskId(1));
@@ -545,7 +546,7 @@ fn old_hints_are_given_to_the_other_primaries_and_never_just_dropped() {
     (0..3).for_each(|place| scene.down(place));
     scene.wrote(3, Level::Quorum, "v", Basis::Blind);
     let before = scene.hints_on_disk();
-    let age_ms = scene.cluster.nodes[0].config.hint_age_ms_max;
+    let age_ms = scene.cluster.nodes[0].desk.config.hint_age_ms_max;
     scene.cluster.pass(age_ms + 120_000);
     scene.time();
     assert_eq!(scene.hints_on_disk(), before, "nobody else has it");
@@ -557,7 +558,7 @@ fn old_hints_are_given_to_the_other_primaries_and_never_just_dropped() {
     (0..30).for_each(|_| scene.time());
     assert_eq!(scene.hints_on_disk(), 0);
     assert_eq!((scene.values(1), scene.values(2)), (vec!["v".to_owned()], vec!["v".to_owned()]));
-    let given_up: u64 = scene.cluster.nodes.iter().map(|node| node.counters.hints_given_up).sum();
+    let given_up: u64 = scene.cluster.nodes.iter().map(|node| node.desk.counters.hints_given_up).sum();
     assert!(given_up > 0);
     // A marker's holder has it itself.
     let mut scene = Scene::new(3, Policy::Siblings);

@@ -38,7 +38,7 @@ fn sharing() -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     for node in &mut cluster.nodes {
-        node.config.shared_reads_per_s = 0;
+        node.desk.config.shared_reads_per_s = 0;
     }
     cluster
 }
@@ -49,7 +49,7 @@ fn reads_that_come_together_share_one_flight_after_the_first() {
     cluster.wrote(1, Level::All, "v", Basis::Blind);
     let tickets: Vec<ClientTicket> =
         (0..50).map(|_| ask(&mut cluster, 0, get(Level::Quorum, 1_000))).collect();
-    let reads = |cluster: &Cluster| cluster.nodes[0].counters.reads_shared;
+    let reads = |cluster: &Cluster| cluster.nodes[0].desk.counters.reads_shared;
     cluster.run();
     for ticket in tickets {
         assert_eq!(shown(&mut cluster, ticket), ["v"]);

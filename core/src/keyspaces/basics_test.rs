@@ -12,7 +12,7 @@ const FORMER: AdminRequest = AdminRequest::RenewContextKey { forget_former: fals
 
 /// The node's process speaks no newer protocol than this from now on, and its links come up again.
 fn speaks(cluster: &mut Cluster, node: usize, protocol: Protocol) {
-    cluster.nodes[node].config.protocol = protocol;
+    cluster.nodes[node].desk.config.protocol = protocol;
     let (id, session) = (cluster.id(node), cluster.nodes[node].moment().session);
     for other in (0..3).filter(|other| *other != node) {
         cluster.link(node, other, false);

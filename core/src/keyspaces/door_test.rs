@@ -10,8 +10,8 @@ use crate::turn::Alone;
 /// The room of one of so many members, which hears of no other, after an operator has asked for a keyspace.
 fn asked_to_create(members: u64) -> (Alone, Membership, Keyspaces, Effects) {
     let mut alone = Alone::new(1, members);
-    let ledger = Alone::ledger(&alone.config, Catalog::default());
-    let (mut membership, mut room) = (alone.booted(), Keyspaces::new(ledger, &alone.config));
+    let ledger = Alone::ledger(&alone.desk.config, Catalog::default());
+    let (mut membership, mut room) = (alone.booted(), Keyspaces::new(ledger, &alone.desk.config));
     let settings = Settings { r: 1, w: 1, ..Settings::new(Policy::Siblings) };
     let request = AdminRequest::CreateKeyspace { name: "k".into(), settings };
     let effects = alone.turn(|turn, _| room.admin(turn, &mut membership, ClientTicket(1), request));

@@ -115,7 +115,7 @@ fn who_has_not_heard_that_a_keyspace_came_back_keeps_its_keys() {
 #[cfg(feature = "mutants")]
 fn a_node_that_drops_by_its_clock_loses_the_keys_of_a_keyspace_that_came_back() {
     let (mut cluster, id) = begin();
-    cluster.nodes[2].config.mutant = Some(crate::mutant::Mutant::DropByTime);
+    cluster.nodes[2].desk.config.mutant = Some(crate::mutant::Mutant::DropByTime);
     restore_behind_a_cut(&mut cluster);
     assert!(!holds(&cluster, 2, id));
 }

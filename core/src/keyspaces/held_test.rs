@@ -28,7 +28,7 @@ fn attach(cluster: &mut Cluster, keyspace: &str, hash: PluginHash) {
 
 /// Whether `node` has heard that a member holds a module.
 fn hears_of(node: &crate::Node, member: crate::id::NodeId, hash: PluginHash) -> bool {
-    node.keyspaces.holds(&node.config, &node.membership, member, hash)
+    node.keyspaces.holds(&node.desk.config, &node.membership, member, hash)
 }
 
 #[test]

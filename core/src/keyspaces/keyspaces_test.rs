@@ -370,7 +370,7 @@ mod known_bugs {
 
     fn with(mutant: Mutant) -> Cluster {
         let mut cluster = Cluster::new(3);
-        cluster.nodes.iter_mut().for_each(|node| node.config.mutant = Some(mutant));
+        cluster.nodes.iter_mut().for_each(|node| node.desk.config.mutant = Some(mutant));
         cluster
     }
 

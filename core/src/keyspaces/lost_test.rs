@@ -16,7 +16,7 @@ fn cluster(members: usize) -> Cluster {
 }
 
 fn waits(cluster: &mut Cluster, forget_ms: u64) {
-    cluster.nodes.iter_mut().for_each(|node| node.config.forget_ms = forget_ms);
+    cluster.nodes.iter_mut().for_each(|node| node.desk.config.forget_ms = forget_ms);
 }
 
 fn cut(cluster: &mut Cluster, one: &[usize], other: &[usize]) {

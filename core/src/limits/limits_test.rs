@@ -195,7 +195,7 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
     assert!(
         matches!(&effects[..], [Effect::Send { message: Message::ReadReply { answer, .. }, .. }] if *answer == told)
     );
-    assert_eq!(cluster.nodes[inside].counters.messages_too_large, 3);
+    assert_eq!(cluster.nodes[inside].desk.counters.messages_too_large, 3);
     cluster.queue.push_back((inside, Event::TimerFired));
     cluster.run();
 }
@@ -209,7 +209,7 @@ fn a_limit_that_does_not_bind_is_noticed() {
             let mut cluster = Cluster::new(1);
             cluster
                 .keyspace_with("k", Settings { siblings_max, ..Settings::of_members(Policy::Siblings, 1) });
-            cluster.nodes[0].config.mutant = planted;
+            cluster.nodes[0].desk.config.mutant = planted;
             let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
             for number in 0..=room {
                 cluster.put(0, Level::One, &large(number), Basis::Context(first.clone()));

@@ -400,7 +400,7 @@ fn an_idle_round_of_gossip_costs_a_few_words_for_each_member() {
             _ => None,
         })
         .collect();
-    assert_eq!(sizes.len(), cluster.nodes[0].config.fanout);
+    assert_eq!(sizes.len(), cluster.nodes[0].desk.config.fanout);
     assert!(sizes.iter().all(|size| *size < 32 + 24 * 16), "{sizes:?}");
 }
 

@@ -14,7 +14,7 @@ use crate::turn::Turn;
 impl Node {
     /// The members as this node takes them to be now.
     pub(super) fn members_now(&self) -> Members {
-        let all = || self.config.members.iter().map(|member| member.ring.id);
+        let all = || self.desk.config.members.iter().map(|member| member.ring.id);
         Members {
             reachable: self.membership.linked().filter(|node| self.is_reachable(*node)).collect(),
             forgotten: all().filter(|node| self.is_forgotten(*node)).collect(),
@@ -33,8 +33,8 @@ impl Node {
     ) {
         let members = self.members_now();
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
+        let mut turn = self.desk.turn(now, effects);
         visit(&mut self.anti_entropy, &mut turn, &place);
         for ask in self.anti_entropy.asks() {
             match ask {
@@ -71,7 +71,8 @@ impl Node {
     /// How equal this node is with each of its peers, and since when.
     pub fn repair_views(&mut self, now: Millis) -> Vec<RepairView> {
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.config.node, ring, keyspaces, copies, members: Members::default() };
+        let place =
+            Placement { own: self.desk.config.node, ring, keyspaces, copies, members: Members::default() };
         self.anti_entropy.views(now, &place)
     }
 

@@ -17,9 +17,11 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Coordinator, &mut Turn, &Sight),
     ) {
-        let Node { config, keyspaces, membership, fence, .. } = self;
+        let Node { desk, keyspaces, membership, fence, .. } = self;
+        let turn = &mut desk.turn(now, effects);
+        let config = turn.config;
         let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        visit(&mut self.coordinator, &mut self.desk.turn(now, config, &mut self.counters, effects), &sight);
+        visit(&mut self.coordinator, turn, &sight);
         self.carry_out_of_coordinator(now, effects);
     }
 
@@ -53,7 +55,7 @@ impl Node {
 
     /// What the rooms on the path of a request see.
     pub(crate) fn sight(&self) -> Sight<'_> {
-        let Node { config, keyspaces, membership, fence, .. } = self;
-        Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves }
+        let Node { desk, keyspaces, membership, fence, .. } = self;
+        Sight { config: &desk.config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves }
     }
 }

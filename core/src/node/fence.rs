@@ -38,15 +38,15 @@ impl Node {
         let members = self.members_now();
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let writes = UnderWay(&self.replica, &self.writes);
+        let mut turn = self.desk.turn(now, effects);
         let sight = Sight {
-            config: &self.config,
-            place: Placement { own: self.config.node, ring, keyspaces, copies, members },
+            config: turn.config,
+            place: Placement { own: turn.config.node, ring, keyspaces, copies, members },
             membership: &self.membership,
             identity: self.membership.identity(),
             hints: &self.hints,
             writes: &writes,
         };
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
         let result = visit(&mut self.fence, &mut turn, &sight);
         self.carry_out_of_fence(now, effects);
         result
@@ -55,7 +55,7 @@ impl Node {
     fn carry_out_of_fence(&mut self, now: Millis, effects: &mut Effects) {
         for ask in self.fence.asks() {
             match ask {
-                Ask::Tell(to, message) if to == self.config.node => {
+                Ask::Tell(to, message) if to == self.desk.config.node => {
                     self.fence_message(now, to, message, effects);
                 }
                 Ask::Tell(to, message) => effects.push(Effect::Send { to, message: Message::Fence(message) }),
@@ -111,6 +111,6 @@ impl Node {
 
     /// How collection goes.
     pub fn collection(&self, now: Millis) -> CollectionView {
-        self.fence.view(now, &self.config, &self.keyspaces)
+        self.fence.view(now, &self.desk.config, &self.keyspaces)
     }
 }

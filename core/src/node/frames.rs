@@ -24,7 +24,7 @@ impl Node {
                 at += 1;
                 continue;
             }
-            self.counters.messages_too_large += 1;
+            self.desk.counters.messages_too_large += 1;
             let (to, waits) = (*to, instead(message, size_bytes));
             match waits {
                 Instead::Sent => at += 1,

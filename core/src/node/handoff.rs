@@ -26,8 +26,8 @@ impl Node {
     ) {
         let members = self.members_now();
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
-        visit(&mut self.hints, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
+        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
+        visit(&mut self.hints, &mut self.desk.turn(now, effects), &place);
         for ask in self.hints.asks() {
             match ask {
                 Ask::Gathered(wanted, state) => self.hints_gathered(now, wanted, state, effects),

@@ -20,7 +20,7 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Keyspaces, &mut Turn, &mut Membership),
     ) {
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let mut turn = self.desk.turn(now, effects);
         visit(&mut self.keyspaces, &mut turn, &mut self.membership);
         self.carry_out_of_membership(now, effects);
     }
@@ -37,12 +37,12 @@ impl Node {
 
     /// The chain as operators see it.
     pub fn chain(&self) -> ChainView {
-        self.keyspaces.chain_view(&self.config, &self.membership)
+        self.keyspaces.chain_view(&self.desk.config, &self.membership)
     }
 
     /// A member is told which document this node has.
     pub(crate) fn tell_head(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
-        self.keyspaces.tell_head(&mut self.desk.turn(now, &self.config, &mut self.counters, effects), to);
+        self.keyspaces.tell_head(&mut self.desk.turn(now, effects), to);
     }
 
     /// Members may have said that they know and hold more.

@@ -18,9 +18,9 @@ impl Node {
             Order::Repair => self.anti_entropy.repair_at_once(now, &mut self.desk.timers),
             Order::Rearm { keyspace } => self.resume_resolutions(now, &keyspace),
             Order::Pace { repair_bytes_per_s, scrub_bytes_per_s } => {
-                self.config.repair_bytes_per_s = repair_bytes_per_s;
-                self.config.hint_rate_bytes_per_s = repair_bytes_per_s;
-                self.config.scrub_bytes_per_s = scrub_bytes_per_s;
+                self.desk.config.repair_bytes_per_s = repair_bytes_per_s;
+                self.desk.config.hint_rate_bytes_per_s = repair_bytes_per_s;
+                self.desk.config.scrub_bytes_per_s = scrub_bytes_per_s;
             }
         }
     }

@@ -22,8 +22,7 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Membership, &mut Turn) -> T,
     ) -> T {
-        let result =
-            visit(&mut self.membership, &mut self.desk.turn(now, &self.config, &mut self.counters, effects));
+        let result = visit(&mut self.membership, &mut self.desk.turn(now, effects));
         self.carry_out_of_membership(now, effects);
         result
     }
@@ -115,7 +114,7 @@ impl Node {
 
     /// All members, this one included, by name.
     pub fn members(&self, now: Millis) -> Vec<MemberView> {
-        self.membership.views(&self.config, now)
+        self.membership.views(&self.desk.config, now)
     }
 
     /// What a member last said of itself; of this node, what is durable.

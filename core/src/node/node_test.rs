@@ -283,7 +283,7 @@ fn a_request_at_a_node_that_is_no_replica_is_forwarded() {
         cluster.wrote(node, Level::Quorum, &format!("from {node}"), basis);
         assert_eq!(values(&cluster.get(4 - node, Level::Quorum)), [format!("from {node}")]);
     }
-    assert!(cluster.nodes.iter().map(|node| node.counters.forwards).sum::<u64>() >= 4);
+    assert!(cluster.nodes.iter().map(|node| node.desk.counters.forwards).sum::<u64>() >= 4);
 }
 
 #[test]

@@ -16,12 +16,12 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Purge, &mut Turn),
     ) {
-        visit(&mut self.purge, &mut self.desk.turn(now, &self.config, &mut self.counters, effects));
+        visit(&mut self.purge, &mut self.desk.turn(now, effects));
     }
 
     /// Looks which keyspaces are gone by now.
     pub(super) fn purge_due(&mut self, now: Millis, effects: &mut Effects) {
-        let turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let turn = self.desk.turn(now, effects);
         let gone = self.keyspaces.gone_keyspaces(&turn, &self.membership);
         gone.iter().for_each(|keyspace| self.anti_entropy.forget(*keyspace));
         self.enter_purge(now, effects, |purge, turn| purge.woken(turn, &gone));

@@ -28,10 +28,11 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Reads, &mut Turn, &Sight, &dyn Copies),
     ) {
-        let Node { config, keyspaces, membership, fence, .. } = self;
+        let Node { desk, keyspaces, membership, fence, .. } = self;
+        let turn = &mut desk.turn(now, effects);
+        let config = turn.config;
         let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        let mut turn = self.desk.turn(now, config, &mut self.counters, effects);
-        visit(&mut self.reads, &mut turn, &sight, &self.replica);
+        visit(&mut self.reads, turn, &sight, &self.replica);
         self.carry_out_of_reads(now, effects);
     }
 

@@ -44,7 +44,9 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Replica, &mut Turn, &mut Beside),
     ) {
-        let Node { config, keyspaces, membership, writes, fence, anti_entropy, hints, .. } = self;
+        let Node { desk, keyspaces, membership, writes, fence, anti_entropy, hints, .. } = self;
+        let turn = &mut desk.turn(now, effects);
+        let config = turn.config;
         let mut rooms = Beside {
             config,
             ring: keyspaces.ring(),
@@ -55,7 +57,7 @@ impl Node {
             anti_entropy,
             hints,
         };
-        visit(&mut self.replica, &mut self.desk.turn(now, config, &mut self.counters, effects), &mut rooms);
+        visit(&mut self.replica, turn, &mut rooms);
         self.carry_out_of_replica(now, effects);
     }
 

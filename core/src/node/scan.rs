@@ -21,8 +21,8 @@ impl Node {
         // Those of the earlier release know nothing of scans, nor does whoever sits at this node while it speaks like them.
         members.reachable.retain(|node| self.sight().speaks_newest(*node));
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
-        let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
+        let mut turn = self.desk.turn(now, effects);
         visit(&mut self.scans, &mut turn, &place);
         for (page, ended) in self.scans.ended() {
             self.enter_coordinator(now, effects, |room, turn, sight| {

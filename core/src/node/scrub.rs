@@ -37,8 +37,8 @@ impl Node {
     ) {
         let members = self.members_now();
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.config.node, ring, keyspaces, copies, members };
-        visit(&mut self.scrub, &mut self.desk.turn(now, &self.config, &mut self.counters, effects), &place);
+        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
+        visit(&mut self.scrub, &mut self.desk.turn(now, effects), &place);
         self.do_for_scrub(now, effects);
     }
 
@@ -59,7 +59,7 @@ impl Node {
                     });
                 }
                 Ask::Sent { peer, keyspace, keys, bytes } => {
-                    self.anti_entropy.count_sent(&mut self.counters, peer, keyspace, keys, bytes);
+                    self.anti_entropy.count_sent(&mut self.desk.counters, peer, keyspace, keys, bytes);
                 }
                 Ask::Merge { target, record } => {
                     let Some(record) = self.fence.graves.sift_record(&target, record) else { continue };
@@ -103,8 +103,7 @@ impl Node {
         ops: Vec<WriteOp>,
         effects: &mut Effects,
     ) {
-        let ticket =
-            self.scrub.write_begun(&mut self.desk.turn(now, &self.config, &mut self.counters, effects));
+        let ticket = self.scrub.write_begun(&mut self.desk.turn(now, effects));
         if let Some(leaf) = leaf {
             self.anti_entropy.is_written_under(ticket, leaf);
         }
@@ -129,7 +128,7 @@ impl Node {
         let (first, end) = storage_key::hints_all();
         let (first, end) = (first.max(from), end.min(to));
         if first < end {
-            let mut turn = self.desk.turn(now, &self.config, &mut self.counters, effects);
+            let mut turn = self.desk.turn(now, effects);
             report_damaged(&mut turn, vec![(first, end)]);
         }
         for puts in puts.chunks(OPS_MAX) {

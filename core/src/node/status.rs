@@ -31,7 +31,7 @@ impl Node {
 
     /// A snapshot for operators.
     pub fn status(&self) -> Status {
-        let (c, m) = (&self.counters, &self.membership.counters);
+        let (c, m) = (&self.desk.counters, &self.membership.counters);
         let (multiplier, suspect, down) = self.membership.presence();
         let (hints, hint_bytes) = self.hints.totals();
         // Ages are left to the view.

@@ -17,7 +17,7 @@ impl Node {
         answer: PluginAnswer,
         effects: &mut Effects,
     ) {
-        match self.desk.take_owner(ticket) {
+        match self.desk.numbers.take_owner(ticket) {
             Some(Owner::Reads) => self
                 .enter_reads(now, effects, |room, turn, sight| room.plugin_done(turn, sight, ticket, answer)),
             Some(Owner::Writes) => self.enter_writes(now, effects, |room, turn, sight| {
@@ -39,7 +39,7 @@ impl Node {
         result: Result<ScanPage, StorageFailure>,
         effects: &mut Effects,
     ) {
-        match self.desk.take_owner(ticket) {
+        match self.desk.numbers.take_owner(ticket) {
             Some(Owner::AntiEntropy) => {
                 self.enter_anti_entropy(now, effects, |room, turn, place| {
                     room.scanned(turn, place, ticket, result);
@@ -77,7 +77,7 @@ impl Node {
         result: Result<Option<Record>, StorageFailure>,
         effects: &mut Effects,
     ) {
-        match self.desk.take_owner(ticket) {
+        match self.desk.numbers.take_owner(ticket) {
             Some(Owner::Scrub) => self.enter_scrub(now, effects, |room, _, _| room.read(ticket, result)),
             Some(Owner::Hints) => {
                 self.enter_hints(now, effects, |room, turn, place| room.read(turn, place, ticket, result));
@@ -103,8 +103,8 @@ impl Node {
 
     /// As [`Node::room_scanned`], for a write.
     pub(super) fn room_stored(&mut self, now: Millis, ticket: Ticket, is_ok: bool, effects: &mut Effects) {
-        match self.desk.take_owner(ticket) {
-            Some(Owner::AntiEntropy) => self.anti_entropy.stored(&self.config, ticket, is_ok),
+        match self.desk.numbers.take_owner(ticket) {
+            Some(Owner::AntiEntropy) => self.anti_entropy.stored(&self.desk.config, ticket, is_ok),
             Some(Owner::Hints) => {
                 self.enter_hints(now, effects, |room, turn, _| room.written(turn, ticket, is_ok));
             }
@@ -121,7 +121,7 @@ impl Node {
                 room.written(turn, membership, ticket, is_ok)
             }),
             Some(Owner::Scrub) => {
-                self.anti_entropy.stored(&self.config, ticket, is_ok);
+                self.anti_entropy.stored(&self.desk.config, ticket, is_ok);
                 self.enter_scrub(now, effects, |room, turn, _| room.written(turn, is_ok));
             }
             Some(Owner::Replica) => {

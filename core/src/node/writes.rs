@@ -21,10 +21,11 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Writes, &mut Turn, &Sight) -> T,
     ) -> T {
-        let Node { config, keyspaces, membership, fence, .. } = self;
+        let Node { desk, keyspaces, membership, fence, .. } = self;
+        let turn = &mut desk.turn(now, effects);
+        let config = turn.config;
         let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        let mut turn = self.desk.turn(now, config, &mut self.counters, effects);
-        let result = visit(&mut self.writes, &mut turn, &sight);
+        let result = visit(&mut self.writes, turn, &sight);
         self.carry_out_of_writes(now, effects);
         result
     }

@@ -76,7 +76,7 @@ fn a_quorum_that_does_not_need_a_silent_replica_soon_does_not_wait_for_it() {
     let mut cluster = with_a_silent_replica();
     let slow = (0..100).filter(|_| read_ms(&mut cluster) > 0).count();
     assert!(slow <= 1, "{slow} of 100 reads waited");
-    let counters = &cluster.nodes[0].counters;
+    let counters = &cluster.nodes[0].desk.counters;
     assert!((1..=5).contains(&counters.probes), "{counters:?}");
     assert_eq!(counters.hedges_refused, 0);
 }
@@ -100,14 +100,14 @@ fn without_budget_a_read_waits_longer_but_not_until_its_patience_ends() {
     while node.reads.paces.spend() {}
     let took_ms = read_ms(&mut cluster);
     assert!((900..=1_100).contains(&took_ms), "{took_ms}");
-    assert_eq!(cluster.nodes[0].counters.hedges_refused, 1);
+    assert_eq!(cluster.nodes[0].desk.counters.hedges_refused, 1);
 }
 
 #[test]
 fn under_load_a_large_put_is_shed_while_reads_pass_and_replication_always_does() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
-    cluster.nodes[0].config.cost_in_flight_max = 1 << 20;
+    cluster.nodes[0].desk.config.cost_in_flight_max = 1 << 20;
     cluster.isolate(0);
     let large = put(900 << 10);
     let first = ask(&mut cluster, 0, Level::All, large.clone());

@@ -266,16 +266,16 @@ fn a_merged_value_that_is_too_large_is_a_state_of_the_key_with_a_way_out() {
     let read = cluster.get(0, Level::All);
     assert!(reason(&read.resolution).starts_with("merged value too large: 4194305 bytes"));
     assert_eq!(joined(&read), ["a", "b"]);
-    let joins = |cluster: &Cluster| cluster.nodes.iter().map(|node| node.counters.joins).sum::<u64>();
+    let joins = |cluster: &Cluster| cluster.nodes.iter().map(|node| node.desk.counters.joins).sum::<u64>();
     let before = joins(&cluster);
     for value in ["c", "d", "e", "f"] {
         cluster.wrote(0, Level::All, value, Basis::Unsaid);
     }
     cluster.live(30_000);
     assert!(joins(&cluster) - before <= 3, "what is too large is not tried at each put");
-    let views = cluster.nodes[0].counters.views;
+    let views = cluster.nodes[0].desk.counters.views;
     (0..5).for_each(|_| drop(cluster.get(0, Level::All)));
-    assert!(cluster.nodes[0].counters.views - views <= 1, "nor at each read");
+    assert!(cluster.nodes[0].desk.counters.views - views <= 1, "nor at each read");
     cluster.plugin_says = |_| None;
     let context = cluster.get(0, Level::All).context;
     let delete = Operation::Delete { basis: Basis::Context(context), request_id: RequestId([9; 16]) };
@@ -395,7 +395,7 @@ mod known_bugs {
 
     fn with(bug: Option<Mutant>) -> Cluster {
         let mut cluster = lattice();
-        cluster.nodes.iter_mut().for_each(|node| node.config.mutant = bug);
+        cluster.nodes.iter_mut().for_each(|node| node.desk.config.mutant = bug);
         wrote(put_now(&mut cluster, 0, "a"));
         cluster
     }

@@ -120,7 +120,10 @@ fn a_page_ends_where_the_replica_has_looked_that_has_looked_least_far() {
 #[test]
 fn a_page_that_ends_further_on_is_noticed() {
     let has_bug = |cluster: &mut Cluster| {
-        cluster.nodes.iter_mut().for_each(|node| node.config.mutant = Some(crate::mutant::Mutant::ListSkips));
+        cluster
+            .nodes
+            .iter_mut()
+            .for_each(|node| node.desk.config.mutant = Some(crate::mutant::Mutant::ListSkips));
     };
     assert!(listed_where_half_is_missing(has_bug) < 2 * KEYS - KEYS / 2);
 }

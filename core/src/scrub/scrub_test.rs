@@ -16,7 +16,7 @@ const KEY: &[u8] = b"key";
 fn cluster(policy: Policy) -> (Cluster, Bytes) {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
-        node.config.scrub_period_ms = 1_000;
+        node.desk.config.scrub_period_ms = 1_000;
     }
     cluster.keyspace("k", policy);
     cluster.wrote(0, Level::All, "the value", Basis::Blind);

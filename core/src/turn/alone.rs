@@ -7,7 +7,6 @@ use super::{Desk, Turn};
 use crate::boot::{Identity, Owner};
 use crate::catalog::Catalog;
 use crate::config::{Config, Member};
-use crate::counters::Counters;
 use crate::event::{Effect, Effects};
 use crate::id::{ActorId, DiskId, Dot, Millis, NodeId, Ticket};
 use crate::keyspaces::Keyspaces;
@@ -23,12 +22,10 @@ use std::collections::BTreeMap;
 /// See the head of this file.
 pub(crate) struct Alone {
     pub(crate) now: Millis,
-    pub(crate) config: Config,
-    pub(crate) counters: Counters,
+    pub(crate) desk: Desk,
     pub(crate) members: Members,
     /// Keys that are being written.
     pub(crate) copies: BTreeMap<Bytes, KeyState>,
-    desk: Desk,
     keyspaces: Keyspaces,
 }
 
@@ -54,12 +51,10 @@ impl Alone {
         let reachable = (1..=count).filter(|id| *id != own).map(NodeId).collect();
         Alone {
             now: Millis(1_000_000),
-            counters: Counters::default(),
             members: Members { reachable, is_serving: true, ..Members::default() },
             copies: BTreeMap::new(),
-            desk: Desk::new(own),
             keyspaces: Keyspaces::new(Alone::ledger(&config, catalog), &config),
-            config,
+            desk: Desk::new(config, own),
         }
     }
 
@@ -91,10 +86,10 @@ impl Alone {
 
     /// The membership of a first boot, which has found its disk empty and has heard of nobody.
     pub(crate) fn booted(&mut self) -> Membership {
-        let own = self.config.node.0;
+        let own = self.desk.config.node.0;
         let identity = Identity::first(Owner::default(), ActorId(own), DiskId(own));
-        let mut membership = Membership::new(&self.config, identity, own);
-        let ledger = Alone::ledger(&self.config, Catalog::default());
+        let mut membership = Membership::new(&self.desk.config, identity, own);
+        let ledger = Alone::ledger(&self.desk.config, Catalog::default());
         let asked = self.turn(|turn, _| membership.start(turn, ledger.document(), Vec::new()));
         let joined = self.turn(|turn, _| membership.read(turn, Alone::tickets(&asked)[0], Ok(None)));
         for ticket in Alone::tickets(&joined) {
@@ -116,7 +111,7 @@ impl Alone {
     /// A turn: what came of it.
     pub(crate) fn turn(&mut self, visit: impl FnOnce(&mut Turn, &Placement)) -> Effects {
         let mut effects = Effects::new();
-        let (own, members) = (self.config.node, self.members.clone());
+        let (own, members) = (self.desk.config.node, self.members.clone());
         let place = Placement {
             own,
             ring: self.keyspaces.ring(),
@@ -124,7 +119,7 @@ impl Alone {
             copies: &self.copies,
             members,
         };
-        visit(&mut self.desk.turn(self.now, &self.config, &mut self.counters, &mut effects), &place);
+        visit(&mut self.desk.turn(self.now, &mut effects), &place);
         effects
     }
 }

@@ -1,4 +1,5 @@
-//! What belongs to no room and outlives a turn: numbers that are given out once, wake-ups, chance, what operators were told.
+//! What belongs to no room and outlives a turn: the configuration, counters, numbers that are given out once, wake-ups, chance,
+//! what operators were told.
 //!
 //! In: requests of the turn. Out: the next number. Absent: what any of them is for; a room keeps that beside
 //! its ticket.
@@ -33,42 +34,42 @@ pub(crate) enum Owner {
 
 /// See the head of this file.
 pub(crate) struct Desk {
+    pub(crate) config: Config,
+    pub(crate) counters: Counters,
+    pub(crate) numbers: Numbers,
+    pub(crate) timers: Timers,
+    pub(crate) client_work: ClientWork,
+    pub(crate) load: Load,
+    reports: Reports,
+}
+
+impl Desk {
+    pub(crate) fn new(config: Config, seed: u64) -> Desk {
+        let (counters, timers, client_work, load, reports) = Default::default();
+        Desk { config, counters, numbers: Numbers::new(seed), timers, client_work, load, reports }
+    }
+
+    /// What a room is handed for this turn.
+    pub(crate) fn turn<'a>(&'a mut self, now: Millis, effects: &'a mut Effects) -> Turn<'a> {
+        let Desk { config, counters, numbers, timers, client_work, load, reports } = self;
+        Turn { now, config, counters, effects, numbers, timers, client_work, load, reports }
+    }
+}
+
+/// Tickets, numbers of round trips, and chance.
+pub(crate) struct Numbers {
     rng: StdRng,
     next_ticket: u64,
     next_op: u64,
     owners: BTreeMap<Ticket, Owner>,
-    pub(crate) timers: Timers,
-    pub(crate) client_work: ClientWork,
-    pub(crate) load: Load,
-    pub(crate) reports: Reports,
 }
 
-impl Desk {
-    pub(crate) fn new(seed: u64) -> Desk {
+impl Numbers {
+    fn new(seed: u64) -> Numbers {
         let mut rng = StdRng::seed_from_u64(seed);
         // Operations of an earlier boot must not match this one's.
         let next_op = rng.random::<u64>() >> 16;
-        Desk {
-            rng,
-            next_ticket: 1,
-            next_op: next_op.max(1),
-            owners: BTreeMap::new(),
-            timers: Timers::default(),
-            client_work: ClientWork::default(),
-            load: Load::default(),
-            reports: Reports::default(),
-        }
-    }
-
-    /// What a room is handed for this turn.
-    pub(crate) fn turn<'a>(
-        &'a mut self,
-        now: Millis,
-        config: &'a Config,
-        counters: &'a mut Counters,
-        effects: &'a mut Effects,
-    ) -> Turn<'a> {
-        Turn { now, config, counters, effects, desk: self }
+        Numbers { rng, next_ticket: 1, next_op: next_op.max(1), owners: BTreeMap::new() }
     }
 
     /// A ticket whose answer nobody waits for.
@@ -113,11 +114,11 @@ mod tests {
 
     #[test]
     fn a_ticket_belongs_to_one_room_until_its_answer_has_come() {
-        let mut desk = Desk::new(1);
-        let (nobodys, owned) = (desk.ticket(), desk.ticket_of(Owner::AntiEntropy));
+        let mut numbers = Numbers::new(1);
+        let (nobodys, owned) = (numbers.ticket(), numbers.ticket_of(Owner::AntiEntropy));
         assert_ne!(nobodys, owned);
-        assert_eq!(desk.take_owner(nobodys), None);
-        assert_eq!(desk.take_owner(owned), Some(Owner::AntiEntropy));
-        assert_eq!(desk.take_owner(owned), None);
+        assert_eq!(numbers.take_owner(nobodys), None);
+        assert_eq!(numbers.take_owner(owned), Some(Owner::AntiEntropy));
+        assert_eq!(numbers.take_owner(owned), None);
     }
 }

@@ -167,7 +167,7 @@ fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_
 fn a_retry_that_takes_effect_elsewhere_is_noticed() {
     for policy in [Policy::Siblings, Policy::Lww] {
         let mut cluster = begin(&policy);
-        cluster.nodes[1].config.mutant = Some(crate::mutant::Mutant::RetryElsewhereTakesEffect);
+        cluster.nodes[1].desk.config.mutant = Some(crate::mutant::Mutant::RetryElsewhereTakesEffect);
         delete(&mut cluster, 0);
         cluster.pass(50);
         again(&mut cluster, 1, "v1", 100);

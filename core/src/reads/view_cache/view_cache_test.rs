@@ -11,7 +11,7 @@ use crate::story::*;
 use crate::version::{Siblings, Stamp};
 
 fn counts(cluster: &Cluster, node: usize) -> (u64, u64) {
-    let counters = &cluster.nodes[node].counters;
+    let counters = &cluster.nodes[node].desk.counters;
     (counters.views, counters.view_hits)
 }
 

@@ -31,7 +31,7 @@ fn conflict(cluster: &mut Cluster, node: usize, what: &str) {
 
 /// How many resolutions each has stored, in the order of the key's primaries.
 fn stored(cluster: &Cluster, order: [usize; 3]) -> [u64; 3] {
-    order.map(|node| cluster.nodes[node].counters.write_backs)
+    order.map(|node| cluster.nodes[node].desk.counters.write_backs)
 }
 
 #[test]
