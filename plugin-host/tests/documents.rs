@@ -128,3 +128,10 @@ fn an_operation_on_a_document_beyond_half_of_its_limit_is_warned_of() {
         assert_eq!(crate::log::count(|| value(apply(None, file(name)))).1, warnings, "{name}");
     }
 }
+
+#[test]
+fn a_put_that_is_joined_to_such_a_document_is_warned_of_too() {
+    for (name, warnings) in [("maps-64", 0), ("nulls-300000-aa", 1)] {
+        assert_eq!(crate::log::count(|| merge(&[&file(name), &file("marks")])).1, warnings, "{name}");
+    }
+}

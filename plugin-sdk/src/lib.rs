@@ -52,7 +52,7 @@ pub trait Resolver {
     /// The answer. [`Verdict::Unresolved`] is a normal one: the siblings stay, the client sees them.
     fn resolve(key: &KeyInfo, siblings: &[Sibling]) -> Verdict;
 
-    /// May a client write this value? Asked once, before the write is accepted.
+    /// May a client write this value? Asked before the write is accepted. Without an answer in time the value may be stored unvalidated.
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
         let _ = (key, value);
         Ok(())

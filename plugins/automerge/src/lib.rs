@@ -130,6 +130,16 @@ fn folded(chunks: &Chunks<'_>, loaded: Loaded, cost_max: u64) -> Result<Vec<u8>,
     Ok(chunks.encode())
 }
 
+/// Tells the operator of a document that has come half the way to a limit, by operations or by puts.
+fn warn_at_half(length: usize, cost: u64) {
+    if cost > GROWN_COST_MAX / 2 || length > FOLD_BYTES_MAX / 2 {
+        log::warn(&format!(
+            "a document has {length} bytes and costs {cost} to load: from {FOLD_BYTES_MAX} or {GROWN_COST_MAX} on \
+             it takes no more operations"
+        ));
+    }
+}
+
 impl ReplicatedType for AutomergePlugin {
     /// Documents are judged by what they unpack to, not by their bytes: the smallest input may need all there is.
     const BUDGET: u32 = 200;
@@ -140,13 +150,16 @@ impl ReplicatedType for AutomergePlugin {
         if states.iter().all(|state| *state == states[0]) {
             return Ok(chunks.encode());
         }
-        match chunks.length() <= FOLD_BYTES_MAX && chunks.weight().cost() <= GROWN_COST_MAX {
-            true => Ok(chunks.encode()),
+        let cost = chunks.weight().cost();
+        let joined = match chunks.length() <= FOLD_BYTES_MAX && cost <= GROWN_COST_MAX {
+            true => chunks.encode(),
             false => {
                 within(chunks.weight(), COST_MAX)?;
-                folded(&chunks, load(&chunks)?, COST_MAX)
+                folded(&chunks, load(&chunks)?, COST_MAX)?
             }
-        }
+        };
+        warn_at_half(joined.len(), cost);
+        Ok(joined)
     }
 
     fn fingerprint(_: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
@@ -194,13 +207,7 @@ impl ReplicatedType for AutomergePlugin {
                 folded(&after, load(&after)?, GROWN_COST_MAX)?
             }
         };
-        let length = grown.len();
-        if cost > GROWN_COST_MAX / 2 || length > FOLD_BYTES_MAX / 2 {
-            log::warn(&format!(
-                "a document has {length} bytes and costs {cost} to load: from {FOLD_BYTES_MAX} or {GROWN_COST_MAX} on \
-                 it takes no more operations"
-            ));
-        }
+        warn_at_half(grown.len(), cost);
         Ok(grown)
     }
 
