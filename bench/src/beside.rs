@@ -58,15 +58,17 @@ pub(crate) async fn run(beside: &Beside, binary: &Path, dir: &Path, as_json: boo
     drop(clients.phase());
     let (mut alone, mut disturbed) = (Felt::new(), Felt::new());
     for window in 1..=beside.windows {
-        eprint!("\rwindow {window} of {}", beside.windows);
         tokio::time::sleep(WINDOW).await;
-        alone.add(clients.phase());
+        let told = |how: &str, felt: Felt| {
+            eprintln!("window {window} of {}, {how} {felt}", beside.windows);
+            felt
+        };
+        alone.add(told("alone: ", clients.phase()));
         let thread = std::thread::spawn(move || neighbour.window());
         let ended = tokio::task::spawn_blocking(move || thread.join()).await?;
         neighbour = ended.map_err(|_| anyhow!("the neighbour panicked"))??;
-        disturbed.add(clients.phase());
+        disturbed.add(told("beside:", clients.phase()));
     }
-    eprintln!();
     clients.stop();
     cluster.metrics().await.context("a node has not outlived its neighbour")?;
     let what = if beside.modules.is_some() { "modules" } else { "items" };

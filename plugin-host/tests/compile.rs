@@ -57,3 +57,16 @@ fn a_compiler_that_says_nothing_is_the_nodes_fault_and_passes() {
         assert!(error.is_passing(), "{error:?}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_upload_is_compiled_at_the_lowest_priority_and_at_the_nodes_own_where_that_starves() {
+    // A child of the lowest priority gets nowhere, as on a busy machine. Any other child compiles.
+    let script = r#"[ "$(nice)" = 19 ] && exec tail -f /dev/null; exec "$0""#;
+    let args = ["-c", script, env!("CARGO_BIN_EXE_compile-plugin")].map(String::from).into();
+    let compiler = Compiler::Child { program: PathBuf::from("/bin/sh"), args };
+    let (host, wasm) = (Host::with(Limits::default(), compiler, None).unwrap(), resolver("(unreachable)"));
+    let began = std::time::Instant::now();
+    host.load(&wasm).unwrap();
+    assert!(began.elapsed().as_secs() >= 1, "no child of the lowest priority was waited for");
+}

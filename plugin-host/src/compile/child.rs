@@ -39,8 +39,12 @@ pub fn main() -> u8 {
 
 /// CPU that compiling this module may take, in seconds.
 pub(super) fn cpu_s_max(wasm: &[u8]) -> u64 {
-    let ships = built_in().iter().any(|plugin| plugin.wasm == wasm);
-    if ships { SHIPPED_CPU_S_MAX } else { CPU_S_MAX }
+    if ships(wasm) { SHIPPED_CPU_S_MAX } else { CPU_S_MAX }
+}
+
+/// Whether this module is one of those that are built in.
+pub(super) fn ships(wasm: &[u8]) -> bool {
+    built_in().iter().any(|plugin| plugin.wasm == wasm)
 }
 
 /// The limits hold from here on, whatever the module makes the compiler do.
