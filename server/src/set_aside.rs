@@ -10,7 +10,7 @@
 //! goes on at the next start. Nothing is deleted; an operator does that.
 //!
 //! A node that sets its disk aside again and again is one that something is wrong with, and each time costs what is only on this disk:
-//! [`MOST_IN_A_DAY`] a day, [`SPACING`] apart, and only where the file system has room for as much again. Beyond, the node stops
+//! [`MOST_IN_A_DAY`] a day, [`SPACING`] apart, [`MOST_KEPT`] in all, and only where the file system has room for as much again. Beyond, the node stops
 //! and asks for an operator. In: the directory of storage, closed. Out: where its contents are now, or why they stay.
 //! Absent: why the disk may not be used.
 
@@ -28,6 +28,8 @@ const PREFIX: &str = "set-aside-";
 /// Directories set aside within a day, by themselves.
 const MOST_IN_A_DAY: usize = 3;
 const DAY: Duration = Duration::from_secs(24 * 3_600);
+/// Directories that may lie there, of whatever age.
+const MOST_KEPT: usize = 8;
 /// Between two of them.
 const SPACING: Duration = Duration::from_secs(60);
 const BLOCK_BYTES: u64 = 4096;
@@ -46,6 +48,15 @@ pub enum NotSetAside {
         count: usize,
         /// How long ago.
         last_s: u64,
+    },
+    /// Nobody has looked at the earlier ones.
+    #[error(
+        "{count} directories `{PREFIX}…` lie there already ({MOST_KEPT} are allowed); delete or move those that you do not need \
+        and start the node again"
+    )]
+    TooMany {
+        /// Of whatever age.
+        count: usize,
     },
     /// The peers could not fill an empty directory beside what is set aside.
     #[error(
@@ -76,6 +87,9 @@ pub(crate) fn set_aside(dir: &Path) -> Result<PathBuf, NotSetAside> {
 
 fn set_aside_at(dir: &Path, now: Duration, free_bytes: Option<u64>) -> Result<PathBuf, NotSetAside> {
     let earlier = earlier(dir).map_err(of(dir))?;
+    if earlier.len() >= MOST_KEPT {
+        return Err(NotSetAside::TooMany { count: earlier.len() });
+    }
     let within_a_day: Vec<Duration> =
         earlier.into_iter().filter(|at| now.saturating_sub(*at) < DAY).collect();
     if let Some(last) = within_a_day.iter().max() {
@@ -277,6 +291,19 @@ mod tests {
         assert_eq!(too_often(attempt(3_600)), 3);
         attempt(86_401).expect("a day after the first");
         assert!(names(dir.path()).iter().all(|name| name.starts_with(PREFIX)));
+    }
+
+    #[test]
+    fn a_disk_is_set_aside_eight_times_until_an_operator_takes_one_away() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let attempt = |day: u32| {
+            fs::write(dir.path().join("00000001.sst"), "data").expect("written");
+            set_aside_at(dir.path(), DAY * (20_000 + day), None)
+        };
+        let places: Vec<PathBuf> = (0..8).map(|day| attempt(day).expect("one a day")).collect();
+        assert!(matches!(attempt(100), Err(NotSetAside::TooMany { count: 8 })));
+        fs::remove_dir_all(&places[0]).expect("removed");
+        attempt(100).expect("there is a place again");
     }
 
     #[test]
