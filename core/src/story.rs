@@ -77,6 +77,8 @@ pub(crate) struct Cluster {
     pub(crate) checks: Vec<Check>,
     /// What modules say of themselves once they are compiled; None: a test says when they are.
     pub(crate) module_says: Option<PluginFacts>,
+    /// The modules that shells were told to compile, in order.
+    pub(crate) compiled: Vec<PluginHash>,
     /// What each node's shell was last told to keep.
     pub(crate) kept_plugins: BTreeMap<usize, BTreeSet<PluginHash>>,
 }
@@ -132,6 +134,7 @@ impl Cluster {
             exchanges: Vec::new(),
             checks: Vec::new(),
             module_says: None,
+            compiled: Vec::new(),
             kept_plugins: BTreeMap::new(),
         };
         for node in 0..count {
@@ -406,6 +409,7 @@ impl Cluster {
                 self.damage[at] = std::mem::take(&mut self.damage[at]).into_iter().flat_map(left).collect();
             }
             Effect::LoadPlugin { hash, .. } => {
+                self.compiled.push(hash);
                 let loaded = self
                     .module_says
                     .clone()

@@ -15,6 +15,7 @@ mod convert;
 mod lanes;
 mod loads;
 mod poison;
+mod worker;
 
 use crate::driver::{Door, Input};
 use crate::error::Error;
@@ -36,6 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
+use worker::Next;
 
 /// One figure for what clients upload, what peers send, and what is compiled.
 pub(crate) const MODULE_BYTES_MAX: usize = merganser_core::plugin::MODULE_BYTES_MAX as usize;
@@ -83,7 +85,8 @@ impl Plugins {
             metrics: Arc::clone(metrics),
         });
         for number in 0..threads {
-            shared.start_worker(number)?;
+            let shared = Arc::clone(&shared);
+            worker::start(format!("plugin-{number}"), move || shared.work())?;
         }
         let (loader, loads) = mpsc::channel();
         let of_loader = Arc::clone(&shared);
@@ -166,24 +169,9 @@ impl Drop for Plugins {
 }
 
 impl Shared {
-    fn start_worker(self: &Arc<Shared>, number: u32) -> std::io::Result<()> {
-        let shared = Arc::clone(self);
-        let started = std::thread::Builder::new().name(format!("plugin-{number}")).spawn(move || {
-            niceness::yield_to_others();
-            while shared.work() {}
-            // The engine panicked on this thread; what it left behind goes with the thread.
-            if shared.lanes.is_open()
-                && let Err(error) = shared.start_worker(number)
-            {
-                tracing::error!(%error, number, "plugin_worker_lost");
-            }
-        });
-        started.map(|_| ())
-    }
-
-    /// One call. False where this thread should make no other.
-    fn work(&self) -> bool {
-        let Some(Taken { lane, job, slow }) = self.lanes.take() else { return false };
+    /// One call.
+    fn work(&self) -> Next {
+        let Some(Taken { lane, job, slow }) = self.lanes.take() else { return Next::End };
         self.metrics.plugin_calls.add(1);
         let plugin = convert::hash(lane.1);
         if !self.host.contains(&plugin) {
@@ -211,7 +199,7 @@ impl Shared {
         let answer = convert::answer(outcome);
         self.lanes.done(&lane, slow, stats.micros);
         self.door.put(Input::PluginDone { ticket: job.ticket, answer });
-        !of_host
+        if of_host { Next::Replace } else { Next::GoOn }
     }
 
     /// Whether the load is settled; one that failed for a passing reason is tried again.

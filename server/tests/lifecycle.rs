@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, put, single};
 use merganser_proto::v1::GetRequest;
 use merganser_server::{ConfigError, Error, start};
+use merganser_storage::{fs::os::OsFs, inspect};
 use tokio_stream::StreamExt;
 
 #[tokio::test]
@@ -72,4 +73,21 @@ async fn once_there_is_a_keyspace_the_stored_layout_holds_whatever_the_configura
     cluster.members[0].weight = 3.0;
     cluster.start_node(0);
     assert_eq!(cluster.status(0).await.nodes[0].weight, 1.0);
+}
+
+/// S5: whoever knows the seed can write a value that passes for a frame of the log.
+#[tokio::test]
+async fn no_two_databases_have_one_seed() {
+    let mut cluster = Cluster::start(2);
+    let seeds = [0, 1].map(|node| {
+        cluster.stop_node(node);
+        let path = inspect::current_manifest(&OsFs, &cluster.config(node).storage.dir).unwrap().unwrap();
+        let edits = inspect::manifest(&OsFs, &path).unwrap().edits;
+        edits
+            .into_iter()
+            .flat_map(|edit| edit.changes)
+            .find(|change| change.starts_with("hash seed"))
+            .unwrap()
+    });
+    assert_ne!(seeds[0], seeds[1]);
 }

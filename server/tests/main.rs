@@ -10,6 +10,7 @@ mod links;
 mod operations;
 mod operators;
 mod ops;
+mod plugins;
 mod rights;
 mod second_process;
 mod simulated;

@@ -58,6 +58,19 @@ fn what_an_earlier_boot_left_behind_goes_at_the_start() {
 }
 
 #[test]
+fn at_a_start_the_module_of_a_keyspace_is_compiled_before_those_that_nothing_uses() {
+    let modules: [&'static [u8]; 3] = [b"0", b"1", b"2"];
+    for used in 0..modules.len() {
+        let mut cluster = Cluster::new(3);
+        let hashes = modules.map(|module| push(&mut cluster, 0, "cart", module));
+        one(ask(&mut cluster, 0, create("k", Settings::new(resolver("cart", hashes[used])))));
+        cluster.compiled.clear();
+        cluster.boot(1);
+        assert_eq!((cluster.compiled[0], cluster.compiled.len()), (hashes[used], 3));
+    }
+}
+
+#[test]
 fn a_module_that_was_refused_leaves_nothing_behind() {
     let mut cluster = Cluster::new(3);
     cluster.module_says = Some(facts(World::Resolver));

@@ -156,10 +156,6 @@ impl Lanes {
         self.state.lock().bytes
     }
 
-    pub(super) fn is_open(&self) -> bool {
-        !self.state.lock().closed
-    }
-
     pub(super) fn close(&self) {
         self.state.lock().closed = true;
         self.arrived.notify_all();
