@@ -25,3 +25,8 @@ pub mod properties;
 pub mod scenarios;
 pub mod sim;
 pub mod small_model;
+
+/// The allocator of the product. With glibc's a sixth of a seed's CPU is spent in it.
+#[cfg(not(target_env = "msvc"))]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
