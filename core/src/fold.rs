@@ -78,8 +78,8 @@ pub fn fold(storage_key: &[u8], fragments_newest_first: &[Record]) -> Result<Rec
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ActorId, Dot, KeyspaceId, NodeId, RequestId};
-    use crate::version::{Content, DotSet, KeyState, Register, Siblings, Stamp, Version};
+    use crate::id::{ActorId, Dot, KeyspaceId, NodeId};
+    use crate::version::{Content, DotSet, KeyState, Register, RequestMark, Siblings, Stamp, Version};
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
@@ -102,7 +102,7 @@ mod tests {
             },
             stamp: Stamp { millis: kind / 4, logical: (kind % 2) as u32 },
             content_type: (kind.is_multiple_of(2) && !let_go).then(|| Bytes::from_static(b"text/plain")),
-            request_id: kind.is_multiple_of(2).then_some(RequestId([kind as u8; 16])),
+            request: kind.is_multiple_of(2).then_some(RequestMark([kind as u8; 16])),
             receipt: None,
             expires_at,
         };
@@ -151,7 +151,7 @@ mod tests {
             content: Content::Value(Bytes::from_static(value.as_bytes())),
             stamp: Stamp { millis: 1, logical: 0 },
             content_type: Some(Bytes::from_static(b"text/plain")),
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
         };

@@ -137,12 +137,17 @@ pub enum Mutant {
     KeyOutgrowsRecord,
     /// A put with a context that covers nothing passes the limit of siblings (B10).
     StaleContextPassesLimit,
+    /// A request that comes with the id of another one is answered OK, and stores nothing (F33).
+    ReusedIdIsARetry,
+    /// A round of repair passes over a keyspace for as long as it finds much to repair (B11).
+    PassesWithoutEnd,
 }
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
-    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` by `writes/retry_test`, `KeyOutgrowsRecord` and `StaleContextPassesLimit` by
-    /// `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`.
+    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
+    /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
+    /// `anti_entropy/door_test`.
     pub const ALL: [Mutant; 58] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,

@@ -317,7 +317,7 @@ mod tests {
             content: Content::Value(Bytes::from(format!("{millis} ").repeat(2_000))),
             stamp: Stamp { millis, logical: 0 },
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         };

@@ -70,7 +70,7 @@ fn state(number: u32, again: bool) -> KeyState {
         content: Content::Value(Bytes::from(vec![fill; VALUE_BYTES])),
         stamp: Stamp { millis: 1, logical: 0 },
         content_type: None,
-        request_id: None,
+        request: None,
         receipt: None,
         expires_at: None,
     };

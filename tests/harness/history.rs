@@ -16,7 +16,7 @@ use bytes::Bytes;
 use merganser_core::catalog::{DeleteSemantics, Policy};
 use merganser_core::event::Durability;
 use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, RequestId};
-use merganser_core::version::{DotSet, KeyState, Stamp};
+use merganser_core::version::{DotSet, KeyState, RequestMark, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Index of a key.
@@ -182,6 +182,8 @@ pub struct History {
     pub superseders: BTreeMap<Dot, Vec<Dot>>,
     /// Which writes put a value with this id.
     pub writers: BTreeMap<u64, Vec<OpIndex>>,
+    /// The op of each hash of a request id.
+    marked: BTreeMap<Vec<u8>, OpIndex>,
     /// Dots of lattice puts and operations, from replies.
     pub told: BTreeMap<Dot, OpIndex>,
     /// OKs.
@@ -222,6 +224,11 @@ impl History {
         (op < self.ops.len() && History::request_id(op) == id).then_some(op)
     }
 
+    /// The op that stored a version with this mark.
+    pub fn op_marked(&self, mark: RequestMark) -> Option<OpIndex> {
+        self.marked.get(mark.id_hash()).copied()
+    }
+
     /// The id that the op's own value would carry.
     pub fn write_id(op: OpIndex) -> u64 {
         op as u64 + 1
@@ -233,6 +240,7 @@ impl History {
         if let What::Put(_, ids) = &op.what {
             ids.iter().for_each(|id| self.writers.entry(*id).or_default().push(index));
         }
+        self.marked.insert(RequestMark::new(History::request_id(index), 0).id_hash().to_vec(), index);
         self.ops.push(op);
         index
     }

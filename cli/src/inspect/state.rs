@@ -154,7 +154,7 @@ fn version_json(dot: &str, version: &Version) -> Value {
         "tombstone": version.content == Content::Tombstone,
         "bytes": version.content.size_bytes(),
         "stamp": { "millis": version.stamp.millis, "logical": version.stamp.logical },
-        "request_id": version.request_id.map(|request| hex(&request.0)),
+        "request_mark": version.request.map(|request| hex(&request.0)),
         "expires_at_ms": version.expires_at.map(|at| at.0),
         "receipt": version.receipt.as_ref().map(|receipt| json!({
             "merged_from": receipt.merged_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
@@ -194,7 +194,7 @@ mod tests {
                 content,
                 stamp,
                 content_type: None,
-                request_id: None,
+                request: None,
                 receipt: None,
                 expires_at: None,
             };

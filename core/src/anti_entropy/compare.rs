@@ -61,7 +61,7 @@ mod tests {
             content: Content::Value(Bytes::from_static(value.as_bytes())),
             stamp: Stamp { millis, logical: 0 },
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         }

@@ -103,15 +103,26 @@ fn a_new_disk_is_full_once_it_was_found_equal_to_everybody() {
     assert!(matches!(new.room.asks()[..], [Ask::Refilled]));
 }
 
-#[test]
-fn a_round_ends_though_each_of_its_passes_repairs_much() {
-    let mut replica = Replica::new(1);
+/// Whether a round is over after two passes that both repaired much, as under a stream of writes to many keys.
+fn ends_after_two_passes(mut replica: Replica) -> bool {
     let mut asked = messages(replica.does(AntiEntropy::begin_round));
     for _ in 0..2 {
         let [Exchange::Root { op, .. }] = asked[..] else { panic!("{asked:?}") };
-        // As under a stream of writes to many keys.
         replica.room.round.as_mut().and_then(|round| round.pass.as_mut()).expect("a pass").repaired = 1_000;
         asked = replica.hears(Exchange::Same { op });
     }
-    assert!(asked.is_empty() && replica.room.round.is_none(), "{asked:?}");
+    asked.is_empty() && replica.room.round.is_none()
+}
+
+#[test]
+fn a_round_ends_though_each_of_its_passes_repairs_much() {
+    assert!(ends_after_two_passes(Replica::new(1)));
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn passes_without_end_are_noticed() {
+    let mut replica = Replica::new(1);
+    replica.alone.desk.config.mutant = Some(crate::mutant::Mutant::PassesWithoutEnd);
+    assert!(!ends_after_two_passes(replica));
 }

@@ -19,6 +19,7 @@ use crate::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::leaf::Sum;
 use crate::message::Message;
 use crate::message::exchange::{Exchange, Sums};
+use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Slot;
 use crate::stretch::Stretch;
@@ -223,7 +224,7 @@ impl AntiEntropy {
             let (keyspace, number) = (pass.keyspace, pass.number);
             let again = pass.repaired >= AGAIN_FROM || (number == 0 && pass.differing > 0);
             round.pass = None;
-            if again && number + 1 < PASSES_MAX {
+            if again && (number + 1 < PASSES_MAX || turn.mutant(Mutant::PassesWithoutEnd)) {
                 round.todo.push_back((keyspace, number + 1));
             }
         }

@@ -418,7 +418,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         content,
         stamp,
         content_type: None,
-        request_id: None,
+        request: None,
         receipt: None,
         expires_at: None,
     };

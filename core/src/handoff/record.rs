@@ -122,7 +122,7 @@ mod tests {
         let content = Content::Value(Bytes::from(format!("value of {actor}")));
         let stamp = Stamp::default();
         let version =
-            Version { content, stamp, content_type: None, request_id: None, receipt: None, expires_at: None };
+            Version { content, stamp, content_type: None, request: None, receipt: None, expires_at: None };
         siblings.write(&DotSet::new(), Dot { actor: ActorId(actor), counter: 3 }, 2, version);
         KeyState::Causal(siblings)
     }

@@ -11,9 +11,10 @@ use crate::version::{KeyState, Version};
 pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
     let dot = match (write, state) {
         (WriteId::Dot(dot), _) => Some(dot).filter(|dot| state.seen().contains(*dot)),
-        (WriteId::Request(id), KeyState::Causal(siblings)) => siblings.dot_of(id).map(|(dot, _)| dot),
+        (WriteId::Request(id), KeyState::Causal(siblings)) => siblings.of_request(id).map(|done| done.dot),
         (WriteId::Request(id), KeyState::Lww(register)) => {
-            register.winner.iter().find(|(_, version)| version.request_id == Some(id)).map(|(dot, _)| *dot)
+            let is_of_it = |version: &Version| version.request.is_some_and(|request| request.has_id(id));
+            register.winner.iter().find(|(_, version)| is_of_it(version)).map(|(dot, _)| *dot)
         }
         (WriteId::Request(_), KeyState::Lattice(_)) => None,
     };

@@ -114,7 +114,7 @@ mod tests {
             content: Content::Value(Bytes::from(counter.to_be_bytes().to_vec())),
             stamp,
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         };

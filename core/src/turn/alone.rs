@@ -76,7 +76,7 @@ impl Alone {
             content: Content::Value(Bytes::from_static(b"value")),
             stamp: Stamp::default(),
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         };

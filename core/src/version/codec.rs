@@ -18,10 +18,10 @@
 use super::context::{put_dots, read_dots, read_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
-    Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, Siblings, Stamp,
-    Standing, Version,
+    Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, RequestMark, Siblings,
+    Stamp, Standing, Version,
 };
-use crate::id::{ActorId, Dot, Millis, PluginHash, RequestId};
+use crate::id::{ActorId, Dot, Millis, PluginHash};
 use crate::record::Record;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -344,7 +344,7 @@ fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
     let mut entries = Vec::with_capacity(count);
     for _ in 0..count {
         let (stamp, dot) = (read_stamp(head)?, read_dot(head)?);
-        entries.push(Done { stamp, dot, request: RequestId(head.array("request done")?) });
+        entries.push(Done { stamp, dot, request: RequestMark(head.array("request done")?) });
     }
     DoneSet::from_parts(entries).ok_or(Malformed("order of requests done"))
 }
@@ -383,7 +383,7 @@ fn put_version(
     flags |= if version.content == Content::Tombstone { TOMBSTONE } else { 0 };
     flags |= if shared.is_some() { SHARED } else { 0 };
     flags |= if version.content_type.is_some() { TYPED } else { 0 };
-    flags |= if version.request_id.is_some() { REQUESTED } else { 0 };
+    flags |= if version.request.is_some() { REQUESTED } else { 0 };
     flags |= if version.receipt.is_some() { RECEIPT } else { 0 };
     flags |= if version.expires_at.is_some() { EXPIRES } else { 0 };
     head.put_u8(flags);
@@ -400,7 +400,7 @@ fn put_version(
     if let Some(content_type) = &version.content_type {
         head.bytes(content_type);
     }
-    if let Some(request) = version.request_id {
+    if let Some(request) = version.request {
         head.put_slice(&request.0);
     }
     if let Some(receipt) = &version.receipt {
@@ -475,10 +475,10 @@ fn read_version(
         Content::Value(read_value(head, values)?)
     };
     let content_type = if flags & TYPED != 0 { Some(head.bytes("content type")?) } else { None };
-    let request_id = if flags & REQUESTED != 0 { Some(RequestId(head.array("request id")?)) } else { None };
+    let request = if flags & REQUESTED != 0 { Some(RequestMark(head.array("request")?)) } else { None };
     let receipt = if flags & RECEIPT != 0 { Some(read_receipt(head)?) } else { None };
     let expires_at = if flags & EXPIRES != 0 { Some(Millis(head.varint("expiry")?)) } else { None };
-    Ok((dot, Version { content, stamp, content_type, request_id, receipt, expires_at }))
+    Ok((dot, Version { content, stamp, content_type, request, receipt, expires_at }))
 }
 
 pub(crate) fn put_receipt(buffer: &mut BytesMut, receipt: &Receipt) {

@@ -325,7 +325,7 @@ mod tests {
             content: Content::Tombstone,
             stamp: Stamp::default(),
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         };

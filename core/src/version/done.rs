@@ -1,14 +1,14 @@
 //! Requests whose versions were replaced lately: a retry of one is told from a new write wherever it comes (R19).
 //!
-//! A version carries the id of the request that stored it. Once another write has replaced the version, its id would be gone with it, and a
+//! A version carries the mark of the request that stored it. Once another write has replaced the version, the mark would be gone with it, and a
 //! client that had not heard of its success and asked another node, or the same after a restart, would bring the replaced value
-//! back. So a key remembers the last few of such ids, as part of its state: they are replicated, repaired and buried with it. They are no
+//! back. So a key remembers the last few of such marks, as part of its state: they are replicated, repaired and buried with it. They are no
 //! part of its causality: two states that differ in nothing else are equal.
 //!
 //! In: versions that go. Out: the dot of a request. Bounded in number and by the age at which a version was
 //! replaced: what is older than any retry is not kept.
 
-use super::{Stamp, Version};
+use super::{RequestMark, Stamp, Version};
 use crate::id::{Dot, RequestId};
 
 /// How long a client may go on retrying.
@@ -23,8 +23,8 @@ pub struct Done {
     pub stamp: Stamp,
     /// Its dot.
     pub dot: Dot,
-    /// Its id.
-    pub request: RequestId,
+    /// Its mark.
+    pub request: RequestMark,
 }
 
 /// The latest, in ascending order.
@@ -43,14 +43,14 @@ impl DoneSet {
         self.0.iter()
     }
 
-    /// The dot that a request was given, and its stamp.
-    pub(crate) fn find(&self, request: RequestId) -> Option<(Dot, Stamp)> {
-        self.0.iter().find(|done| done.request == request).map(|done| (done.dot, done.stamp))
+    /// The request with this id.
+    pub(crate) fn find(&self, id: RequestId) -> Option<Done> {
+        self.0.iter().find(|done| done.request.has_id(id)).copied()
     }
 
     /// A version goes.
     pub(crate) fn note(&mut self, dot: Dot, version: &Version) {
-        if let Some(request) = version.request_id {
+        if let Some(request) = version.request {
             self.join(&DoneSet(vec![Done { stamp: version.stamp, dot, request }]));
         }
     }
@@ -81,7 +81,11 @@ mod tests {
     fn done(millis: u64) -> DoneSet {
         let stamp = Stamp { millis, logical: 0 };
         let dot = Dot { actor: ActorId(1), counter: millis };
-        DoneSet(vec![Done { stamp, dot, request: RequestId(u128::from(millis).to_be_bytes()) }])
+        DoneSet(vec![Done {
+            stamp,
+            dot,
+            request: RequestMark::new(RequestId(u128::from(millis).to_be_bytes()), 0),
+        }])
     }
 
     #[test]

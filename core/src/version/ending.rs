@@ -127,7 +127,7 @@ mod tests {
     fn version(content: Content, expires_at: Option<u64>) -> Version {
         let stamp = Stamp { millis: 1, logical: 0 };
         let expires_at = expires_at.map(Millis);
-        Version { content, stamp, content_type: None, request_id: None, receipt: None, expires_at }
+        Version { content, stamp, content_type: None, request: None, receipt: None, expires_at }
     }
 
     fn dot(actor: u64, counter: u64) -> Dot {

@@ -137,7 +137,7 @@ mod tests {
             content: Content::Value(Bytes::from_static(value.as_bytes())),
             stamp: Stamp { millis: 1, logical: 0 },
             content_type: Some(Bytes::from_static(b"text/plain")),
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: expires_at.map(Millis),
         }

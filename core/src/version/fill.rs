@@ -79,7 +79,7 @@ mod tests {
             content: Content::Value(Bytes::from_static(b"v")),
             stamp: Stamp::default(),
             content_type: None,
-            request_id: None,
+            request: None,
             receipt: None,
             expires_at: None,
         }

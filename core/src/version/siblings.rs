@@ -5,7 +5,7 @@
 //! context; then what was seen is the union (semantics §3). Absent: who resolves
 //! siblings, and limits on how many there are.
 
-use super::{Content, DoneSet, DotSet, Stamp, Version};
+use super::{Content, Done, DoneSet, DotSet, Version};
 use crate::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,16 +93,13 @@ impl Siblings {
         firsts
     }
 
-    /// The live version that a request stored, if it is still there.
-    pub fn of_request(&self, request: RequestId) -> Option<(Dot, &Version)> {
-        let found = self.versions.iter().find(|(_, version)| version.request_id == Some(request));
-        found.map(|(dot, version)| (*dot, version))
-    }
-
-    /// The dot and stamp of a request whose version is live, or was replaced lately.
-    pub fn dot_of(&self, request: RequestId) -> Option<(Dot, Stamp)> {
-        let live = self.of_request(request).map(|(dot, version)| (dot, version.stamp));
-        live.or_else(|| self.done.find(request))
+    /// The request with this id, if its version is live or was replaced lately.
+    pub fn of_request(&self, id: RequestId) -> Option<Done> {
+        let live = self.versions.iter().find_map(|(dot, version)| {
+            let request = version.request.filter(|request| request.has_id(id))?;
+            Some(Done { stamp: version.stamp, dot: *dot, request })
+        });
+        live.or_else(|| self.done.find(id))
     }
 
     /// A new write that had seen `context`: what the context covers goes, `version` comes under

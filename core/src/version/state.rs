@@ -3,8 +3,8 @@
 //! In: states of the three kinds. Out: sync, coverage, digests, each dispatched to its kind.
 //! Absent: bytes on disk or wire (see `codec`).
 
-use super::{DotSet, Fragments, Register, Siblings, Stamp};
-use crate::id::{Dot, Millis, PluginHash, RequestId};
+use super::{DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
+use crate::id::{Dot, Millis, PluginHash};
 use crate::limits::RECORD_BYTES_MAX;
 use bytes::Bytes;
 
@@ -66,7 +66,7 @@ pub struct Version {
     /// As the writer gave it.
     pub content_type: Option<Bytes>,
     /// Of the client's request, so that a retry finds its first try; none for resolutions.
-    pub request_id: Option<RequestId>,
+    pub request: Option<RequestMark>,
     /// Set where it is a stored resolution.
     pub receipt: Option<Receipt>,
     /// Gone from this time on, by each reader's own clock (see `expiry`).

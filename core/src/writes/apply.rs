@@ -15,7 +15,7 @@ use crate::request::Problem;
 use crate::sight::Sight;
 use crate::turn::Turn;
 use crate::version::context::SPANS_ALARM;
-use crate::version::{DotSet, KeyState, Kind, Register, Standing, Version, filled};
+use crate::version::{Done, DotSet, KeyState, Kind, Register, Standing, Version, filled};
 use crate::view::distinct;
 use bytes::Bytes;
 
@@ -90,15 +90,16 @@ impl Write {
         self.may_take_effect(turn, sight)?;
         let id = self.request_id.filter(|_| !turn.mutant(Mutant::RetryGetsNewDot));
         let (KeyState::Causal(siblings), Some(id)) = (state, id) else { return Ok(None) };
-        if siblings.of_request(id).is_some_and(|(_, version)| !self.change.is_of(version)) {
+        let Some(Done { stamp, dot, request }) = siblings.of_request(id) else { return Ok(None) };
+        let is_replaced = || siblings.iter().all(|(live, _)| *live != dot);
+        if turn.mutant(Mutant::RetryElsewhereTakesEffect) && is_replaced() {
+            return Ok(None);
+        }
+        if Some(request) != self.mark() && !turn.mutant(Mutant::ReusedIdIsARetry) {
             return Err(Problem::RequestIdReused);
         }
-        let earlier = match turn.mutant(Mutant::RetryElsewhereTakesEffect) {
-            true => siblings.of_request(id).map(|(dot, version)| (dot, version.stamp)),
-            false => siblings.dot_of(id),
-        };
         // Siblings are looked up by their dot, so the span need not be the exact one.
-        Ok(earlier.map(|(dot, stamp)| Issued { dot, previous: dot.counter - 1, stamp }))
+        Ok(Some(Issued { dot, previous: dot.counter - 1, stamp }))
     }
 
     /// A register's new state is the write alone (R15).
@@ -111,7 +112,7 @@ impl Write {
     ) -> Result<Applied, Problem> {
         debug_assert!(draft.state().is_some_and(KeyState::is_empty), "R15: a register is written unread");
         let issued = mint.issue_for_register(turn, self)?;
-        if let Some(version) = self.change.take_version(issued.stamp, self.request_id) {
+        if let Some(version) = self.change.take_version(issued.stamp, self.mark()) {
             draft.replace(KeyState::Lww(Register::of(issued.dot, version)), None);
             self.ride_with(draft, op, Minted { issued, seen: issued.claim(), siblings: 1 });
         }
@@ -187,7 +188,7 @@ impl Write {
         } else {
             &seen
         };
-        let version = self.change.take_version(issued.stamp, self.request_id)?;
+        let version = self.change.take_version(issued.stamp, self.mark())?;
         siblings.write(superseded, issued.dot, issued.previous, version);
         let spans = siblings.seen().spans().len();
         if spans >= SPANS_ALARM {

@@ -5,11 +5,11 @@
 
 use crate::catalog::Policy;
 use crate::draft::Issued;
-use crate::id::{ActorId, Millis, RequestId};
+use crate::id::{ActorId, Millis};
 use crate::request::{Basis, Problem};
 use crate::sight::Sight;
 use crate::target::Target;
-use crate::version::{Content, Context, DotSet, Kind, Receipt, Stamp, Version};
+use crate::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Stamp, Version};
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -50,7 +50,7 @@ impl Change {
     }
 
     /// The version that a put or a delete stores. The value moves into the version.
-    pub(super) fn take_version(&mut self, stamp: Stamp, request_id: Option<RequestId>) -> Option<Version> {
+    pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Option<Version> {
         let (content, content_type, receipt, expires_at) = match self {
             Change::Put { value, content_type, receipt, expires_at } => {
                 (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
@@ -58,19 +58,7 @@ impl Change {
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
             Change::Op(_) | Change::Seal { .. } | Change::Again(_) => return None,
         };
-        Some(Version { content, stamp, content_type, request_id, receipt, expires_at })
-    }
-
-    /// Whether a stored version may be what this change stored. Bytes that have expired may be gone.
-    pub(super) fn is_of(&self, version: &Version) -> bool {
-        match (self, &version.content) {
-            (Change::Put { value, content_type, .. }, Content::Value(stored)) => {
-                value == stored && *content_type == version.content_type
-            }
-            (Change::Put { .. }, Content::Tombstone) => version.expires_at.is_some(),
-            (Change::Delete { .. }, Content::Tombstone) => true,
-            _ => false,
-        }
+        Some(Version { content, stamp, content_type, request, receipt, expires_at })
     }
 }
 

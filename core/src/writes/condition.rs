@@ -66,7 +66,7 @@ impl Condition {
 impl Write {
     /// Whether this version is what the write's first attempt stored.
     pub(super) fn has_stored(&self, version: &Version) -> bool {
-        self.request_id.is_some() && version.request_id == self.request_id && self.change.is_of(version)
+        version.request.is_some() && version.request == self.mark()
     }
 
     /// R replicas have said what they hold, or not enough of them have. Answers whether the write may go on.
@@ -94,7 +94,7 @@ impl Write {
     /// Whether a state knows of the write's first attempt.
     fn is_known_in(&self, found: &KeyState) -> bool {
         match found {
-            KeyState::Causal(siblings) => self.request_id.is_some_and(|id| siblings.dot_of(id).is_some()),
+            KeyState::Causal(siblings) => self.request_id.is_some_and(|id| siblings.of_request(id).is_some()),
             KeyState::Lww(register) => {
                 register.winner.as_ref().is_some_and(|(_, version)| self.has_stored(version))
             }

@@ -35,7 +35,7 @@ use crate::recent::Recent;
 use crate::ring::Primaries;
 use crate::target::Target;
 use crate::turn::{Asks, Owner, Tasks};
-use crate::version::{Context, DotSet, KeyState};
+use crate::version::{Context, DotSet, KeyState, RequestMark};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
@@ -129,6 +129,11 @@ struct Minted {
 impl Write {
     fn has_dot(&self) -> bool {
         matches!(self.awaits, Awaits::Replicas { .. })
+    }
+
+    /// What the key keeps of the client's request.
+    fn mark(&self) -> Option<RequestMark> {
+        self.request_id.map(|id| RequestMark::new(id, self.fingerprint))
     }
 
     /// The dots that the client had seen.

@@ -126,6 +126,41 @@ fn an_id_that_comes_with_another_request_is_refused_and_does_nothing() {
     }
 }
 
+/// The id of a put that was replaced, or deleted and collected, comes with another value.
+fn reuse(cluster: &mut Cluster, node: usize, is_collected: bool) -> Outcome {
+    delete(cluster, 0);
+    cluster.live(if is_collected { 8_000 } else { 50 });
+    cluster.put_as(node, Level::All, "another", Basis::Blind, ID)
+}
+
+#[test]
+fn an_id_with_another_request_is_refused_by_every_node_after_its_version_has_gone() {
+    for (node, is_restarted) in WAYS {
+        for is_collected in [false, true] {
+            let mut cluster = begin(&Policy::Siblings);
+            if is_restarted {
+                (0..3).for_each(|node| cluster.boot(node));
+                cluster.live(300);
+            }
+            let outcome = reuse(&mut cluster, node, is_collected);
+            assert_eq!(
+                outcome,
+                Outcome::Failed(Problem::RequestIdReused),
+                "{node} {is_restarted} {is_collected}"
+            );
+        }
+    }
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn a_reused_id_that_passes_for_a_retry_is_noticed() {
+    let mut cluster = begin(&Policy::Siblings);
+    cluster.nodes[1].desk.config.mutant = Some(crate::mutant::Mutant::ReusedIdIsARetry);
+    assert!(matches!(reuse(&mut cluster, 1, false), Outcome::Wrote(_)));
+    assert_ne!(cluster.get(2, Level::All).presence, Presence::Found, "acknowledged, and not stored");
+}
+
 #[test]
 fn an_id_survives_that_its_write_was_uncertain() {
     let mut cluster = Cluster::new(3);

@@ -30,7 +30,7 @@ pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -
 fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version) -> Check {
     let fact = DotFact {
         key,
-        op: version.request_id.and_then(|id| history.op_of(id)),
+        op: version.request.and_then(|mark| history.op_marked(mark)),
         value: version.content.value().cloned(),
         expires_at: version.expires_at,
         stamp: version.stamp,

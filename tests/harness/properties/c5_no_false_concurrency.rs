@@ -18,9 +18,7 @@ pub(super) fn on_state(_history: &History, state: &KeyState) -> Check {
     let versions: Vec<_> = siblings.iter().collect();
     for (index, (dot, version)) in versions.iter().enumerate() {
         let twin = versions[..index].iter().find(|(other, earlier)| {
-            other.actor == dot.actor
-                && version.request_id.is_some()
-                && earlier.request_id == version.request_id
+            other.actor == dot.actor && version.request.is_some() && earlier.request == version.request
         });
         if let Some((other, _)) = twin {
             return broken("C5", format!("{other} and {dot} are one request, and one actor issued both"));

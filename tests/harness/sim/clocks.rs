@@ -81,7 +81,7 @@ impl World {
         let Some((dot, version)) = &register.winner else { return Ok(()) };
         let stamp = version.stamp;
         let is_retry = || {
-            let op = version.request_id.and_then(|id| self.history.op_of(id));
+            let op = version.request.and_then(|mark| self.history.op_marked(mark));
             op.is_some_and(|op| self.history.ops[op].attempts > 1)
         };
         // Who has seen a stamp from far ahead writes above it.

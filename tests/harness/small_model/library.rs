@@ -78,7 +78,7 @@ fn mask(set: &DotSet) -> Dots {
 fn version(bit: u8, delete: bool) -> Version {
     let content = if delete { Content::Tombstone } else { Content::Value(Bytes::copy_from_slice(&[bit])) };
     let stamp = Stamp::default();
-    Version { content, stamp, content_type: None, expires_at: None, request_id: None, receipt: None }
+    Version { content, stamp, content_type: None, expires_at: None, request: None, receipt: None }
 }
 
 /// What a state shows: the dots it has seen, those that are live, those of them that are deletes.

@@ -13,14 +13,7 @@ fn version(millis: u64, value: Option<&'static str>) -> Version {
     let content =
         value.map_or(Content::Tombstone, |value| Content::Value(Bytes::from_static(value.as_bytes())));
     let stamp = Stamp { millis, logical: 0 };
-    Version {
-        content,
-        stamp,
-        content_type: None,
-        request_id: None,
-        receipt: None,
-        expires_at: None::<Millis>,
-    }
+    Version { content, stamp, content_type: None, request: None, receipt: None, expires_at: None::<Millis> }
 }
 
 fn grave(state: KeyState, fate: Fate) -> Grave {
