@@ -6,6 +6,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+const VARINT_BYTES_MAX: usize = 10;
+
 /// The bytes are not what they should be; says what was being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {0}")]
@@ -46,14 +48,14 @@ impl Reader {
     /// A varint (LEB128), in its shortest form only: one value, one encoding.
     pub fn varint(&mut self, what: &'static str) -> Result<u64, Malformed> {
         let mut value: u64 = 0;
-        for index in 0..10 {
-            let byte = self.u8(what)?;
+        for (index, &byte) in self.rest.iter().take(VARINT_BYTES_MAX).enumerate() {
             let low = u64::from(byte & 0x7f);
             if index == 9 && byte > 1 {
                 return Err(Malformed(what));
             }
             value |= low << (7 * index);
             if byte & 0x80 == 0 {
+                self.rest.advance(index + 1);
                 return if byte == 0 && index > 0 { Err(Malformed(what)) } else { Ok(value) };
             }
         }
@@ -129,11 +131,14 @@ pub trait Writer {
 
 impl Writer for BytesMut {
     fn varint(&mut self, mut value: u64) {
+        // Each append checks for room and calls `memcpy`, so a number is appended whole.
+        let (mut bytes, mut last) = ([0; VARINT_BYTES_MAX], 0);
         while value >= 0x80 {
-            self.put_u8(value as u8 | 0x80);
-            value >>= 7;
+            bytes[last] = value as u8 | 0x80;
+            (value, last) = (value >> 7, last + 1);
         }
-        self.put_u8(value as u8);
+        bytes[last] = value as u8;
+        self.put_slice(&bytes[..=last]);
     }
 
     fn bytes(&mut self, bytes: &[u8]) {

@@ -46,9 +46,13 @@ const ASIDE: u8 = 2;
 /// Bytes of a value's digest in the head: BLAKE3, cut. The scrub compares them (R10).
 const VALUE_DIGEST_BYTES: usize = 16;
 
+/// What a request that is done mostly takes in a head.
+const DONE_BYTES: usize = 36;
+
 /// The record of a state.
 pub fn record(state: &KeyState) -> Record {
-    let mut head = BytesMut::with_capacity(128);
+    let done = if let KeyState::Causal(siblings) = state { siblings.done().iter().len() } else { 0 };
+    let mut head = BytesMut::with_capacity(128 + done * DONE_BYTES);
     let mut values: Vec<Bytes> = Vec::new();
     head.put_u8(FORMAT);
     match state {
