@@ -1,10 +1,14 @@
 //! Compiling in a child process, and what is kept of it on disk.
 
 use std::path::PathBuf;
+use std::sync::Mutex;
 
 use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, built_in};
 
 use crate::guests::resolver;
+
+/// The CPU of children is counted for the whole process. So the corpus is not timed beside a test whose children work for seconds.
+pub(crate) static COSTLY_CHILDREN: Mutex<()> = Mutex::new(());
 
 fn child() -> Compiler {
     Compiler::Child { program: PathBuf::from(env!("CARGO_BIN_EXE_compile-plugin")), args: Vec::new() }
@@ -17,6 +21,7 @@ fn no_compiler() -> Compiler {
 
 #[test]
 fn what_ships_compiles_within_the_childs_limits() {
+    let _alone = COSTLY_CHILDREN.lock();
     let host = Host::with(Limits::default(), child(), None).unwrap();
     for plugin in built_in() {
         let loaded = host.load(plugin.wasm).unwrap_or_else(|error| panic!("{}: {error}", plugin.name));

@@ -67,6 +67,7 @@ fn cpu_ticks() -> u64 {
 fn each_is_refused_or_ended_by_name_and_soon() {
     let cases: Vec<Case> = admission::cases().into_iter().chain(calls::cases()).collect();
     assert!(cases.len() >= 60, "{} cases", cases.len());
+    let _alone = crate::compile::COSTLY_CHILDREN.lock();
     let mut wrong = Vec::new();
     for Case { name, wasm, said } in &cases {
         if let Some(dir) = std::env::var_os("MERGANSER_CORPUS_DIR") {
