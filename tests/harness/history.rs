@@ -194,6 +194,8 @@ pub struct History {
     pub collected: BTreeMap<KeyIndex, Collected>,
     /// Deletes by key, and writes that sooner or later are, in causal keyspaces.
     tombstones: BTreeMap<KeyIndex, Vec<Dot>>,
+    /// Those of them that a write's reply named as dead, without naming what had replaced them.
+    named_dead: BTreeSet<Dot>,
     /// Of each actor, up to which dot it had issued when, in order.
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
     /// What states of shipped types hold.
@@ -290,9 +292,19 @@ impl History {
         deletes.iter().copied().filter(|dot| context.contains(*dot) && is_gone(dot)).collect()
     }
 
+    /// A write's reply has this context. Its client may carry to any replica that a write is dead, and not what it died of.
+    pub fn told_after_write(&mut self, key: KeyIndex, context: &DotSet) {
+        for dot in self.tombstones.get(&key).into_iter().flatten().filter(|dot| context.contains(**dot)) {
+            let later = self.superseders.get(dot).map_or(&[][..], Vec::as_slice);
+            if !later.is_empty() && !later.iter().any(|later| context.contains(*later)) {
+                self.named_dead.insert(*dot);
+            }
+        }
+    }
+
     /// Writes of a key that a context covers, that have not expired by `now`, and that nothing had seen which it
     /// covers, or did until it was retired: that was known wherever the key is. Where none but stand-ins answer they may know `by_hearsay` that a write is dead, from the
-    /// context of a client, and not what it died of (`version::fill`).
+    /// context of a client, and not what it died of (`version::fill`). So may a primary, of a write that a client was told so of.
     pub fn unexpired_within(
         &self,
         key: KeyIndex,
@@ -308,7 +320,7 @@ impl History {
             let is_known = |later: &Dot| {
                 context.contains(*later)
                     || retired.is_some_and(|dots| dots.contains(*later))
-                    || by_hearsay && self.dots.contains_key(later)
+                    || (by_hearsay || self.named_dead.contains(dot)) && self.dots.contains_key(later)
             };
             later.iter().any(is_known)
         };

@@ -138,6 +138,7 @@ impl World {
             }
         }
         self.check_durable(key, self.history.ops[op].begun_us, reply, stamp)?;
+        self.history.told_after_write(key, &context.seen);
         let facts = &mut self.history.ops[op];
         facts.acknowledged = true;
         facts.dots.push(reply.dot);
