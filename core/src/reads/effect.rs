@@ -5,7 +5,7 @@
 
 use crate::id::{Dot, Millis};
 use crate::request::{WriteEffect, WriteId};
-use crate::version::{KeyState, Version};
+use crate::version::{KeyState, RequestMark, Version};
 
 /// What has expired is judged by `now`.
 pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
@@ -13,7 +13,7 @@ pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
         (WriteId::Dot(dot), _) => Some(dot).filter(|dot| state.seen().contains(*dot)),
         (WriteId::Request(id), KeyState::Causal(siblings)) => siblings.of_request(id).map(|done| done.dot),
         (WriteId::Request(id), KeyState::Lww(register)) => {
-            let is_of_it = |version: &Version| version.request.is_some_and(|request| request.has_id(id));
+            let is_of_it = |version: &Version| version.request.as_ref().is_some_and(RequestMark::with_id(id));
             register.winner.iter().find(|(_, version)| is_of_it(version)).map(|(dot, _)| *dot)
         }
         (WriteId::Request(_), KeyState::Lattice(_)) => None,

@@ -9,7 +9,7 @@
 //! replaced: what is older than any retry is not kept.
 
 use super::{RequestMark, Stamp, Version};
-use crate::id::{Dot, RequestId};
+use crate::id::Dot;
 
 /// How long a client may go on retrying.
 pub const RETRY_WINDOW_MS: u64 = 60_000;
@@ -43,28 +43,28 @@ impl DoneSet {
         self.0.iter()
     }
 
-    /// The request with this id.
-    pub(crate) fn find(&self, id: RequestId) -> Option<Done> {
-        self.0.iter().find(|done| done.request.has_id(id)).copied()
-    }
-
     /// A version goes.
     pub(crate) fn note(&mut self, dot: Dot, version: &Version) {
         if let Some(request) = version.request {
-            self.join(&DoneSet(vec![Done { stamp: version.stamp, dot, request }]));
+            self.insert(Done { stamp: version.stamp, dot, request });
         }
     }
 
     /// Also what `other` remembers.
     pub(crate) fn join(&mut self, other: &DoneSet) {
-        if other.0.iter().all(|done| self.0.contains(done)) {
-            return;
+        other.0.iter().for_each(|done| self.insert(*done));
+    }
+
+    /// The oldest one makes room.
+    fn insert(&mut self, done: Done) {
+        match self.0.binary_search(&done) {
+            Err(place) if self.0.len() < DONE_MAX => self.0.insert(place, done),
+            Ok(_) | Err(0) => {}
+            Err(place) => {
+                self.0.copy_within(1..place, 0);
+                self.0[place - 1] = done;
+            }
         }
-        self.0.extend(&other.0);
-        self.0.sort_unstable();
-        self.0.dedup();
-        let over = self.0.len().saturating_sub(DONE_MAX);
-        self.0.drain(..over);
     }
 
     /// Without those that nobody retries at `now` any more.
@@ -77,6 +77,7 @@ impl DoneSet {
 mod tests {
     use super::*;
     use crate::id::ActorId;
+    use crate::id::RequestId;
 
     fn done(millis: u64) -> DoneSet {
         let stamp = Stamp { millis, logical: 0 };
@@ -95,8 +96,8 @@ mod tests {
         (1..=100).rev().for_each(|millis| backward.join(&done(millis)));
         assert_eq!(forward, backward);
         assert_eq!(forward.iter().len(), DONE_MAX);
-        assert!(forward.find(RequestId(100_u128.to_be_bytes())).is_some());
-        assert!(forward.find(RequestId(50_u128.to_be_bytes())).is_none());
+        assert!(forward.iter().any(|done| done.stamp.millis == 100));
+        assert!(forward.iter().all(|done| done.stamp.millis != 50));
         forward.forget_older(Stamp { millis: 99 + RETRY_WINDOW_MS, logical: 0 });
         assert_eq!(forward.iter().len(), 2);
         assert_eq!(DoneSet::from_parts(backward.0.iter().rev().copied().collect()), None);

@@ -29,9 +29,10 @@ impl RequestMark {
         &self.0[..ID_BYTES]
     }
 
-    /// Whether the request came with this id, whatever the request did.
-    pub fn has_id(&self, id: RequestId) -> bool {
-        self.id_hash() == RequestMark::new(id, 0).id_hash()
+    /// Tells the marks of requests that came with this id, whatever they did. The id is hashed once.
+    pub fn with_id(id: RequestId) -> impl Fn(&RequestMark) -> bool + Copy {
+        let wanted = RequestMark::new(id, 0);
+        move |mark| mark.id_hash() == wanted.id_hash()
     }
 }
 
@@ -44,7 +45,9 @@ mod tests {
         let (id, other) = (RequestId([1; 16]), RequestId([2; 16]));
         let marks = [RequestMark::new(id, 3), RequestMark::new(id, 4)];
         assert_ne!(marks[0], marks[1]);
-        assert!(marks.iter().all(|mark| mark.has_id(id) && !mark.has_id(other)));
+        assert!(
+            marks.iter().all(|mark| RequestMark::with_id(id)(mark) && !RequestMark::with_id(other)(mark))
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! context; then what was seen is the union (semantics §3). Absent: who resolves
 //! siblings, and limits on how many there are.
 
-use super::{Content, Done, DoneSet, DotSet, Version};
+use super::{Content, Done, DoneSet, DotSet, RequestMark, Version};
 use crate::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,6 +61,9 @@ impl Siblings {
 
     /// How many are shown at `now`, once byte-equal ones count once (R1).
     pub fn len_distinct(&self, now: Millis) -> usize {
+        if self.versions.len() <= 1 {
+            return self.versions.iter().filter(|(_, version)| !version.is_expired(now)).count();
+        }
         let firsts = self.firsts();
         let live = firsts.iter().zip(&self.versions).filter(|(_, (_, version))| !version.is_expired(now));
         live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()
@@ -68,6 +71,10 @@ impl Siblings {
 
     /// What their values come to, byte-equal ones counted once, without those that `gone` covers.
     pub fn size_bytes(&self, gone: &DotSet) -> usize {
+        if self.versions.len() <= 1 {
+            let left = self.versions.iter().filter(|(dot, _)| !gone.contains(*dot));
+            return left.map(|(_, version)| version.content.size_bytes()).sum();
+        }
         let firsts = self.firsts();
         let left = firsts.iter().zip(&self.versions).filter(|(_, (dot, _))| !gone.contains(*dot));
         let left: BTreeSet<usize> = left.map(|(first, _)| *first).collect();
@@ -95,11 +102,12 @@ impl Siblings {
 
     /// The request with this id, if its version is live or was replaced lately.
     pub fn of_request(&self, id: RequestId) -> Option<Done> {
+        let is_of_it = RequestMark::with_id(id);
         let live = self.versions.iter().find_map(|(dot, version)| {
-            let request = version.request.filter(|request| request.has_id(id))?;
+            let request = version.request.filter(is_of_it)?;
             Some(Done { stamp: version.stamp, dot: *dot, request })
         });
-        live.or_else(|| self.done.find(id))
+        live.or_else(|| self.done.iter().find(|done| is_of_it(&done.request)).copied())
     }
 
     /// A new write that had seen `context`: what the context covers goes, `version` comes under
