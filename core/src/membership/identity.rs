@@ -289,9 +289,10 @@ impl Membership {
         self.asks.push(Ask::IdentityIsDurable);
     }
 
-    /// The keys whose writes have waited for a dot, if dots can be issued now.
+    /// The keys whose writes have waited for a dot, if dots can be issued now, or if the actor for which they waited was replaced: then they
+    /// ask for the new one.
     pub(crate) fn release_held(&mut self) -> BTreeSet<Bytes> {
-        match self.identity.actor_is_named() {
+        match self.identity.actor_is_named() || !self.identity.now.named {
             true => std::mem::take(&mut self.identity.held),
             false => BTreeSet::new(),
         }
