@@ -8,6 +8,7 @@ const FILES: &[&str] = &[
     "merganser/v1/keyspaces.proto",
     "merganser/v1/plugins.proto",
     "merganser/v1/principals.proto",
+    "merganser/v1/members.proto",
     "merganser/v1/cluster.proto",
     "merganser/v1/operations.proto",
     "merganser/internal/v1/peer.proto",

@@ -1,4 +1,5 @@
-//! `cluster status | topology | hints | repair | collection | hot | drain | finalize | renew-context-key | outcome | recover`.
+//! `cluster status | topology | hints | repair | collection | hot | drain | finalize | renew-context-key | outcome | recover`, and
+//! `invite | preview | commit | pause | resume | abort`.
 //!
 //! In: the cluster's own words. Out: tables. Every node is asked for itself, because one that
 //! hangs is told of by others only after a while. Absent: what changes something, which has files of its own.
@@ -6,6 +7,9 @@
 mod basics;
 mod chain;
 mod drain;
+mod invite;
+mod moves;
+pub(crate) mod progress;
 mod repair_now;
 mod views;
 
@@ -23,8 +27,10 @@ use merganser_client::{
     proto::{
         NodeStatus, StatusReply,
         node_status::{Health, Link},
+        steer_request::Steer,
     },
 };
+use progress::Progress;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 
@@ -58,6 +64,18 @@ enum Action {
     Hot,
     /// Make a node ready to be stopped: clients go elsewhere, and nothing is left in its memory.
     Drain(drain::DrainArgs),
+    /// Print the token with which one more node joins.
+    Invite(invite::InviteArgs),
+    /// What a change of members would move, and the command that commits it. Without flags: all nodes that have joined are added.
+    Preview(moves::Edits),
+    /// Begin the change that was previewed. It goes on by itself, while clients work.
+    Commit(moves::CommitArgs),
+    /// Copy nothing for now.
+    Pause,
+    /// Go on with a change that was paused.
+    Resume,
+    /// Lead the change under way back to where it began.
+    Abort,
     /// After an upgrade of all nodes: none will go back, and what the new release brings may be used.
     Finalize,
     /// Seal the contexts that clients hold with a new key.
@@ -88,14 +106,14 @@ enum Action {
 }
 
 pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> Result<Exit> {
-    let is_view = !matches!(
+    let is_view = matches!(
         args.action,
-        Action::Drain(_)
-            | Action::Finalize
-            | Action::Outcome { .. }
-            | Action::Recover(_)
-            | Action::RenewContextKey { .. }
-            | Action::Repair { now: true }
+        Action::Status { .. }
+            | Action::Hints
+            | Action::Repair { now: false }
+            | Action::Collection
+            | Action::Hot
+            | Action::Topology { .. }
     );
     if args.watch.every.is_some() && !is_view {
         return Err(Failure::usage("this is no view to watch", "leave --watch out").into());
@@ -104,6 +122,12 @@ pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> R
         Action::Drain(args) => drain::run(args, global, output).await,
         Action::Outcome { change } => chain::outcome(change, global, output).await,
         Action::Recover(args) => chain::recover(args, global, output).await,
+        Action::Invite(args) => invite::run(args, global, output).await,
+        Action::Preview(edits) => moves::preview(edits, global, output).await,
+        Action::Commit(args) => moves::commit(args, global, output).await,
+        Action::Pause => moves::steer(Steer::Pause, &global.admin().await?, output).await,
+        Action::Resume => moves::steer(Steer::Resume, &global.admin().await?, output).await,
+        Action::Abort => moves::steer(Steer::Abort, &global.admin().await?, output).await,
         Action::Finalize => basics::finalize(global, output).await,
         Action::RenewContextKey { forget_former } => {
             basics::renew_context_key(*forget_former, global, output).await
@@ -120,13 +144,6 @@ async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
         Action::Repair { .. } => views::repair(global, output).await,
         Action::Collection => views::collection(global, output).await,
         Action::Hot => views::hot(global, output).await,
-        Action::Drain(_)
-        | Action::Finalize
-        | Action::Outcome { .. }
-        | Action::Recover(_)
-        | Action::RenewContextKey { .. } => {
-            unreachable!("`run` has done what is no view")
-        }
         Action::Topology { key, key_hex, keyspace } => {
             let topology = global.connect().await?.topology();
             match key.as_ref().zip(keyspace.as_ref()) {
@@ -136,6 +153,7 @@ async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
                 None => members(&topology, output),
             }
         }
+        _ => unreachable!("`run` has done what is no view"),
     }
 }
 
@@ -188,6 +206,7 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
     if let Some(line) = basics::protocol_line(heard.iter().filter_map(|(_, own)| own.as_ref().ok())) {
         text.push_str(&line);
     }
+    text.extend(progress_of(heard).map(|progress| progress.text()));
     let peers = first.nodes.iter().filter(|node| node.link() != Link::Self_).map(|node| {
         let heard = node.last_heard_ms.map_or_else(|| "never".into(), |ms| format!("{ms} ms ago"));
         vec![
@@ -212,6 +231,10 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
         text += &format!("\n\nmetrics of {}\n{}", first.node, table(&["METRIC", "VALUE", "MEANS"], rows));
     }
     text
+}
+
+fn progress_of(heard: &[Heard]) -> Option<Progress<'_>> {
+    Progress::of(heard.iter().filter_map(|(_, own)| own.as_ref().ok()))
 }
 
 /// Links that were refused, as each node that answers says.
@@ -279,6 +302,7 @@ fn status_json(first: &StatusReply, heard: &[Heard]) -> Value {
                 "incarnation": format!("{:016x}", own.incarnation),
                 "joining": own_state(own) == "joining",
                 "drained": own.drained,
+                "transfer": own.transfer.as_ref().map(progress::transfer_json),
                 "insecure": own.insecure,
                 "protocol": own.protocol,
                 "protocol_newest": own.protocol_newest,
@@ -291,7 +315,7 @@ fn status_json(first: &StatusReply, heard: &[Heard]) -> Value {
         };
         value
     };
-    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(chain::to_json), "nodes": heard.iter().map(node).collect::<Vec<_>>() })
+    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(chain::to_json), "members": progress_of(heard).map(|progress| progress.json()), "nodes": heard.iter().map(node).collect::<Vec<_>>() })
 }
 
 fn peer_json(node: &NodeStatus) -> Value {

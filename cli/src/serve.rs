@@ -1,13 +1,17 @@
 //! `serve`: one node, until it is told to stop.
 //!
-//! In: a configuration file and what is set over it. Out: a node, which tells of itself in its
+//! In: a configuration file, a token, or nothing (`charter`); and what is set over it. Out: a node, which tells of itself in its
 //! log. Absent: everything that the node does; that is `server`.
+
+mod charter;
+
+pub(crate) use charter::{Addresses, Charter, Member};
 
 use crate::{
     failure::{Exit, Failure, once},
     output::{Output, table},
 };
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 use merganser_server::{Config, ConfigError, KEYS};
 use serde_json::json;
@@ -16,9 +20,21 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_long_help = keys_help())]
 pub(crate) struct ServeArgs {
-    /// The configuration; MERGANSER_* variables and --set go over it.
-    #[arg(long, value_name = "FILE")]
+    /// The configuration; MERGANSER_* variables and --set go over it [default: that of --dir; the first start founds a cluster of one node].
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["join", "name", "address", "dir"])]
     config: Option<PathBuf>,
+    /// Join a cluster, with what `merganser cluster invite` has printed.
+    #[arg(long, value_name = "TOKEN|@FILE", conflicts_with_all = ["name", "address", "check_config"])]
+    join: Option<String>,
+    /// Of the node that founds a cluster, or starts again [default: a].
+    #[arg(long)]
+    name: Option<String>,
+    /// Where clients find the node that founds a cluster. If other machines can, it speaks TLS [default: 127.0.0.1:7401].
+    #[arg(long, value_name = "HOST[:PORT]")]
+    address: Option<String>,
+    /// Where the node keeps its configuration and its data [default: merganser-NAME].
+    #[arg(long)]
+    dir: Option<PathBuf>,
     /// Set a key of the configuration, such as listen.client=0.0.0.0:7401.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
@@ -41,13 +57,70 @@ pub(crate) fn run(args: ServeArgs, output: Output) -> Result<Exit> {
     if args.keys {
         return keys(output);
     }
-    let config = Config::load(args.config.as_deref(), &args.settings).map_err(failure)?;
+    let config = Config::load(config_file(&args, output)?.as_deref(), &args.settings).map_err(failure)?;
     if args.check_config {
         output.result(|| "the configuration is right".into(), || json!({ "config": "right" }))?;
         return Ok(Exit::Ok);
     }
     merganser_server::serve(config).map_err(stopped)?;
     Ok(Exit::Ok)
+}
+
+/// The file of this node, which is written if this is its first start. None: variables and --set say everything.
+fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
+    if let Some(token) = &args.join {
+        return join(token, args, output).map(Some);
+    }
+    let has_home = args.name.is_some() || args.address.is_some() || args.dir.is_some();
+    let is_nameless = || matches!(Config::load(None, &args.settings), Err(ConfigError::Invalid { key, .. }) if key == "node.name");
+    // Whoever names a cluster, its members or a directory for data configures the node, and has forgotten a key.
+    let describes = |key: &str| key.starts_with("cluster.") || key == "storage.dir";
+    let variables = std::env::vars_os().filter_map(|(name, _)| {
+        Some(name.to_str()?.strip_prefix("MERGANSER_")?.to_lowercase().replacen("__", ".", 1))
+    });
+    let is_described =
+        variables.chain(args.settings.iter().map(|(key, _)| key.clone())).any(|key| describes(&key));
+    if args.config.is_some() || (!has_home && (is_described || !is_nameless())) {
+        return Ok(args.config.clone());
+    }
+    let name = args.name.as_deref().unwrap_or("a");
+    let home = charter::home(name, args.dir.as_deref())?;
+    if !charter::config_in(&home).exists() && !args.check_config {
+        let addresses = Addresses::new(args.address.as_deref().unwrap_or("127.0.0.1"), None)?;
+        let address = addresses.client.clone();
+        let (charter, of_operator) = Charter::found(name, addresses)?;
+        charter.write(&home)?;
+        output.note(format!(
+            "A new cluster of one node, in {}. It grows by `merganser cluster invite NAME`.",
+            home.display()
+        ));
+        if let Some(dir) = of_operator {
+            output.note(format!(
+                "Commands need: export MERGANSER_NODE={address} MERGANSER_TLS={}",
+                std::path::absolute(dir)?.display()
+            ));
+        }
+    }
+    Ok(Some(charter::config_in(&home)))
+}
+
+fn join(token: &str, args: &ServeArgs, output: Output) -> Result<PathBuf> {
+    let charter = match token.strip_prefix('@') {
+        Some(file) => Charter::from_token(
+            &std::fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?,
+        )?,
+        None => Charter::from_token(token)?,
+    };
+    let home = charter::home(&charter.name, args.dir.as_deref())?;
+    if !charter.is_in(&home)? {
+        charter.write(&home)?;
+        output.note(format!(
+            "{} joins, and holds no keys until `merganser cluster preview` and `commit`. Later starts: `merganser serve --dir {}`.",
+            charter.name,
+            home.display()
+        ));
+    }
+    Ok(charter::config_in(&home))
 }
 
 fn stopped(error: merganser_server::Error) -> Failure {

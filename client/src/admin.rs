@@ -311,6 +311,45 @@ impl Admin {
         of_reply(reply.await?.chain)
     }
 
+    /// One more member, which holds no keys until a change adds it. Answers what the node's configuration needs.
+    pub async fn invite(&self, request: v1::InviteRequest) -> Result<v1::InviteReply, Error> {
+        self.ask_long(
+            Repeat::Never,
+            request,
+            |link, request| async move { cluster(&link).invite(request).await },
+        )
+        .await
+    }
+
+    /// What these edits of the members would do; without any, what adding all candidates would. Nothing is changed.
+    pub async fn preview(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
+        let request = v1::PreviewRequest { edits };
+        self.ask_long(
+            Repeat::Never,
+            request,
+            |link, request| async move { cluster(&link).preview(request).await },
+        )
+        .await
+    }
+
+    /// Begins the change that a preview has named `plan`. The change goes on by itself; [`Admin::status`] tells how far it is.
+    pub async fn commit(&self, edits: Vec<v1::Edit>, plan: String) -> Result<v1::Members, Error> {
+        let request = v1::CommitRequest { edits, plan };
+        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+            cluster(&link).commit(request).await
+        });
+        of_reply(reply.await?.members)
+    }
+
+    /// Pauses, resumes or aborts the change of members that is under way.
+    pub async fn steer(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
+        let request = v1::SteerRequest { steer: steer.into() };
+        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+            cluster(&link).steer(request).await
+        });
+        of_reply(reply.await?.members)
+    }
+
     /// What the node at `address` keeps for others.
     pub async fn hints_of(&self, address: &str) -> Result<v1::HintsReply, Error> {
         self.ask_one(address, |mut node| async move { node.hints(v1::HintsRequest {}).await }).await

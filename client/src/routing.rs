@@ -63,7 +63,8 @@ impl Topology {
             let id = NodeId::from_name(&node.name);
             // Written so that a weight that is not a number fails it too.
             if node.weight * f64::from(node.vnodes) <= POINTS_MAX {
-                ring.push(RingNode { id, zone: node.zone.clone(), weight: node.weight, vnodes: node.vnodes });
+                let named = RingNode::new(id, &node.zone, node.weight, node.vnodes);
+                ring.push(RingNode { seed: node.seed.unwrap_or(named.seed), ..named });
             }
             let member = Member {
                 name: node.name,

@@ -6,6 +6,7 @@ fn node(name: &str, up: bool) -> v1::TopologyNode {
     v1::TopologyNode {
         name: name.into(),
         client_address: format!("{name}:1"),
+        seed: None,
         zone: String::new(),
         weight: 1.0,
         vnodes: 256,

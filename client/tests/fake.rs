@@ -79,6 +79,7 @@ pub(crate) fn topology(nodes: impl Iterator<Item = (&'static str, String)>) -> v
         name: name.into(),
         client_address,
         zone: String::new(),
+        seed: None,
         weight: 1.0,
         vnodes: 64,
         up: true,
@@ -422,6 +423,22 @@ impl cluster_server::Cluster for Node {
     }
 
     async fn recover(&self, _: Request<v1::RecoverRequest>) -> Result<Response<v1::RecoverReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn invite(&self, _: Request<v1::InviteRequest>) -> Result<Response<v1::InviteReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn preview(&self, _: Request<v1::PreviewRequest>) -> Result<Response<v1::PreviewReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn commit(&self, _: Request<v1::CommitRequest>) -> Result<Response<v1::CommitReply>, Status> {
+        Ok(Response::new(Default::default()))
+    }
+
+    async fn steer(&self, _: Request<v1::SteerRequest>) -> Result<Response<v1::SteerReply>, Status> {
         Ok(Response::new(Default::default()))
     }
 

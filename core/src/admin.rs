@@ -7,7 +7,7 @@ use crate::catalog::{
     Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings, Token,
 };
 use crate::id::NodeId;
-use crate::layout::{ChangeId, Head};
+use crate::layout::{ChangeId, Edit, Forecast, Head, Layout, PlanDigest};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
@@ -101,6 +101,62 @@ pub enum AdminRequest {
         /// What the former one sealed opens no more: whoever has it reads again.
         forget_former: bool,
     },
+    /// One more member, which holds nothing until a change adds it.
+    Invite(Invitation),
+    /// What these edits would do; without any, what adding all candidates would. Nothing is changed.
+    Preview(Vec<Edit>),
+    /// Begins the change that was previewed, if the members are still as they were.
+    Commit {
+        /// As they were previewed.
+        edits: Vec<Edit>,
+        /// As the preview has named them.
+        digest: PlanDigest,
+    },
+    /// Steers the change under way.
+    Steer(Steer),
+}
+
+/// Who may become a member.
+#[derive(Clone, Debug)]
+pub struct Invitation {
+    /// 1 to 64 of `a-z 0-9 - _ .`.
+    pub name: String,
+    /// Where it stands; may be empty.
+    pub zone: String,
+    /// Where clients find it.
+    pub client_address: String,
+    /// Where members find it.
+    pub peer_address: String,
+}
+
+/// What an operator wants of a change under way (E32).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Steer {
+    /// Nothing is copied for now.
+    Pause,
+    /// It goes on.
+    Resume,
+    /// It leads back to where it began.
+    Abort,
+}
+
+/// What some edits would do (E46).
+#[derive(Clone, Debug, PartialEq)]
+pub struct Preview {
+    /// For [`AdminRequest::Commit`].
+    pub digest: PlanDigest,
+    /// All of them, spelled out.
+    pub edits: Vec<Edit>,
+    /// The layout in which the change has begun.
+    pub layout: Layout,
+    /// For the keyspaces with the most copies.
+    pub forecast: Forecast,
+    /// Keyspaces that want more copies than there would be members with keys, and how many they want.
+    pub thin: Vec<(String, u32)>,
+    /// Of the keyspaces with the fewest copies, the part of which every copy is on a lost disk.
+    pub lost_share: f64,
+    /// Members that cannot be reached now, and would be waited for.
+    pub away: Vec<NodeId>,
 }
 
 /// What an operator wants of a principal.
@@ -148,6 +204,10 @@ pub enum AdminReply {
     Basics(BasicsView),
     /// The chain after a recovery.
     Chain(ChainView),
+    /// The members after a change of them.
+    Layout(Box<Layout>),
+    /// What some edits would do.
+    Preview(Box<Preview>),
     /// What became of an uncertain change.
     Outcome {
         /// False: the change never will.

@@ -4,6 +4,7 @@
 
 use crate::id::{Millis, OpId};
 use crate::origin::Origin;
+use crate::quorum::Need;
 use crate::request::{Problem, Want, WriteId};
 use crate::ring::Primaries;
 use crate::target::Target;
@@ -15,7 +16,7 @@ pub(crate) struct Admitted {
     pub(crate) origin: Origin,
     pub(crate) target: Target,
     /// How many replicas must answer.
-    pub(crate) needed: u32,
+    pub(crate) need: Need,
     /// Whether stand-ins count.
     pub(crate) sloppy: bool,
     pub(crate) deadline: Millis,

@@ -24,6 +24,8 @@ pub struct Config {
     pub node: NodeId,
     /// All members, this one included. A node replaces them by those of its document.
     pub members: Vec<Member>,
+    /// Of a node that was invited: the version that did it. Its `members` are only those to whom it turns for a document.
+    pub invited_at: Option<u64>,
     /// The cluster's name.
     pub cluster: String,
     /// Shared by all nodes; seals contexts until the cluster has keys of their own for them.
@@ -75,6 +77,8 @@ pub struct Config {
     pub anti_entropy_period_ms: u64,
     /// What repair may send each second.
     pub repair_bytes_per_s: u64,
+    /// What a node may give each second to members that gain its keys.
+    pub transfer_bytes_per_s: u64,
     /// How often what deletes leave behind is looked for; 0: never.
     pub collect_period_ms: u64,
     /// How long a collected key is remembered: longer than any message or request can be under way.
@@ -103,6 +107,7 @@ impl Config {
         Config {
             node,
             members,
+            invited_at: None,
             cluster: String::new(),
             cluster_secret,
             fresh_secret: [0; 32],
@@ -127,6 +132,7 @@ impl Config {
             hint_period_ms: 500,
             anti_entropy_period_ms: 10_000,
             repair_bytes_per_s: 32 << 20,
+            transfer_bytes_per_s: 256 << 20,
             collect_period_ms: 200,
             grave_ms: 300_000,
             in_flight_max: 20_000,
@@ -138,10 +144,6 @@ impl Config {
             #[cfg(feature = "mutants")]
             mutant: None,
         }
-    }
-
-    pub(crate) fn is_member(&self, node: NodeId) -> bool {
-        self.members.iter().any(|member| member.ring.id == node)
     }
 
     /// As people call this node.

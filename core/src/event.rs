@@ -235,6 +235,8 @@ pub enum Effect {
     /// Another process of this node's name goes on, and this one ends. From now on it says nothing; its data directory stays
     /// as it is.
     StandDown(StandDown),
+    /// This node is no member any more, and holds nothing. From now on it says nothing; the process may end.
+    Left,
     /// Something an operator or a metric wants to know.
     Notice(Notice),
 }
@@ -361,7 +363,7 @@ pub enum Notice {
         /// Whose.
         target: NodeId,
     },
-    /// The catalog has changed.
+    /// The document has changed: the catalog, or the members.
     CatalogChanged,
     /// A member has another document of one version than this node: a voter's disk was put back to before its vote. Neither side takes
     /// the other's changes until an operator recovers the chain.

@@ -8,7 +8,7 @@
 //! The room stands on the membership: it asks who is there, and has the membership say which document is durable here.
 //!
 //! In: admin requests (`operators`), what they come to (`wish`), votes (`proposal` asks, `voting` answers), chosen documents (`learn`),
-//! modules (`modules`). Out: settings by name and id, the ring, replies that say which nodes are ready. Absent: what a policy does.
+//! modules (`modules`), changes of members (`members`, `steward`). Out: settings by name and id, the ring, replies that say which nodes are ready. Absent: what a policy does.
 
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, KeyspaceEntry, PluginEntry};
@@ -18,7 +18,7 @@ use crate::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
 use crate::layout::{Document, Layout, Ledger};
 use crate::membership::Membership;
 use crate::plugin::World;
-use crate::ring::Ring;
+use crate::ring::{PlanVersion, Ring};
 use crate::turn::{self, Owner, Tasks, Turn};
 use crate::version::Sealer;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,10 +29,12 @@ mod dropping;
 mod held;
 mod learn;
 mod lost;
+mod members;
 mod modules;
 mod operators;
 mod principals;
 mod proposal;
+mod steward;
 mod voters;
 mod voting;
 mod wish;
@@ -66,6 +68,11 @@ impl turn::Task for Task {
 pub(crate) struct Keyspaces {
     ledger: Ledger,
     ring: Ring,
+    /// Of the document that the ring was made of: its generation, and when its holders had last changed.
+    placed: (u64, PlanVersion),
+    /// The ring is another since the node last asked; whether keys have other holders by that.
+    replanning: Option<bool>,
+    steward: steward::Steward,
     by_name: BTreeMap<String, Arc<KeyspaceEntry>>,
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
     built_in: Vec<PluginEntry>,
@@ -91,6 +98,9 @@ impl Keyspaces {
         let Document { head, layout, catalog, .. } = ledger.document();
         let mut keyspaces = Keyspaces {
             ring: layout.ring(),
+            placed: (head.generation, layout.placed),
+            replanning: None,
+            steward: steward::Steward::default(),
             sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
             tasks: Tasks::default(),
             by_name: BTreeMap::new(),
@@ -163,6 +173,7 @@ impl Keyspaces {
         let document = self.ledger.document();
         self.forked.retain(|node, _| membership.catalog_of(*node) != Some(document.head.digest));
         self.follow_identity(membership);
+        self.greet_strangers(turn, membership);
         self.write_ledger(turn, membership);
         self.look_at_proposals(turn, membership);
         if let Some(wish) = self.own_wish(turn, membership, may_forget) {
@@ -171,13 +182,14 @@ impl Keyspaces {
     }
 
     /// What no operator has to ask for.
-    fn own_wish(&self, turn: &Turn, membership: &Membership, may_forget: bool) -> Option<Wish> {
+    fn own_wish(&mut self, turn: &Turn, membership: &Membership, may_forget: bool) -> Option<Wish> {
         let idle_ms = self.proposals.idle_ms(membership).filter(|_| membership.is_judged(turn.config))?;
         if let Some(decree) = self.ledger.accepted() {
             // The decree's proposer may be gone.
             return (idle_ms >= ORPHANED_MS).then(|| Wish::Decide(decree.id()));
         }
-        let admission = self.admission(turn.config, membership);
+        let admission =
+            self.admission(turn.config, membership).or_else(|| self.stewardship(turn.config, membership));
         if admission.is_some() || !membership.comes_first() {
             return admission;
         }
@@ -223,13 +235,23 @@ impl Keyspaces {
         &self.document().catalog
     }
 
-    fn layout(&self) -> &Layout {
+    pub(crate) fn layout(&self) -> &Layout {
         &self.document().layout
     }
 
     /// Who holds which keys, by the document.
     pub(crate) fn ring(&self) -> &Ring {
         &self.ring
+    }
+
+    /// Whether the ring is another since this was last called, and then whether keys have other holders.
+    pub(crate) fn take_replanning(&mut self) -> Option<bool> {
+        self.replanning.take()
+    }
+
+    /// Whether a member has another document of one version than this node.
+    pub(crate) fn is_forked_from(&self, node: NodeId) -> bool {
+        self.forked.contains_key(&node)
     }
 
     /// Plugins that this node holds, compiled, and that are of use.

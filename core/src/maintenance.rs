@@ -4,7 +4,7 @@
 //!   Drain ─▶ requests of clients are refused, with the advice to ask others ─▶ hints go home, or to the other primaries
 //!   Serve ─▶ as before
 //!   Repair ─▶ rounds of anti-entropy without a pause between them      Rearm ─▶ conflicts that were given up are settled again
-//!   Pace  ─▶ repair, hints and scrub keep to it from now on
+//!   Pace  ─▶ repair, hints, scrub and transfers keep to it from now on
 //! ```
 //!
 //! A drained node is still a replica: peers write to it and read from it until its process ends, so that no copy is missing for
@@ -26,6 +26,8 @@ pub enum Order {
         repair_bytes_per_s: u64,
         /// What the scrub may read each second.
         scrub_bytes_per_s: u64,
+        /// What this node may send each second while members change.
+        transfer_bytes_per_s: u64,
     },
     /// Compare everything with every member that can be reached, round after round, until it was proven equal.
     Repair,

@@ -19,13 +19,14 @@ use exchange::Exchange;
 use fence::FenceMessage;
 use gossip::Gossip;
 use pages::Pages;
+use transfer::Transfer;
 
-/// One message.
+/// One message. A message about keys carries the plan that its sender had when it sent it, and counts under no other (E17).
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
     /// Take this state in. With an op: acknowledge once what you hold durably covers it.
     Replicate {
-        /// By which the receiver was chosen.
+        /// The sender's.
         plan: PlanVersion,
         /// None: a repair, nobody waits.
         op: Option<OpId>,
@@ -39,7 +40,7 @@ pub enum Message {
     /// Keep this state for `target`, a primary of the key that does not answer, and send it home
     /// once it does. Acknowledged as a Replicate.
     Hint {
-        /// By which the receiver was chosen.
+        /// The sender's.
         plan: PlanVersion,
         /// To match the reply.
         op: OpId,
@@ -54,6 +55,8 @@ pub enum Message {
     },
     /// What this node holds durably covers the state that came with `op`.
     Replicated {
+        /// The sender's.
+        plan: PlanVersion,
         /// Of the Replicate or Hint.
         op: OpId,
         /// Or why not.
@@ -61,7 +64,7 @@ pub enum Message {
     },
     /// What do you hold?
     Read {
-        /// By which the receiver was chosen.
+        /// The sender's.
         plan: PlanVersion,
         /// To match the reply.
         op: OpId,
@@ -76,14 +79,16 @@ pub enum Message {
     },
     /// This.
     ReadReply {
+        /// The sender's.
+        plan: PlanVersion,
         /// Of the Read.
         op: OpId,
         /// The state, or that it is as the asker thought.
         answer: ReadAnswer,
     },
-    /// A client's request, for a replica of its key to coordinate. Never forwarded twice.
+    /// A client's request, for a replica of its key to coordinate. Forwarded once more only by a node with a later plan.
     Forward {
-        /// By which the receiver was chosen.
+        /// The sender's.
         plan: PlanVersion,
         /// To match the reply.
         op: OpId,
@@ -98,11 +103,11 @@ pub enum Message {
         outcome: Outcome,
     },
     /// Trees are compared, and what differs is repaired.
-    Tree(Exchange),
+    Tree(PlanVersion, Exchange),
     /// Which keys there are.
-    Pages(Pages),
+    Pages(PlanVersion, Pages),
     /// What members say of a collection.
-    Fence(FenceMessage),
+    Fence(PlanVersion, FenceMessage),
     /// The next document of the chain is chosen, or a chosen one is spread.
     Agreement(Agreement),
     /// Who is there, as whom, and what each says of its catalog and plugins.
@@ -115,7 +120,9 @@ pub enum Message {
         offset: u64,
     },
     /// Values held against one another, and fetched.
-    Scrub(scrub::Check),
+    Scrub(PlanVersion, scrub::Check),
+    /// Keys go to a member that gains them.
+    Transfer(PlanVersion, Transfer),
     /// Bytes of a module.
     PluginChunk {
         /// Which.
@@ -146,6 +153,8 @@ pub enum Refusal {
     Collecting,
     /// Joined with what it holds the state is larger than a record may be: sent again, it is refused again.
     TooLarge,
+    /// It is no primary of the key.
+    NotHolder,
 }
 
 /// A replica's answer to a read.
@@ -191,7 +200,7 @@ impl Message {
                 b.bytes(key);
                 codec::put_record(b, record);
             }
-            Message::Replicated { op, result } => {
+            Message::Replicated { op, result, .. } => {
                 b.put_u8(2);
                 b.put_u64(op.0);
                 b.put_u8(result.map_or_else(refusal_byte, |()| 0));
@@ -207,7 +216,7 @@ impl Message {
                     b.put_slice(&digest.0);
                 }
             }
-            Message::ReadReply { op, answer } => {
+            Message::ReadReply { op, answer, .. } => {
                 b.put_u8(4);
                 b.put_u64(op.0);
                 match answer {
@@ -252,11 +261,11 @@ impl Message {
                 b.put_slice(&hash.0);
                 b.varint(*offset);
             }
-            Message::Fence(message) => {
+            Message::Fence(_, message) => {
                 b.put_u8(30);
                 message.put(b);
             }
-            Message::Pages(pages) => {
+            Message::Pages(_, pages) => {
                 b.put_u8(31);
                 pages.put(b);
             }
@@ -276,14 +285,21 @@ impl Message {
                 b.bytes(key);
                 codec::put_record(b, record);
             }
-            Message::Tree(exchange) => {
+            Message::Tree(_, exchange) => {
                 b.put_u8(11);
                 exchange.put(b);
             }
-            Message::Scrub(check) => {
+            Message::Scrub(_, check) => {
                 b.put_u8(20);
                 check.put(b);
             }
+            Message::Transfer(_, transfer) => {
+                b.put_u8(32);
+                transfer.put(b);
+            }
+        }
+        if let Some(plan) = self.trailing_plan().filter(|plan| *plan != PlanVersion::FIRST) {
+            b.varint(plan.0);
         }
     }
 
@@ -293,7 +309,8 @@ impl Message {
         if r.u8("message format")? != FORMAT {
             return Err(Malformed("message format"));
         }
-        let message = match r.u8("message kind")? {
+        let first = PlanVersion::FIRST;
+        let mut message = match r.u8("message kind")? {
             1 => {
                 let (plan, op) = (read_plan(&mut r)?, r.u64("op")?);
                 Message::Replicate {
@@ -305,6 +322,7 @@ impl Message {
                 }
             }
             2 => Message::Replicated {
+                plan: first,
                 op: OpId(r.u64("op")?),
                 result: match r.u8("result")? {
                     0 => Ok(()),
@@ -318,6 +336,7 @@ impl Message {
                 Message::Read { plan, op, keyspace, key, unless, as_stand_in: flags & 2 != 0 }
             }
             4 => Message::ReadReply {
+                plan: first,
                 op: OpId(r.u64("op")?),
                 answer: match r.u8("answer")? {
                     0 => ReadAnswer::Same,
@@ -338,8 +357,8 @@ impl Message {
             13 => Message::Agreement(Agreement::read(&mut r)?),
             8 => Message::Gossip(Gossip::read(&mut r)?),
             9 => Message::PluginFetch { hash: PluginHash(r.array("plugin")?), offset: r.varint("offset")? },
-            30 => Message::Fence(FenceMessage::read(&mut r)?),
-            31 => Message::Pages(Pages::read(&mut r)?),
+            30 => Message::Fence(first, FenceMessage::read(&mut r)?),
+            31 => Message::Pages(first, Pages::read(&mut r)?),
             10 => Message::PluginChunk {
                 hash: PluginHash(r.array("plugin")?),
                 offset: r.varint("offset")?,
@@ -354,21 +373,47 @@ impl Message {
                 key: r.bytes("key")?,
                 record: codec::read_record(&mut r)?,
             },
-            11 => Message::Tree(Exchange::read(&mut r)?),
-            20 => Message::Scrub(scrub::Check::read(&mut r)?),
+            11 => Message::Tree(first, Exchange::read(&mut r)?),
+            20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
+            32 => Message::Transfer(first, Transfer::read(&mut r)?),
             _ => return Err(Malformed("message kind")),
         };
+        if let Message::Replicated { plan, .. }
+        | Message::ReadReply { plan, .. }
+        | Message::Tree(plan, _)
+        | Message::Pages(plan, _)
+        | Message::Fence(plan, _)
+        | Message::Scrub(plan, _)
+        | Message::Transfer(plan, _) = &mut message
+            && r.remaining() > 0
+        {
+            *plan = Some(read_plan(&mut r)?).filter(|plan| *plan > first).ok_or(Malformed("plan"))?;
+        }
         r.end("message")?;
         Ok(message)
     }
 
-    /// The placement by which the sender chose the receiver, of a message that belongs to a request.
+    /// The sender's plan, of a message about keys.
     pub(crate) fn plan(&self) -> Option<PlanVersion> {
         match self {
             Message::Replicate { plan, .. }
             | Message::Hint { plan, .. }
             | Message::Read { plan, .. }
             | Message::Forward { plan, .. } => Some(*plan),
+            _ => self.trailing_plan(),
+        }
+    }
+
+    /// A plan that stands behind the message, and only once members have changed: an earlier release never meets one.
+    fn trailing_plan(&self) -> Option<PlanVersion> {
+        match self {
+            Message::Replicated { plan, .. }
+            | Message::ReadReply { plan, .. }
+            | Message::Tree(plan, _)
+            | Message::Pages(plan, _)
+            | Message::Fence(plan, _)
+            | Message::Scrub(plan, _)
+            | Message::Transfer(plan, _) => Some(*plan),
             _ => None,
         }
     }
@@ -379,8 +424,9 @@ impl Message {
             self,
             Message::Replicate { .. }
                 | Message::Hint { .. }
-                | Message::Tree(Exchange::States { .. } | Exchange::Take { .. })
-                | Message::Scrub(scrub::Check::Fetched { .. })
+                | Message::Transfer(_, Transfer::Give { .. })
+                | Message::Tree(_, Exchange::States { .. } | Exchange::Take { .. })
+                | Message::Scrub(_, scrub::Check::Fetched { .. })
         )
     }
 
@@ -397,13 +443,15 @@ impl Message {
         match self {
             Message::Replicate { op, keyspace, key, record, .. } => sift_one(*keyspace, key, *op, record),
             Message::Hint { op, keyspace, key, record, .. } => sift_one(*keyspace, key, Some(*op), record),
-            Message::Tree(
+            Message::Transfer(_, Transfer::Give { keyspace, states, .. })
+            | Message::Tree(
+                _,
                 Exchange::States { keyspace, states, .. } | Exchange::Take { keyspace, states, .. },
             ) => {
                 states.retain_mut(|(key, record)| sift_one(*keyspace, key, None, record));
                 true
             }
-            Message::Scrub(scrub::Check::Fetched { records, .. }) => {
+            Message::Scrub(_, scrub::Check::Fetched { records, .. }) => {
                 records.retain_mut(|(storage_key, record)| {
                     let of = storage_key::parse_object(storage_key);
                     of.is_some_and(|(keyspace, key)| sift_one(keyspace, &key, None, record))
@@ -426,9 +474,10 @@ impl Message {
             } => record.head.len() + record.body.len(),
             Message::PluginChunk { bytes, .. } => bytes.len(),
             Message::Forwarded { outcome, .. } => outcome.size_bytes(),
-            Message::Tree(exchange) => exchange.size_bytes(),
-            Message::Pages(pages) => pages.size_bytes(),
-            Message::Scrub(check) => check.size_bytes(),
+            Message::Tree(_, exchange) => exchange.size_bytes(),
+            Message::Pages(_, pages) => pages.size_bytes(),
+            Message::Scrub(_, check) => check.size_bytes(),
+            Message::Transfer(_, transfer) => transfer.size_bytes(),
             _ => 256,
         }
     }
@@ -443,6 +492,7 @@ fn refusal_byte(refusal: Refusal) -> u8 {
         Refusal::HintsFull => 5,
         Refusal::Collecting => 6,
         Refusal::TooLarge => 7,
+        Refusal::NotHolder => 8,
     }
 }
 
@@ -455,6 +505,7 @@ fn read_refusal(byte: u8) -> Result<Refusal, Malformed> {
         5 => Ok(Refusal::HintsFull),
         6 => Ok(Refusal::Collecting),
         7 => Ok(Refusal::TooLarge),
+        8 => Ok(Refusal::NotHolder),
         _ => Err(Malformed("refusal")),
     }
 }
@@ -473,6 +524,7 @@ pub(crate) mod fence;
 pub(crate) mod gossip;
 pub(crate) mod pages;
 pub(crate) mod scrub;
+pub(crate) mod transfer;
 pub use agreement::Agreement;
 mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

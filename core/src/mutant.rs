@@ -141,6 +141,24 @@ pub enum Mutant {
     ReusedIdIsARetry,
     /// A round of repair passes over a keyspace for as long as it finds much to repair (B11).
     PassesWithoutEnd,
+    /// While members change, a write needs its quorum of the set that is read, and of no other.
+    JoinWritesOldSetOnly,
+    /// A message about keys counts under any earlier plan.
+    OldStampCounted,
+    /// A member reports Copy and Join without having given anything.
+    SwitchBeforePasses,
+    /// A change is settled while a member may still read the old set.
+    SettleBeforeHolders,
+    /// A joiner is filled by some replica, and not by the one whose place it takes (CASSANDRA-2434).
+    PassFromAnyReplica,
+    /// A member removes what it holds no more without offering it to the primaries.
+    DropBeforeProven,
+    /// A member keeps its actor when it gains and loses keys.
+    DropKeepsActor,
+    /// A member leaves with hints on its shelves (scylladb#20558).
+    HintDiesWithLeaver,
+    /// Tombstones are collected while members that are no primaries hold copies.
+    CollectsWhileMoving,
 }
 
 impl Mutant {
@@ -148,7 +166,7 @@ impl Mutant {
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
     /// `anti_entropy/door_test`.
-    pub const ALL: [Mutant; 58] = [
+    pub const ALL: [Mutant; 65] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -207,5 +225,12 @@ impl Mutant {
         Mutant::ListSkips,
         Mutant::TwigOutlivesWrite,
         Mutant::RefusalCostsActor,
+        Mutant::JoinWritesOldSetOnly,
+        Mutant::SwitchBeforePasses,
+        Mutant::PassFromAnyReplica,
+        Mutant::DropBeforeProven,
+        Mutant::DropKeepsActor,
+        Mutant::HintDiesWithLeaver,
+        Mutant::CollectsWhileMoving,
     ];
 }

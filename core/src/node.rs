@@ -23,6 +23,7 @@ use crate::replica::{Neighbours, PeerRead, Replica, Sent};
 use crate::ring::Ring;
 use crate::scan::Scans;
 use crate::scrub::Scrub;
+use crate::transfer::Transfers;
 use crate::turn::Desk;
 use crate::writes::Writes;
 
@@ -34,6 +35,7 @@ mod handoff;
 mod keyspaces;
 mod maintenance;
 mod membership;
+mod plan;
 mod purge;
 mod reads;
 mod replica;
@@ -42,6 +44,7 @@ mod scrub;
 mod status;
 mod tickets;
 mod timers;
+mod transfer;
 mod writes;
 
 pub use status::Status;
@@ -57,6 +60,7 @@ pub struct Node {
     pub(crate) hints: Hints,
     scans: Scans<OpId>,
     purge: Purge,
+    transfers: Transfers,
     pub(crate) anti_entropy: AntiEntropy,
     pub(crate) scrub: Scrub,
     pub(crate) fence: Fence,
@@ -65,17 +69,12 @@ pub struct Node {
 
 impl Node {
     /// A node that has not started: see [`crate::boot`] for what must be durable before.
-    ///
-    /// Panics if the document does not name the node among its members.
     pub fn new(mut config: Config, identity: boot::Identity, ledger: Ledger, seed: u64) -> Node {
         config.members.clone_from(&ledger.document().layout.members);
-        assert!(
-            config.members.iter().any(|member| member.ring.id == config.node),
-            "the node is one of the members"
-        );
         // A heart that beats without end leaves no time for anything else.
         config.gossip_period_ms = config.gossip_period_ms.max(1);
         let mut desk = Desk::new(config, seed);
+        desk.plan = ledger.document().layout.plan;
         let session = desk.numbers.random();
         Node {
             keyspaces: Keyspaces::new(ledger, &desk.config),
@@ -86,6 +85,7 @@ impl Node {
             hints: Hints::default(),
             scans: Scans::default(),
             purge: Purge::default(),
+            transfers: Transfers::default(),
             anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
             fence: Fence::default(),
@@ -117,6 +117,8 @@ impl Node {
         }
         let first = effects.len();
         self.take(now, event, effects);
+        self.deliver_mail(now, effects);
+        self.anti_entropy_goes_on(now, effects);
         self.membership.hold_tongue(&mut self.desk.turn(now, effects), first);
         self.fence.graves.gate(effects, first);
         self.keep_to_frames(now, first, effects);
@@ -142,6 +144,8 @@ impl Node {
                 if up {
                     self.reads.link_is_new(peer);
                 }
+                self.desk.mail.forget(peer);
+                self.keyspaces.link_changed(peer);
                 self.enter_membership(now, effects, |room, turn| room.link_changed(turn, peer, up));
             }
             Event::ReadDone { ticket, result } => self.room_read(now, ticket, result, effects),
@@ -163,26 +167,22 @@ impl Node {
             }
             Event::TimerFired => self.timers_fired(now, effects),
         }
-        self.anti_entropy_goes_on(now, effects);
     }
 
     fn message(&mut self, now: Millis, from: NodeId, message: Message, effects: &mut Effects) {
-        if !self.membership.listens_to(from, &message) {
+        let Some(message) = self.under_plan(now, from, message, effects) else { return };
+        if from != self.desk.config.node && !self.membership.listens_to(from, &message) {
             return;
         }
         if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
             self.desk.client_work.note(now);
-        }
-        if message.plan().is_some_and(|plan| plan != self.ring().version()) {
-            // One of the two lacks a document.
-            self.tell_head(now, from, effects);
         }
         match message {
             Message::Replicate { op, keyspace, key, record, .. } => {
                 let sent = Sent { from, keyspace, key, record };
                 self.enter_replica(now, effects, |room, turn, rooms| room.replicate(turn, rooms, sent, op));
             }
-            Message::Replicated { op, result } => self.replicated(now, from, op, result, effects),
+            Message::Replicated { op, result, .. } => self.replicated(now, from, op, result, effects),
             Message::Hint { op, target, keyspace, key, record, .. } => {
                 let sent = Sent { from, keyspace, key, record };
                 self.enter_replica(now, effects, |room, turn, rooms| {
@@ -195,11 +195,11 @@ impl Node {
                     room.show(turn, &rooms.sight(), read, keyspace, &key, as_stand_in)
                 });
             }
-            Message::ReadReply { op, answer } => self
+            Message::ReadReply { op, answer, .. } => self
                 .enter_reads(now, effects, |room, turn, sight| room.replied(turn, sight, from, op, answer)),
-            Message::Forward { op, request, .. } => {
+            Message::Forward { plan, op, request } => {
                 self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.begin_for_peer(turn, sight, from, op, request)
+                    room.begin_for_peer(turn, sight, (from, op), plan, request)
                 })
             }
             Message::Forwarded { op, outcome } => {
@@ -207,24 +207,27 @@ impl Node {
                     room.forwarded(turn, sight, op, outcome)
                 })
             }
-            Message::Tree(exchange) => {
+            Message::Tree(_, exchange) => {
                 self.enter_anti_entropy(now, effects, |trees, turn, place| {
                     trees.message(turn, place, from, exchange)
                 });
             }
-            Message::Pages(pages) => {
+            Message::Pages(_, pages) => {
                 self.enter_scans(now, effects, |scans, turn, place| scans.message(turn, place, from, pages));
             }
-            Message::Fence(message) => self.fence_message(now, from, message, effects),
+            Message::Fence(_, message) => self.fence_message(now, from, message, effects),
             Message::Agreement(agreement) => self.enter_keyspaces(now, effects, |room, turn, membership| {
                 room.agreement(turn, membership, from, agreement)
             }),
             Message::Gossip(gossip) => {
                 self.enter_membership(now, effects, |room, turn| room.gossip(turn, from, gossip))
             }
-            Message::Scrub(check) => {
+            Message::Scrub(_, check) => {
                 self.enter_scrub(now, effects, |scrub, turn, place| scrub.message(turn, place, from, check))
             }
+            Message::Transfer(_, transfer) => self.enter_transfers(now, effects, |room, turn, place, _| {
+                room.message(turn, place, from, transfer)
+            }),
             Message::PluginFetch { hash, offset } => self
                 .enter_keyspaces(now, effects, |room, turn, _| room.plugin_fetch(turn, from, hash, offset)),
             Message::PluginChunk { hash, offset, size_bytes, bytes } => {

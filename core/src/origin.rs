@@ -14,8 +14,8 @@ use crate::turn::Turn;
 pub(crate) enum Origin {
     /// A client of this node; what its request costs, once it was taken on.
     Client { ticket: ClientTicket, cost: Option<u32> },
-    /// A peer that forwarded its client's request.
-    Peer { node: NodeId, op: OpId, cost: Option<u32> },
+    /// A peer that forwarded its client's request, perhaps by an earlier plan.
+    Peer { node: NodeId, op: OpId, is_behind: bool, cost: Option<u32> },
     /// This node's own write-back (R3).
     Owner,
     /// This node's own collection (R14).
@@ -30,7 +30,7 @@ impl Origin {
         let cost = Some(cost);
         match self {
             Origin::Client { ticket, .. } => Origin::Client { ticket, cost },
-            Origin::Peer { node, op, .. } => Origin::Peer { node, op, cost },
+            Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
             Origin::Owner | Origin::Collection | Origin::Scan { .. } => self,
         }
     }
@@ -44,7 +44,7 @@ impl Origin {
                 turn.effects.push(Effect::Reply { ticket, outcome });
                 cost
             }
-            Origin::Peer { node, op, cost } => {
+            Origin::Peer { node, op, cost, .. } => {
                 if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
                     && !sight.speaks_newest(node)
                 {

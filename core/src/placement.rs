@@ -6,6 +6,7 @@
 use crate::id::NodeId;
 use crate::keyspaces::Keyspaces;
 use crate::ring::Ring;
+use crate::storage_key;
 use crate::version::KeyState;
 use bytes::Bytes;
 
@@ -45,6 +46,13 @@ pub(crate) struct Members {
 impl Placement<'_> {
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         node == self.own || self.members.reachable.contains(&node)
+    }
+
+    /// Whether this node keeps the key at a storage key as its own. A key of no keyspace is nobody's concern.
+    pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
+        let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key));
+        let key = entry.zip(storage_key::token_of(storage_key));
+        key.is_none_or(|(entry, token)| self.ring.holds(self.own, token, entry.settings.n as usize))
     }
 
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {

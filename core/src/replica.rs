@@ -124,7 +124,11 @@ impl Replica {
         target: Target,
         (owner, round): (NodeId, OpId),
     ) {
-        self.enqueue(turn, rooms, target, Home::Object, Job::Close(Completion::Closed { owner, round }));
+        let completion = Completion::Closed { owner, round };
+        match rooms.sight().is_foreign(&target) {
+            true => rooms.complete(turn, vec![completion], Ok(())),
+            false => self.enqueue(turn, rooms, target, Home::Object, Job::Close(completion)),
+        }
     }
 
     /// Adds a job to a key's active key, and does what can be done.
@@ -248,6 +252,12 @@ impl Replica {
     /// The storage keys that have work under way, as own copies or as a stand-in's.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.active.values().map(|active| &active.draft.target.storage_key).chain(self.registers())
+    }
+
+    /// Those of them that are own copies.
+    pub(crate) fn own_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let own = self.active.values().filter(|active| active.draft.home == Home::Object);
+        own.map(|active| &active.name).chain(self.registers())
     }
 
     /// Whether work is under way in a range of storage: from, inclusive, and to, exclusive.

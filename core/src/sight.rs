@@ -11,7 +11,7 @@ use crate::keyspaces::Keyspaces;
 use crate::membership::Membership;
 use crate::mutant::Mutant;
 use crate::request::Problem;
-use crate::ring::{Primaries, Ring};
+use crate::ring::{PlanVersion, Primaries, Ring};
 use crate::target::Target;
 use crate::version::{Context, KeyState};
 use bytes::Bytes;
@@ -43,7 +43,21 @@ impl<'a> Sight<'a> {
     /// Those beyond a key's primaries that can be reached, nearest first; perhaps this node.
     pub(crate) fn reachable_stand_ins(&self, target: &Target) -> Vec<NodeId> {
         let stand_ins = self.ring.stand_ins(target.token, target.n());
-        stand_ins.iter().copied().filter(|node| self.is_reachable(*node)).collect()
+        stand_ins
+            .iter()
+            .copied()
+            .filter(|node| self.is_reachable(*node) && !self.holds(*node, target))
+            .collect()
+    }
+
+    /// Whether a node keeps a key as its own: as a primary, or as one that is to become one or still counts as one.
+    pub(crate) fn holds(&self, node: NodeId, target: &Target) -> bool {
+        self.ring.holds(node, target.token, target.n())
+    }
+
+    /// Whether nothing is to be stored under a key here: members have changed, and the key is other nodes'.
+    pub(crate) fn is_foreign(&self, target: &Target) -> bool {
+        self.ring.version() != PlanVersion::FIRST && !self.holds(self.config.node, target)
     }
 
     /// Whether this node and another one speak as this release does, and not as the one before it.

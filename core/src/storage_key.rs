@@ -5,7 +5,7 @@
 //!   own       0 u32 │ tag u8 │ …
 //!     1 identity   2 document, and 2 1 journal   3 module: hash   4 members
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
-//!     7 evidence: an object's storage key
+//!     7 evidence: an object's storage key         8 barrier: never there
 //! ```
 
 use crate::id::{KeyspaceId, NodeId, PluginHash};
@@ -195,6 +195,11 @@ pub fn module_of(storage_key: &[u8]) -> Option<PluginHash> {
 /// Where what is known of the other members is.
 pub fn members() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 4])
+}
+
+/// What is removed where a write is wanted for its sync alone.
+pub fn barrier() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, 8])
 }
 
 /// Where a leaf of a keyspace's tree is.

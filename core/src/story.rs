@@ -3,7 +3,7 @@
 //! time. Out: outcomes, disks, notices. Absent: faults and chance, which are the simulator's.
 
 use crate::Node;
-use crate::admin::{AdminReply, AdminRequest};
+use crate::admin::{AdminReply, AdminRequest, Invitation};
 use crate::anti_entropy::Exchange;
 use crate::boot;
 use crate::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
@@ -59,6 +59,10 @@ pub(crate) struct Cluster {
     pub(crate) empty: Vec<(usize, crate::membership::RejoinReason)>,
     /// Processes that ended since another of their name goes on.
     pub(crate) stood_down: Vec<(usize, crate::membership::StandDown)>,
+    /// Nodes that have left the cluster, and ended.
+    pub(crate) left: Vec<usize>,
+    /// The version that invited each node that is no founder.
+    invited_at: BTreeMap<usize, u64>,
     pub(crate) plugin_works: bool,
     /// What the plugin says before anything else; None: as ever.
     pub(crate) plugin_says: fn(&PluginCall) -> Option<Says>,
@@ -100,12 +104,7 @@ pub(crate) fn plugin(hash: PluginHash, name: &str, world: World) -> PluginEntry 
 impl Cluster {
     pub(crate) fn new(count: usize) -> Cluster {
         let name = |i: usize| format!("n{i}");
-        let ring = |i: usize| RingNode {
-            id: NodeId::from_name(&name(i)),
-            zone: String::new(),
-            weight: 1.0,
-            vnodes: VNODES_DEFAULT,
-        };
+        let ring = |i: usize| RingNode::new(NodeId::from_name(&name(i)), "", 1.0, VNODES_DEFAULT);
         let members: Vec<Member> = (0..count).map(|i| Member { name: name(i), ring: ring(i) }).collect();
         let mut cluster = Cluster {
             nodes: Vec::new(),
@@ -124,6 +123,8 @@ impl Cluster {
             notices: Vec::new(),
             empty: Vec::new(),
             stood_down: Vec::new(),
+            left: Vec::new(),
+            invited_at: BTreeMap::new(),
             plugin_works: true,
             plugin_says: |_| None,
             unanswered: Vec::new(),
@@ -156,13 +157,17 @@ impl Cluster {
         let WriteOp::Put { key, record } = op else { unreachable!("an identity is put") };
         self.disks[node].insert(key, record);
         let body = |key| self.disks[node].get(&key).map(|record| record.body.clone());
+        let is_known = |other: &usize| *other <= node || !self.invited_at.contains_key(other);
+        let members: Vec<Member> =
+            (0..self.members.len()).filter(is_known).map(|other| self.members[other].clone()).collect();
         let ledger = match (body(storage_key::document()), body(storage_key::journal())) {
-            (None, Some(_)) => Ledger::open(None, None, &self.members, DiskId(3_000 + self.boots)),
-            (document, journal) => Ledger::open(document, journal, &self.members, identity.disk),
+            (None, Some(_)) => Ledger::open(None, None, &members, DiskId(3_000 + self.boots)),
+            (document, journal) => Ledger::open(document, journal, &members, identity.disk),
         };
         let ledger = ledger.expect("a ledger that was stored opens");
         let member = &self.members[node];
-        let mut config = Config::new(member.ring.id, self.members.clone(), b"secret".to_vec());
+        let mut config = Config::new(member.ring.id, members, b"secret".to_vec());
+        config.invited_at = self.invited_at.get(&node).copied();
         config.address = format!("{}:7401", member.name);
         config.collect_period_ms = 200;
         config.built_in = vec![
@@ -181,6 +186,42 @@ impl Cluster {
         for other in (0..self.members.len()).filter(|other| *other != node) {
             self.link(node, other, true);
         }
+    }
+
+    /// What node `asked` answers to an operator.
+    pub(crate) fn operate(&mut self, asked: usize, request: AdminRequest) -> AdminReply {
+        self.admin.clear();
+        self.queue.push_back((asked, Event::Admin { ticket: ClientTicket(0), request }));
+        self.run();
+        for _ in 0..400 {
+            if let Some(reply) = self.admin.pop() {
+                return reply;
+            }
+            self.pass(50);
+        }
+        panic!("an operator is not answered");
+    }
+
+    /// Node `asked` invites one more node, which starts and becomes a candidate. Answers its number.
+    pub(crate) fn invite(&mut self, asked: usize) -> usize {
+        let node = self.members.len();
+        let (name, zone) = (format!("n{node}"), String::new());
+        let (client_address, peer_address) = (format!("{name}:7400"), format!("{name}:7401"));
+        let invitation = Invitation { name: name.clone(), zone, client_address, peer_address };
+        let layout = match self.operate(asked, AdminRequest::Invite(invitation)) {
+            AdminReply::Layout(layout) => layout,
+            other => panic!("{other:?}"),
+        };
+        self.members.extend(layout.member(&name).cloned());
+        self.invited_at.insert(node, layout.newcomers[&self.id(node)].since);
+        self.disks.push(BTreeMap::new());
+        self.damage.push(Vec::new());
+        self.ahead_ms.push(0);
+        let process = self.process(node);
+        self.nodes.push(process);
+        self.start(node);
+        self.live(3_000);
+        node
     }
 
     /// Both ends hear that their link is up or down; up only where both live.
@@ -323,8 +364,8 @@ impl Cluster {
                 let (to, from) = (self.index(to), self.nodes[at].desk.config.node);
                 let message = Message::decode(message.encode()).expect("what a node sends decodes");
                 match &message {
-                    Message::Tree(exchange) => self.exchanges.push(exchange.clone()),
-                    Message::Scrub(check) => self.checks.push(check.clone()),
+                    Message::Tree(_, exchange) => self.exchanges.push(exchange.clone()),
+                    Message::Scrub(_, check) => self.checks.push(check.clone()),
                     _ => {}
                 }
                 if !self.cut.contains(&(at, to)) {
@@ -399,6 +440,10 @@ impl Cluster {
             }
             Effect::RejoinEmpty { reason } => self.empty.push((at, reason)),
             Effect::StandDown(why) => self.stood_down.push((at, why)),
+            Effect::Left => {
+                self.left.push(at);
+                self.stopped.insert(at);
+            }
             Effect::Excise { from, to, seen } => {
                 assert_eq!(seen, 1);
                 let left = |(first, end): (Bytes, Bytes)| {

@@ -15,6 +15,7 @@ mod alone;
 mod asks;
 mod desk;
 pub(crate) mod load;
+mod mail;
 mod reports;
 mod tasks;
 mod timer;
@@ -34,6 +35,7 @@ use crate::id::{Dot, Millis, NodeId, OpId, Ticket};
 use crate::message::Message;
 use crate::message::pages::Range;
 use crate::mutant::Mutant;
+use crate::ring::PlanVersion;
 use crate::target::Target;
 use crate::version::{KeyState, Kind, codec};
 use bytes::Bytes;
@@ -44,6 +46,8 @@ use reports::Reports;
 pub(crate) struct Turn<'a> {
     pub(crate) now: Millis,
     pub(crate) config: &'a Config,
+    /// Every message about keys carries it.
+    pub(crate) plan: PlanVersion,
     pub(crate) counters: &'a mut Counters,
     pub(crate) effects: &'a mut Effects,
     numbers: &'a mut Numbers,
@@ -51,6 +55,7 @@ pub(crate) struct Turn<'a> {
     client_work: &'a ClientWork,
     load: &'a mut load::Load,
     reports: &'a mut Reports,
+    mail: &'a mut mail::Mail,
 }
 
 /// How much of a range is read at once, and whether with its values.
@@ -104,8 +109,12 @@ impl Turn<'_> {
         self.effects.push(Effect::Write { ticket, ops, durability });
     }
 
+    /// What a node sends to itself arrives at the end of the turn.
     pub(crate) fn send(&mut self, to: NodeId, message: Message) {
-        self.effects.push(Effect::Send { to, message });
+        match to == self.config.node {
+            true => self.mail.park(self.now, to, message),
+            false => self.effects.push(Effect::Send { to, message }),
+        }
     }
 
     /// Chance, from the shell's seed.

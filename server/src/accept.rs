@@ -105,6 +105,11 @@ impl Gate {
         Arc::new(Gate { port, tls, slots, strangers: Arc::default(), metrics })
     }
 
+    /// So many more connections may be open.
+    pub(crate) fn widen(&self, connections: usize) {
+        self.slots.add_permits(connections);
+    }
+
     fn refuse(&self, caller: &Caller, why: &Refused) -> io::Error {
         let counter = match why {
             Refused::Late | Refused::Crowded | Refused::Talkative => {

@@ -11,6 +11,7 @@ use merganser_core::config::Config as CoreConfig;
 use merganser_core::event::Record;
 use merganser_core::id::{DiskId, NodeId};
 use merganser_core::layout::{Layout, Ledger};
+use merganser_core::ring::PlanVersion;
 use merganser_core::{Node, boot, storage_key};
 use merganser_storage::{Db, Durability};
 use rand::Rng;
@@ -59,6 +60,8 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         cluster: config.cluster.name.clone(),
         fresh_secret: random.random(),
         protocol,
+        invited_at: config.node.invited_at,
+        transfer_bytes_per_s: config.repair.transfer_mb_per_s << 20,
         gossip_period_ms: limits.gossip_period_ms,
         forget_ms: config.repair.forget_h * 3_600_000,
         collect_period_ms: config.repair.collect_period_ms,
@@ -104,8 +107,11 @@ fn own_record(
 }
 
 /// The stored keys lie where the document says, so its zones, weights and vnodes replace the configured ones. Addresses stay the
-/// configuration's, which must therefore name the same members.
+/// configuration's, which must therefore name the same members, until those have changed: from then on the document alone names them.
 fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
+    if layout.plan != PlanVersion::FIRST || config.node.invited_at.is_some() {
+        return Ok(());
+    }
     let configured = Layout::first(&config.core_members(), layout.tokens);
     if !configured.nodes().eq(layout.nodes()) {
         return Err(Error::OtherMembers {

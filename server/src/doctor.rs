@@ -356,8 +356,7 @@ fn peers(snapshot: &Snapshot, directory: &Directory) -> Vec<Finding> {
 }
 
 fn address_of(directory: &Directory, node: merganser_core::id::NodeId) -> String {
-    let entry = directory.entries().find(|(id, _)| *id == node);
-    entry.map_or_else(String::new, |(_, entry)| entry.member.peer_address.clone())
+    directory.roster().entry(node).map_or_else(String::new, |entry| entry.member.peer_address.clone())
 }
 
 fn plugins(snapshot: &Snapshot) -> Finding {

@@ -76,7 +76,7 @@ pub enum Error {
         speaks: Protocol,
     },
     /// The configuration names other members than the stored layout; nothing was changed.
-    #[error("this node's keys were placed for the members {}, and `cluster.members` names others; give it that list again", stored.join(", "))]
+    #[error("this node's keys were placed for the members {}, and `cluster.members` names others; give it that list again; members change by `merganser cluster invite` and `commit`", stored.join(", "))]
     OtherMembers {
         /// Their names.
         stored: Vec<String>,

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! In reading order: [`Config`] (what an operator says) · `run` (start and stop, in order) ·
-//! `driver` (the hall) · `store`, `resolve`, `peers`, `grpc` (what surrounds it) · `surroundings`
+//! `driver` (the hall) · `store`, `resolve`, `peers`, `grpc` (what surrounds it) · `roster` (who the members are) · `surroundings`
 //! (what all of it stands on) · `accept`, `strangers`, `tls` (who comes in) · `access` (what he may) · `clock`, `metrics`,
 //! `admin` (who watches the node asks here), `telemetry`.
 //!
@@ -33,6 +33,7 @@ mod niceness;
 mod owner;
 mod peers;
 mod resolve;
+mod roster;
 mod run;
 mod service_manager;
 mod set_aside;

@@ -25,6 +25,7 @@ use crate::metrics::Metrics;
 use crate::owner;
 use crate::peers::{self, Credentials, Peers};
 use crate::resolve::{self, Plugins};
+use crate::roster::Roster;
 use crate::service_manager;
 use crate::set_aside::{self, NotSetAside};
 use crate::signals;
@@ -55,7 +56,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Connections that wait to be accepted; the system may allow fewer.
 const CONNECTIONS_WAITING_MAX: i32 = 4_096;
 
-/// Serves until SIGINT, SIGTERM, SIGHUP or SIGQUIT, or until the disk fails.
+/// Serves until SIGINT, SIGTERM, SIGHUP or SIGQUIT, until the disk fails, or until the node has left the cluster.
 pub fn serve(mut config: Config) -> Result<(), Error> {
     config.check()?;
     let _telemetry = telemetry::start(&config.log)?;
@@ -283,7 +284,7 @@ impl<N: Network> Parts<N> {
                 (inline, None, None)
             }
         };
-        let directory = Arc::new(Directory::new(&config, node.ring(), tls));
+        let directory = Arc::new(Directory::new(&config, &node, tls));
         let audit = match background {
             Background::Threads { .. } => {
                 Some(Audit::start(&config.audit, &config.storage.dir, &config.node.name)?)
@@ -360,6 +361,14 @@ impl<N: Network> Parts<N> {
                 let _ = db.close();
                 Err(Error::NameInUse(why))
             }
+            Stopped::Left => {
+                tracing::info!("left");
+                telemetry::say(format!(
+                    "this node has left the cluster; {} may be deleted",
+                    db.dir().display()
+                ));
+                Ok(db.close()?)
+            }
             Stopped::Failed(error) => Err(error.into()),
         }
     }
@@ -368,14 +377,16 @@ impl<N: Network> Parts<N> {
         let (peers_seed, ids_seed) = (self.random.random(), self.random.random());
         let Parts { config, network, door, metrics, directory, access, .. } = self;
         let session = self.driver.node.moment().session;
-        let credentials = Credentials::new(&config, session, Arc::clone(&directory.finalized));
+        let credentials =
+            Credentials::new(&config, session, Arc::clone(&directory.finalized), directory.rosters());
         let counted = Arc::clone(&metrics);
         let refusals = Arc::clone(&directory.refusals);
         let tls = directory.tls.clone();
         let links =
             Peers::new(credentials, &config, tls.clone(), door.clone(), counted, refusals, peers_seed);
+        let live = Arc::new(Mutex::new(config.clone()));
         if let Some(file) = config.cluster.secret_file.clone() {
-            links.follow_secret(file);
+            links.follow_secret(file, Arc::clone(&live));
         }
         match &tls {
             Some(tls) => drop(tokio::spawn(Arc::clone(tls).follow())),
@@ -397,7 +408,7 @@ impl<N: Network> Parts<N> {
             stopping: stopping_seen.clone(),
             host: self.host,
             metrics: Arc::clone(&metrics),
-            config: Arc::new(Mutex::new(config.clone())),
+            config: live,
             disk_work: self.disk_work,
         };
         let (router, health) = grpc::server(&config, shared, ids_seed);
@@ -420,11 +431,11 @@ impl<N: Network> Parts<N> {
             let _ = until.wait_for(|stopping| *stopping).await;
         }));
 
-        let connections_max = 2 * config.cluster.members.len() + peers::CONNECTIONS_SPARE;
-        let gate = Gate::new(Port::Peers, connections_max, tls, Arc::clone(&metrics));
+        let gate = Gate::new(Port::Peers, peers::CONNECTIONS_SPARE, tls, Arc::clone(&metrics));
+        tokio::spawn(make_room(Arc::clone(&gate), directory.rosters()));
         let incoming = accept::incoming::<N>(self.peers, gate);
         tokio::spawn(links.server().add_service(links.service()).serve_with_incoming(incoming));
-        peers::dial_all(&network, &links, directory.this, &config.cluster.members);
+        tokio::spawn(peers::dial_all(network, links, directory.rosters()));
 
         let mut driver = tokio::spawn(self.driver.run(self.inputs));
         let ended = tokio::select! {
@@ -450,6 +461,18 @@ impl<N: Network> Parts<N> {
             last_spans.await;
         }
         stopped.map_err(|_| Error::Panicked)
+    }
+}
+
+/// The peer port has two places for each member, as many as there have been at once.
+async fn make_room(gate: Arc<Gate>, mut rosters: watch::Receiver<Arc<Roster>>) {
+    let mut most = 0;
+    loop {
+        let members = rosters.borrow_and_update().count().max(most);
+        gate.widen(2 * (members - std::mem::replace(&mut most, members)));
+        if rosters.changed().await.is_err() {
+            return;
+        }
     }
 }
 

@@ -78,8 +78,8 @@ async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field()
         assert_eq!(status.code(), Code::InvalidArgument);
         assert!(problem(&status).message.contains(said), "{:?} does not say {said:?}", status.message());
     }
-    // F14: where nothing is said a single node's keyspace wanted two of three replicas, and could never be written.
-    for (n, copies, is_thin) in [(0, 1, false), (3, 3, true)] {
+    // F14: where nothing is said a single node's keyspace wanted two of three replicas, and could never be written. Now it is thin.
+    for (n, copies, is_thin) in [(0, 3, true), (1, 1, false)] {
         let settings = KeyspaceSettings { n, r: 1, w: 1, ..settings("siblings") };
         let made = keyspaces.create(create(&format!("n{n}"), settings)).await.unwrap().into_inner();
         let made = made.keyspace.unwrap();

@@ -9,6 +9,7 @@ mod certificates;
 mod crash;
 mod cut;
 mod hostile;
+mod members;
 mod operator;
 mod operators;
 mod plugins;

@@ -185,12 +185,7 @@ impl Pair {
             KeyspaceEntry { id, name: KEYSPACE.into(), settings, epoch: 1, former: Vec::new(), revision };
         catalog.keyspaces.insert(KEYSPACE.into(), entry);
         let names = ["a", "b"];
-        let ring = |name: &str| RingNode {
-            id: NodeId::from_name(name),
-            zone: String::new(),
-            weight: 1.0,
-            vnodes: VNODES_DEFAULT,
-        };
+        let ring = |name: &str| RingNode::new(NodeId::from_name(name), "", 1.0, VNODES_DEFAULT);
         let members: Vec<Member> =
             names.iter().map(|name| Member { name: (*name).into(), ring: ring(name) }).collect();
         let node = |index: usize| {
@@ -275,14 +270,14 @@ impl Pair {
             // Timers and gossip go on all the time, whether or not anything is compared.
             let other = !matches!(
                 &event,
-                Event::Message { message: Message::Tree(_), .. }
+                Event::Message { message: Message::Tree(_, _), .. }
                     | Event::ScanDone { .. }
                     | Event::WritesDone { .. }
             );
             let begun = Instant::now();
             self.nodes[to].handle(self.now, event, &mut effects);
             let took = begun.elapsed();
-            let asks = |effect: &Effect| matches!(effect, Effect::Send { message: Message::Tree(_), .. });
+            let asks = |effect: &Effect| matches!(effect, Effect::Send { message: Message::Tree(_, _), .. });
             if !other || effects.iter().any(asks) {
                 self.cost.cpu += took;
             }
@@ -323,7 +318,7 @@ impl Pair {
         let bytes = message.encode();
         let size_bytes = bytes.len() as u64;
         let decoded = Message::decode(bytes);
-        if matches!(message, Message::Tree(_)) {
+        if matches!(message, Message::Tree(_, _)) {
             self.cost.messages += 1;
             self.cost.bytes += size_bytes;
             self.cost.cpu += begun.elapsed();

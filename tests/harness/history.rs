@@ -151,6 +151,8 @@ pub struct Acknowledgement {
     pub at_us: u64,
     /// W.
     pub needed: u32,
+    /// The same of N replicas, also where the cluster had fewer.
+    pub asked: u32,
     /// Some of those that acknowledged stood in for others.
     pub sloppy: bool,
 }

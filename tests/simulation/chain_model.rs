@@ -193,7 +193,7 @@ impl Search {
 
 /// All states that can be reached. Err: a version that gets a second document.
 fn search(planted: Option<Mutant>) -> Result<HashSet<State>, usize> {
-    let ring = |id| RingNode { id: node_id(id), zone: String::new(), weight: 1.0, vnodes: 1 };
+    let ring = |id| RingNode::new(node_id(id), "", 1.0, 1);
     let members: Vec<Member> =
         (0..NODES as u64).map(|id| Member { name: id.to_string(), ring: ring(id) }).collect();
     let mut layout = Layout::first(&members, TokenFunction::Nested);

@@ -11,6 +11,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
+use serde::{Deserialize, Serialize};
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -29,6 +30,39 @@ pub(crate) struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
+/// What a node or a client shows and believes, each in PEM.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Certificates {
+    authority: String,
+    certificate: String,
+    key: String,
+}
+
+impl Certificates {
+    /// For how long a certificate holds unless somebody says.
+    pub(crate) const DAYS_DEFAULT: u32 = 365;
+
+    pub(crate) fn read(dir: &Path) -> Result<Certificates> {
+        Ok(Certificates {
+            authority: read(dir, "ca.crt")?,
+            certificate: read(dir, "tls.crt")?,
+            key: read(dir, "tls.key")?,
+        })
+    }
+
+    pub(crate) fn write(&self, dir: &Path) -> Result<()> {
+        fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+        whole_file::replace(&dir.join("ca.crt"), self.authority.as_bytes(), For::All)?;
+        whole_file::replace(&dir.join("tls.key"), self.key.as_bytes(), For::Owner)?;
+        whole_file::replace(&dir.join("tls.crt"), self.certificate.as_bytes(), For::All)
+    }
+}
+
+pub(super) fn read(dir: &Path, name: &str) -> Result<String> {
+    let path = dir.join(name);
+    fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
+}
+
 impl Authority {
     /// A new one; nothing is on disk yet.
     pub(crate) fn new(cluster: &str, days: u32) -> Result<Authority> {
@@ -42,11 +76,7 @@ impl Authority {
 
     /// From `ca.crt` and `ca.key` in `dir`.
     pub(crate) fn open(dir: &Path) -> Result<Authority> {
-        let read = |name: &str| {
-            let path = dir.join(name);
-            fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
-        };
-        let (certificate, key) = (read("ca.crt")?, read("ca.key")?);
+        let (certificate, key) = (read(dir, "ca.crt")?, read(dir, "ca.key")?);
         let cluster = Identity::cluster_of_authority(certificate.as_bytes()).ok_or_else(|| {
             let what =
                 format!("{} is no authority that `merganser cert ca` made", dir.join("ca.crt").display());
@@ -64,15 +94,18 @@ impl Authority {
         whole_file::replace(&dir.join("ca.crt"), self.certificate.as_bytes(), For::All)
     }
 
-    /// Makes a certificate and writes it, with its key and the authority's certificate. A node's also holds for the addresses
-    /// at which clients reach it.
-    pub(crate) fn issue(
-        &self,
-        holder: Holder,
-        addresses: &[String],
-        days: u32,
-        dir: &Path,
-    ) -> Result<Identity> {
+    /// Whose authority it is.
+    pub(crate) fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Makes a certificate and writes it, with its key and the authority's certificate.
+    pub(crate) fn issue(&self, holder: Holder, addresses: &[String], days: u32, dir: &Path) -> Result<()> {
+        self.certify(holder, addresses, days)?.write(dir)
+    }
+
+    /// Makes a certificate. A node's also holds for the addresses at which clients reach it.
+    pub(crate) fn certify(&self, holder: Holder, addresses: &[String], days: u32) -> Result<Certificates> {
         let identity = Identity { cluster: self.cluster.clone(), holder };
         let mut params = CertificateParams::default();
         hold_for(&mut params, days);
@@ -89,11 +122,7 @@ impl Authority {
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
-        fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        whole_file::replace(&dir.join("ca.crt"), self.certificate.as_bytes(), For::All)?;
-        whole_file::replace(&dir.join("tls.key"), key.serialize_pem().as_bytes(), For::Owner)?;
-        whole_file::replace(&dir.join("tls.crt"), certificate.as_bytes(), For::All)?;
-        Ok(identity)
+        Ok(Certificates { authority: self.certificate.clone(), certificate, key: key.serialize_pem() })
     }
 }
 
@@ -169,8 +198,8 @@ mod tests {
         Authority::new("a shop/é", 10).unwrap().write(dir.path()).unwrap();
         let authority = Authority::open(dir.path()).unwrap();
         let node = dir.path().join("a");
-        let identity = authority.issue(Holder::Node("a".into()), &local_addresses(), 1, &node).unwrap();
-        assert_eq!(identity.to_string(), "merganser://a%20shop%2F%C3%A9/a");
+        authority.issue(Holder::Node("a".into()), &local_addresses(), 1, &node).unwrap();
+        assert_eq!(authority.cluster(), "a shop/é");
         assert!(merganser_client::Tls::read(&node).is_ok());
         assert!(Authority::open(&node).is_err());
     }

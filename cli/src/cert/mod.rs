@@ -12,12 +12,12 @@
 
 mod authority;
 
-pub(crate) use authority::{Authority, local_addresses};
+pub(crate) use authority::{Authority, Certificates, local_addresses};
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::whole_file::{self, For};
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use merganser_server::Holder;
 use rand::RngCore as _;
@@ -58,14 +58,14 @@ enum Command {
         /// Where clients reach it, by name or IP; this machine's own addresses are always among them.
         #[arg(long = "address", value_name = "HOST", value_delimiter = ',')]
         addresses: Vec<String>,
-        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+        #[arg(long, default_value_t = Certificates::DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
     },
     /// Make or renew a client's certificate.
     Client {
         /// The application or person.
         name: String,
-        #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3_650))]
+        #[arg(long, default_value_t = Certificates::DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
     },
 }
@@ -82,14 +82,12 @@ pub(crate) fn run(args: CertArgs, output: Output) -> Result<Exit> {
         Command::Node { names, mut addresses, days } => {
             addresses.extend(local_addresses());
             let authority = open(dir)?;
-            let secret = dir.join(SECRET);
-            let secret =
-                std::fs::read(&secret).with_context(|| format!("failed to read {}", secret.display()))?;
+            let secret = secret_in(dir)?;
             let homes = names.iter().map(|name| Ok(dir.join("nodes").join(file_name(name)?)));
             let homes = homes.collect::<Result<Vec<_>>>()?;
             for (name, home) in names.into_iter().zip(&homes) {
                 authority.issue(Holder::Node(name), &addresses, days, home)?;
-                whole_file::replace(&home.join(SECRET), &secret, For::Owner)?;
+                whole_file::replace(&home.join(SECRET), secret.as_bytes(), For::Owner)?;
             }
             let next = "bring each to its node and name it there: `tls.dir`, and `cluster.secret_file` in it";
             (homes, next.to_owned())
@@ -109,7 +107,8 @@ pub(crate) fn run(args: CertArgs, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-fn create(dir: &Path, cluster: &str, days: u32) -> Result<()> {
+/// Makes an authority and a secret in `dir`.
+pub(crate) fn create(dir: &Path, cluster: &str, days: u32) -> Result<()> {
     if dir.join("ca.key").exists() {
         let what = format!("{} holds an authority already", dir.display());
         let hint = "nobody would believe its certificates any more; choose another --dir";
@@ -117,6 +116,11 @@ fn create(dir: &Path, cluster: &str, days: u32) -> Result<()> {
     }
     Authority::new(cluster, days)?.write(dir)?;
     whole_file::replace(&dir.join(SECRET), new_secret().as_bytes(), For::Owner)
+}
+
+/// The secret beside an authority.
+pub(crate) fn secret_in(dir: &Path) -> Result<String> {
+    authority::read(dir, SECRET)
 }
 
 /// A cluster's secret: 32 random bytes in hexadecimal digits.
@@ -129,8 +133,7 @@ pub(crate) fn new_secret() -> String {
 /// Makes another secret, or forgets the former one, here and in what was made for each node. The files, and what comes next.
 fn replace_secret(dir: &Path, forget_former: bool) -> Result<(Vec<PathBuf>, String)> {
     let file = dir.join(SECRET);
-    let known =
-        std::fs::read_to_string(&file).with_context(|| format!("failed to read {}", file.display()))?;
+    let known = secret_in(dir)?;
     let mut lines = known.lines();
     let (newest, former) = (lines.next().unwrap_or_default(), lines.next());
     let (secret, next) = match (forget_former, former) {

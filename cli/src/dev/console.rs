@@ -3,6 +3,10 @@
 //! In: a line, the names of the nodes. Out: a command, or why it is none. Absent: carrying it out.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Each pair of nodes takes two ports.
+const NODES_MAX: usize = 16;
 
 /// Shown where somebody types.
 pub(super) const INVITATION: &str =
@@ -20,6 +24,8 @@ pub(super) const HELP: &str = "\
   wipe a              kill it, take its disk away, and start it empty: the others refill it
   pause a             freeze it with SIGSTOP
   resume a            let it go on
+  grow 5              invite, start and add nodes until there are so many
+  shrink 3            let the last nodes leave until there are so many
   help                this list
   quit                stop all nodes; the data stays";
 
@@ -39,6 +45,10 @@ pub(super) enum Command {
     Wipe(String),
     Pause(String),
     Resume(String),
+    /// To so many nodes.
+    Grow(usize),
+    /// To so many nodes.
+    Shrink(usize),
     Help,
     Quit,
 }
@@ -57,6 +67,11 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
         "" => Ok(Some(command)),
         _ => Err(format!("`{word}` stands alone")),
     };
+    let count = |make: fn(usize) -> Command, allowed: Range<usize>| match rest.parse() {
+        Ok(count) if allowed.contains(&count) => Ok(Some(make(count))),
+        _ if allowed.is_empty() => Err(format!("a cluster of {} cannot {word} here", nodes.len())),
+        _ => Err(format!("`{word}` needs a number of nodes, {} to {}", allowed.start, allowed.end - 1)),
+    };
     match word {
         "" => Ok(None),
         "status" => alone(Command::Status),
@@ -68,6 +83,8 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
         "wipe" => node(Command::Wipe),
         "pause" => node(Command::Pause),
         "resume" => node(Command::Resume),
+        "grow" => count(Command::Grow, nodes.len() + 1..NODES_MAX + 1),
+        "shrink" => count(Command::Shrink, 1..nodes.len()),
         "help" | "?" => alone(Command::Help),
         "quit" | "exit" => alone(Command::Quit),
         _ => Err(format!("`{word}` is no command; `help` lists them")),

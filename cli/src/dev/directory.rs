@@ -32,7 +32,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-const CLUSTER: &str = "dev";
+/// The name of the cluster, and of its one zone.
+pub(super) const CLUSTER: &str = "dev";
 const AUTHORITY: &str = "authority";
 const AUTHORITY_DAYS: u32 = 3650;
 /// They name the principal who may do everything once there is one, so that nothing here ever needs a token.
@@ -58,6 +59,8 @@ pub(super) struct Place {
     /// None yet in the plan of an older release.
     #[serde(default)]
     admin_port: u16,
+    /// The version that has invited it; None of a founder.
+    invited_at: Option<u64>,
 }
 
 /// `dev.toml`.
@@ -138,11 +141,68 @@ impl Directory {
             return Err(Failure::new("dev_directory", what, hint).into());
         }
         let moved = plan.settle_ports(base_port, is_free)?;
-        let text = toml::to_string_pretty(&plan)?;
-        whole_file::replace(&file, text.as_bytes(), For::Owner)?;
         let directory = Directory { path, plan, moved, resumed, has_tls, _lock: lock };
+        directory.save()?;
         directory.certify()?;
         Ok(directory)
+    }
+
+    fn save(&self) -> anyhow::Result<()> {
+        whole_file::replace(
+            &self.path.join("dev.toml"),
+            toml::to_string_pretty(&self.plan)?.as_bytes(),
+            For::Owner,
+        )
+    }
+
+    /// A place for one more node, with ports above those of the last one.
+    pub(super) fn next_place(&self) -> anyhow::Result<Place> {
+        let last = self.plan.node.last().context("the cluster has no node")?;
+        let is_taken = |name: &String| self.plan.node.iter().any(|place| place.name == *name);
+        let name = ('a'..='z').map(String::from).find(|name| !is_taken(name)).context("no name is left")?;
+        let mut given: BTreeSet<u16> = self
+            .plan
+            .node
+            .iter()
+            .flat_map(|place| [place.client_port, place.peer_port, place.admin_port])
+            .collect();
+        let mut above = |port: u16| {
+            (port..=u16::MAX)
+                .find(|port| given.insert(*port) && is_free(*port))
+                .with_context(|| format!("no port above {port} is free"))
+        };
+        let (client_port, peer_port, admin_port) =
+            (above(last.client_port)?, above(last.peer_port)?, above(last.admin_port)?);
+        Ok(Place { name, client_port, peer_port, admin_port, invited_at: None })
+    }
+
+    /// The cluster has invited the node of this place.
+    pub(super) fn add(&mut self, place: Place, invited_at: u64) -> anyhow::Result<Place> {
+        let place = Place { invited_at: Some(invited_at), ..place };
+        self.plan.node.push(place.clone());
+        self.save()?;
+        self.certify_node(&place.name).map(|()| place)
+    }
+
+    /// A node has left the cluster: its files go.
+    pub(super) fn remove(&mut self, name: &str) -> anyhow::Result<()> {
+        self.plan.node.retain(|place| place.name != name);
+        self.save()?;
+        let home = self.of_node(name);
+        fs::remove_dir_all(&home).with_context(|| format!("failed to remove {}", home.display()))
+    }
+
+    fn certify_node(&self, name: &str) -> anyhow::Result<()> {
+        if !self.has_tls {
+            return Ok(());
+        }
+        let authority = Authority::open(&self.path.join(AUTHORITY))?;
+        authority.issue(
+            Holder::Node(name.into()),
+            &local_addresses(),
+            CERTIFICATE_DAYS,
+            &self.certificates_of(name),
+        )
     }
 
     /// Certificates for all nodes and for clients, by the authority that there is; without TLS none, so that nobody uses them.
@@ -165,10 +225,7 @@ impl Directory {
                 authority
             }
         };
-        for Place { name, .. } in &self.plan.node {
-            let holder = Holder::Node(name.clone());
-            authority.issue(holder, &local_addresses(), CERTIFICATE_DAYS, &self.certificates_of(name))?;
-        }
+        self.plan.node.iter().try_for_each(|place| self.certify_node(&place.name))?;
         authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], CERTIFICATE_DAYS, &clients)?;
         Ok(())
     }
@@ -227,14 +284,20 @@ impl Directory {
             weight: 1.0,
         };
         let config = NodeConfig {
-            node: NodePart { name: &node.name, zone: CLUSTER, weight: 1.0 },
+            node: NodePart { name: &node.name, zone: CLUSTER, weight: 1.0, invited_at: node.invited_at },
             listen: ListenPart { client: node.client(), peer: node.peer(), admin: node.admin() },
             tls: self.has_tls.then(|| TlsPart { dir: self.certificates_of(&node.name) }),
             storage: StoragePart { dir: self.data_of(&node.name) },
             cluster: ClusterPart {
                 name: CLUSTER,
                 secret: &self.plan.secret,
-                members: self.plan.node.iter().map(member).collect(),
+                members: self
+                    .plan
+                    .node
+                    .iter()
+                    .filter(|place| place.invited_at <= node.invited_at)
+                    .map(member)
+                    .collect(),
             },
         };
         fs::create_dir_all(&home).with_context(|| format!("failed to create {}", home.display()))?;
@@ -251,6 +314,7 @@ impl Plan {
             client_port: 0,
             peer_port: 0,
             admin_port: 0,
+            invited_at: None,
         });
         Plan { secret: new_secret(), node: node.collect() }
     }
@@ -356,6 +420,7 @@ struct NodePart<'a> {
     name: &'a str,
     zone: &'a str,
     weight: f64,
+    invited_at: Option<u64>,
 }
 
 #[derive(Serialize)]

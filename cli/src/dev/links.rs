@@ -9,7 +9,11 @@
 //! *silent* (connections stay, bytes wait: what a lost route or a firewall does). Absent: delay,
 //! loss and reordering, which the simulator does better.
 
-use std::{collections::BTreeMap, io, net::SocketAddr};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    io,
+    net::SocketAddr,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, tcp},
@@ -46,17 +50,28 @@ struct Link {
 impl Links {
     /// Opens a link for each directed pair of `nodes` (name, peer address).
     pub(super) async fn open(nodes: &[(String, SocketAddr)]) -> io::Result<Links> {
-        let mut links = BTreeMap::new();
+        let mut links = Links { links: BTreeMap::new() };
+        links.follow(nodes).await?;
+        Ok(links)
+    }
+
+    /// The nodes are these from now on. Links between those that stay are not touched.
+    pub(super) async fn follow(&mut self, nodes: &[(String, SocketAddr)]) -> io::Result<()> {
+        let stays = |name: &String| nodes.iter().any(|(node, _)| node == name);
+        self.links
+            .extract_if(.., |(from, to), _| !stays(from) || !stays(to))
+            .for_each(|(_, link)| link.task.abort());
         for (from, _) in nodes {
             for (to, target) in nodes.iter().filter(|(to, _)| to != from) {
+                let Entry::Vacant(pair) = self.links.entry((from.clone(), to.clone())) else { continue };
                 let listener = TcpListener::bind((target.ip(), 0)).await?;
                 let address = listener.local_addr()?;
                 let (traffic, seen) = watch::channel(Traffic::Flows);
                 let task = tokio::spawn(accept(listener, *target, seen)).abort_handle();
-                links.insert((from.clone(), to.clone()), Link { address, traffic, task });
+                pair.insert(Link { address, traffic, task });
             }
         }
-        Ok(Links { links })
+        Ok(())
     }
 
     /// Where `from` dials to reach `to`.

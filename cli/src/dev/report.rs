@@ -27,7 +27,7 @@ pub(super) enum Event<'a> {
     Help { text: &'a str },
     /// A node ended that nobody had asked to.
     Died { node: &'a str, how: String, log: &'a Path, last_words: Vec<String> },
-    /// A line of the story that is being told.
+    /// A line of the story that is being told, or of how far a change is.
     Story { line: &'a str },
     /// All nodes have stopped.
     Stopped { dir: &'a Path, killed: Vec<&'a str> },

@@ -4,6 +4,8 @@
 //! a command is carried out whole before the next one is looked at. Absent: restarting a node that
 //! died by itself; a developer wants to see that.
 
+mod resize;
+
 use super::{
     console::{self, Command},
     directory::{Directory, Place},
@@ -129,6 +131,8 @@ impl Supervisor {
             Command::Wipe(name) => self.wipe(&name).await,
             Command::Pause(name) => self.pause(&name),
             Command::Resume(name) => self.resume(&name),
+            Command::Grow(count) => self.grow(count).await,
+            Command::Shrink(count) => self.shrink(count).await,
             Command::Quit => return,
         };
         match done {

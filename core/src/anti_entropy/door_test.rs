@@ -50,7 +50,7 @@ impl Replica {
 
 fn messages(effects: Effects) -> Vec<Exchange> {
     let exchange = |effect| match effect {
-        Effect::Send { message: Message::Tree(exchange), .. } => Some(exchange),
+        Effect::Send { message: Message::Tree(_, exchange), .. } => Some(exchange),
         _ => None,
     };
     effects.into_iter().filter_map(exchange).collect()

@@ -103,7 +103,7 @@ fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_b
 #[test]
 fn a_new_disk_whose_keys_have_no_other_replica_waits_for_nobody() {
     let mut cluster = Cluster::new(3);
-    cluster.keyspace_with("k", Settings::of_members(Policy::Siblings, 1));
+    cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
     cluster.disks[0].clear();
     cluster.boot(0);
     assert!(cluster.nodes[0].is_refilling());

@@ -145,7 +145,7 @@ pub(super) fn leaf_sums(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Su
 
 pub(super) fn send(turn: &mut Turn, to: NodeId, exchange: Exchange) {
     turn.counters.exchange_bytes += exchange.size_bytes() as u64;
-    turn.send(to, Message::Tree(exchange));
+    turn.send(to, Message::Tree(turn.plan, exchange));
 }
 
 impl AntiEntropy {

@@ -119,7 +119,10 @@ impl AntiEntropy {
         if !place.members.is_refilling {
             return true;
         }
-        let is_proven = self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
+        // The listing of this disk begins the phase again, so that what went to the former disk is given once more.
+        let awaits_listing =
+            place.keyspaces.layout().moving.is_some() && !place.keyspaces.is_listed(place.own);
+        let is_proven = !awaits_listing && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
         self.asks.extend(is_proven.then_some(Ask::Refilled));
         is_proven
     }
@@ -161,6 +164,15 @@ impl AntiEntropy {
     pub(crate) fn refill_begins(&mut self) {
         self.proofs.clear();
         self.asked.clear();
+    }
+
+    /// The plan is another: other slots may be shared, and the round's questions are answered no more.
+    pub(crate) fn replan(&mut self) {
+        (self.shared, self.round) = Default::default();
+        self.outbox.clear();
+        self.proofs
+            .values_mut()
+            .for_each(|known| (known.all_proven, known.proven, known.differing) = Default::default());
     }
 
     /// A member's disk is a new one: what was proven was proven of another.

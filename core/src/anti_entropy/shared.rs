@@ -79,7 +79,7 @@ impl Shared {
 
 fn sets(ring: &Ring, own: NodeId, n: usize) -> BTreeMap<NodeId, Arc<SlotSet>> {
     let mut sets: BTreeMap<NodeId, SlotSet> = BTreeMap::new();
-    for territory in ring.territories(n).iter().filter(|territory| territory.primaries.contains(&own)) {
+    for territory in ring.replicas(n).filter(|territory| territory.primaries.contains(&own)) {
         for peer in territory.primaries.iter().filter(|peer| **peer != own) {
             sets.entry(*peer).or_insert_with(SlotSet::new).insert_all(territory.first, territory.last);
         }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_slot_is_shared_with_each_of_its_other_primaries_and_nobody_else() {
-        let node = |i: u64| RingNode { id: NodeId(i), zone: String::new(), weight: 1.0, vnodes: 16 };
+        let node = |i: u64| RingNode::new(NodeId(i), "", 1.0, 16);
         let ring = Ring::new((1..=5).map(node).collect());
         let mut shared = Shared::default();
         let own = NodeId(2);

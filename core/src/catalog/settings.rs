@@ -1,7 +1,7 @@
 //! What a keyspace is set to: replication, and how conflicts are settled.
 //!
 //! In: what operators say. Out: settings that can be, or the field that cannot. Absent: whether the cluster
-//! has a plugin, or enough members.
+//! has a plugin.
 
 use crate::id::PluginHash;
 use crate::record::Durability;
@@ -120,18 +120,12 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Majorities of three, and this policy.
+    /// Majorities of three, and this policy. A smaller cluster keeps as many copies as it can (E35).
     pub fn new(policy: Policy) -> Settings {
-        Settings::of_members(policy, 3)
-    }
-
-    /// Majorities of as many replicas as a cluster of `members` can hold, three at most, and this policy.
-    pub fn of_members(policy: Policy, members: usize) -> Settings {
-        let n = members.clamp(1, 3) as u32;
         Settings {
-            n,
-            r: n / 2 + 1,
-            w: n / 2 + 1,
+            n: 3,
+            r: 2,
+            w: 2,
             policy,
             plugin_config: Bytes::new(),
             plugin_budget: None,

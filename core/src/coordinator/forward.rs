@@ -1,6 +1,7 @@
 //! Which node coordinates a request, and the way there and back if that is another node.
 //!
-//! A request is forwarded as the client's request, with its id. No request is forwarded twice (riak_kv#1046). In: requests,
+//! A request is forwarded as the client's request, with its id. Only a node that knows a later plan forwards it once more
+//! (riak_kv#1046). In: requests,
 //! outcomes from their coordinators, time. Out: messages, outcomes. Absent: retries, which are the client's.
 
 use super::Coordinator;
@@ -12,6 +13,7 @@ use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::record::Durability;
 use crate::request::{Acks, Outcome, Problem, Request};
+use crate::ring::PlanVersion;
 use crate::sight::Sight;
 use crate::turn::{Timer, Turn};
 use bytes::Bytes;
@@ -27,16 +29,28 @@ pub(super) struct Forwarding {
 }
 
 /// The nodes that could coordinate a request, best first. None: this node coordinates it.
-pub(super) fn candidates(sight: &Sight, admitted: &Admitted) -> Result<Option<Vec<NodeId>>, Problem> {
-    let Admitted { origin, ref target, needed, sloppy, ref primaries, .. } = *admitted;
-    let own = sight.config.node;
+pub(super) fn candidates(
+    sight: &Sight,
+    admitted: &Admitted,
+    is_write: bool,
+) -> Result<Option<Vec<NodeId>>, Problem> {
+    let Admitted { origin, ref target, need, sloppy, ref primaries, .. } = *admitted;
+    let (own, needed) = (sight.config.node, need.among(primaries));
+    if let Some(second) = sight.ring.second_primaries(target.token, target.n()).filter(|_| is_write) {
+        let stand_ins = if sloppy { sight.reachable_stand_ins(target).len() as u32 } else { 0 };
+        let (needed, reachable) = (need.among_second(second), sight.count_reachable(second) + stand_ins);
+        if reachable < needed {
+            return Err(Problem::NotEnoughReplicas { needed, reachable, refilling: 0 });
+        }
+    }
     let primaries_up = sight.count_reachable(primaries);
-    let (is_primary, is_forwarded) = (primaries.contains(&own), matches!(origin, Origin::Peer { .. }));
+    let (is_primary, is_forwarded) =
+        (primaries.contains(&own), matches!(origin, Origin::Peer { is_behind: false, .. }));
     // As a rule nobody needs to look further than the primaries.
     let may_stand_in = !is_primary && (primaries_up == 0 || is_forwarded);
     let look_further = sloppy && (primaries_up < needed || may_stand_in);
     let stand_ins = if look_further { sight.reachable_stand_ins(target) } else { Vec::new() };
-    let reachable = (primaries_up + stand_ins.len() as u32).min(target.entry.settings.n);
+    let reachable = (primaries_up + stand_ins.len() as u32).min(primaries.len() as u32);
     if reachable < needed {
         return Err(Problem::NotEnoughReplicas { needed, reachable, refilling: 0 });
     }
@@ -63,7 +77,8 @@ impl Coordinator {
         mut request: Request,
         candidates: &[NodeId],
     ) -> Result<(), Problem> {
-        let Admitted { origin, needed, deadline, .. } = *admitted;
+        let Admitted { origin, deadline, .. } = *admitted;
+        let needed = admitted.need.among(&admitted.primaries);
         let (own, until_ms) = (turn.config.node, sight.membership.own_time_at(turn.now, deadline));
         let is_write = request.operation.is_write();
         let understands = |node: &NodeId| !request.operation.is_new() || sight.speaks_newest(*node);
@@ -75,8 +90,12 @@ impl Coordinator {
                 let until = sight.membership.moment_at(*node, until_ms).filter(|_| is_write);
                 (until.is_some() || !is_write).then_some((*node, until))
             });
-        let (Origin::Client { .. } | Origin::Scan { .. }, Some((to, until))) = (origin, to) else {
-            // A peer's view of the ring is not ours: nothing is forwarded twice.
+        let (
+            Origin::Client { .. } | Origin::Scan { .. } | Origin::Peer { is_behind: true, .. },
+            Some((to, until)),
+        ) = (origin, to)
+        else {
+            // A peer's view of who is up is not ours: nothing is forwarded twice under one plan.
             return Err(Problem::NotEnoughReplicas { needed, reachable: 0, refilling: 0 });
         };
         turn.counters.forwards += 1;
@@ -85,7 +104,7 @@ impl Coordinator {
         let durability = admitted.target.entry.settings.durability;
         self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability });
         turn.set_timer(deadline, Timer::Forward(op));
-        turn.send(to, Message::Forward { plan: sight.ring.version(), op, request });
+        turn.send(to, Message::Forward { plan: turn.plan, op, request });
         Ok(())
     }
 
@@ -94,19 +113,27 @@ impl Coordinator {
         &mut self,
         turn: &mut Turn,
         sight: &Sight,
-        node: NodeId,
-        op: OpId,
+        (node, op): (NodeId, OpId),
+        plan: PlanVersion,
         request: Request,
     ) {
         if self.forwarded_here.is_first(node, op) || turn.mutant(Mutant::RepeatedForwardIsDone) {
-            self.begin(turn, sight, Origin::Peer { node, op, cost: None }, request);
+            self.begin(
+                turn,
+                sight,
+                Origin::Peer { node, op, is_behind: plan < turn.plan, cost: None },
+                request,
+            );
         }
     }
 
     /// The coordinator of a forwarded request has answered.
     pub(crate) fn forwarded(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, mut outcome: Outcome) {
         let Some(forwarding) = self.forwarding.remove(&op) else { return };
-        debug_assert!(!matches!(forwarding.origin, Origin::Peer { .. }), "nothing is forwarded twice");
+        debug_assert!(
+            !matches!(forwarding.origin, Origin::Peer { is_behind: false, .. }),
+            "nothing is forwarded twice under one plan"
+        );
         turn.clear_timer(forwarding.deadline, Timer::Forward(op));
         if let Outcome::Wrote(reply) = &mut outcome {
             reply.durability = forwarding.durability;

@@ -21,7 +21,7 @@ use crate::id::{Millis, OpId};
 use crate::key;
 use crate::mutant::Mutant;
 use crate::origin::Origin;
-use crate::quorum;
+use crate::quorum::Need;
 use crate::recent::ForwardedHere;
 use crate::request::{Operation, Outcome, Problem, Request, Sloppiness, WriteId};
 use crate::scan::Wanted;
@@ -91,14 +91,15 @@ impl Coordinator {
         let Some(entry) = sight.keyspaces.by_name(&request.keyspace) else {
             return Err(sight.keyspaces.unknown(sight.config, sight.membership, request.keyspace));
         };
-        let needed = quorum::needed(&entry.settings, request.level, request.operation.is_write())?;
+        let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
         if !key::parts(&request.key).1.is_empty() && knows_older_member(sight) {
             let reason =
                 "there is a member of an earlier release, which knows no sort keys; upgrade it first";
             return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });
         }
         if let Operation::Scan(scan) = request.operation {
-            let asked = scan::Asked { entry, partition: request.key, scan, needed, deadline };
+            let asked =
+                scan::Asked { entry, partition: request.key, scan, level: request.level, need, deadline };
             self.scan(turn, sight, origin, asked);
             return Ok(());
         }
@@ -109,8 +110,8 @@ impl Coordinator {
             Sloppiness::Strict => false,
             Sloppiness::Sloppy => true,
         };
-        let admitted = Admitted { origin, target, needed, sloppy, deadline, primaries };
-        match forward::candidates(sight, &admitted)? {
+        let admitted = Admitted { origin, target, need, sloppy, deadline, primaries };
+        match forward::candidates(sight, &admitted, request.operation.is_write())? {
             Some(candidates) => self.forward(turn, sight, &admitted, request, &candidates),
             None => self.admit(turn, sight, admitted, request),
         }

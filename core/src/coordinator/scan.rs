@@ -13,6 +13,7 @@ use crate::catalog::KeyspaceEntry;
 use crate::id::{Millis, OpId};
 use crate::key::{self, SortRange};
 use crate::origin::Origin;
+use crate::quorum::Need;
 use crate::request::{
     Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, Operation, Outcome, Presence, Problem, Request,
     SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply, Segment, Show,
@@ -39,7 +40,8 @@ pub(super) struct Asked {
     /// Empty: the whole keyspace.
     pub(super) partition: Bytes,
     pub(super) scan: Scan,
-    pub(super) needed: u32,
+    pub(super) level: Level,
+    pub(super) need: Need,
     pub(super) deadline: Millis,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct Page {
     alone: Option<Bytes>,
     /// What was left of the scan when the page began.
     range: Range,
-    needed: u32,
+    level: Level,
     wall: Millis,
     deadline: Millis,
     /// What of the range comes after the page; None: nothing.
@@ -122,7 +124,7 @@ fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Byte
 impl Coordinator {
     /// A checked scan.
     pub(super) fn scan(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, asked: Asked) {
-        let Asked { entry, partition, scan, needed, deadline } = asked;
+        let Asked { entry, partition, scan, level, need, deadline } = asked;
         let alone = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
         let (from, to) = match &alone {
             Some(alone) => scan.sort.storage_keys(alone),
@@ -149,13 +151,13 @@ impl Coordinator {
             range: range.clone(),
             limit: scan.limit as usize,
             show: scan.show,
-            needed: needed as usize,
+            need,
             wall,
             deadline,
         };
         let (rest, items, counts) = (None, Vec::new(), Counts::default());
         let made =
-            Page { origin, entry, alone, range, needed, wall, deadline, rest, items, awaited: 1, counts };
+            Page { origin, entry, alone, range, level, wall, deadline, rest, items, awaited: 1, counts };
         self.pages.insert(page, made);
         self.asks.push(Ask::Scan(page, wanted));
     }
@@ -192,13 +194,13 @@ impl Coordinator {
             }
         }
         page.awaited += gets.len();
-        let (keyspace, needed, deadline) = (page.entry.name.clone(), page.needed, page.deadline);
+        let (keyspace, level, deadline) = (page.entry.name.clone(), page.level, page.deadline);
         self.pages.insert(op, page);
         for (place, key) in gets {
             let request = Request {
                 keyspace: keyspace.clone(),
                 key,
-                level: Level::Count(needed),
+                level,
                 sloppiness: Sloppiness::Strict,
                 timeout_ms: None,
                 until: None,

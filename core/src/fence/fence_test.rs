@@ -430,7 +430,10 @@ fn only_members_are_asked_and_believed() {
     delete(&mut cluster, 1, context);
     let confirmed = super::FenceMessage::Confirmed { round: OpId(1), confirmed: vec![true; 9], tick: 9 };
     let stranger = NodeId(1);
-    cluster.queue.push_back((0, Event::Message { from: stranger, message: Message::Fence(confirmed) }));
+    cluster.queue.push_back((
+        0,
+        Event::Message { from: stranger, message: Message::Fence(PlanVersion::FIRST, confirmed) },
+    ));
     cluster.run();
     assert!(held(&cluster).iter().all(Option::is_some));
 }
@@ -448,7 +451,8 @@ fn a_member_confirms_nothing_to_a_node_that_does_not_own_the_key() {
         let round = OpId(7_000 + from as u64);
         let subject = Subject { key: target.key.clone(), outline: outline.clone(), fate: Fate::Agree };
         let (members, keyspace, subjects) = (members.clone(), target.entry.id, vec![subject]);
-        let message = Message::Fence(FenceMessage::Confirm { round, members, keyspace, subjects });
+        let message =
+            Message::Fence(PlanVersion::FIRST, FenceMessage::Confirm { round, members, keyspace, subjects });
         let from_id = cluster.id(from);
         cluster.queue.push_back((at, Event::Message { from: from_id, message }));
         cluster.run();

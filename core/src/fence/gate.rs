@@ -8,7 +8,6 @@ use super::grave::Sifted;
 use super::graves::Graves;
 use crate::event::{Effect, Effects, Record};
 use crate::id::{KeyspaceId, OpId};
-use crate::message::Message;
 use crate::message::fence::{FenceMessage, Subject};
 use crate::storage_key;
 use crate::target::Target;
@@ -75,11 +74,10 @@ impl Graves {
     }
 
     /// What a peer is told that still holds what was collected here, since it missed the end of the round. None: it does not.
-    pub(crate) fn news_for(&self, target: &Target, state: &KeyState) -> Option<Message> {
+    pub(crate) fn news_for(&self, target: &Target, state: &KeyState) -> Option<FenceMessage> {
         let (outline, fate) = self.in_force(&target.storage_key)?.told(state)?;
         let subjects = vec![Subject { key: target.key.clone(), outline, fate }];
-        let close = FenceMessage::Close { round: OpId(0), keyspace: target.entry.id, subjects };
-        Some(Message::Fence(close))
+        Some(FenceMessage::Close { round: OpId(0), keyspace: target.entry.id, subjects })
     }
 
     /// What a key is when storage has nothing of it: nothing, or what its grave remembers.

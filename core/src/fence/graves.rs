@@ -116,6 +116,12 @@ impl Graves {
         }
     }
 
+    /// Only graves stay of which all members have said that they hold them.
+    pub(super) fn forget_unclosed(&mut self) {
+        self.graves.retain(|_, grave| grave.closed);
+        self.by_death.retain(|(_, storage_key)| self.graves.contains_key(storage_key));
+    }
+
     /// Whether a key has the grave of `round`.
     pub(super) fn holds(&self, storage_key: &Bytes, round: OpId) -> bool {
         self.graves.get(storage_key).is_some_and(|grave| grave.round == round)

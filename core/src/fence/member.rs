@@ -82,7 +82,7 @@ impl Fence {
     pub(crate) fn message(&mut self, turn: &mut Turn, sight: &Sight, from: NodeId, message: FenceMessage) {
         match message {
             FenceMessage::Confirm { round, members, keyspace, subjects } => {
-                let agreed = members == sight.members_needed();
+                let agreed = members == sight.members_needed() && sight.may_collect();
                 let keyspace = sight.place.keyspaces.by_id(keyspace).filter(|_| agreed);
                 self.asked_to_confirm(sight, (from, round), keyspace, subjects);
             }
@@ -145,6 +145,12 @@ impl Fence {
         let tick = TICK_UNKNOWN;
         self.member.asked.insert(of, Inquiry { subjects: known, confirmed, tick, unread: None });
         self.asks.push(Ask::Tick(Behind::Inquiry(of)));
+    }
+
+    /// No question that has come so far is answered.
+    pub(super) fn forget_questions(&mut self) {
+        let asked: Vec<RoundOf> = self.member.asked.keys().copied().collect();
+        asked.into_iter().for_each(|of| drop(self.take_question(of)));
     }
 
     fn take_question(&mut self, of: RoundOf) -> Option<Inquiry> {

@@ -65,6 +65,8 @@ pub(crate) struct Sight<'a> {
     pub(crate) identity: &'a RunningIdentity,
     pub(crate) hints: &'a Hints,
     pub(crate) writes: &'a dyn Writes,
+    /// No change of members is under way, and this disk holds only keys of which this node is a primary (E26).
+    pub(crate) is_settled: bool,
 }
 
 /// Keys that something is being done with at this node.
@@ -145,9 +147,15 @@ impl Sight<'_> {
         self.config.members.iter().map(|member| member.ring.id)
     }
 
-    /// Those whose word is needed.
+    /// Those whose word is needed. One that was invited and has not come has never held a key.
     fn members_needed(&self) -> Vec<NodeId> {
-        self.members().filter(|node| !self.place.is_forgotten(*node)).collect()
+        let layout = self.place.keyspaces.layout();
+        self.members().filter(|node| !self.place.is_forgotten(*node) && !layout.is_invited(*node)).collect()
+    }
+
+    /// Whether a key of which this node is no primary is certainly not on its disk, and will not come there.
+    fn may_collect(&self) -> bool {
+        self.is_settled || self.config.has(Mutant::CollectsWhileMoving)
     }
 
     /// Members whose word is needed and who cannot give it now.
@@ -233,6 +241,18 @@ impl Fence {
         }
         self.walk_on(turn, sight);
         true
+    }
+
+    /// The plan is another: no round under way goes on, and this node may collect other slots. What was confirmed and not closed is
+    /// forgotten as at a restart, for a grave would keep the key from a node that gains it.
+    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
+        self.give_up(turn);
+        self.forget_questions();
+        self.roll.forget_own_call();
+        self.graves.forget_unclosed();
+        if sight.place.keyspaces.layout().moving.is_none() {
+            self.walk_all(sight);
+        }
     }
 
     /// A page of heads has come.

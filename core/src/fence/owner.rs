@@ -97,7 +97,7 @@ impl Fence {
     }
 
     fn begin_looking(&mut self, turn: &mut Turn, sight: &Sight) {
-        if !self.index.any_due(turn.now) {
+        if !self.index.any_due(turn.now) || !sight.may_collect() {
             return;
         }
         let away = sight.members_away();
@@ -276,7 +276,7 @@ impl Fence {
         }
     }
 
-    fn give_up(&mut self, turn: &mut Turn) {
+    pub(super) fn give_up(&mut self, turn: &mut Turn) {
         let (round, heard): (Round, BTreeSet<NodeId>) = match std::mem::take(&mut self.owner.stage) {
             Stage::Asking(round, answers) => (round, answers.into_keys().collect()),
             Stage::Holding(round, answers) => (round, answers),

@@ -55,6 +55,11 @@ struct Call {
 }
 
 impl Roll {
+    /// The members that were called may be others by now.
+    pub(super) fn forget_own_call(&mut self) {
+        self.own = None;
+    }
+
     /// A walk over all keys begins.
     pub(super) fn walk_begins(&mut self) {
         for call in self.calls.values_mut() {
@@ -86,7 +91,7 @@ impl Fence {
         let period_ms = turn.config.collect_period_ms;
         let former = sight.identity.durable().former_actors.len();
         let is_due = self.roll.own.is_none() && self.roll.due <= turn.now && former >= ROLL_FROM;
-        if is_due && sight.members_away().is_empty() {
+        if is_due && sight.is_settled && sight.members_away().is_empty() {
             let round = turn.op();
             let actors = sight.identity.durable().former_actors.clone();
             let silent = sight.members_needed().into_iter().collect();

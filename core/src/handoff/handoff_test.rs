@@ -399,7 +399,7 @@ fn what_is_stored_while_a_hint_is_on_its_way_home_keeps_it() {
     scene.cluster.run();
     // Now the answer to the first state arrives; the hint is more than that by now.
     let op = *scene.cluster.nodes[stand_in].hints.leaving.keys().next().expect("one is under way");
-    let message = Message::Replicated { op, result: Ok(()) };
+    let message = Message::Replicated { plan: PlanVersion::FIRST, op, result: Ok(()) };
     scene.cluster.queue.push_back((stand_in, Event::Message { from: peer, message }));
     scene.cluster.run();
     assert_eq!(scene.hints_on_disk(), 1);
@@ -443,7 +443,7 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         let result = Err(refusal);
         assert!(
             matches!(&effects[..], [Effect::Send { to, message }]
-                if *to == from && *message == Message::Replicated { op, result }),
+                if *to == from && *message == Message::Replicated { plan: PlanVersion::FIRST, op, result }),
             "{effects:?}"
         );
     };

@@ -8,7 +8,7 @@
 //!
 //! A hint that is too old goes to all other primaries instead, one after the other, and then they are the
 //! ones to repair the target: a state may be one of few copies of an acknowledged write, so it is never just
-//! dropped. In:
+//! dropped. A hint for a node that holds the key no more goes to all present primaries at once (E23). In:
 //! time, pages, acknowledgements. Out: states as ordinary replication, removals. Absent: how a
 //! target takes a state in; that a target is up.
 
@@ -115,6 +115,13 @@ impl Hints {
         self.wake(timers, now);
     }
 
+    /// The plan is another: no answer to a hint on its way counts, and hints may have other homes.
+    pub(crate) fn replan(&mut self, now: Millis, timers: &mut Timers) {
+        self.passes.keys().copied().collect::<Vec<_>>().into_iter().for_each(|target| self.end_pass(target));
+        self.rests.clear();
+        self.wake(timers, now);
+    }
+
     /// Whether a drained node has given every hint to somebody, or found nobody to give it to: then it `looked_through` all hints
     /// for whoever they are for.
     pub(crate) fn are_settled(&self, looked_through: impl Fn(NodeId) -> bool) -> bool {
@@ -161,7 +168,8 @@ impl Hints {
 
     fn begin_pass(&mut self, turn: &mut Turn, place: &Placement, target: NodeId) {
         let rests = self.rests.get(&target).is_some_and(|until| *until > turn.now);
-        let is_home = place.is_reachable(target) && place.ring.nodes().iter().any(|node| node.id == target);
+        let holds_keys = place.ring.holds_any(target);
+        let is_home = place.is_reachable(target) && holds_keys;
         if let Some(pass) = self.passes.get(&target)
             && (is_home || pass.gives_up)
         {
@@ -169,7 +177,7 @@ impl Hints {
         }
         // It went away: what is on its way stays, and so does the rest of the page.
         self.end_pass(target);
-        let drains = place.members.is_draining;
+        let drains = place.members.is_draining || !holds_keys;
         let Some(shelf) = self.shelves.get_mut(&target) else { return };
         let is_old =
             shelf.oldest().is_some_and(|oldest| turn.now.since(oldest) > turn.config.hint_age_ms_max);
@@ -340,46 +348,37 @@ impl Hints {
             return self.arrived(turn, target, id, storage_key);
         };
         let Hint { since, state } = hint;
-        let drains = place.members.is_draining;
-        let mut then = Vec::new();
-        let to = match gives_up {
-            false => target,
-            // A drained node gives away what it keeps for others. What it holds as a primary, and a marker stands for, stays here.
-            true if turn.now.since(since) <= turn.config.hint_age_ms_max && !(drains && state.is_some()) => {
-                if let Some(shelf) = self.shelves.get_mut(&target) {
-                    shelf.stay(id);
-                }
-                return;
-            }
-            // Its holder is a primary: repair between primaries takes over.
-            true if state.is_none() => {
+        let holds = |node| place.ring.holds(node, of.token, of.n());
+        let is_old = turn.now.since(since) > turn.config.hint_age_ms_max;
+        let mut then = match &state {
+            // Repair between primaries takes over from a marker; of a node that is none any more, its last tour does (`transfer`).
+            None if !holds(target) || !holds(place.own) || (gives_up && is_old) => {
                 turn.counters.hints_given_up += 1;
                 return self.arrived(turn, target, id, storage_key);
             }
-            true => {
-                then = place.ring.primaries(of.token, of.n()).to_vec();
-                then.retain(|node| *node != target);
-                let all = then.iter().all(|node| place.is_reachable(*node));
-                match then.pop().filter(|_| all) {
-                    Some(first) => first,
-                    None => {
-                        if let Some(shelf) = self.shelves.get_mut(&target) {
-                            shelf.stay(id);
-                        }
-                        return;
-                    }
-                }
+            _ if !gives_up && holds(target) => vec![target],
+            // A drained node gives away what it keeps for others. What it holds as a primary, and a marker stands for, stays here.
+            Some(_) if is_old || place.members.is_draining || !holds(target) => {
+                other_primaries(place, &of, target)
             }
+            _ => Vec::new(),
         };
+        let Some(to) = then.pop() else {
+            if let Some(shelf) = self.shelves.get_mut(&target) {
+                shelf.stay(id);
+            }
+            return;
+        };
+        let gives_up = to != target;
         let op = turn.op();
         let again = (!then.is_empty()).then(|| state.clone().map(|state| (of.clone(), state))).flatten();
         let leaving = Leaving { target, to, id, storage_key, gives_up, since: turn.now, then, state: again };
         self.leaving.insert(op, leaving);
         match state {
-            Some(state) => self.send_state(turn, place, op, &of, state),
+            Some(state) => self.send_state(turn, op, &of, state),
             // What this node holds now: what is loaded is newer than what is stored.
             None => match place.copies.state(&of.storage_key).map(codec::record) {
-                Some(state) => self.send_state(turn, place, op, &of, state),
+                Some(state) => self.send_state(turn, op, &of, state),
                 None => {
                     let key = of.storage_key.clone();
                     let ticket = self.tasks.ticket(turn, Task::Own(op, Box::new(of)));
@@ -401,7 +400,7 @@ impl Hints {
         let Some(leaving) = self.leaving.get(&op) else { return };
         let (target, id) = (leaving.target, leaving.id);
         match result {
-            Ok(Some(record)) => return self.send_state(turn, place, op, of, record),
+            Ok(Some(record)) => return self.send_state(turn, op, of, record),
             Ok(None) => {
                 if let Some(leaving) = self.leaving.remove(&op) {
                     self.arrived(turn, target, id, leaving.storage_key);
@@ -412,12 +411,12 @@ impl Hints {
         self.go_home(turn, place, target);
     }
 
-    fn send_state(&mut self, turn: &mut Turn, place: &Placement, op: OpId, of: &Target, record: Record) {
+    fn send_state(&mut self, turn: &mut Turn, op: OpId, of: &Target, record: Record) {
         let Some(leaving) = self.leaving.get(&op) else { return };
         let to = leaving.to;
         self.budget.spend(record.head.len() + record.body.len() + KEY_COST_BYTES);
         let (keyspace, key) = (of.entry.id, of.key.clone());
-        turn.send(to, Message::Replicate { plan: place.ring.version(), op: Some(op), keyspace, key, record });
+        turn.send(to, Message::Replicate { plan: turn.plan, op: Some(op), keyspace, key, record });
         if turn.mutant(Mutant::HintDroppedBeforeAck)
             && let Some(leaving) = self.leaving.remove(&op)
         {
@@ -449,7 +448,7 @@ impl Hints {
                     leaving.to = next;
                 }
                 if let Some((of, state)) = leaving.state.clone() {
-                    self.send_state(turn, place, op, &of, state);
+                    self.send_state(turn, op, &of, state);
                 }
                 return;
             }
@@ -529,4 +528,11 @@ impl Hints {
             turn.effects.push(Effect::Notice(Notice::HintsHome { target }));
         }
     }
+}
+
+/// The primaries of a key besides `target` whose disks are not lost. None unless all of them can be reached.
+fn other_primaries(place: &Placement, of: &Target, target: NodeId) -> Vec<NodeId> {
+    let mut primaries = place.ring.primaries(of.token, of.n()).to_vec();
+    primaries.retain(|node| *node != target && !place.is_forgotten(*node));
+    if primaries.iter().all(|node| place.is_reachable(*node)) { primaries } else { Vec::new() }
 }

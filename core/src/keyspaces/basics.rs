@@ -139,7 +139,7 @@ impl Keyspaces {
             return;
         }
         let version = self.catalog().basics.as_ref().map_or(0, |basics| basics.revision.counter);
-        let knows = |node| self.has_stored(membership, node, version);
+        let knows = |node| self.has_stored(membership, node, version) || self.layout().is_invited(node);
         if config.has(Mutant::SealsWithUnknownKey)
             || config.members.iter().all(|member| knows(member.ring.id))
         {

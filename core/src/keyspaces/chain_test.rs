@@ -272,7 +272,7 @@ fn a_fork_is_told_by_both_sides_and_ends_with_a_recovery_on_the_side_that_is_to_
 }
 
 #[test]
-fn a_request_by_a_later_plan_is_served_and_its_sender_is_asked_for_the_document() {
+fn a_request_by_a_later_plan_waits_and_its_sender_is_asked_for_the_document() {
     let mut cluster = begin(3);
     let (from, keyspace) = (cluster.id(1), agreed(&cluster).keyspaces["k"].id);
     for (plan, asks) in [(PlanVersion::FIRST, false), (PlanVersion(2), true)] {
@@ -290,6 +290,6 @@ fn a_request_by_a_later_plan_is_served_and_its_sender_is_asked_for_the_document(
             matches!(effect, Effect::Send { message: Message::Agreement(Agreement::At(_)), .. })
         };
         assert_eq!(effects.iter().any(is_head), asks);
-        assert!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })));
+        assert_eq!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })), !asks);
     }
 }

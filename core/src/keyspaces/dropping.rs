@@ -78,6 +78,10 @@ impl Keyspaces {
             },
             found => found?,
         };
+        if until > Millis(0) && self.layout().moving.is_some() {
+            let reason = "members are changing, and the keys of a dropped keyspace would not move; wait for the end, or say `--keep 0`";
+            return Err(AdminProblem::Refused(reason.to_owned()));
+        }
         within("names of dropped keyspaces", catalog.dropped.len() + 1, DROPPED_MAX)?;
         let dropped = catalog.dropping(entry, until, revision);
         Ok(Plan::new(of_dropped([dropped])))

@@ -148,7 +148,7 @@ fn where_plugins_weigh_too_much_together_those_that_nobody_uses_are_named() {
             hash
         })
         .collect();
-    one(ask(&mut cluster, 0, create("k", Settings::of_members(resolver("p0", hashes[0]), 1))));
+    one(ask(&mut cluster, 0, create("k", Settings::new(resolver("p0", hashes[0])))));
     let (refused, reply) = push_large(&mut cluster, most);
     let AdminReply::Failed(AdminProblem::LimitReached { what: "bytes of plugins", limit, unused }) = reply
     else {

@@ -348,21 +348,6 @@ fn another_lattice_on_live_data_wants_to_be_forced() {
     assert_eq!(one(ask(&mut cluster, 0, update("l", forced))).entry.epoch, 2);
 }
 
-#[test]
-fn a_quorum_that_more_members_must_meet_than_there_are_is_refused() {
-    let mut cluster = Cluster::new(3);
-    let settings = Settings { n: 32, r: 2, w: 17, ..Settings::new(Policy::Siblings) };
-    let refused = ask(&mut cluster, 0, create("y", settings.clone()));
-    assert!(
-        matches!(&refused, AdminReply::Failed(AdminProblem::InvalidArgument { field: "w", .. })),
-        "{refused:?}"
-    );
-    one(ask(&mut cluster, 0, create("y", Settings { w: 2, ..settings })));
-    assert_eq!(Settings::of_members(Policy::Siblings, 1), {
-        Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) }
-    });
-}
-
 #[cfg(feature = "mutants")]
 mod known_bugs {
     use super::*;

@@ -5,13 +5,15 @@
 //! a document for a member that is behind; the notice of a fork. Absent: how a decree is chosen (`proposal`, `voting`).
 
 use super::Keyspaces;
+use super::steward::Steward;
 use crate::catalog::Catalog;
 use crate::config::Config;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
-use crate::layout::{Decree, Document, Head, Layout, Relation};
+use crate::layout::{Decree, Document, Head, Relation};
 use crate::membership::Membership;
 use crate::message::{Agreement, Message};
+use crate::ring::PlanVersion;
 use crate::turn::Turn;
 use std::sync::Arc;
 
@@ -27,10 +29,14 @@ impl Keyspaces {
         from: NodeId,
         message: Agreement,
     ) {
-        if !turn.config.is_member(from) {
+        let is_member = self.layout().nodes().any(|node| node == from);
+        if !is_member && membership.strangers().all(|stranger| stranger != from) {
             return;
         }
         match message {
+            Agreement::Ask(question, _) if !is_member => self.compare(turn, from, question.base),
+            Agreement::Reached(plan) => self.reached(membership, from, plan),
+            Agreement::Stored(head) => self.stored_at(turn, membership, from, head),
             Agreement::Ask(question, terms) => self.asked(turn, membership, from, &question, terms),
             Agreement::Vote { base, ballot, disk, vote } => {
                 if self.proposals.asks(base, ballot) {
@@ -80,18 +86,16 @@ impl Keyspaces {
         }
     }
 
-    /// Whether this release can obey a layout and entries. It knows no change of members.
-    pub(super) fn can_follow(&self, config: &Config, layout: Option<&Layout>, entries: &Catalog) -> bool {
-        entries.protocol() <= config.protocol && layout.is_none_or(|layout| layout.members == config.members)
+    /// Whether this release can obey these entries.
+    pub(super) fn can_follow(&self, config: &Config, entries: &Catalog) -> bool {
+        entries.protocol() <= config.protocol
     }
 
     /// Takes in those of the chosen decrees that follow this node's document.
     pub(super) fn learn(&mut self, turn: &mut Turn, membership: &mut Membership, decrees: &[Arc<Decree>]) {
         let (before, had_keyspaces) = (self.document().head, !self.by_id.is_empty());
         for decree in decrees {
-            if self.can_follow(turn.config, decree.layout.as_ref(), &decree.entries)
-                && self.ledger.learn(decree)
-            {
+            if self.can_follow(turn.config, &decree.entries) && self.ledger.learn(decree) {
                 if decree.recovers {
                     // The new generation replaces what is beyond a fork.
                     self.forked.clear();
@@ -110,9 +114,14 @@ impl Keyspaces {
             return self.note_fork(turn, from, own.version);
         }
         let has_other_tokens = document.layout.tokens != self.layout().tokens;
-        if !self.can_follow(turn.config, Some(&document.layout), &document.catalog)
-            || !self.ledger.adopt(document)
-        {
+        // An empty disk takes no document of founders that are not those of its configuration, and none from before its invitation.
+        let is_its = match turn.config.invited_at {
+            Some(version) => document.head.version >= version || document.head.generation > own.generation,
+            None => {
+                document.layout.plan != PlanVersion::FIRST || document.layout.members == self.layout().members
+            }
+        };
+        if !is_its || !self.can_follow(turn.config, &document.catalog) || !self.ledger.adopt(document) {
             return;
         }
         if has_other_tokens {
@@ -123,13 +132,28 @@ impl Keyspaces {
         self.document_changed(turn, membership, had_keyspaces);
     }
 
+    /// The ring follows the plan. A new generation may have given one number to another plan.
+    fn follow_layout(&mut self) {
+        let Document { head, layout, .. } = self.ledger.document();
+        let placed = (head.generation, layout.placed);
+        let has_other_holders =
+            placed != self.placed && (placed.1, self.placed.1) != (PlanVersion::FIRST, PlanVersion::FIRST);
+        if has_other_holders || layout.plan != self.ring.version() {
+            (self.ring, self.steward) = (layout.ring(), Steward::default());
+            self.replanning = Some(has_other_holders || self.replanning == Some(true));
+            self.forked.retain(|node, _| layout.nodes().any(|member| member == *node));
+        }
+        self.placed = placed;
+    }
+
     fn document_changed(&mut self, turn: &mut Turn, membership: &mut Membership, had_keyspaces: bool) {
+        self.follow_layout();
+        membership.follow(turn, self.document());
         if !had_keyspaces && !self.by_id.is_empty() {
             membership.learns_first_keyspaces(turn);
         }
         self.gone = self.catalog().gone();
         self.follow_context_keys(turn.config);
-        membership.follow_lost(turn, &self.layout().lost);
         self.forget_modules(turn);
         self.write_ledger(turn, membership);
         turn.effects.push(Effect::Notice(Notice::CatalogChanged));

@@ -27,8 +27,11 @@ impl Keyspaces {
         if config.has(Mutant::ForgetsSeveral) {
             return away.find(|(node, _)| !membership.is_forgotten(*node));
         }
-        let all_replaced =
-            self.layout().lost.iter().all(|(node, disk)| membership.has_replaced(*node, *disk));
+        let all_replaced = self
+            .layout()
+            .lost
+            .iter()
+            .all(|(node, disk)| membership.has_replaced(*node, *disk) || self.layout().is_invited(*node));
         away.find(|(node, _)| all_replaced && !membership.has_new_disk_beside(*node))
     }
 

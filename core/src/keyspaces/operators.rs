@@ -130,6 +130,18 @@ impl Keyspaces {
                 return self.propose(turn, membership, Some(ticket), Wish::Decide(change));
             }
             AdminRequest::GetOutcome { change } => self.outcome_of(change),
+            AdminRequest::Invite(invitation) => {
+                return self.propose(turn, membership, Some(ticket), Wish::Invite(invitation));
+            }
+            AdminRequest::Preview(edits) => self
+                .preview(membership, edits)
+                .map_or_else(AdminReply::Failed, |preview| AdminReply::Preview(Box::new(preview))),
+            AdminRequest::Commit { edits, digest } => {
+                return self.propose(turn, membership, Some(ticket), Wish::Commit { edits, digest });
+            }
+            AdminRequest::Steer(steer) => {
+                return self.propose(turn, membership, Some(ticket), Wish::Steer(steer));
+            }
             AdminRequest::Finalize => return self.propose(turn, membership, Some(ticket), Wish::Finalize),
             AdminRequest::RenewContextKey { forget_former } => {
                 return self.propose(turn, membership, Some(ticket), Wish::RenewContextKey { forget_former });
@@ -194,6 +206,9 @@ impl Keyspaces {
             .or_else(|| entries.live_plugins().next().map(|plugin| Awaited::Plugin(plugin.hash)))
             .or_else(|| entries.basics.clone().map(Awaited::Basics));
         let reply = match (awaited, wish) {
+            (_, Wish::Invite(_) | Wish::Commit { .. } | Wish::Steer(_)) => {
+                AdminReply::Layout(Box::new(self.layout().clone()))
+            }
             (Some(awaited), _) => return self.wait(turn, membership, ticket, awaited),
             (None, Wish::Decide(change)) => self.outcome_of(*change),
             (None, Wish::Recover { .. }) => AdminReply::Chain(self.chain_view(turn.config, membership)),
@@ -314,6 +329,11 @@ impl Keyspaces {
         config: &Config,
         is_ready: impl Fn(NodeId) -> bool,
     ) -> (Vec<NodeId>, Vec<NodeId>) {
-        config.members.iter().map(|member| member.ring.id).partition(|node| is_ready(*node))
+        config
+            .members
+            .iter()
+            .map(|member| member.ring.id)
+            .filter(|node| !self.layout().is_invited(*node))
+            .partition(|node| is_ready(*node))
     }
 }

@@ -75,7 +75,9 @@ impl Keyspaces {
     pub(super) fn admission(&self, config: &Config, membership: &Membership) -> Option<Wish> {
         let is_wanted = match self.layout().disks.is_empty() {
             true => self.document().head.version > 1 && membership.comes_first(),
-            false => !self.may_be_listed(config, membership, config.node),
+            false => {
+                !self.may_be_listed(config, membership, config.node) || self.layout().is_invited(config.node)
+            }
         };
         is_wanted.then_some(Wish::Admit)
     }
@@ -135,7 +137,9 @@ impl Keyspaces {
         }
         // A member on the other side of a fork has no vote on this document. The new generation replaces what that member has.
         let takes_part = |node: &NodeId| {
-            !self.forked.contains_key(node) && (!layout.is_absent(*node) || !membership.is_down(*node))
+            !self.forked.contains_key(node)
+                && !layout.is_invited(*node)
+                && (!layout.is_absent(*node) || !membership.is_down(*node))
         };
         let survivors: BTreeSet<NodeId> = layout.nodes().filter(takes_part).collect();
         let silent = self.names(survivors.iter().copied().filter(|node| !membership.is_reachable(*node)));

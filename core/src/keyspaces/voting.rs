@@ -53,7 +53,7 @@ impl Keyspaces {
         }
         let is_judged = membership.is_judged(turn.config) || (terms.recovers && membership.is_serving());
         let agrees = match &question.decree {
-            Some(decree) => self.can_follow(turn.config, decree.layout.as_ref(), &decree.entries),
+            Some(decree) => self.can_follow(turn.config, &decree.entries),
             None => {
                 terms.protocol <= Some(turn.config.protocol)
                     && terms.away.is_none_or(|node| membership.is_down(node))

@@ -5,17 +5,18 @@
 //! another. Absent: whether the members agree (`proposal`).
 
 use super::Keyspaces;
-use crate::admin::{AdminProblem, PrincipalChange};
+use crate::admin::{AdminProblem, Invitation, PrincipalChange, Steer};
 use crate::catalog::{
     CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
     PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
 };
 use crate::config::Config;
-use crate::id::{KeyspaceId, Millis, PluginHash};
-use crate::layout::{ChangeId, Electorate, Layout, Terms};
+use crate::id::{KeyspaceId, Millis, NodeId, PluginHash};
+use crate::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, Terms};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
 use crate::plugin::{PluginFacts, World};
+use crate::ring::PlanVersion;
 
 /// Plugins that are named where there is room for no other.
 const UNUSED_NAMED_MAX: usize = 4;
@@ -70,6 +71,21 @@ pub(super) enum Wish {
     Recover {
         lost: Vec<String>,
     },
+    Invite(Invitation),
+    Commit {
+        edits: Vec<Edit>,
+        digest: PlanDigest,
+    },
+    Steer(Steer),
+    /// The node's own: every involved member has done its part under this plan.
+    Advance {
+        plan: PlanVersion,
+    },
+    /// The node's own: Join would hold writes up while this member is away.
+    FallBack {
+        plan: PlanVersion,
+        away: NodeId,
+    },
     /// The node's own: a member's disk may not come back.
     Forget,
     /// The node's own: its disk is to vote.
@@ -110,10 +126,9 @@ impl Keyspaces {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let founding = self.founding(config, membership, revision);
+        let now = Millis(revision.stamp.millis);
         let mut plan = match wish {
-            Wish::Create { name, settings, at } => {
-                self.plan_creation(config, name, settings.clone(), *at, revision)
-            }
+            Wish::Create { name, settings, at } => self.plan_creation(name, settings.clone(), *at, revision),
             Wish::Update { name, change, seen } => self.plan_update(config, name, change, *seen, revision),
             Wish::Drop { name, until } => self.plan_drop(name, *until, revision),
             Wish::Restore { name, at } => self.plan_restoration(name, *at, revision),
@@ -132,6 +147,13 @@ impl Keyspaces {
             }
             Wish::Decide(_) => Ok(Plan::new(Catalog::default())),
             Wish::Recover { lost } => self.plan_recovery(config, membership, lost),
+            Wish::Invite(invitation) => self.plan_invitation(config, membership, invitation, revision),
+            Wish::Commit { edits, digest } => {
+                self.plan_commit(config, membership, (edits, *digest), revision)
+            }
+            Wish::Steer(steer) => self.plan_steering(*steer, now),
+            Wish::Advance { plan } => self.plan_phase(membership, *plan, None, now),
+            Wish::FallBack { plan, away } => self.plan_phase(membership, *plan, Some(*away), now),
             Wish::Forget => self.plan_forgetting(config, membership),
             Wish::Admit => Ok(self.plan_admission(config, membership)),
             Wish::Expire { at } => Ok(self.plan_expiry(*at, revision)),
@@ -145,6 +167,7 @@ impl Keyspaces {
         if self.layout().disks.is_empty() {
             plan.layout.get_or_insert_with(|| self.next_layout(membership));
         }
+        plan.layout.iter_mut().for_each(|layout| layout.number(self.layout(), revision.counter));
         Ok(plan)
     }
 
@@ -156,7 +179,6 @@ impl Keyspaces {
 
     fn plan_creation(
         &self,
-        config: &Config,
         name: &str,
         settings: Settings,
         at: Millis,
@@ -176,7 +198,6 @@ impl Keyspaces {
         let id = self.new_id(name, revision);
         within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
         settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
-        self.check_quorums(config, &settings, None)?;
         self.check_plugin(&settings.policy)?;
         within(
             "bytes of the catalog",
@@ -218,7 +239,6 @@ impl Keyspaces {
             let reason = format!("is fixed when a keyspace is created ({})", before.n);
             return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
-        self.check_quorums(config, &settings, Some(before))?;
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
         if change.policy.is_some() {
             self.check_plugin(&settings.policy)?;
@@ -337,25 +357,6 @@ impl Keyspaces {
         unused.sort_by_key(|plugin| plugin.revision.counter);
         let named = |plugin: &&PluginEntry| format!("{} ({})", &plugin.hash.to_string()[..12], plugin.name);
         unused.iter().take(UNUSED_NAMED_MAX).map(named).collect()
-    }
-
-    /// Quorums that more members must meet than there are can never be met, with stand-ins neither.
-    fn check_quorums(
-        &self,
-        config: &Config,
-        settings: &Settings,
-        before: Option<&Settings>,
-    ) -> Result<(), AdminProblem> {
-        let members = config.members.len() as u32;
-        let quorums = [("r", settings.r, before.map(|b| b.r)), ("w", settings.w, before.map(|b| b.w))];
-        match quorums.into_iter().find(|(_, now, before)| *now > members && Some(*now) != *before) {
-            Some((field, value, _)) => {
-                let reason =
-                    format!("asks for {value} replicas, and the cluster has {members} members; say less");
-                Err(AdminProblem::InvalidArgument { field, reason })
-            }
-            None => Ok(()),
-        }
     }
 
     /// A policy's module is there, and of its kind.

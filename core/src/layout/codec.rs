@@ -8,7 +8,7 @@ use super::{Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question
 use crate::catalog::{COUNTER_MAX, Catalog, CatalogDigest, Protocol};
 use crate::config::Member;
 use crate::id::{DiskId, Millis, NodeId};
-use crate::ring::{RingNode, TokenFunction};
+use crate::ring::{PlanVersion, RingNode, TokenFunction};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,19 +16,21 @@ use std::sync::Arc;
 
 /// Follows the formats of a catalog that stood alone under the same storage key.
 pub(super) const DOCUMENT_FORMAT: u8 = 5;
+/// Beside the token function: the members have changed, and more follows them (`moving_codec`).
+const HAS_CHANGED: u8 = 0x80;
 
-fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
+pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
 }
 
-fn put_option<T>(b: &mut BytesMut, value: Option<T>, put: impl FnOnce(T, &mut BytesMut)) {
+pub(super) fn put_option<T>(b: &mut BytesMut, value: Option<T>, put: impl FnOnce(T, &mut BytesMut)) {
     b.put_u8(u8::from(value.is_some()));
     if let Some(value) = value {
         put(value, b);
     }
 }
 
-fn read_option<T>(
+pub(super) fn read_option<T>(
     r: &mut Reader,
     read: impl FnOnce(&mut Reader) -> Result<T, Malformed>,
 ) -> Result<Option<T>, Malformed> {
@@ -50,7 +52,8 @@ impl Head {
 
 impl Layout {
     pub(super) fn put(&self, b: &mut BytesMut) {
-        b.put_u8(self.tokens as u8);
+        let has_changed = self.plan != PlanVersion::FIRST;
+        b.put_u8(self.tokens as u8 | if has_changed { HAS_CHANGED } else { 0 });
         b.varint(self.members.len() as u64);
         for Member { name, ring } in &self.members {
             b.bytes(name.as_bytes());
@@ -63,10 +66,14 @@ impl Layout {
                 put_option(b, disks.get(&ring.id), |disk, b| b.put_u64(disk.0));
             }
         }
+        if has_changed {
+            self.put_changes(b);
+        }
     }
 
     fn read(r: &mut Reader) -> Result<Layout, Malformed> {
-        let tokens = match r.u8("token function")? {
+        let first = r.u8("token function")?;
+        let tokens = match first & !HAS_CHANGED {
             1 => TokenFunction::EqualParts,
             2 => TokenFunction::Nested,
             _ => return Err(Malformed("token function")),
@@ -76,7 +83,7 @@ impl Layout {
         for _ in 0..r.count(22, "members")? {
             let (name, id, zone) = (r.string("member")?, NodeId(r.u64("member")?), r.string("zone")?);
             let (weight, vnodes) = (f64::from_bits(r.u64("weight")?), r.varint_u32("vnodes")?);
-            members.push(Member { name, ring: RingNode { id, zone, weight, vnodes } });
+            members.push(Member { name, ring: RingNode::new(id, &zone, weight, vnodes) });
             voters.extend(r.flag("voter")?.then_some(id));
             for disks in [&mut disks, &mut lost] {
                 disks.extend(read_option(r, |r| r.u64("disk"))?.map(|disk| (id, DiskId(disk))));
@@ -85,7 +92,11 @@ impl Layout {
         if voters.is_empty() {
             return Err(Malformed("voters"));
         }
-        Ok(Layout { tokens, members, voters, disks, lost })
+        let mut layout = Layout { members, voters, disks, lost, ..Layout::first(&[], tokens) };
+        if first & HAS_CHANGED != 0 {
+            layout.read_changes(r)?;
+        }
+        Ok(layout)
     }
 }
 

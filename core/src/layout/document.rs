@@ -7,6 +7,7 @@
 use super::Layout;
 use crate::catalog::{Catalog, CatalogDigest};
 use crate::id::{Millis, NodeId};
+use crate::ring::PlanVersion;
 use bytes::BytesMut;
 use std::collections::VecDeque;
 use std::fmt;
@@ -173,6 +174,9 @@ impl Document {
             Relation::Same
         } else if (generation, version) > (self.head.generation, self.head.version) {
             Relation::Ahead
+        } else if (version, generation) == (1, 1) && self.layout.plan != PlanVersion::FIRST {
+            // An empty disk has derived that document from the members that its configuration names.
+            Relation::Behind
         } else if generation == self.head.generation
             && self.holds(ChangeId { version, digest }) == Some(false)
         {

@@ -14,8 +14,7 @@ const BALLOT: Ballot = Ballot { number: 7, session: 9 };
 
 /// The first letter of a name is its zone.
 fn members(names: &str) -> Vec<Member> {
-    let ring =
-        |name: &str| RingNode { id: NodeId::from_name(name), zone: name[..1].into(), weight: 1.5, vnodes: 8 };
+    let ring = |name: &str| RingNode::new(NodeId::from_name(name), &name[..1], 1.5, 8);
     names.split(' ').map(|name| Member { name: name.into(), ring: ring(name) }).collect()
 }
 

@@ -7,20 +7,29 @@
 //! ```
 //!
 //! Read in this order: this file (members and voters), `document` (versions and decrees), `chain` (how one decree is chosen), `ledger`
-//! (what a node keeps of both). All of it is pure. Absent: time, messages and wishes, which are `keyspaces`'.
+//! (what a node keeps of both); then `members`, `edits` and `moving` (how members change). All of it is pure. Absent: time, messages and wishes, which are `keyspaces`'.
 
 mod chain;
 mod codec;
 mod document;
+mod edits;
 mod ledger;
+mod members;
+mod moving;
+mod moving_codec;
+mod preview;
 
 pub use chain::{Ballot, Electorate, Offer, Progress, Proposer, Question, Terms, Vote};
 pub use document::{ChangeId, Decree, Document, HISTORY_MAX, Head, NoChangeId, Relation};
+pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;
+pub use members::{Admission, Departed, MEMBERS_MAX, Newcomer};
+pub use moving::{Move, MoveRecord, Phase};
+pub use preview::Forecast;
 
 use crate::config::Member;
 use crate::id::{DiskId, NodeId};
-use crate::ring::{Ring, TokenFunction};
+use crate::ring::{PlanVersion, TokenFunction};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Five voters outlast the loss of two; more would only make each change slower.
@@ -39,6 +48,18 @@ pub struct Layout {
     pub disks: BTreeMap<NodeId, DiskId>,
     /// The disk of each member that was given up last. Such a disk may not come back (R16).
     pub lost: BTreeMap<NodeId, DiskId>,
+    /// The version that last changed the members, or the phase of a change.
+    pub plan: PlanVersion,
+    /// The version that last changed who keeps a key as its own.
+    pub placed: PlanVersion,
+    /// The members that are no founders.
+    pub newcomers: BTreeMap<NodeId, Newcomer>,
+    /// The change under way.
+    pub moving: Option<Move>,
+    /// Members that have left, the last one first.
+    pub departed: Vec<Departed>,
+    /// Changes that have ended, the last one first.
+    pub ended: Vec<MoveRecord>,
 }
 
 impl Layout {
@@ -47,12 +68,9 @@ impl Layout {
         let mut members = members.to_vec();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let voters = choose_voters(members.iter().collect());
-        Layout { tokens, members, voters, disks: BTreeMap::new(), lost: BTreeMap::new() }
-    }
-
-    /// Which members hold which keys.
-    pub fn ring(&self) -> Ring {
-        Ring::new(self.members.iter().map(|member| self.tokens.apply(&member.ring)).collect())
+        let (disks, lost, newcomers, moving, departed, ended) = Default::default();
+        let (plan, placed) = (PlanVersion::FIRST, PlanVersion::FIRST);
+        Layout { tokens, members, voters, disks, lost, plan, placed, newcomers, moving, departed, ended }
     }
 
     /// The ids of the members.
@@ -91,10 +109,15 @@ impl Layout {
     /// Lists a member's disk. Voters that were left out come back this way.
     pub fn admit(&mut self, node: NodeId, disk: DiskId) {
         self.disks.insert(node, disk);
+        if let Some(newcomer) =
+            self.newcomers.get_mut(&node).filter(|newcomer| newcomer.admission == Admission::Invited)
+        {
+            newcomer.admission = Admission::Candidate;
+        }
         self.renew_voters();
     }
 
-    /// Only a recovery makes the voters fewer.
+    /// Only a recovery, or the end of a change of members, makes the voters fewer.
     fn renew_voters(&mut self) {
         let voters = self.voters_among_listed();
         if voters.len() >= self.voters.len() {
@@ -102,9 +125,12 @@ impl Layout {
         }
     }
 
-    /// The voters of a layout that has only the members with a listed disk.
+    /// The voters of a layout that has only the members with a listed disk. A candidate votes only where nobody else can.
     fn voters_among_listed(&self) -> BTreeSet<NodeId> {
-        choose_voters(self.members.iter().filter(|member| self.disks.contains_key(&member.ring.id)).collect())
+        let listed = self.members.iter().filter(|member| self.disks.contains_key(&member.ring.id));
+        let (members, candidates): (Vec<&Member>, _) =
+            listed.partition(|member| self.admission(member.ring.id) == Admission::Member);
+        choose_voters(if members.is_empty() { candidates } else { members })
     }
 }
 
@@ -124,3 +150,5 @@ fn choose_voters(candidates: Vec<&Member>) -> BTreeSet<NodeId> {
 
 #[cfg(test)]
 mod layout_test;
+#[cfg(test)]
+mod moving_test;

@@ -178,7 +178,7 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
     let record = crate::event::Record { head: Bytes::new(), body: Bytes::from(vec![0; MESSAGE_BYTES_MAX]) };
     let answer = ReadAnswer::State(Some(record.clone()));
     let mut effects = vec![
-        Effect::Send { to, message: Message::ReadReply { op, answer } },
+        Effect::Send { to, message: Message::ReadReply { plan: PlanVersion::FIRST, op, answer } },
         Effect::Send {
             to,
             message: Message::Replicate {
@@ -207,8 +207,7 @@ fn a_limit_that_does_not_bind_is_noticed() {
     for (mutant, siblings_max, room) in [(KeyOutgrowsRecord, 64, 16), (StaleContextPassesLimit, 3, 3)] {
         for (planted, expected) in [(None, room), (Some(mutant), room + 1)] {
             let mut cluster = Cluster::new(1);
-            cluster
-                .keyspace_with("k", Settings { siblings_max, ..Settings::of_members(Policy::Siblings, 1) });
+            cluster.keyspace_with("k", Settings { siblings_max, ..Settings::new(Policy::Siblings) });
             cluster.nodes[0].desk.config.mutant = planted;
             let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
             for number in 0..=room {

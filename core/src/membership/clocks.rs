@@ -140,7 +140,7 @@ impl Membership {
     /// The median of the own clock, which says `own`, and all others.
     fn median_beside(&self, own: Lead, at_ms: u64) -> Lead {
         let of_peer = |peer: &super::Peer| peer.clock.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
-        let leads: Vec<Lead> = self.peers.values().map(of_peer).chain([own]).collect();
+        let leads: Vec<Lead> = self.present().map(of_peer).chain([own]).collect();
         Lead::median(&leads)
     }
 

@@ -116,6 +116,11 @@ pub(crate) struct Detector {
 }
 
 impl Detector {
+    /// Of a member that is one from this own time on.
+    pub(crate) fn since(lived_ms: u64) -> Detector {
+        Detector { last_ms: lived_ms, ..Detector::default() }
+    }
+
     /// A newer heartbeat has come, by whatever way.
     pub(crate) fn heard(&mut self, lived_ms: u64, patience: &Patience) {
         let spacing = lived_ms.saturating_sub(self.last_ms);

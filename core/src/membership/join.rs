@@ -101,6 +101,14 @@ impl Arrival {
         self.service = Service::Joining;
     }
 
+    /// A member has left: what it said counts no more.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.answered.remove(&node);
+        self.recognised.remove(&node);
+        self.words.forget(node);
+        self.rivals.word_is_over(node);
+    }
+
     pub(super) fn has_read(&self) -> bool {
         self.read == Recall::Done
     }
@@ -124,7 +132,7 @@ impl Membership {
     /// Whether a member has judged this boot and keeps it, if there are members. No other boot counts its ticks on: an old disk that
     /// serves unheard would catch up with the tick by which the members tell that it is old.
     pub(crate) fn is_kept(&self) -> bool {
-        self.arrival.kept || self.peers.is_empty()
+        self.arrival.kept || self.is_alone()
     }
 
     /// Whether nobody can know of another boot from a copy of this disk, which may have gone on as the same actor: the one
@@ -195,8 +203,7 @@ impl Membership {
     /// A member tells of keyspaces, and this disk knew none. Unless this boot has met the cluster without any, they are older than the
     /// disk, and a member that has not answered may know a disk that this node had before (R17).
     pub(crate) fn learns_first_keyspaces(&mut self, turn: &mut Turn) {
-        let all_answered = self.arrival.answered.len() == self.peers.len();
-        if self.arrival.catalog == Compared::No && !all_answered && !self.is_refilling() {
+        if self.arrival.catalog == Compared::No && !self.all_have_answered() && !self.is_refilling() {
             self.begin_refill(turn);
             self.asks.push(Ask::Refill);
         }
@@ -221,11 +228,14 @@ impl Membership {
     pub(crate) fn is_judged(&self, config: &Config) -> bool {
         let is_gone =
             |node: &NodeId| self.lost.get(node).is_some_and(|disk| !self.has_replaced(*node, *disk));
-        let all_answered = self.arrival.answered.len() == self.peers.len();
         self.is_serving()
             && self.judge_disk() == Judgement::Undisputed
-            && (self.is_kept() || self.peers.keys().all(is_gone))
-            && (all_answered || self.patience_is_over(config.join_patience_ms))
+            && (self.is_kept() || self.peers.iter().all(|(node, peer)| peer.is_candidate || is_gone(node)))
+            && (self.all_have_answered() || self.patience_is_over(config.join_patience_ms))
+    }
+
+    fn all_have_answered(&self) -> bool {
+        self.peers.iter().all(|(node, peer)| peer.is_invited || self.arrival.answered.contains(node))
     }
 
     /// A member has answered, and said whether it knew this node, and keeps that it has booted.
@@ -248,10 +258,10 @@ impl Membership {
         if !self.arrival.is_joining() || !self.arrival.has_read() || !self.identity.is_durable() {
             return;
         }
-        if self.arrival.catalog == Compared::Missing || self.gives_way_to_rival() {
+        if !self.is_member || self.arrival.catalog == Compared::Missing || self.gives_way_to_rival() {
             return;
         }
-        let is_alone = self.peers.is_empty();
+        let is_alone = self.present().next().is_none();
         let all_answered = !self.arrival.answered.is_empty()
             && self.linked().all(|peer| self.arrival.answered.contains(&peer));
         let patience_is_over = self.patience_is_over(turn.config.join_patience_ms);

@@ -19,6 +19,7 @@ mod entries;
 mod exchange;
 mod identity;
 mod join;
+mod members;
 mod own_disk;
 mod period;
 mod questions;
@@ -100,6 +101,12 @@ pub(crate) struct Membership {
     beat: u64,
     /// All other members.
     peers: BTreeMap<NodeId, Peer>,
+    /// Processes that have proven themselves, and are no members here.
+    strangers: BTreeMap<NodeId, members::Stranger>,
+    /// The document names this node.
+    is_member: bool,
+    /// Of members that have left.
+    departed_actors: Vec<ActorId>,
     /// Whose disk may not come back, and which one, as the members have agreed.
     lost: BTreeMap<NodeId, DiskId>,
     /// Of all members, as they say.
@@ -130,6 +137,10 @@ pub(crate) struct Membership {
 #[derive(Default)]
 struct Peer {
     entry: Option<Entry>,
+    /// It has not come yet, and counts in no majority.
+    is_invited: bool,
+    /// No change has added it yet.
+    is_candidate: bool,
     /// The session of it that is on this node's disk.
     kept_session: Option<u64>,
     /// The same, being written.
@@ -210,6 +221,9 @@ impl Membership {
             own: Entry { node: config.node, revision: 1, life, catalog, ready: Vec::new() },
             beat: 1,
             peers: others.map(|id| (id, Peer::default())).collect(),
+            strangers: BTreeMap::new(),
+            is_member: true,
+            departed_actors: Vec::new(),
             lost: BTreeMap::new(),
             dead_actors: BTreeSet::new(),
             deaths: 0,
@@ -238,7 +252,7 @@ impl Membership {
     /// Begins with what was known of the members before this boot, which is on the disk. `ready`: the plugins that are compiled.
     pub(crate) fn start(&mut self, turn: &mut Turn, document: &Document, ready: Vec<PluginHash>) {
         self.look_at_clock(turn);
-        self.follow_lost(turn, &document.layout.lost);
+        self.follow(turn, document);
         (self.own.catalog, self.own.ready) = (document.head.digest, ready);
         let first = 1 + turn.random() % turn.config.gossip_period_ms.max(1);
         self.beat_at(turn, turn.now.after(first));
@@ -279,10 +293,12 @@ impl Membership {
     /// The link to a peer came up or went down: whoever speaks next is to be judged anew.
     pub(crate) fn link_changed(&mut self, turn: &mut Turn, node: NodeId, up: bool) {
         let lived_ms = self.time.lived_ms();
-        if let Some(peer) = self.peers.get_mut(&node) {
-            (peer.speaks, peer.link_changed_ms) = (None, lived_ms);
-            peer.linked = if up { peer.let_in.take() } else { None };
-        }
+        let Some(peer) = self.peers.get_mut(&node) else {
+            self.strangers.entry(node).or_default().is_linked = up;
+            return self.strangers.retain(|other, _| up || *other != node);
+        };
+        (peer.speaks, peer.link_changed_ms) = (None, lived_ms);
+        peer.linked = if up { peer.let_in.take() } else { None };
         self.arrival.words.known_no_more(node);
         if up {
             self.links.insert(node);
@@ -301,12 +317,22 @@ impl Membership {
 
     /// How many members, this one included, are more than half of all.
     fn majority(&self) -> usize {
-        self.peers.len().div_ceil(2) + 1
+        self.present().count().div_ceil(2) + 1
+    }
+
+    /// The other members, without those that were invited and have not come.
+    fn present(&self) -> impl Iterator<Item = &Peer> {
+        self.peers.values().filter(|peer| !peer.is_invited)
+    }
+
+    /// Whether no other member can be expected to be there.
+    fn is_alone(&self) -> bool {
+        self.peers.values().all(|peer| peer.is_candidate)
     }
 
     /// How many others must say something of this node before it obeys: a majority, or all that there are.
     pub(super) fn words_needed(&self) -> usize {
-        self.majority().min(self.peers.len())
+        self.majority().min(self.present().count()).max(1)
     }
 
     /// Whether this node hears so many members that all others are fewer.
@@ -314,7 +340,7 @@ impl Membership {
         let is_heard = |peer: &&Peer| {
             peer.detector.last_heard_ms().is_some() && peer.detector.state() != MemberState::Down
         };
-        self.peers.values().filter(is_heard).count() + 1 >= self.majority()
+        self.present().filter(is_heard).count() + 1 >= self.majority()
     }
 
     /// What a member last said of itself.
@@ -326,6 +352,7 @@ impl Membership {
         let entries = || self.peers.values().filter_map(|peer| peer.entry.as_ref()).chain([&self.own]);
         let mut dead: BTreeSet<ActorId> =
             entries().flat_map(|entry| entry.life.former_actors.iter().copied()).collect();
+        dead.extend(&self.departed_actors);
         // Whatever anybody says: who issues dots is alive.
         entries().for_each(|entry| {
             dead.remove(&entry.life.actor);

@@ -52,6 +52,12 @@ impl Words {
         self.known.remove(&from);
     }
 
+    /// A member has left: its word counts no more.
+    pub(super) fn forget(&mut self, from: NodeId) {
+        self.old.remove(&from);
+        self.known.remove(&from);
+    }
+
     /// Whether that is news.
     fn say_old(&mut self, from: NodeId, life: &Life) -> bool {
         if self.old.is_empty() {
@@ -129,7 +135,7 @@ impl Membership {
     }
 
     /// The members may have agreed that a disk is lost: what its member says of keys counts no more.
-    pub(crate) fn follow_lost(&mut self, turn: &mut Turn, lost: &BTreeMap<NodeId, DiskId>) {
+    pub(super) fn follow_lost(&mut self, turn: &mut Turn, lost: &BTreeMap<NodeId, DiskId>) {
         let before = std::mem::replace(&mut self.lost, lost.clone());
         for (&node, &disk) in lost {
             if before.get(&node) != Some(&disk) && node != self.own.node && self.is_forgotten(node) {
@@ -157,7 +163,7 @@ impl Membership {
         if let Judgement::GivenUp(reason) = self.judge_disk() {
             return self.rejoin_empty(turn, reason);
         }
-        let (others, needed) = (self.peers.len(), self.words_needed());
+        let (others, needed) = (self.present().count(), self.words_needed());
         let words = &mut self.arrival.words;
         debug_assert!(words.old.keys().all(|node| !words.known.contains(node)), "R16: a member has one word");
         if words.known.len() + needed > others {

@@ -110,6 +110,9 @@ impl Membership {
             (peer.let_in, peer.protocol) = (Some(session), protocol);
             // Nobody else is heard: it may have the name now.
             peer.second.take_if(|second| *second == session);
+        } else {
+            let stranger = self.strangers.entry(node).or_default();
+            (stranger.session, stranger.protocol) = (Some(session), protocol);
         }
     }
 

@@ -9,7 +9,8 @@
 
 use crate::id::DiskId;
 use crate::layout::{Ballot, Decree, Document, Head, Question, Terms, Vote};
-use crate::wire::{Malformed, Reader};
+use crate::ring::PlanVersion;
+use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::sync::Arc;
 
@@ -35,6 +36,10 @@ pub enum Agreement {
     Chosen(Vec<Arc<Decree>>),
     /// The sender's latest document, whole.
     Document(Box<Document>),
+    /// The sender has done its part of the phase of this plan.
+    Reached(PlanVersion),
+    /// The sender's durable document, said where one of the two takes the other for no member.
+    Stored(Head),
 }
 
 impl Agreement {
@@ -64,6 +69,14 @@ impl Agreement {
                 b.put_u8(5);
                 document.put(b);
             }
+            Agreement::Reached(plan) => {
+                b.put_u8(6);
+                b.varint(plan.0);
+            }
+            Agreement::Stored(head) => {
+                b.put_u8(7);
+                head.put(b);
+            }
         }
     }
 
@@ -77,6 +90,8 @@ impl Agreement {
             3 => Agreement::At(Head::read(r)?),
             4 => Agreement::Chosen(Decree::read_all(r)?),
             5 => Agreement::Document(Box::new(Document::read(r)?)),
+            6 => Agreement::Reached(PlanVersion(r.varint("plan")?)),
+            7 => Agreement::Stored(Head::read(r)?),
             _ => return Err(Malformed("agreement")),
         })
     }

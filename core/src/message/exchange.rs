@@ -439,6 +439,7 @@ fn read_states(r: &mut Reader) -> Result<Vec<(Bytes, Record)>, Malformed> {
 mod tests {
     use super::*;
     use crate::message::Message;
+    use crate::ring::PlanVersion;
 
     #[test]
     fn every_message_comes_back_and_no_part_of_one_is_another() {
@@ -474,9 +475,9 @@ mod tests {
             Exchange::Unable { op },
         ];
         for exchange in all {
-            let bytes = Message::Tree(exchange.clone()).encode();
+            let bytes = Message::Tree(PlanVersion::FIRST, exchange.clone()).encode();
             assert!(bytes.len() <= exchange.size_bytes() + 16, "{exchange:?}");
-            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Tree(exchange)));
+            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Tree(PlanVersion::FIRST, exchange)));
             for length in 0..bytes.len() {
                 assert!(Message::decode(bytes.slice(..length)).is_err());
             }
@@ -487,7 +488,7 @@ mod tests {
     fn lists_that_are_too_long_are_refused() {
         let (op, keyspace) = (OpId(7), KeyspaceId(3));
         let keys = vec![Bytes::from_static(b"k"); KEYS_MAX + 1];
-        let bytes = Message::Tree(Exchange::AskStates { op, keyspace, keys }).encode();
+        let bytes = Message::Tree(PlanVersion::FIRST, Exchange::AskStates { op, keyspace, keys }).encode();
         assert_eq!(Message::decode(bytes), Err(Malformed("keys")));
     }
 }

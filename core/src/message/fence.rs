@@ -267,6 +267,7 @@ fn read_subjects(r: &mut Reader) -> Result<(KeyspaceId, Vec<Subject>), Malformed
 mod tests {
     use super::*;
     use crate::message::Message;
+    use crate::ring::PlanVersion;
 
     #[test]
     fn what_a_grave_keeps_does_not_keep_its_frame_alive() {
@@ -299,8 +300,8 @@ mod tests {
             FenceMessage::RollCall { round, actors: vec![ActorId(7), ActorId(9)] },
             FenceMessage::Rolled { round, named: vec![ActorId(9)] },
         ] {
-            let bytes = Message::Fence(message.clone()).encode();
-            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Fence(message)));
+            let bytes = Message::Fence(PlanVersion::FIRST, message.clone()).encode();
+            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Fence(PlanVersion::FIRST, message)));
             for length in 0..bytes.len() {
                 assert!(Message::decode(bytes.slice(..length)).is_err());
             }
@@ -311,6 +312,6 @@ mod tests {
     fn a_round_of_too_many_keys_is_refused() {
         let keys = vec![Bytes::new(); KEYS_MAX + 1];
         let hold = FenceMessage::Hold { round: OpId(1), keyspace: KeyspaceId(1), keys, ticks: Vec::new() };
-        assert!(Message::decode(Message::Fence(hold).encode()).is_err());
+        assert!(Message::decode(Message::Fence(PlanVersion::FIRST, hold).encode()).is_err());
     }
 }

@@ -215,6 +215,7 @@ fn read_count(r: &mut Reader, bytes_each: usize) -> Result<usize, Malformed> {
 mod tests {
     use super::*;
     use crate::message::Message;
+    use crate::ring::PlanVersion;
 
     #[test]
     fn every_message_comes_back_and_no_part_of_one_is_another() {
@@ -241,14 +242,16 @@ mod tests {
             Check::Fetched { op, records: Vec::new(), next: None, found: Found::Gaps },
         ];
         for check in all {
-            let bytes = Message::Scrub(check.clone()).encode();
-            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Scrub(check)));
+            let bytes = Message::Scrub(PlanVersion::FIRST, check.clone()).encode();
+            assert_eq!(Message::decode(bytes.clone()), Ok(Message::Scrub(PlanVersion::FIRST, check)));
             for length in 0..bytes.len() {
                 assert!(Message::decode(bytes.slice(..length)).is_err());
             }
         }
         let key = KeyContent { key: Bytes::new(), causal: Digest([1; 16]), content: Digest([2; 16]) };
-        let long = Message::Scrub(Check::Compare { keyspace, keys: vec![key; KEYS_MAX + 1] }).encode();
+        let long =
+            Message::Scrub(PlanVersion::FIRST, Check::Compare { keyspace, keys: vec![key; KEYS_MAX + 1] })
+                .encode();
         assert_eq!(Message::decode(long), Err(Malformed("keys")));
     }
 }

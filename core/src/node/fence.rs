@@ -46,6 +46,7 @@ impl Node {
             identity: self.membership.identity(),
             hints: &self.hints,
             writes: &writes,
+            is_settled: keyspaces.layout().moving.is_none() && self.transfers.is_swept(turn.plan),
         };
         let result = visit(&mut self.fence, &mut turn, &sight);
         self.carry_out_of_fence(now, effects);
@@ -58,7 +59,9 @@ impl Node {
                 Ask::Tell(to, message) if to == self.desk.config.node => {
                     self.fence_message(now, to, message, effects);
                 }
-                Ask::Tell(to, message) => effects.push(Effect::Send { to, message: Message::Fence(message) }),
+                Ask::Tell(to, message) => {
+                    effects.push(Effect::Send { to, message: Message::Fence(self.desk.plan, message) })
+                }
                 Ask::Tick(behind) => {
                     let tick = self.enter_membership(now, effects, |room, turn| room.bump_tick(turn));
                     self.fence.ticked(behind, tick);

@@ -58,7 +58,10 @@ impl Node {
                     Ok(state) => ReadAnswer::State((!state.is_empty()).then(|| codec::record(&state))),
                     Err(_) => ReadAnswer::Refused(Refusal::Storage),
                 };
-                effects.push(Effect::Send { to, message: Message::ReadReply { op, answer } });
+                effects.push(Effect::Send {
+                    to,
+                    message: Message::ReadReply { plan: self.desk.plan, op, answer },
+                });
             }
         }
     }

@@ -22,6 +22,7 @@ impl Node {
     ) {
         let mut turn = self.desk.turn(now, effects);
         visit(&mut self.keyspaces, &mut turn, &mut self.membership);
+        self.follow_plan(now, effects);
         self.carry_out_of_membership(now, effects);
     }
 
@@ -38,6 +39,13 @@ impl Node {
     /// The chain as operators see it.
     pub fn chain(&self) -> ChainView {
         self.keyspaces.chain_view(&self.desk.config, &self.membership)
+    }
+
+    /// The members without whose report the present phase of a change does not end, as far as this node knows. None: it is no voter,
+    /// and is sent no reports.
+    pub fn awaited(&self) -> Option<Vec<NodeId>> {
+        let is_voter = self.keyspaces.layout().voters.contains(&self.desk.config.node);
+        is_voter.then(|| self.keyspaces.unreached(&self.desk.config, &self.membership))
     }
 
     /// A member is told which document this node has.

@@ -17,7 +17,8 @@ impl Node {
             Order::Serve => self.membership.drain.end(),
             Order::Repair => self.anti_entropy.repair_at_once(now, &mut self.desk.timers),
             Order::Rearm { keyspace } => self.resume_resolutions(now, &keyspace),
-            Order::Pace { repair_bytes_per_s, scrub_bytes_per_s } => {
+            Order::Pace { repair_bytes_per_s, scrub_bytes_per_s, transfer_bytes_per_s } => {
+                self.desk.config.transfer_bytes_per_s = transfer_bytes_per_s;
                 self.desk.config.repair_bytes_per_s = repair_bytes_per_s;
                 self.desk.config.hint_rate_bytes_per_s = repair_bytes_per_s;
                 self.desk.config.scrub_bytes_per_s = scrub_bytes_per_s;

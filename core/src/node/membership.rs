@@ -52,6 +52,7 @@ impl Node {
     pub(super) fn gossip_period(&mut self, now: Millis, effects: &mut Effects) {
         let may_forget = self.enter_membership(now, effects, Membership::begin_period);
         self.enter_membership(now, effects, Membership::look_after_itself);
+        self.transfer_period(now, effects);
         self.enter_keyspaces(now, effects, |room, turn, membership| {
             room.period(turn, membership, may_forget)
         });
@@ -65,7 +66,8 @@ impl Node {
     pub fn clean_marker(&self) -> Option<WriteOp> {
         let idle = self.replica.under_way() == 0 && self.writes.under_way() == 0;
         assert!(self.in_flight() > 0 || self.desk.load.is_idle(), "what was taken on was answered");
-        self.membership.clean_marker().filter(|_| idle)
+        // The actor is that of the plan in memory: a boot by an earlier plan takes another one.
+        self.membership.clean_marker().filter(|_| idle && self.keyspaces.is_plan_durable())
     }
 
     /// How long the process has run, which never goes back, and what the wall clock says, which may. To be said before the events

@@ -20,6 +20,7 @@ use crate::request::Problem;
 use crate::ring::Ring;
 use crate::sight::Sight;
 use crate::target::Target;
+use crate::transfer::Transfers;
 use crate::turn::Turn;
 use crate::version::KeyState;
 use crate::writes::{Mint, Writes};
@@ -34,6 +35,7 @@ pub(super) struct Beside<'a> {
     fence: &'a mut Fence,
     anti_entropy: &'a mut AntiEntropy,
     hints: &'a mut Hints,
+    transfers: &'a mut Transfers,
 }
 
 impl Node {
@@ -44,7 +46,7 @@ impl Node {
         effects: &mut Effects,
         visit: impl FnOnce(&mut Replica, &mut Turn, &mut Beside),
     ) {
-        let Node { desk, keyspaces, membership, writes, fence, anti_entropy, hints, .. } = self;
+        let Node { desk, keyspaces, membership, writes, fence, anti_entropy, hints, transfers, .. } = self;
         let turn = &mut desk.turn(now, effects);
         let config = turn.config;
         let mut rooms = Beside {
@@ -56,6 +58,7 @@ impl Node {
             fence,
             anti_entropy,
             hints,
+            transfers,
         };
         visit(&mut self.replica, turn, &mut rooms);
         self.carry_out_of_replica(now, effects);
@@ -94,7 +97,9 @@ impl Neighbours for Beside<'_> {
         let own = self.config.node;
         for completion in completions {
             match completion {
-                Completion::Peer { to, op } => turn.send(to, Message::Replicated { op, result }),
+                Completion::Peer { to, op } => {
+                    turn.send(to, Message::Replicated { plan: turn.plan, op, result })
+                }
                 Completion::Own { replication, .. } if result.is_ok() => {
                     self.enter_writes(|room, mint| room.acknowledged(turn, &mint.sight(), replication, own));
                 }
@@ -102,9 +107,10 @@ impl Neighbours for Beside<'_> {
                 Completion::Own { .. } => {}
                 Completion::HintStored(kept) => self.hints.stored(kept),
                 Completion::Taken { id } => self.anti_entropy.taken(id, result.is_ok()),
+                Completion::Given { intake } => self.transfers.taken(turn, intake, result.is_ok()),
                 Completion::Closed { owner, round } => {
                     if self.fence.let_go_done(own, owner, round, result.is_ok()) {
-                        turn.send(owner, Message::Fence(FenceMessage::Closed { round }));
+                        turn.send(owner, Message::Fence(turn.plan, FenceMessage::Closed { round }));
                     }
                 }
             }
@@ -137,9 +143,7 @@ impl Neighbours for Beside<'_> {
     }
 
     fn replicate(&mut self, turn: &mut Turn, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>) {
-        self.enter_writes(|room, mint| {
-            room.replicate(turn, &mint.sight(), &draft.target, record, &draft.unsent)
-        })
+        self.enter_writes(|room, mint| room.replicate(turn, &mint.sight(), draft, record))
     }
 
     fn refuse(&mut self, turn: &mut Turn, op: OpId, problem: Problem) {

@@ -36,7 +36,7 @@ impl Node {
         let (hints, hint_bytes) = self.hints.totals();
         // Ages are left to the view.
         let collection = self.collection(Millis(0));
-        let chain = self.chain();
+        let (chain, layout) = (self.chain(), self.keyspaces.layout());
         let metrics = vec![
             ("writes", "client writes coordinated", c.writes),
             ("reads", "client reads coordinated", c.reads),
@@ -151,6 +151,24 @@ impl Node {
                 "chain_forked",
                 "members that have another document of one version than this node",
                 chain.forked.len() as u64,
+            ),
+            (
+                "plan_version",
+                "version that last changed the members, or the phase of a change",
+                layout.plan.0,
+            ),
+            (
+                "move_phase",
+                "of a change of members: 0 none, 1 copy, 2 join, 3 switch, 4 back, 5 settled",
+                layout.phase().map_or(0, |phase| phase as u64),
+            ),
+            ("transfer_keys", "states given to members that gain their keys", c.transfer_keys),
+            ("transfer_bytes", "what they take", c.transfer_bytes),
+            ("keys_swept", "keys removed from this disk because other members hold them now", c.keys_swept),
+            (
+                "messages_other_plan",
+                "messages about keys of peers that lacked a document, and asked again",
+                c.other_plan,
             ),
             ("keys_active", "keys with work under way", self.replica.under_way() as u64),
             ("timers", "timers pending", self.desk.timers.len() as u64),

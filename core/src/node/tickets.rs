@@ -65,6 +65,9 @@ impl Node {
             Some(Owner::Keyspaces) => {
                 self.enter_keyspaces(now, effects, |room, turn, _| room.scanned(turn, ticket, result))
             }
+            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
+                room.scanned(turn, place, ticket, result)
+            }),
             Some(Owner::Membership | Owner::Reads | Owner::Writes | Owner::Replica) | None => {}
         }
     }
@@ -97,7 +100,8 @@ impl Node {
             Some(Owner::Replica) => {
                 self.enter_replica(now, effects, |room, turn, rooms| room.read(turn, rooms, ticket, result))
             }
-            Some(Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge) | None => {}
+            Some(Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge | Owner::Transfers)
+            | None => {}
         }
     }
 
@@ -127,6 +131,9 @@ impl Node {
             Some(Owner::Replica) => {
                 self.enter_replica(now, effects, |room, turn, rooms| room.written(turn, rooms, ticket, is_ok))
             }
+            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
+                room.written(turn, place, ticket, is_ok)
+            }),
             Some(Owner::Reads | Owner::Writes | Owner::Scans) | None => {}
         }
     }

@@ -59,6 +59,9 @@ impl Node {
                 }
                 Timer::Purge => self.purge_due(now, effects),
                 Timer::PurgePage => self.enter_purge(now, effects, Purge::go_on),
+                Timer::Transfer => {
+                    self.enter_transfers(now, effects, |room, turn, place, _| room.woken(turn, place))
+                }
                 Timer::Collect => self.collect_period(now, effects),
             }
         }

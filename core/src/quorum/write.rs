@@ -116,6 +116,16 @@ impl WriteQuorum {
         Some(self.writes.remove(index).1.into_acks())
     }
 
+    /// The writes that still wait, in their order.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = OpId> + '_ {
+        self.writes.iter().map(|(op, _)| *op)
+    }
+
+    /// The primaries of all places.
+    pub(crate) fn primaries(&self) -> Vec<NodeId> {
+        self.places.iter().map(|place| place.primary).collect()
+    }
+
     /// The primary that a node is, or was asked to stand in for.
     pub(crate) fn primary_of(&self, node: NodeId) -> Option<NodeId> {
         self.places.iter().find(|place| place.is_of(node)).map(|place| place.primary)

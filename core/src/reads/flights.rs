@@ -67,6 +67,11 @@ impl<Route: Ord + Clone> Flights<Route> {
         }
     }
 
+    /// The flight in the air has begun again, as `op`.
+    pub(super) fn flies_again(&mut self, route: &Route, op: OpId) {
+        self.by_route.get_mut(route).into_iter().for_each(|flight| flight.flying = op);
+    }
+
     /// A read is over; answers the one that may begin now.
     pub(super) fn landed(&mut self, route: &Route, op: OpId) -> Option<OpId> {
         let flight = self.by_route.get_mut(route)?;

@@ -29,6 +29,9 @@ impl Reads {
         debug_assert_eq!(read.awaits, Awaits::TakeOff, "a read takes off once");
         read.awaits = Awaits::Replicas;
         read.quorum.may_ask(read.order(sight, &self.paces));
+        if read.is_orphaned {
+            return self.own_copy(turn, sight, op, Err("the key is other nodes' by now".to_owned()));
+        }
         if !read.quorum.primaries.contains(&turn.config.node) {
             return self.asks.push(Ask::Gather(op, read.target.clone()));
         }
@@ -195,7 +198,7 @@ impl Read {
         let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
         let unless = self.quorum.digest_of(turn.config.node);
         let as_stand_in = !self.quorum.primaries.contains(&to);
-        turn.send(to, Message::Read { plan: self.plan, op, keyspace, key, unless, as_stand_in });
+        turn.send(to, Message::Read { plan: turn.plan, op, keyspace, key, unless, as_stand_in });
     }
 
     /// Sees to it that one more replica is asked if the answers are late.

@@ -23,13 +23,12 @@ use crate::event::Record;
 use crate::id::{Dot, Millis, NodeId, OpId};
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
-use crate::quorum::Tally;
 use crate::quorum::read::ReadQuorum;
+use crate::quorum::{Need, Tally};
 use crate::request::{Outcome, Problem};
-use crate::ring::PlanVersion;
 use crate::sight::Sight;
 use crate::target::Target;
-use crate::turn::{Asks, Owner, Tasks, Turn};
+use crate::turn::{Asks, Owner, Tasks, Timer, Turn};
 use crate::version::{Context, KeyState, Stamp};
 use flights::Flights;
 use pace::Paces;
@@ -91,8 +90,9 @@ struct Read {
     /// What the read must find, at whichever replica.
     at_least: Context,
     quorum: ReadQuorum,
-    /// By which the quorum's primaries were chosen.
-    plan: PlanVersion,
+    need: Need,
+    /// The read began here under an earlier plan, and this node has nothing to say of the key any more.
+    is_orphaned: bool,
     /// The join of all answers so far.
     merged: KeyState,
     /// What the plugin was asked, if its answer may serve other reads.
@@ -155,13 +155,14 @@ impl Reads {
         at_least: Context,
         is_hot: bool,
     ) {
-        let Admitted { origin, target, needed, sloppy, deadline, primaries } = admitted;
+        let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
         debug_assert!(
             sloppy || primaries.contains(&turn.config.node),
             "only a primary coordinates a strict read"
         );
         debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
         turn.counters.reads += 1;
+        let tally = Tally::new(need.among(&primaries), sloppy);
         let read = Read {
             waiters: vec![Waiter { origin, deadline }],
             route: None,
@@ -169,8 +170,9 @@ impl Reads {
             target,
             goal,
             at_least,
-            quorum: ReadQuorum::new(turn.config.node, primaries, Tally::new(needed, sloppy)),
-            plan: sight.ring.version(),
+            quorum: ReadQuorum::new(turn.config.node, primaries, tally),
+            need,
+            is_orphaned: false,
             call: None,
             viewed_at: sight.membership.wall_time(turn.now),
             deadline,
@@ -179,6 +181,29 @@ impl Reads {
             awaits: Awaits::TakeOff,
         };
         self.board(turn, read, is_hot);
+    }
+
+    /// The plan is another: each read that has not gathered its answers begins again, under a number that no answer so far has.
+    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
+        let own = turn.config.node;
+        let is_gathering = |read: &Read| matches!(read.awaits, Awaits::TakeOff | Awaits::Replicas);
+        let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
+        for (mut op, mut read) in gathering {
+            let primaries = sight.primaries(&read.target).clone();
+            let tally = Tally::new(read.need.among(&primaries), read.quorum.tally.is_sloppy());
+            read.is_orphaned = !primaries.contains(&own);
+            read.quorum = ReadQuorum::new(own, primaries, tally);
+            if std::mem::replace(&mut read.awaits, Awaits::TakeOff) == Awaits::Replicas {
+                let former = std::mem::replace(&mut op, turn.op());
+                read.hedge_at.take().into_iter().for_each(|at| turn.clear_timer(at, Timer::Hedge(former)));
+                turn.clear_timer(read.deadline, Timer::Read(former));
+                turn.set_timer(read.deadline, Timer::Read(op));
+                read.route.iter().for_each(|route| self.flights.flies_again(route, op));
+                read.merged = KeyState::empty(read.merged.kind());
+                self.asks.push(Ask::TakeOff(op));
+            }
+            self.reads.insert(op, read);
+        }
     }
 
     /// A peer's link is new: how fast the peer was says nothing any more.

@@ -50,7 +50,7 @@ impl Reads {
         for &to in others {
             note_repair(turn, to);
             let (keyspace, key, record) = (read.target.entry.id, read.target.key.clone(), record.clone());
-            turn.send(to, Message::Replicate { plan: sight.ring.version(), op: None, keyspace, key, record });
+            turn.send(to, Message::Replicate { plan: turn.plan, op: None, keyspace, key, record });
         }
         self.conclude(turn, sight, op);
     }

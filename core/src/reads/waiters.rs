@@ -10,6 +10,7 @@ use crate::id::{Millis, OpId};
 use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
+use crate::quorum::Need;
 use crate::request::{Outcome, Problem};
 use crate::sight::Sight;
 use crate::turn::{Timer, Turn};
@@ -20,7 +21,7 @@ use bytes::Bytes;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     storage_key: Bytes,
-    needed: u32,
+    need: Need,
     sloppy: bool,
     goal: Goal,
     at_least: Context,
@@ -39,7 +40,7 @@ impl Reads {
         let op = turn.op();
         read.route = is_hot.then(|| Route {
             storage_key: read.target.storage_key.clone(),
-            needed: read.quorum.tally.needed(),
+            need: read.need,
             sloppy: read.quorum.tally.is_sloppy(),
             goal: read.goal.clone(),
             at_least: read.at_least.clone(),

@@ -41,6 +41,8 @@ pub(crate) enum Completion {
     HintStored(Kept),
     /// A batch of an exchange.
     Taken { id: OpId },
+    /// States of a member that gives its keys.
+    Given { intake: OpId },
     /// The owner of a collection's round.
     Closed { owner: NodeId, round: OpId },
 }

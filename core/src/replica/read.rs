@@ -159,6 +159,6 @@ impl PeerRead {
     }
 
     fn reply(self, turn: &mut Turn, answer: ReadAnswer) {
-        turn.send(self.from, Message::ReadReply { op: self.op, answer });
+        turn.send(self.from, Message::ReadReply { plan: turn.plan, op: self.op, answer });
     }
 }

@@ -25,7 +25,7 @@ impl Replica {
     ) {
         let from = sent.from;
         if let Err(refusal) = self.take_hint(turn, rooms, sent, op, primary) {
-            turn.send(from, Message::Replicated { op, result: Err(refusal) });
+            turn.send(from, Message::Replicated { plan: turn.plan, op, result: Err(refusal) });
         }
     }
 
@@ -47,7 +47,7 @@ impl Replica {
                 return Err(Refusal::Collecting);
             }
             // There is nothing to keep: every primary had the state durably, and let go of it.
-            turn.send(sent.from, Message::Replicated { op, result: Ok(()) });
+            turn.send(sent.from, Message::Replicated { plan: turn.plan, op, result: Ok(()) });
             return Ok(());
         };
         let (ops, kept) = rooms.keep_hints(turn, &of, &[primary], &record).ok_or(Refusal::HintsFull)?;
@@ -58,7 +58,7 @@ impl Replica {
         }
         let mut batch = Batch::of_hints(kept);
         if turn.mutant(Mutant::HintCountedBeforeDurable) {
-            turn.send(sent.from, Message::Replicated { op, result: Ok(()) });
+            turn.send(sent.from, Message::Replicated { plan: turn.plan, op, result: Ok(()) });
         } else {
             batch.completions.push(Completion::Peer { to: sent.from, op });
         }
@@ -99,6 +99,7 @@ impl Replica {
 
 /// Whether `primary` is a primary of the key, and this node comes after the primaries.
 fn may_stand_in(sight: &Sight, of: &Target, primary: NodeId) -> bool {
-    sight.primaries(of).contains(&primary)
+    sight.holds(primary, of)
+        && !sight.holds(sight.config.node, of)
         && sight.ring.stand_ins(of.token, of.n()).contains(&sight.config.node)
 }

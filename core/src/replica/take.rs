@@ -10,7 +10,7 @@ use crate::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::keyspaces::Keyspaces;
 use crate::limits::RECORD_BYTES_MAX;
 use crate::membership::Membership;
-use crate::message::Refusal;
+use crate::message::{Message, Refusal};
 use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::turn::Turn;
@@ -73,7 +73,7 @@ impl Replica {
         state: &KeyState,
     ) {
         if let Some(message) = graves.news_for(target, state).filter(|_| to != turn.config.node) {
-            turn.send(to, message);
+            turn.send(to, Message::Fence(turn.plan, message));
         }
     }
 
@@ -87,6 +87,9 @@ impl Replica {
         record: Record,
         completions: Vec<Completion>,
     ) {
+        if rooms.sight().is_foreign(&target) {
+            return rooms.complete(turn, completions, Err(Refusal::NotHolder));
+        }
         let Some((state, record)) = rooms.graves().sift(&target, state, record) else {
             // All members have agreed that all of the state is gone.
             return rooms.complete(turn, completions, Ok(()));
@@ -112,6 +115,9 @@ impl Replica {
         record: Record,
         is_equal: bool,
     ) {
+        if rooms.sight().is_foreign(&target) {
+            return;
+        }
         if let KeyState::Lww(_) = state {
             self.merge_register(turn, rooms, target, state, record, Vec::new());
         } else if is_equal {

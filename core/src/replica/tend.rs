@@ -212,8 +212,10 @@ impl Replica {
         for _ in 0..WOKEN_MAX {
             let Some(name) = self.rests.take_due(turn) else { return };
             match own_key(&rooms.sight(), &name) {
-                Some(target) => self.enqueue(turn, rooms, target, Home::Object, Job::Tend),
-                None => self.rests.end(&name),
+                Some(target) if !rooms.sight().is_foreign(&target) => {
+                    self.enqueue(turn, rooms, target, Home::Object, Job::Tend)
+                }
+                Some(_) | None => self.rests.end(&name),
             }
         }
         self.rests.wake(turn, turn.now.after(1));

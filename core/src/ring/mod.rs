@@ -9,11 +9,13 @@
 //!
 //! In: the members with zone and weight. Out: for each token, the order in which distinct nodes
 //! are met: the preference list (DeCandia et al., Dynamo, SOSP 2007, §4.2–4.3). Tokens follow
-//! from the node's id alone, so a layout is as small as its list of members. Absent: who is
-//! up, and how a layout changes.
+//! from the node's seed alone, so a layout is as small as its list of members. While members change there are two rings (`overlap`).
+//! Absent: who is up, and how a layout changes.
 
+mod overlap;
 mod preference;
 
+pub use overlap::{Duty, Overlap};
 use preference::Territories;
 pub use preference::{Primaries, STAND_INS_MAX, Territory};
 
@@ -24,7 +26,10 @@ use std::sync::OnceLock;
 /// Virtual nodes for each unit of weight.
 pub const VNODES_DEFAULT: u32 = 256;
 
-/// Names a placement. A message about a key carries the version by which its sender chose the receiver.
+/// The greatest weight of a node.
+pub const WEIGHT_MAX: f64 = 1024.0;
+
+/// Names a placement: the version of the chain that made it. A message about keys carries that of its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlanVersion(pub u64);
 
@@ -83,8 +88,10 @@ pub fn token(keyspace: KeyspaceId, key: &[u8]) -> Token {
 /// A member of the cluster as the ring sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RingNode {
-    /// Its id; tokens follow from it.
+    /// Its id.
     pub id: NodeId,
+    /// Its tokens follow from it: the id's number, or the seed of the node that this one has replaced (E12).
+    pub seed: u64,
     /// Nodes of one zone fail together; empty = no zones.
     pub zone: String,
     /// Share of the keys relative to the others; 0 takes part without holding any.
@@ -94,9 +101,14 @@ pub struct RingNode {
 }
 
 impl RingNode {
+    /// A node whose tokens follow from its id.
+    pub fn new(id: NodeId, zone: &str, weight: f64, vnodes: u32) -> RingNode {
+        RingNode { id, seed: id.0, zone: zone.to_owned(), weight, vnodes }
+    }
+
     /// How many virtual nodes it has.
     fn points(&self) -> u32 {
-        let points = (self.weight.clamp(0.0, 1024.0) * f64::from(self.vnodes)).round() as u32;
+        let points = (self.weight.clamp(0.0, WEIGHT_MAX) * f64::from(self.vnodes)).round() as u32;
         if self.weight > 0.0 { points.max(1) } else { 0 }
     }
 }
@@ -130,6 +142,10 @@ pub struct Ring {
     points: Vec<(u64, u32)>,
     /// By the number of copies of a key: worked out when it is first asked for.
     by_copies: Vec<OnceLock<Territories>>,
+    /// How many nodes have virtual nodes.
+    holders: usize,
+    other: Option<Box<(Ring, Duty)>>,
+    version: PlanVersion,
 }
 
 impl Ring {
@@ -145,12 +161,23 @@ impl Ring {
         points.sort_unstable();
         points.dedup_by_key(|(token, _)| *token);
         let by_copies = vec![OnceLock::new(); nodes.len() + 1];
-        Ring { nodes, points, by_copies }
+        let holders = nodes.iter().filter(|node| node.points() > 0).count();
+        Ring { nodes, points, by_copies, holders, other: None, version: PlanVersion::FIRST }
     }
 
-    /// Members do not change yet, so every ring is its cluster's first.
+    /// The same ring, as that of a later plan.
+    pub(crate) fn of_plan(self, version: PlanVersion) -> Ring {
+        Ring { version, ..self }
+    }
+
+    /// The plan of which this is the ring.
     pub fn version(&self) -> PlanVersion {
-        PlanVersion::FIRST
+        self.version
+    }
+
+    /// How many primaries a key has in a keyspace of `n` copies: fewer in a small cluster (E35).
+    pub fn copies(&self, n: usize) -> usize {
+        n.min(self.holders)
     }
 
     /// The members, by id.
@@ -182,7 +209,7 @@ impl Ring {
 /// a hashed place. Against tokens hashed anywhere this takes the luck of the count out of the spread (see the test). A fraction of a
 /// unit takes the parts in the order of their reversed bits, which is even at any length: more weight only adds tokens.
 fn vnode_tokens(node: &RingNode) -> impl Iterator<Item = u64> {
-    let (id, parts) = (node.id, node.vnodes.max(1));
+    let (seed, parts) = (node.seed, node.vnodes.max(1));
     let width = u64::MAX / u64::from(parts);
     let mut order: Vec<u32> = (0..parts).collect();
     order.sort_unstable_by_key(|part| part.reverse_bits());
@@ -190,7 +217,7 @@ fn vnode_tokens(node: &RingNode) -> impl Iterator<Item = u64> {
         let part = order[(nth % parts) as usize];
         let mut hasher = blake3::Hasher::new();
         hasher.update(b"merganser vnode");
-        hasher.update(&id.0.to_be_bytes());
+        hasher.update(&seed.to_be_bytes());
         hasher.update(&(nth - nth % parts + part).to_be_bytes());
         let mut first = [0; 8];
         first.copy_from_slice(&hasher.finalize().as_bytes()[..8]);

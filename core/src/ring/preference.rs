@@ -38,10 +38,10 @@ impl Ring {
     /// The first `count` nodes of the walk from the slot of `token`, fewer if the ring has fewer. Of them,
     /// the first `n` are spread over zones; stand-ins follow in plain walk order.
     pub(crate) fn preference(&self, token: Token, n: usize, count: usize) -> Vec<NodeId> {
-        let count = count.min(self.nodes.len());
+        let count = count.min(self.holders);
         let mut walk: Vec<u32> = Vec::with_capacity(count);
         let zoned = self.nodes.iter().any(|node| !node.zone.is_empty());
-        let wanted = if zoned { self.nodes.len() } else { count };
+        let wanted = if zoned { self.holders } else { count };
         // By slot, so that a slot has one list.
         let from = token.slot().first_token().0;
         let start = self.points.partition_point(|(point, _)| *point < from);
@@ -82,7 +82,7 @@ impl Ring {
     }
 
     fn walked(&self, n: usize) -> &Territories {
-        self.by_copies[n.min(self.nodes.len())].get_or_init(|| self.walk_all(n))
+        self.by_copies[self.copies(n)].get_or_init(|| self.walk_all(n))
     }
 
     fn walk_all(&self, n: usize) -> Territories {

@@ -4,7 +4,7 @@ use super::*;
 use std::collections::BTreeMap;
 
 fn node(name: &str, zone: &str, weight: f64) -> RingNode {
-    RingNode { id: NodeId::from_name(name), zone: zone.into(), weight, vnodes: VNODES_DEFAULT }
+    RingNode::new(NodeId::from_name(name), zone, weight, VNODES_DEFAULT)
 }
 
 fn plain(count: usize) -> Ring {

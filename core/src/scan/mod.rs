@@ -20,6 +20,7 @@ use crate::id::{Millis, NodeId, OpId, Ticket};
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::placement::Placement;
+use crate::quorum::Need;
 use crate::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
 use crate::ring::{Primaries, Ring};
 use crate::storage_key;
@@ -56,7 +57,7 @@ pub(crate) struct Wanted {
     /// What of them.
     pub(crate) show: Show,
     /// Replicas that must answer for each key.
-    pub(crate) needed: usize,
+    pub(crate) need: Need,
     /// By this time it is judged what has expired.
     pub(crate) wall: Millis,
     /// When whoever asks loses patience.
@@ -123,6 +124,8 @@ struct Leg<W> {
     counts: Counts,
     /// Records that each replica is asked for: as many as there is room for, and more where few of them were live.
     records_max: usize,
+    /// How many of these slots' replicas must answer.
+    needed: usize,
     answers: Vec<Answer>,
     unasked: Vec<NodeId>,
     /// Those that were asked and have not answered. Each answers once, however often a message arrives.
@@ -181,6 +184,7 @@ impl<W: Copy> Scans<W> {
             found: Vec::new(),
             found_bytes: 0,
             counts: Counts::default(),
+            needed: 0,
             answers: Vec::new(),
             unasked: Vec::new(),
             waiting: Vec::new(),
@@ -191,10 +195,19 @@ impl<W: Copy> Scans<W> {
         self.go_on(turn, place, round);
     }
 
+    /// The plan is another: each scan asks anew for the slots that it has come to.
+    pub(crate) fn replan(&mut self, turn: &mut Turn, place: &Placement) {
+        for (op, round) in std::mem::take(&mut self.rounds) {
+            turn.clear_timer(round.due, Timer::Scan(op));
+            self.go_on(turn, place, round);
+        }
+    }
+
     /// Asks the replicas of the next slots.
     fn go_on(&mut self, turn: &mut Turn, place: &Placement, mut round: Leg<W>) {
-        let (entry, needed) = (round.wanted.entry.clone(), round.wanted.needed);
-        let (end, primaries) = ahead(place.ring, &entry, &round.wanted.range.from);
+        let (end, primaries) = ahead(place.ring, &round.wanted.entry, &round.wanted.range.from);
+        let needed = round.wanted.need.among(&primaries) as usize;
+        round.needed = needed;
         let mut replicas: Vec<NodeId> =
             primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
         // Its own costs no message.
@@ -239,7 +252,10 @@ impl<W: Copy> Scans<W> {
             return self.tasks.page(turn, Task::Own(op), range, page);
         }
         let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
-        turn.send(replica, Message::Pages(Pages::Wanted { op, range, records_max, bytes_max, with_values }));
+        turn.send(
+            replica,
+            Message::Pages(turn.plan, Pages::Wanted { op, range, records_max, bytes_max, with_values }),
+        );
     }
 
     /// Replicas are late, or somebody's patience is over.
@@ -267,7 +283,7 @@ impl<W: Copy> Scans<W> {
                 let (begin, end) = storage_key::objects(keyspace);
                 let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
                 if is_outside || range.is_empty() || self.serving >= UNDER_WAY_MAX {
-                    return turn.send(from, Message::Pages(Pages::Unable { op }));
+                    return turn.send(from, Message::Pages(turn.plan, Pages::Unable { op }));
                 }
                 self.serving += 1;
                 let task = Task::Peer { to: from, op, end: range.end().clone() };
@@ -307,7 +323,7 @@ impl<W: Copy> Scans<W> {
                     }
                     None => Pages::Unable { op },
                 };
-                turn.send(to, Message::Pages(reply));
+                turn.send(to, Message::Pages(turn.plan, reply));
             }
             None => {}
         }
@@ -333,7 +349,7 @@ impl<W: Copy> Scans<W> {
             Some(answer) => round.answers.push(answer),
             None => match round.unasked.pop() {
                 Some(replica) => self.ask(turn, place, (op, replica), &mut round, true),
-                None if round.answers.len() + round.waiting.len() < round.wanted.needed => {
+                None if round.answers.len() + round.waiting.len() < round.needed => {
                     turn.clear_timer(round.due, Timer::Scan(op));
                     let answered = round.answers.len() as u32;
                     return self.give_up(round, answered);
@@ -341,7 +357,7 @@ impl<W: Copy> Scans<W> {
                 None => {}
             },
         }
-        if round.answers.len() < round.wanted.needed {
+        if round.answers.len() < round.needed {
             self.rounds.insert(op, round);
             return;
         }
@@ -359,7 +375,7 @@ impl<W: Copy> Scans<W> {
         let ended = match round.found.is_empty() && round.counts.keys == 0 {
             false => Ended::Page { found: round.found, counts: round.counts, rest: Some(round.wanted.range) },
             true => Ended::Failed(Problem::NotEnoughReplicas {
-                needed: round.wanted.needed as u32,
+                needed: round.needed as u32,
                 reachable,
                 refilling: round.refilling,
             }),

@@ -103,7 +103,7 @@ impl Scrub {
         for (asked, mine) in &keys {
             self.diverged(turn, place, peer, keyspace, asked, *mine, asked.content);
         }
-        let message = Message::Scrub(Check::Differs { keyspace, keys });
+        let message = Message::Scrub(turn.plan, Check::Differs { keyspace, keys });
         turn.send(peer, message);
     }
 

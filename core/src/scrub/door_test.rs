@@ -24,7 +24,7 @@ fn scan(effects: &Effects) -> Ticket {
 /// The only fetch that is sent.
 fn fetch(effects: &Effects) -> OpId {
     let fetch = |effect: &Effect| match effect {
-        Effect::Send { to: PEER, message: Message::Scrub(Check::Fetch { op, .. }) } => Some(*op),
+        Effect::Send { to: PEER, message: Message::Scrub(_, Check::Fetch { op, .. }) } => Some(*op),
         _ => None,
     };
     effects.iter().find_map(fetch).expect("a fetch")

@@ -97,7 +97,7 @@ impl Scrub {
             }
             for (to, keys) in compare {
                 let check = Check::Compare { keyspace: read.keyspace, keys };
-                turn.send(to, Message::Scrub(check));
+                turn.send(to, Message::Scrub(turn.plan, check));
             }
         }
         self.advance_pass(page.next);

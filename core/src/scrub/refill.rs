@@ -207,7 +207,7 @@ impl Scrub {
             let inside = range.0 <= storage_key && storage_key < range.1;
             let Some((_, key)) = storage_key::parse_object(&storage_key).filter(|_| inside) else { continue };
             let target = Target::new(entry.clone(), &key);
-            let is_ours = place.ring.primaries(target.token, target.n()).contains(&place.own);
+            let is_ours = place.ring.holds(place.own, target.token, target.n());
             let kind = codec::kind(&record.head);
             if target.storage_key != storage_key || !is_ours || kind != Ok(entry.settings.policy.kind()) {
                 continue;
@@ -306,6 +306,15 @@ impl Scrub {
         turn.effects.push(Effect::Notice(Notice::RangeLost { keyspace, from, to, peers }));
     }
 
+    /// The plan is another: a repair under way may have other primaries to ask.
+    pub(crate) fn replan(&mut self, turn: &mut Turn) {
+        if let Some(refill) = &mut self.refill {
+            // Writes that are under way are waited for first.
+            refill.failed = true;
+            self.await_refill(turn);
+        }
+    }
+
     /// It is tried again later: somebody who is needed cannot help now.
     fn give_up_refill(&mut self, turn: &mut Turn) {
         if let Some(refill) = self.refill.take() {
@@ -339,7 +348,7 @@ fn sections(place: &Placement, keyspace: KeyspaceId, range: &(Bytes, Bytes)) -> 
     let Some(entry) = place.keyspaces.by_id(keyspace) else { return Vec::new() };
     let own = place.own;
     let mut sections: Vec<Section> = Vec::new();
-    for territory in place.ring.territories(entry.settings.n as usize) {
+    for territory in place.ring.replicas(entry.settings.n as usize) {
         let from = range.0.clone().max(storage_key::object_range(keyspace, territory.first).0);
         let to = range.1.clone().min(storage_key::object_range(keyspace, territory.last).1);
         if from >= to || !territory.primaries.contains(&own) {

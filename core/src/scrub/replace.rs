@@ -115,7 +115,7 @@ impl Scrub {
         if !is_known || from >= to || self.serving >= SERVED_MAX {
             let nothing =
                 Check::Fetched { op: serving.op, records: Vec::new(), next: None, found: Found::Unable };
-            turn.send(serving.peer, Message::Scrub(nothing));
+            turn.send(serving.peer, Message::Scrub(turn.plan, nothing));
             return;
         }
         self.serving += 1;
@@ -156,7 +156,7 @@ impl Scrub {
         let (keys, bytes) = (records.len() as u64, bytes.sum::<usize>() as u64);
         self.asks.push(Ask::Sent { peer: serving.peer, keyspace: serving.keyspace, keys, bytes });
         let check = Check::Fetched { op: serving.op, records, next: page.next, found };
-        turn.send(serving.peer, Message::Scrub(check));
+        turn.send(serving.peer, Message::Scrub(turn.plan, check));
     }
 
     /// A peer's record of a key that was asked for.
@@ -230,6 +230,6 @@ pub(super) fn fetch_range(
     (from, to): (Bytes, Bytes),
     known: Vec<(Bytes, Digest)>,
 ) {
-    let message = Message::Scrub(Check::Fetch { op, keyspace, from, to, known });
+    let message = Message::Scrub(turn.plan, Check::Fetch { op, keyspace, from, to, known });
     turn.send(peer, message);
 }

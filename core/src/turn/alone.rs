@@ -42,7 +42,7 @@ impl Copies for BTreeMap<Bytes, KeyState> {
 impl Alone {
     /// One of the members 1 to `count`, who can reach all others. There is one keyspace, that of [`Alone::target`].
     pub(crate) fn new(own: u64, count: u64) -> Alone {
-        let ring = |id| RingNode { id: NodeId(id), zone: String::new(), weight: 1.0, vnodes: 16 };
+        let ring = |id| RingNode::new(NodeId(id), "", 1.0, 16);
         let member = |id| Member { name: format!("n{id}"), ring: ring(id) };
         let config = Config::new(NodeId(own), (1..=count).map(member).collect(), Vec::new());
         let mut catalog = Catalog::default();

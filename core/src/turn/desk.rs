@@ -6,6 +6,7 @@
 
 use super::Turn;
 use super::load::Load;
+use super::mail::Mail;
 use super::reports::Reports;
 use super::timer::Timers;
 use crate::budget::ClientWork;
@@ -13,6 +14,7 @@ use crate::config::Config;
 use crate::counters::Counters;
 use crate::event::Effects;
 use crate::id::{Millis, OpId, Ticket};
+use crate::ring::PlanVersion;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::collections::BTreeMap;
 
@@ -30,6 +32,7 @@ pub(crate) enum Owner {
     Reads,
     Writes,
     Replica,
+    Transfers,
 }
 
 /// See the head of this file.
@@ -40,19 +43,34 @@ pub(crate) struct Desk {
     pub(crate) timers: Timers,
     pub(crate) client_work: ClientWork,
     pub(crate) load: Load,
+    pub(crate) plan: PlanVersion,
+    pub(crate) mail: Mail,
     reports: Reports,
 }
 
 impl Desk {
     pub(crate) fn new(config: Config, seed: u64) -> Desk {
-        let (counters, timers, client_work, load, reports) = Default::default();
-        Desk { config, counters, numbers: Numbers::new(seed), timers, client_work, load, reports }
+        let (counters, timers, client_work, load, reports, mail) = Default::default();
+        let (numbers, plan) = (Numbers::new(seed), PlanVersion::FIRST);
+        Desk { config, counters, numbers, timers, client_work, load, plan, mail, reports }
     }
 
     /// What a room is handed for this turn.
     pub(crate) fn turn<'a>(&'a mut self, now: Millis, effects: &'a mut Effects) -> Turn<'a> {
-        let Desk { config, counters, numbers, timers, client_work, load, reports } = self;
-        Turn { now, config, counters, effects, numbers, timers, client_work, load, reports }
+        let Desk { config, counters, numbers, timers, client_work, load, plan, mail, reports } = self;
+        Turn {
+            now,
+            config,
+            plan: *plan,
+            counters,
+            effects,
+            numbers,
+            timers,
+            client_work,
+            load,
+            reports,
+            mail,
+        }
     }
 }
 

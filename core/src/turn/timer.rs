@@ -50,6 +50,8 @@ pub(crate) enum Timer {
     Purge,
     /// The rate allows another page of what they leave.
     PurgePage,
+    /// The rate allows more states for members that gain their keys.
+    Transfer,
 }
 
 /// Wake-ups that are to come.

@@ -14,7 +14,7 @@ use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::plugin::{PluginAnswer, PluginCall};
 use crate::plugin_calls::{key_info, plugin_failed, reason};
-use crate::quorum;
+use crate::quorum::Need;
 use crate::recent::RecentWrite;
 use crate::request::{Basis, Operation, Problem};
 use crate::sight::Sight;
@@ -33,7 +33,7 @@ impl Write {
         context: Option<Context>,
         change: Change,
     ) -> Write {
-        let Admitted { origin, target, needed, sloppy, deadline, primaries } = admitted;
+        let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
         debug_assert!(!matches!(origin, Origin::Scan { .. }), "a scan writes nothing");
         debug_assert!(
             sloppy || primaries.contains(&turn.config.node),
@@ -43,7 +43,7 @@ impl Write {
             origins: vec![origin],
             target,
             primaries,
-            needed,
+            need,
             sloppy,
             request_id: None,
             fingerprint: change.fingerprint(),
@@ -61,9 +61,9 @@ impl Write {
 
 /// This node's own request for a key, at a majority of the primaries.
 pub(super) fn at_majority(turn: &Turn, sight: &Sight, origin: Origin, target: Target) -> Admitted {
-    let (needed, primaries) = (quorum::majority(&target.entry.settings), sight.primaries(&target).clone());
+    let primaries = sight.primaries(&target).clone();
     let deadline = turn.now.after(turn.config.timeout_ms);
-    Admitted { origin, target, needed, sloppy: false, deadline, primaries }
+    Admitted { origin, target, need: Need::Majority, sloppy: false, deadline, primaries }
 }
 
 impl Writes {
@@ -176,6 +176,10 @@ impl Writes {
         context: Context,
         change: Change,
     ) {
+        if !sight.primaries(&target).contains(&turn.config.node) {
+            // The members have changed while the plugin was asked.
+            return;
+        }
         let write = Write::new(turn, sight, at_majority(turn, sight, origin, target), Some(context), change);
         self.enter(turn, sight, write);
     }

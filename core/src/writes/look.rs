@@ -16,7 +16,7 @@ use crate::draft::{Home, Issued};
 use crate::id::{Millis, OpId};
 use crate::mutant::Mutant;
 use crate::origin::Origin;
-use crate::quorum;
+use crate::quorum::{self, Need};
 use crate::request::Problem;
 use crate::sight::Sight;
 use crate::turn::Turn;
@@ -56,9 +56,9 @@ impl Writes {
 impl Write {
     fn next_ask(&self, turn: &Turn, sight: &Sight, op: OpId) -> Result<Ask, Problem> {
         let settings = &self.target.entry.settings;
-        let look = |needed, sloppy, deadline, seen| {
+        let look = |need, sloppy, deadline, seen| {
             let (target, primaries) = (self.target.clone(), self.primaries.clone());
-            let admitted = Admitted { origin: Origin::Owner, target, needed, sloppy, deadline, primaries };
+            let admitted = Admitted { origin: Origin::Owner, target, need, sloppy, deadline, primaries };
             Ok(Ask::Look { write: op, admitted, at_least: Context { seen, stamp: None } })
         };
         // A look ends just before its write would, so that the client is told why.
@@ -66,16 +66,18 @@ impl Write {
         match (&self.change, &self.context) {
             (Change::Again(_), _) => Ok(self.store(turn, op)),
             (Change::Op(_), Some(context)) if !context.seen.is_empty() => {
-                look(1, self.sloppy, just_in_time, context.seen.clone())
+                look(Need::Exactly(1), self.sloppy, just_in_time, context.seen.clone())
             }
             _ if self.condition.is_some() => {
-                let needed = if turn.mutant(Mutant::ConditionOfOwnCopy) { 1 } else { settings.r };
-                let reachable = sight.count_reachable(&self.primaries);
+                let count = if turn.mutant(Mutant::ConditionOfOwnCopy) { 1 } else { settings.r };
+                let need = Need::Share { count, n: settings.n };
+                let (needed, reachable) =
+                    (need.among(&self.primaries), sight.count_reachable(&self.primaries));
                 // A stand-in does not know what the primaries hold.
                 if !self.primaries.contains(&turn.config.node) || reachable < needed {
                     return Err(Problem::NotEnoughReplicas { needed, reachable, refilling: 0 });
                 }
-                look(needed, false, just_in_time, DotSet::new())
+                look(need, false, just_in_time, DotSet::new())
             }
             _ if settings.policy == Policy::Lww
                 && !turn.mutant(Mutant::BlindBelow)
@@ -84,7 +86,12 @@ impl Write {
                 let reachable = sight.count_reachable(&self.primaries);
                 let needed = quorum::overlapping_writes(settings).min(reachable).max(1);
                 // A replica that does not answer in time keeps nobody from writing.
-                look(needed, self.sloppy, turn.now.after(self.deadline.since(turn.now) / 3), DotSet::new())
+                look(
+                    Need::Exactly(needed),
+                    self.sloppy,
+                    turn.now.after(self.deadline.since(turn.now) / 3),
+                    DotSet::new(),
+                )
             }
             _ => Ok(self.store(turn, op)),
         }

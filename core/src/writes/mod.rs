@@ -31,6 +31,7 @@ use crate::admitted::Admitted;
 use crate::draft::{Home, Issued};
 use crate::id::{Millis, NodeId, OpId, RequestId};
 use crate::origin::Origin;
+use crate::quorum::Need;
 use crate::recent::Recent;
 use crate::ring::Primaries;
 use crate::target::Target;
@@ -85,7 +86,7 @@ struct Write {
     origins: Vec<Origin>,
     target: Target,
     primaries: Primaries,
-    needed: u32,
+    need: Need,
     /// Whether stand-ins count.
     sloppy: bool,
     request_id: Option<RequestId>,

@@ -96,7 +96,7 @@ impl Write {
     }
 
     fn no_acks(&self) -> Acks {
-        Acks { needed: self.needed, ..Acks::default() }
+        Acks { needed: self.need.among(&self.primaries), ..Acks::default() }
     }
 
     /// From now on a retry finds the write by its dot, and is not another write.

@@ -10,16 +10,20 @@
 //! (`quorum`); how a hint is kept (`handoff`).
 
 use super::{Ask, Awaits, Writes};
+use crate::draft::{Draft, Home};
 use crate::event::Record;
 use crate::id::{Millis, NodeId, OpId};
 use crate::message::Message;
 use crate::mutant::Mutant;
+use crate::origin::Origin;
 use crate::quorum::write::{Answer, WriteQuorum};
 use crate::quorum::{Tally, Verdict};
-use crate::request::Acks;
+use crate::request::{Acks, Problem};
+use crate::ring::Duty;
 use crate::sight::Sight;
 use crate::target::Target;
 use crate::turn::{Timer, Turn};
+use std::borrow::Cow;
 use std::cell::LazyCell;
 
 /// A state on its way.
@@ -32,55 +36,110 @@ pub(super) struct Replication {
 }
 
 impl Writes {
-    /// Sends a state with these writes in it to the key's other primaries or their stand-ins. Answers the number under which they
-    /// acknowledge the state, and the primaries that need a marker here.
+    /// Sends a draft's state, with its unsent writes, to the key's other primaries or their stand-ins. Answers the number under which
+    /// the own copy is acknowledged, and the primaries that need a marker here.
     pub(crate) fn replicate(
         &mut self,
         turn: &mut Turn,
         sight: &Sight,
-        target: &Target,
+        draft: &Draft,
         record: &Record,
-        writes: &[OpId],
     ) -> (OpId, Vec<NodeId>) {
-        let (op, own) = (turn.op(), turn.config.node);
-        let mut patience_ms = turn.config.stand_in_after_ms;
-        let (mut primaries, mut tallies) = (None, Vec::with_capacity(writes.len()));
+        // The plan may have made a stand-in a holder since its write was given a dot: its hints are no copy of a primary.
+        let lacks_copy = draft.home != Home::Object && sight.holds(turn.config.node, &draft.target);
+        let (op, markers) = self.send(turn, sight, (&draft.target, record), &draft.unsent, lacks_copy);
+        if draft.home == Home::Object {
+            return (op, markers);
+        }
+        (if lacks_copy { turn.op() } else { op }, Vec::new())
+    }
+
+    /// Sends a state by the present plan. `to_self`: this node takes the state in as any other primary does.
+    fn send(
+        &mut self,
+        turn: &mut Turn,
+        sight: &Sight,
+        (target, record): (&Target, &Record),
+        writes: &[OpId],
+        to_self: bool,
+    ) -> (OpId, Vec<NodeId>) {
+        let (op, own, first) = (turn.op(), turn.config.node, sight.primaries(target));
+        let other = sight.ring.other_primaries(target.token, target.n());
+        let is_counted = |duty| duty == Duty::Quorum && !turn.mutant(Mutant::JoinWritesOldSetOnly);
+        let second = other.filter(|(_, duty)| is_counted(*duty)).map(|(second, _)| second);
+        let (mut patience_ms, mut tallies) =
+            (turn.config.stand_in_after_ms, Vec::with_capacity(writes.len()));
         for id in writes {
             let Some(write) = self.writes.get_mut(id) else { continue };
-            let Awaits::Replicas { replication: replication @ None, .. } = &mut write.awaits else {
-                unreachable!("a write is sent with its dot, and once");
+            let Awaits::Replicas { replication, .. } = &mut write.awaits else {
+                unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let mut tally = Tally::new(write.needed, write.sloppy);
+            let mut tally = Tally::new(write.need.among(first), write.sloppy);
+            if let Some(second) = second {
+                tally = tally.and(first.clone(), second.clone(), write.need.among_second(second));
+            }
             tally.counts_messages = turn.mutant(Mutant::DuplicateAcksCounted);
             tallies.push((*id, tally));
             patience_ms = patience_ms.min(write.deadline.since(turn.now) / 3);
-            primaries.get_or_insert_with(|| write.primaries.clone());
         }
-        let primaries = primaries.as_deref().unwrap_or_default();
-        let others = || primaries.iter().copied().filter(|node| *node != own);
-        for to in others().filter(|node| sight.is_reachable(*node)) {
-            let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
-            turn.send(
-                to,
-                Message::Replicate { plan: sight.ring.version(), op: Some(op), keyspace, key, record },
-            );
+        let mut places = Cow::Borrowed(&first[..]);
+        let further =
+            other.iter().flat_map(|(nodes, _)| nodes.iter().copied()).filter(|node| !first.contains(node));
+        if second.is_some() {
+            places.to_mut().extend(further.clone());
+        }
+        let uncounted = further.filter(|_| second.is_none()).map(|node| (node, None));
+        for (to, op) in places.iter().map(|node| (*node, Some(op))).chain(uncounted) {
+            if (to != own || to_self) && sight.is_reachable(to) {
+                let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
+                turn.send(to, Message::Replicate { plan: turn.plan, op, keyspace, key, record });
+            }
         }
         let silent_at = turn.now.after(patience_ms.max(1));
-        let quorum = WriteQuorum::new(own, primaries, tallies);
+        let quorum = WriteQuorum::new(own, &places, tallies);
         let mut replication = Replication {
             target: target.clone(),
             record: record.clone(),
             quorum,
             silent_at: Some(silent_at),
         };
-        let markers = replication.cover(turn, sight, op, others().filter(|node| !sight.is_reachable(*node)));
+        let markers = replication.cover(
+            turn,
+            sight,
+            op,
+            places.iter().copied().filter(|node| !sight.is_reachable(*node)),
+        );
         turn.set_timer(silent_at, Timer::StandIn(op));
         self.replications.insert(op, Box::new(replication));
         if turn.mutant(Mutant::AckWithoutOwnWrite) {
             self.acknowledged(turn, sight, op, own);
         }
         (op, markers)
+    }
+
+    /// The plan is another, and no answer so far counts. A write without a dot goes on if this node keeps its key as before, and is refused
+    /// otherwise. Each state on its way is sent again, with the dots that it has: no client sees that (E17).
+    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
+        let (own, mut displaced) = (turn.config.node, Vec::new());
+        for (op, write) in &mut self.writes {
+            let former = std::mem::replace(&mut write.primaries, sight.primaries(&write.target).clone());
+            let stays_primary = former.contains(&own) && write.primaries.contains(&own);
+            let stays_stand_in = former == write.primaries && !sight.holds(own, &write.target);
+            let is_own = matches!(write.origins.first(), Some(Origin::Owner | Origin::Collection));
+            displaced
+                .extend((!write.has_dot() && (is_own || !(stays_primary || stays_stand_in))).then_some(*op));
+        }
+        displaced
+            .into_iter()
+            .for_each(|op| self.refuse(turn, sight, op, Problem::Overloaded { retry_after_ms: 1 }));
+        for (former, replication) in std::mem::take(&mut self.replications) {
+            let Replication { target, record, quorum, silent_at } = *replication;
+            silent_at.into_iter().for_each(|at| turn.clear_timer(at, Timer::StandIn(former)));
+            let writes: Vec<OpId> = quorum.awaited().collect();
+            let (_, markers) = self.send(turn, sight, (&target, &record), &writes, true);
+            self.asks.push(Ask::Mark(target, markers));
+        }
     }
 
     /// What `node` holds durably covers the writes of a replication.
@@ -107,8 +166,7 @@ impl Writes {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         debug_assert!(replication.silent_at.is_some(), "a replication knows of its timer");
         let before = replication.quorum.stand_ins_asked();
-        let markers =
-            replication.cover(turn, sight, op, sight.primaries(&replication.target).iter().copied());
+        let markers = replication.cover(turn, sight, op, replication.quorum.primaries().into_iter());
         // The stand-ins that are asked now may be silent, too.
         let again = replication.quorum.stand_ins_asked() > before && replication.quorum.is_awaited();
         replication.silent_at = again.then(|| turn.now.after(turn.config.stand_in_after_ms));
@@ -165,14 +223,7 @@ impl Replication {
                         (self.target.entry.id, self.target.key.clone(), self.record.clone());
                     turn.send(
                         to,
-                        Message::Hint {
-                            plan: sight.ring.version(),
-                            op,
-                            target: primary,
-                            keyspace,
-                            key,
-                            record,
-                        },
+                        Message::Hint { plan: turn.plan, op, target: primary, keyspace, key, record },
                     );
                 }
                 // A stand-in coordinator needs no marker: its own copy is a hint for every primary.

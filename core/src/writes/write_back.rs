@@ -67,11 +67,13 @@ fn may_own(sight: &Sight, primaries: &[NodeId]) -> bool {
     primaries.iter().find(|node| sight.is_reachable(**node)) == Some(&sight.config.node)
 }
 
-/// Whether this node is the first live primary.
+/// Whether this node is the first live primary. Nobody is while members may read two sets of primaries (E24).
 pub(super) fn owns(sight: &Sight, primaries: &[NodeId]) -> bool {
     let mut earlier = primaries.iter().take_while(|node| **node != sight.config.node);
     let is_first_live = earlier.all(|node| sight.membership.state_of(*node) == MemberState::Down);
-    may_own(sight, primaries) && (is_first_live || sight.config.has(Mutant::TwoOwners))
+    may_own(sight, primaries)
+        && !sight.ring.is_joint()
+        && (is_first_live || sight.config.has(Mutant::TwoOwners))
 }
 
 impl WriteBacks {

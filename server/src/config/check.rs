@@ -7,16 +7,15 @@ use super::{Config, ConfigError, Member, Secret};
 use merganser_core::catalog::Protocol;
 use merganser_core::config::Member as CoreMember;
 use merganser_core::id::NodeId;
-use merganser_core::ring::RingNode;
+use merganser_core::layout::MEMBERS_MAX;
+use merganser_core::ring::{RingNode, WEIGHT_MAX};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tracing_subscriber::EnvFilter;
 
 const SECRET_BYTES_MIN: usize = 16;
 const NAME_BYTES_MAX: usize = 64;
-const WEIGHT_MAX: f64 = 1024.0;
 const VNODES_MAX: u32 = 4096;
-const MEMBERS_MAX: usize = 1024;
 
 impl Config {
     /// Whether everything holds together. [`Config::load`] has asked already.
@@ -145,6 +144,7 @@ impl Config {
             ("limits.view_cache_mb", limits.view_cache_mb, 0, 65_536),
             ("repair.period_ms", self.repair.period_ms, 100, 3_600_000),
             ("repair.mb_per_s", self.repair.mb_per_s, 1, 65_536),
+            ("repair.transfer_mb_per_s", self.repair.transfer_mb_per_s, 1, 65_536),
             ("repair.hint_mb", self.repair.hint_mb, 0, 1 << 20),
             ("repair.hint_h", self.repair.hint_h, 1, 8_760),
             ("repair.scrub_period_h", self.repair.scrub_period_h, 1, 87_600),
@@ -209,12 +209,12 @@ impl Config {
     pub(crate) fn core_members(&self) -> Vec<CoreMember> {
         let member = |member: &Member| CoreMember {
             name: member.name.clone(),
-            ring: RingNode {
-                id: NodeId::from_name(&member.name),
-                zone: member.zone.clone(),
-                weight: member.weight,
-                vnodes: self.cluster.vnodes,
-            },
+            ring: RingNode::new(
+                NodeId::from_name(&member.name),
+                &member.zone,
+                member.weight,
+                self.cluster.vnodes,
+            ),
         };
         self.cluster.members.iter().map(member).collect()
     }
@@ -253,13 +253,18 @@ fn check_member(member: &Member) -> Result<(), ConfigError> {
     }
     for (key, address) in [("client_address", &member.client_address), ("peer_address", &member.peer_address)]
     {
-        let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-        if !port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port != 0)) {
+        if !is_address(address) {
             let problem = format!("of {name:?} is {address:?}");
             return invalid(&format!("cluster.members.{key}"), problem, "write HOST:PORT");
         }
     }
     Ok(())
+}
+
+/// Whether it is HOST:PORT.
+pub(crate) fn is_address(address: &str) -> bool {
+    let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port != 0))
 }
 
 fn given(key: &str, value: &str, fix: &str) -> Result<(), ConfigError> {

@@ -28,6 +28,11 @@ pub const KEYS: &[Key] = &[
     key("node.zone", "the member's", "Must say the same as this node's entry in `cluster.members`."),
     key("node.weight", "the member's", "Must say the same as this node's entry in `cluster.members`."),
     key(
+        "node.invited_at",
+        "none",
+        "The version that has invited this node; `serve --join` writes it. None of a founder.",
+    ),
+    key(
         "node.clock_offset_ms",
         "0",
         "Added to the machine's clock, to see what a node does whose clock is wrong.",
@@ -49,7 +54,11 @@ pub const KEYS: &[Key] = &[
         "A file that holds the secret, and in a second line the former one, while it is replaced; relative to the configuration file. Read again when it changes.",
     ),
     key("cluster.vnodes", "256", "Virtual nodes for each unit of weight; the same on all nodes."),
-    key("cluster.members", "—", "All nodes, this one included; the same list on all nodes. See below."),
+    key(
+        "cluster.members",
+        "—",
+        "The founders, the same list on each; of an invited node, itself and the members before it. See below.",
+    ),
     key(
         "listen.client",
         "the member's `client_address`",
@@ -147,6 +156,11 @@ pub const KEYS: &[Key] = &[
         "repair.mb_per_s",
         "32",
         "What repair may send each second, and as much again what hints may; an eighth while clients are at work.",
+    ),
+    key(
+        "repair.transfer_mb_per_s",
+        "256",
+        "What a node may send each second while members change; an eighth while clients are at work.",
     ),
     key(
         "repair.hint_mb",

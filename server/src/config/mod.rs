@@ -10,6 +10,7 @@ mod keys;
 mod load;
 mod settings;
 
+pub(crate) use check::is_address;
 pub use keys::{KEYS, Key};
 pub(crate) use load::read_secret;
 pub use settings::{LIVE, Origin, Origins, Setting};
@@ -83,6 +84,8 @@ pub struct Node {
     pub zone: Option<String>,
     /// If given, as in the members' list.
     pub weight: Option<f64>,
+    /// The version that has invited it; None of a founder.
+    pub invited_at: Option<u64>,
     /// Added to the machine's clock.
     pub clock_offset_ms: i64,
     /// Speaks no later protocol than this.
@@ -101,7 +104,7 @@ pub struct Cluster {
     pub secret_file: Option<PathBuf>,
     /// Virtual nodes for each unit of weight.
     pub vnodes: u32,
-    /// All nodes.
+    /// The founders; of an invited node, the members at that time.
     pub members: Vec<Member>,
 }
 
@@ -303,6 +306,8 @@ pub struct Repair {
     pub period_ms: u64,
     /// What repair, and as much again what hints, may send.
     pub mb_per_s: u64,
+    /// What a change of members may send.
+    pub transfer_mb_per_s: u64,
     /// Kept for one node that is away.
     pub hint_mb: u64,
     /// For so long.
@@ -324,6 +329,7 @@ impl Default for Repair {
         Repair {
             period_ms: 10_000,
             mb_per_s: 32,
+            transfer_mb_per_s: 256,
             hint_mb: 256,
             hint_h: 3,
             scrub_period_h: 168,

@@ -70,7 +70,7 @@ pub struct Setting {
 }
 
 /// What an operator may change while a node runs.
-pub const LIVE: [&str; 2] = ["repair.mb_per_s", "repair.scrub_mb_per_s"];
+pub const LIVE: [&str; 3] = ["repair.mb_per_s", "repair.scrub_mb_per_s", "repair.transfer_mb_per_s"];
 
 impl Config {
     /// All keys, in the order of the file.
@@ -102,6 +102,7 @@ impl Config {
         match key {
             "repair.mb_per_s" => changed.repair.mb_per_s = number?,
             "repair.scrub_mb_per_s" => changed.repair.scrub_mb_per_s = number?,
+            "repair.transfer_mb_per_s" => changed.repair.transfer_mb_per_s = number?,
             _ => {
                 let fix = format!("change the file and start it again; while it runs: {}", LIVE.join(", "));
                 return Err(invalid("does not change while the node runs".into(), fix));

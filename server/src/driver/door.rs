@@ -15,6 +15,7 @@ use merganser_core::fence::CollectionView;
 use merganser_core::handoff::HintView;
 use merganser_core::hot_keys::HotKeyView;
 use merganser_core::id::{NodeId, PluginHash, Ticket};
+use merganser_core::layout::Layout;
 use merganser_core::maintenance::{DrainView, Order};
 use merganser_core::membership::MemberView;
 use merganser_core::message::Message;
@@ -22,6 +23,7 @@ use merganser_core::moment::Moment;
 use merganser_core::plugin::{PluginAnswer, PluginFacts};
 use merganser_core::request::{Outcome, Request};
 use merganser_core::scrub::ScrubView;
+use merganser_core::transfer::TransferView;
 use merganser_proto::v1::Metric;
 use merganser_storage::SyncTimes;
 use std::sync::Arc;
@@ -106,10 +108,18 @@ pub(crate) struct Snapshot {
     pub(crate) actor: u64,
     /// It takes no requests of clients, because an operator said so.
     pub(crate) drained: bool,
-    /// All members, as it takes them to be.
+    /// The members that have come, as it takes them to be.
     pub(crate) members: Vec<MemberView>,
     /// Its document, and who votes on the next one.
     pub(crate) chain: ChainView,
+    /// Who the members are, and how they change.
+    pub(crate) layout: Layout,
+    /// How far it is with its part of that change.
+    pub(crate) transfer: TransferView,
+    /// Of a voter: the members that have not said that they have done their part.
+    pub(crate) unreported: Vec<NodeId>,
+    /// What its tables and memtables take.
+    pub(crate) stored_bytes: u64,
     /// What it keeps for others.
     pub(crate) hints: Vec<HintView>,
     /// How equal its data is to that of others.

@@ -33,6 +33,7 @@ use merganser_core::admin::AdminReply;
 use merganser_core::catalog::Protocol;
 use merganser_core::event::{Effects, Event};
 use merganser_core::id::{ClientTicket, Millis, NodeId};
+use merganser_core::layout::Layout;
 use merganser_core::membership::{RejoinReason, StandDown};
 use merganser_proto::v1::TopologyReply;
 use merganser_storage::{Db, Write};
@@ -91,6 +92,9 @@ pub(crate) struct UnderWay {
     stopping: Option<Stopping>,
     rejoin_empty: Option<RejoinReason>,
     stand_down: Option<StandDown>,
+    has_left: bool,
+    /// The one that the directory follows.
+    layout: Option<Layout>,
 }
 
 /// A link that is up.
@@ -144,6 +148,9 @@ impl Driver {
             }
             if timer_due {
                 self.handle(now, Event::TimerFired);
+                if self.node.document().layout.is_leaving(self.directory.this) {
+                    self.tell_standing(now);
+                }
             }
             self.apply(now);
             if let Some(stopped) = self.stopped(now) {

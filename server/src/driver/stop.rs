@@ -32,6 +32,8 @@ pub(crate) enum Stopped {
     RejoinEmpty(RejoinReason),
     /// Another process of this name goes on.
     StandDown(StandDown),
+    /// The node is no member any more.
+    Left,
 }
 
 impl Driver {
@@ -59,6 +61,10 @@ impl Driver {
         if let Some(why) = self.under_way.stand_down.take() {
             self.close_links(now);
             return Some(Stopped::StandDown(why));
+        }
+        if self.under_way.has_left {
+            self.close_links(now);
+            return Some(Stopped::Left);
         }
         let waits = !self.under_way.clients.is_empty() || !self.under_way.operators.is_empty();
         let stopping = self.under_way.stopping.as_mut()?;

@@ -72,8 +72,7 @@ impl Driver {
                     verifier.set_pace(*scrub_bytes_per_s);
                 }
                 self.handle(now, Event::Order(order));
-                self.drained.send_replace(self.node.drain(now).is_some());
-                self.serving.send_replace(self.node.takes_requests());
+                self.tell_standing(now);
             }
             Input::Drain(reply) => {
                 let requests = self.under_way.clients.len() as u64;
@@ -118,6 +117,15 @@ impl Driver {
             Input::PluginLoaded { hash, result } => self.handle(now, Event::PluginLoaded { hash, result }),
             Input::StorageStopped(error) => self.storage_stopped(error),
             Input::Stop { drain_ms } => self.begin_stop(now, drain_ms),
+        }
+    }
+
+    /// Health follows the node: an operator may drain it, and a node that leaves drains itself.
+    pub(super) fn tell_standing(&self, now: Millis) {
+        for (told, is_so) in
+            [(&self.drained, self.node.drain(now).is_some()), (&self.serving, self.node.takes_requests())]
+        {
+            told.send_if_modified(|was| std::mem::replace(was, is_so) != is_so);
         }
     }
 
@@ -192,6 +200,7 @@ impl Driver {
                         self.under_way.rejoin_empty = Some(reason);
                     }
                     Effect::StandDown(why) => self.under_way.stand_down = Some(why),
+                    Effect::Left => self.under_way.has_left = true,
                     Effect::Notice(notice) => self.notice(notice),
                 }
             }
@@ -225,9 +234,7 @@ impl Driver {
             let keyspaces = &self.node.catalog().keyspaces;
             let all = &self.metrics.requests_by_keyspace;
             self.under_way.requests.keep(all, |name| keyspaces.contains_key(name));
-            let topology = self
-                .directory
-                .topology(self.node.ring(), self.node.catalog(), |id| self.under_way.links.contains_key(&id));
+            let topology = self.directory.topology(&self.node, |id| self.under_way.links.contains_key(&id));
             self.topology.send_replace(Arc::new(topology));
         }
     }
@@ -301,6 +308,18 @@ impl Driver {
         }
     }
 
+    /// Links and views follow the members.
+    fn follow_layout(&mut self) {
+        let layout = &self.node.document().layout;
+        if self.under_way.layout.as_ref() != Some(layout) {
+            if let Some(moving) = &layout.moving {
+                tracing::info!(plan = %moving.record.digest, edits = moving.record.summary, phase = ?moving.phase, "members_change");
+            }
+            self.under_way.layout = Some(layout.clone());
+            self.directory.follow(&self.node);
+        }
+    }
+
     fn link_down(&mut self, now: Millis, peer: NodeId, number: u64) {
         // An older link of a peer that has a newer one says nothing.
         if self.under_way.links.get(&peer).is_some_and(|link| link.number == number) {
@@ -317,6 +336,7 @@ impl Driver {
                 self.under_way.topology_changed = true;
                 self.access.follow(self.node.catalog());
                 self.finalized();
+                self.follow_layout();
                 tracing::info!(version = self.node.document().head.version, "catalog_changed");
             }
             Notice::Forked { node, version } => tracing::error!(
@@ -448,10 +468,16 @@ impl Driver {
         let of_storage = self.db.metrics();
         metrics.extend(metrics::of_storage(&of_storage, self.db.pressure()));
         metrics.extend(status.metrics.iter().map(|(name, help, value)| metric(name, help, *value)));
+        let (layout, mut members) = (self.node.document().layout.clone(), self.node.members(now));
+        members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
         Snapshot {
+            layout,
+            transfer: self.node.transfer(now),
+            unreported: self.node.awaited().unwrap_or_default(),
+            stored_bytes: of_storage.table_bytes + of_storage.memtable_bytes,
             actor: status.incarnation.actor.0,
             drained: self.node.drain(now).is_some(),
-            members: self.node.members(now),
+            members,
             chain: self.node.chain(),
             hints: self.node.hints(now),
             repair: self.node.repair_views(now),

@@ -1,17 +1,20 @@
 //! The Cluster service: this node's state, the topology as it changes, and what holds for all nodes.
 
-use super::{Shared, gone, problem, views};
+use super::{Shared, gone, members, problem, views};
 use crate::access::Asker;
+use crate::config::{Member, is_address};
 use crate::driver::Snapshot;
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView};
+use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, Invitation, Steer};
 use merganser_core::catalog::Right;
-use merganser_core::layout::NoChangeId;
+use merganser_core::id::NodeId;
+use merganser_core::layout::{Edit, Layout, NoChangeId};
 use merganser_proto::v1::cluster_server::Cluster;
 use merganser_proto::v1::{
-    CollectionReply, CollectionRequest, FinalizeReply, FinalizeRequest, GetChangeReply, GetChangeRequest,
-    HintsReply, HintsRequest, HotKeysReply, HotKeysRequest, RecoverReply, RecoverRequest,
+    CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
+    GetChangeReply, GetChangeRequest, HintsReply, HintsRequest, HotKeysReply, HotKeysRequest, InviteReply,
+    InviteRequest, InvitedTo, PreviewReply, PreviewRequest, RecoverReply, RecoverRequest,
     RenewContextKeyReply, RenewContextKeyRequest, RepairReply, RepairRequest, StatusReply, StatusRequest,
-    TopologyReply, TopologyRequest,
+    SteerReply, SteerRequest, TopologyReply, TopologyRequest, steer_request,
 };
 use serde_json::{Value, json};
 use std::pin::Pin;
@@ -47,6 +50,17 @@ impl ClusterService {
         self.ask(asker, request, |reply| if let AdminReply::Basics(view) = reply { Some(view) } else { None })
             .await
     }
+
+    /// Changes the members; `what` is for the audit log.
+    async fn change_members(
+        &self,
+        asker: &Asker,
+        what: Value,
+        request: AdminRequest,
+    ) -> Result<Box<Layout>, Status> {
+        let pick = |reply| if let AdminReply::Layout(layout) = reply { Some(layout) } else { None };
+        asker.change(what, self.ask(asker, request, pick)).await
+    }
 }
 
 #[tonic::async_trait]
@@ -59,7 +73,10 @@ impl Cluster for ClusterService {
         // The first keyspace decides.
         let is_new = self.0.topology.borrow().keyspaces.is_empty();
         let protocol = if is_new { 0 } else { directory.finalized.get().0 };
+        let mb_per_s = self.0.config.lock().repair.transfer_mb_per_s;
         Ok(Response::new(StatusReply {
+            members: Some(members::members(&snapshot.layout)),
+            transfer: Some(members::transfer(&snapshot, directory, mb_per_s)),
             cluster: directory.cluster.clone(),
             node: directory.name(directory.this),
             version: env!("CARGO_PKG_VERSION").into(),
@@ -115,6 +132,64 @@ impl Cluster for ClusterService {
             .change(json!({ "lost": lost }), self.ask(&asker, AdminRequest::Recover { lost }, pick))
             .await?;
         Ok(Response::new(RecoverReply { chain: Some(views::chain(&view, &self.0.directory)) }))
+    }
+
+    async fn invite(&self, call: Request<InviteRequest>) -> Result<Response<InviteReply>, Status> {
+        let asker = Asker::of(&call)?;
+        let InviteRequest { name, zone, client_address, peer_address } = call.into_inner();
+        if !is_address(&client_address) || !is_address(&peer_address) {
+            return Err(problem::invalid(
+                "address",
+                "must be HOST:PORT, for clients and for peers".to_owned(),
+            ));
+        }
+        let (node, what) = (NodeId::from_name(&name), json!({ "name": name, "peer_address": peer_address }));
+        let invitation = Invitation { name, zone, client_address, peer_address };
+        let layout = self.change_members(&asker, what, AdminRequest::Invite(invitation)).await?;
+        let roster = self.0.directory.roster_of(&layout);
+        let (Some(newcomer), Some(invited)) = (layout.newcomers.get(&node), roster.entry(node)) else {
+            return Err(problem::admin_status(AdminProblem::Refused(
+                "the node has left again; invite it anew".into(),
+            )));
+        };
+        let others = roster.entries().filter(|(id, _)| *id != node).map(|(_, entry)| entry);
+        let members = others.chain([invited]).map(|entry| {
+            let Member { name, client_address, peer_address, zone, weight } = entry.member.clone();
+            InvitedTo { name, client_address, peer_address, zone, weight }
+        });
+        let secret = self.0.config.lock().cluster.secret.0.clone();
+        Ok(Response::new(InviteReply { invited_at: newcomer.since, secret, members: members.collect() }))
+    }
+
+    async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {
+        let asker = Asker::of(&call)?;
+        let request = AdminRequest::Preview(members::edits(call.into_inner().edits)?);
+        let pick = |reply| if let AdminReply::Preview(preview) = reply { Some(preview) } else { None };
+        Ok(Response::new(members::preview(*self.ask(&asker, request, pick).await?, &self.0.directory)))
+    }
+
+    async fn commit(&self, call: Request<CommitRequest>) -> Result<Response<CommitReply>, Status> {
+        let asker = Asker::of(&call)?;
+        let CommitRequest { edits, plan } = call.into_inner();
+        let digest = plan.parse().map_err(|why: &str| problem::invalid("plan", why.to_owned()))?;
+        let edits = members::edits(edits)?;
+        let what = json!({ "plan": plan, "edits": edits.iter().map(Edit::to_string).collect::<Vec<_>>() });
+        let layout = self.change_members(&asker, what, AdminRequest::Commit { edits, digest }).await?;
+        Ok(Response::new(CommitReply { members: Some(members::members(&layout)) }))
+    }
+
+    async fn steer(&self, call: Request<SteerRequest>) -> Result<Response<SteerReply>, Status> {
+        let steer = match call.get_ref().steer() {
+            steer_request::Steer::Pause => Steer::Pause,
+            steer_request::Steer::Resume => Steer::Resume,
+            steer_request::Steer::Abort => Steer::Abort,
+            steer_request::Steer::Unspecified => {
+                return Err(problem::invalid("steer", "must be given".to_owned()));
+            }
+        };
+        let what = json!({ "steer": call.get_ref().steer().as_str_name() });
+        let layout = self.change_members(&Asker::of(&call)?, what, AdminRequest::Steer(steer)).await?;
+        Ok(Response::new(SteerReply { members: Some(members::members(&layout)) }))
     }
 
     async fn hints(&self, _: Request<HintsRequest>) -> Result<Response<HintsReply>, Status> {

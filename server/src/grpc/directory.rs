@@ -1,18 +1,21 @@
 //! Who is who in the cluster: names, addresses, shares of the ring.
 //!
-//! In: the configured members. Out: names for ids, and the topology that ring-aware clients
+//! In: layouts, as the driver learns of them. Out: names for ids, and the topology that ring-aware clients
 //! follow. Absent: who is up, which the driver knows.
 
-use crate::config::{Config, Member};
+use crate::config::Config;
 use crate::peers::{Finalized, Refusals};
+use crate::roster::Roster;
 use crate::tls::Tls;
-use merganser_core::catalog::{Catalog, Protocol};
+use merganser_core::Node;
+use merganser_core::catalog::Protocol;
 use merganser_core::id::NodeId;
-use merganser_core::ring::{Ring, RingNode};
+use merganser_core::layout::{Admission, Layout};
+use merganser_core::ring::RingNode;
 use merganser_proto::v1::{TopologyKeyspace, TopologyNode, TopologyReply};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
+use tokio::sync::watch;
 
 pub(crate) struct Directory {
     pub(crate) cluster: String,
@@ -26,22 +29,13 @@ pub(crate) struct Directory {
     pub(crate) finalized: Arc<Finalized>,
     /// None: this node speaks plaintext.
     pub(crate) tls: Option<Arc<Tls>>,
-    entries: BTreeMap<NodeId, Entry>,
-}
-
-/// A member.
-pub(crate) struct Entry {
-    pub(crate) member: Member,
-    /// Of all keys, those of which it is the first primary.
-    pub(crate) share: f64,
+    /// As the node was started.
+    config: Config,
+    roster: watch::Sender<Arc<Roster>>,
 }
 
 impl Directory {
-    pub(crate) fn new(config: &Config, ring: &Ring, tls: Option<Arc<Tls>>) -> Directory {
-        let entry = |member: &Member| {
-            let id = NodeId::from_name(&member.name);
-            (id, Entry { member: member.clone(), share: ring.share(id) })
-        };
+    pub(crate) fn new(config: &Config, node: &Node, tls: Option<Arc<Tls>>) -> Directory {
         Directory {
             cluster: config.cluster.name.clone(),
             this: NodeId::from_name(&config.node.name),
@@ -50,17 +44,34 @@ impl Directory {
             refusals: Arc::default(),
             finalized: Arc::default(),
             tls,
-            entries: config.cluster.members.iter().map(entry).collect(),
+            config: config.clone(),
+            roster: watch::Sender::new(Arc::new(Roster::new(config, &node.document().layout, node.ring()))),
         }
     }
 
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (NodeId, &Entry)> {
-        self.entries.iter().map(|(id, entry)| (*id, entry))
+    /// The node has another layout.
+    pub(crate) fn follow(&self, node: &Node) {
+        self.roster.send_replace(Arc::new(Roster::new(&self.config, &node.document().layout, node.ring())));
     }
 
-    /// The name of a node; of one that is no member, its id.
+    /// The members as they are now.
+    pub(crate) fn roster(&self) -> Arc<Roster> {
+        Arc::clone(&self.roster.borrow())
+    }
+
+    /// The members as they change.
+    pub(crate) fn rosters(&self) -> watch::Receiver<Arc<Roster>> {
+        self.roster.subscribe()
+    }
+
+    /// The members of a layout that the driver may not have told of yet.
+    pub(crate) fn roster_of(&self, layout: &Layout) -> Roster {
+        Roster::new(&self.config, layout, &layout.ring())
+    }
+
+    /// The name of a node; of one that is not known, its id.
     pub(crate) fn name(&self, id: NodeId) -> String {
-        self.entries.get(&id).map_or_else(|| format!("{id:?}"), |entry| entry.member.name.clone())
+        self.roster.borrow().name(id).map_or_else(|| format!("{id:?}"), str::to_owned)
     }
 
     pub(crate) fn names(&self, ids: &[NodeId]) -> Vec<String> {
@@ -68,19 +79,20 @@ impl Directory {
     }
 
     /// As clients see it. `linked`: whether the link to a peer is up.
-    pub(crate) fn topology(
-        &self,
-        ring: &Ring,
-        catalog: &Catalog,
-        linked: impl Fn(NodeId) -> bool,
-    ) -> TopologyReply {
-        let node = |((id, Entry { member, .. }), placed): ((NodeId, &Entry), &RingNode)| TopologyNode {
-            name: member.name.clone(),
-            client_address: member.client_address.clone(),
-            zone: member.zone.clone(),
-            weight: placed.weight,
-            vnodes: placed.vnodes,
-            up: id == self.this || linked(id),
+    pub(crate) fn topology(&self, node: &Node, linked: impl Fn(NodeId) -> bool) -> TopologyReply {
+        let (ring, catalog, roster) = (node.ring(), node.catalog(), self.roster());
+        let node = |placed: &RingNode| {
+            let member =
+                &roster.entry(placed.id).filter(|entry| entry.admission != Admission::Invited)?.member;
+            Some(TopologyNode {
+                name: member.name.clone(),
+                client_address: member.client_address.clone(),
+                zone: placed.zone.clone(),
+                weight: placed.weight,
+                vnodes: placed.vnodes,
+                seed: (placed.seed != placed.id.0).then_some(placed.seed),
+                up: placed.id == self.this || linked(placed.id),
+            })
         };
         let keyspaces = catalog.keyspaces.values().map(|entry| TopologyKeyspace {
             name: entry.name.clone(),
@@ -89,8 +101,7 @@ impl Directory {
         });
         TopologyReply {
             layout_version: ring.version().0,
-            // Both are in the order of ids.
-            nodes: self.entries().zip(ring.nodes()).map(node).collect(),
+            nodes: ring.nodes().iter().filter_map(node).collect(),
             keyspaces: keyspaces.collect(),
         }
     }

@@ -128,7 +128,7 @@ impl KeyspacesService {
     /// Settings of a keyspace that is new.
     async fn first(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
         let change = self.change(given).await?;
-        let mut base = Settings::of_members(Policy::Siblings, self.members());
+        let mut base = Settings::new(Policy::Siblings);
         if let Some(n) = change.n {
             // R and W that were not given follow N.
             (base.r, base.w) = (n / 2 + 1, n / 2 + 1);
@@ -136,8 +136,9 @@ impl KeyspacesService {
         Ok(change.apply(base))
     }
 
+    /// Those that hold keys.
     fn members(&self) -> usize {
-        self.0.directory.entries().count()
+        self.0.directory.roster().entries().filter(|(_, entry)| entry.member.weight > 0.0).count()
     }
 
     fn say(&self, asker: &Asker, view: KeyspaceView) -> v1::Keyspace {
@@ -285,22 +286,16 @@ fn said(given: &KeyspaceSettings) -> Value {
 /// What an operator should know of settings in a cluster of so many members.
 fn warnings(settings: &Settings, members: usize) -> Vec<String> {
     let Settings { n, r, w, .. } = *settings;
-    let mut warnings = Vec::new();
     if n as usize > members {
-        warnings.push(format!(
-            "thin: n is {n}, and the cluster has {members} members: a key has {members} copies at most"
-        ));
+        return vec![format!(
+            "thin: a key has {members} of {n} copies, until more members hold keys; r and w shrink in proportion"
+        )];
     }
-    for (name, quorum) in [("r", r), ("w", w)] {
-        if quorum as usize > members {
-            warnings.push(format!(
-                "{name} is {quorum}, and the cluster has {members} members: this is never met"
-            ));
-        } else if quorum as usize == members && members > 1 {
-            warnings.push(format!("{name} is {quorum} of {members} members: no node may be away"));
-        }
-    }
-    warnings
+    let needs_all =
+        [("r", r), ("w", w)].into_iter().filter(|(_, quorum)| *quorum as usize == members && members > 1);
+    needs_all
+        .map(|(name, quorum)| format!("{name} is {quorum} of {members} members: no node may be away"))
+        .collect()
 }
 
 #[tonic::async_trait]

@@ -19,6 +19,7 @@ mod directory;
 mod give_way;
 mod keyspaces;
 mod kv;
+mod members;
 mod operations;
 mod pipeline;
 mod plugins;

@@ -14,7 +14,7 @@ use merganser_proto::v1::{
 };
 
 pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatus> {
-    let node = |(id, entry): (_, &super::directory::Entry)| {
+    let node = |(id, entry): (_, &crate::roster::Entry)| {
         let view = snapshot.members.iter().find(|view| view.node == id);
         let is_self = id == directory.this;
         let (link, health) = match view {
@@ -55,7 +55,7 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
             clock_error_ms: view.and_then(|view| view.clock).map_or(0, |clock| clock.error_ms),
         }
     };
-    directory.entries().map(node).collect()
+    directory.roster().entries().map(node).collect()
 }
 
 pub(super) fn chain(view: &ChainView, directory: &Directory) -> Chain {

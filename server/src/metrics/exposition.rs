@@ -226,8 +226,9 @@ impl Families {
 
     fn repair(&mut self, snapshot: &Snapshot, directory: &Directory) {
         let up_ms = directory.started.elapsed().as_millis() as u64;
+        let roster = directory.roster();
         let of_member = |value: &dyn Fn(&RepairView) -> f64| -> Vec<_> {
-            let peers = directory.entries().filter(|(id, _)| *id != directory.this);
+            let peers = roster.entries().filter(|(id, _)| *id != directory.this);
             let worst = peers.filter_map(|(id, entry)| {
                 let views = snapshot.repair.iter().filter(|view| view.peer == id && view.branches > 0);
                 Some((of("member", &entry.member.name), views.map(value).reduce(f64::max)?))

@@ -1,4 +1,4 @@
-//! Dialling: for each peer with a higher id, a link for as long as the node runs.
+//! Dialling: for each member that this node is to dial, a link for as long as it is a member.
 //!
 //! In: the members' addresses. Out: links. After a failure the next attempt waits, twice as long
 //! each time up to a cap, with jitter, so that nodes that lost each other do not come back in
@@ -6,17 +6,20 @@
 
 use super::link::{self, Failure, Shared};
 use super::outbox::{Outbox, Outgoing};
-use super::{FRAME_BYTES_MAX, Peers, STREAM_WINDOW_BYTES, handshake};
+use super::{FRAME_BYTES_MAX, Peers, STREAM_WINDOW_BYTES};
 use crate::config::Member;
+use crate::roster::Roster;
 use crate::surroundings::Network;
 use crate::tls;
 use merganser_core::id::NodeId;
 use merganser_proto::internal::v1::frame;
 use merganser_proto::internal::v1::peer_client::PeerClient;
 use rand::Rng;
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio_stream::StreamExt;
 use tonic::Status;
 use tonic::transport::Endpoint;
@@ -25,19 +28,38 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
-/// Starts a dialler for each peer that this node is to dial. They end with the runtime.
-pub(crate) fn dial_all<N: Network>(network: &N, peers: &Peers, this: NodeId, members: &[Member]) {
-    for member in members {
-        if handshake::dials(this, NodeId::from_name(&member.name)) {
-            tokio::spawn(keep_up(network.clone(), Arc::clone(&peers.0), member.clone()));
+/// Starts a dialler for each peer that this node is to dial, as they come. All end with the runtime.
+pub(crate) async fn dial_all<N: Network>(
+    network: N,
+    peers: Peers,
+    mut rosters: watch::Receiver<Arc<Roster>>,
+) {
+    let mut started = BTreeSet::new();
+    loop {
+        let roster = Arc::clone(&rosters.borrow_and_update());
+        for (peer, _) in roster.entries() {
+            if roster.dialled(peer).is_some() && started.insert(peer) {
+                tokio::spawn(keep_up(network.clone(), Arc::clone(&peers.0), peer, rosters.clone()));
+            }
+        }
+        if rosters.changed().await.is_err() {
+            return;
         }
     }
 }
 
-async fn keep_up<N: Network>(network: N, shared: Arc<Shared>, member: Member) {
+/// A link that is up stays up when its peer leaves: the peer has to hear of that.
+async fn keep_up<N: Network>(
+    network: N,
+    shared: Arc<Shared>,
+    peer: NodeId,
+    mut rosters: watch::Receiver<Arc<Roster>>,
+) {
     let mut pause = PAUSE_FIRST;
     let mut told = None;
     loop {
+        let wanted = rosters.wait_for(|roster| roster.dialled(peer).is_some()).await;
+        let Some(member) = wanted.ok().and_then(|roster| roster.dialled(peer).cloned()) else { return };
         match dial(&network, &shared, &member).await {
             // It was up: the other side is well, or was a moment ago.
             Ok(()) => (pause, told) = (PAUSE_FIRST, None),

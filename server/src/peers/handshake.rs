@@ -14,14 +14,15 @@
 
 use super::layout;
 use crate::config::{Config, Secret};
+use crate::roster::Roster;
 use crate::tls::{Holder, Identity};
 use merganser_core::catalog::Protocol;
 use merganser_core::id::NodeId;
 use merganser_proto::internal::v1::{Hello, Layout, Proof};
 use parking_lot::RwLock;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// Of a proof: of the secret in use, and of the one before it.
 const MACS_MAX: usize = 2;
@@ -35,7 +36,8 @@ pub(crate) struct Credentials {
     pub(crate) node: String,
     /// The newest first.
     keys: RwLock<Vec<[u8; 32]>>,
-    members: BTreeMap<String, NodeId>,
+    rosters: watch::Receiver<Arc<Roster>>,
+    /// Of the configuration.
     layout: Layout,
     /// Of this boot.
     session: u64,
@@ -89,7 +91,9 @@ pub(crate) enum Refusal {
         "the other side is of cluster {theirs:?}, this node of {ours:?}; check `cluster.name` and addresses"
     )]
     Cluster { theirs: String, ours: String },
-    #[error("node {theirs:?} is not among `cluster.members` here; give all nodes the same list")]
+    #[error(
+        "node {theirs:?} is no member here; give all founders the same `cluster.members`, and invite later nodes"
+    )]
     UnknownNode { theirs: String },
     #[error("{expected:?} was dialled and {theirs:?} answered; check its `peer_address`")]
     OtherNode { expected: String, theirs: String },
@@ -111,15 +115,18 @@ pub(crate) enum Refusal {
 }
 
 impl Credentials {
-    pub(crate) fn new(config: &Config, session: u64, finalized: Arc<Finalized>) -> Credentials {
+    pub(crate) fn new(
+        config: &Config,
+        session: u64,
+        finalized: Arc<Finalized>,
+        rosters: watch::Receiver<Arc<Roster>>,
+    ) -> Credentials {
         let cluster = &config.cluster;
-        let members =
-            cluster.members.iter().map(|member| (member.name.clone(), NodeId::from_name(&member.name)));
         Credentials {
             cluster: cluster.name.clone(),
             node: config.node.name.clone(),
             keys: RwLock::new(keys(&cluster.secret)),
-            members: members.collect(),
+            rosters,
             layout: layout::of(cluster),
             session,
             protocol: config.protocol(),
@@ -140,9 +147,10 @@ impl Credentials {
         Spoken { oldest: self.finalized.get(), newest: self.protocol }
     }
 
-    /// Whether it is a member's name.
+    /// Whether it is the name of a member, or of one that has left.
     pub(super) fn member(&self, name: &str) -> Option<NodeId> {
-        self.members.get(name).copied()
+        let id = NodeId::from_name(name);
+        (self.rosters.borrow().name(id) == Some(name)).then_some(id)
     }
 
     pub(crate) fn hello(&self, nonce: &[u8; NONCE_BYTES]) -> Hello {
@@ -155,10 +163,13 @@ impl Credentials {
             nonce: bytes::Bytes::copy_from_slice(nonce),
             layout: Some(self.layout.clone()),
             session: self.session,
+            members_changed_at: self.rosters.borrow().changed_at.unwrap_or(0),
         }
     }
 
-    /// Who the other side says it is: `expected` if it was dialled, else a member that may dial.
+    /// Who the other side says it is: `expected` if it was dialled, else a node that may dial.
+    ///
+    /// A node that knows of later members than this one may be one of them. Core lets only documents pass on its link until that is known.
     pub(crate) fn judge(&self, hello: &Hello, expected: Option<&str>) -> Result<NodeId, Refusal> {
         let newest = Protocol(hello.protocol);
         let oldest = if hello.protocol_oldest == 0 { newest } else { Protocol(hello.protocol_oldest) };
@@ -174,16 +185,27 @@ impl Credentials {
             return Err(Refusal::Cluster { theirs: hello.cluster.clone(), ours: self.cluster.clone() });
         }
         // Before it is looked for among the members: of two lists that differ it may be the one in which it is missing.
-        let layout = hello.layout.clone().unwrap_or_default();
+        let (roster, mut layout) =
+            (Arc::clone(&self.rosters.borrow()), hello.layout.clone().unwrap_or_default());
+        let changed_at = roster.changed_at.unwrap_or(0);
+        let are_founders = changed_at == 0 && hello.members_changed_at == 0;
+        if !are_founders {
+            layout = Layout { message_format: layout.message_format, ..self.layout.clone() };
+        }
         if let Some(parts) = layout::difference(&self.layout, &layout) {
             return Err(Refusal::Layout { theirs, parts });
         }
-        let Some(&id) = self.members.get(&theirs) else { return Err(Refusal::UnknownNode { theirs }) };
+        if self.member(&theirs).is_none() && hello.members_changed_at <= changed_at {
+            return Err(Refusal::UnknownNode { theirs });
+        }
+        let id = NodeId::from_name(&theirs);
         match expected {
             Some(expected) if expected != theirs => {
                 Err(Refusal::OtherNode { expected: expected.into(), theirs })
             }
-            None if !dials(id, NodeId::from_name(&self.node)) => Err(Refusal::Direction { theirs }),
+            None if theirs == self.node || (are_founders && roster.dialled(id).is_some()) => {
+                Err(Refusal::Direction { theirs })
+            }
             _ => Ok(id),
         }
     }
@@ -254,15 +276,11 @@ pub(super) fn protocol_of(hello: &Hello) -> Protocol {
     Protocol(hello.protocol).min(Protocol::NEWEST)
 }
 
-/// Of each pair the node with the lower id dials, so that there is one link and no race.
-pub(crate) fn dials(this: NodeId, other: NodeId) -> bool {
-    this < other
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::config::{Cluster, Member, Node};
+    use crate::roster::tests::configured;
 
     fn node(name: &str, secret: &str) -> Credentials {
         let member = |name: &str| Member {
@@ -276,12 +294,13 @@ mod tests {
         let secret = Secret(secret.into());
         let cluster = Cluster { name: "c".into(), members, secret, ..Cluster::default() };
         let node = Node { name: name.into(), ..Node::default() };
-        Credentials::new(&Config { cluster, node, ..Config::default() }, 7, Arc::default())
+        let config = Config { cluster, node, ..Config::default() };
+        Credentials::new(&config, 7, Arc::default(), watch::channel(Arc::new(configured(&config))).1)
     }
 
     /// The lower id of the two members, and the other.
     fn pair() -> (&'static str, &'static str) {
-        if dials(NodeId::from_name("a"), NodeId::from_name("b")) { ("a", "b") } else { ("b", "a") }
+        if NodeId::from_name("a") < NodeId::from_name("b") { ("a", "b") } else { ("b", "a") }
     }
 
     #[test]
@@ -341,6 +360,17 @@ mod tests {
         let refusal = this.judge(&older.hello(&[1; 32]), None).unwrap_err().to_string();
         assert_eq!(refusal, "the other side speaks protocol 3, this node protocol 4; upgrade the older");
         assert!(matches!(older.judge(&this.hello(&[1; 32]), Some(high)), Err(Refusal::Protocol { .. })));
+    }
+
+    #[test]
+    fn a_node_that_knows_of_later_members_is_let_in_whatever_its_configuration_lists() {
+        let (this, mut later) = (node("a", "secret"), node("z", "secret").hello(&[1; 32]));
+        later.layout.as_mut().expect("it is given").members.clear();
+        assert!(matches!(this.judge(&later, None), Err(Refusal::Layout { .. })));
+        later.members_changed_at = 5;
+        assert_eq!(this.judge(&later, None), Ok(NodeId::from_name("z")));
+        later.layout.as_mut().expect("it is given").message_format += 1;
+        assert!(matches!(this.judge(&later, None), Err(Refusal::Layout { .. })));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! In: messages of core. Out: messages of peers that proved themselves (by certificate where there is TLS), and whether a link is up.
-//! A link that ends is dialled again by the node with the lower id, with growing pauses; a newer
+//! A link that ends is dialled again by one of the two (see `roster`), with growing pauses; a newer
 //! link of a peer replaces the older. Absent: acknowledgements and repetition. A message may be
 //! lost with its link, and core knows that.
 
@@ -73,9 +73,9 @@ impl Peers {
         }))
     }
 
-    /// Takes another secret of the cluster from this file, for as long as the node runs.
-    pub(crate) fn follow_secret(&self, file: PathBuf) {
-        tokio::spawn(secret::follow(Arc::clone(&self.0), file));
+    /// Takes another secret of the cluster from this file, for as long as the node runs. Invitations find it in `config`.
+    pub(crate) fn follow_secret(&self, file: PathBuf, config: Arc<Mutex<Config>>) {
+        tokio::spawn(secret::follow(Arc::clone(&self.0), file, config));
     }
 
     /// The service of the peer port.

@@ -8,7 +8,8 @@
 //! Absent: keys of contexts, which are the catalog's.
 
 use super::link::Shared;
-use crate::config::read_secret;
+use crate::config::{Config, read_secret};
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
 /// A file that cannot be used leaves the secret as it was.
-pub(super) async fn follow(shared: Arc<Shared>, file: PathBuf) {
+pub(super) async fn follow(shared: Arc<Shared>, file: PathBuf, config: Arc<Mutex<Config>>) {
     let mut told = None;
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -29,6 +30,7 @@ pub(super) async fn follow(shared: Arc<Shared>, file: PathBuf) {
                 if shared.credentials.change_secret(&secret) {
                     let has_former = secret.each().count() > 1;
                     tracing::info!(file = %file.display(), has_former, "secret_read");
+                    config.lock().cluster.secret = secret;
                 }
             }
             Err(error) => {

@@ -25,8 +25,8 @@ use tokio_rustls::rustls::{
 pub(super) enum Expected {
     /// Anybody of this cluster.
     Anybody { cluster: String },
-    /// A node of this cluster, one of these.
-    Member { cluster: String, names: Arc<[String]> },
+    /// A node of this cluster. The handshake of a link judges whether it is a member.
+    AnyNode { cluster: String },
     /// This node.
     Node(Identity),
 }
@@ -50,15 +50,12 @@ impl Expected {
             |why: WrongHolder| Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(why))));
         let Some(theirs) = Identity::of(certificate) else { return Err(refused(WrongHolder::Unnamed)) };
         match self {
-            Expected::Anybody { cluster } | Expected::Member { cluster, .. }
-                if theirs.cluster != *cluster =>
-            {
+            Expected::Anybody { cluster } | Expected::AnyNode { cluster } if theirs.cluster != *cluster => {
                 Err(refused(WrongHolder::Cluster { theirs, ours: cluster.clone() }))
             }
-            Expected::Member { names, .. } => match &theirs.holder {
-                Holder::Node(name) if names.contains(name) => Ok(()),
-                _ => Err(refused(WrongHolder::NoMember { theirs })),
-            },
+            Expected::AnyNode { .. } if !matches!(theirs.holder, Holder::Node(_)) => {
+                Err(refused(WrongHolder::NoMember { theirs }))
+            }
             Expected::Node(expected) if theirs != *expected => {
                 Err(refused(WrongHolder::OtherNode { theirs, expected: expected.clone() }))
             }

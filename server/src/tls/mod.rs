@@ -4,7 +4,7 @@
 //!   ca.crt, tls.crt, tls.key ── read at the start, and again when they change ──▶ Keys
 //!                                                                                  │
 //!   client port ◀── who is of this cluster (or anybody, if the operator says so) ──┤
-//!   peer port   ◀── nodes that are members ────────────────────────────────────────┤
+//!   peer port   ◀── nodes of this cluster ─────────────────────────────────────────┤
 //!   dialling    ──▶ the member that was meant ─────────────────────────────────────┘
 //! ```
 //!
@@ -47,7 +47,6 @@ const HTTP2: &[u8] = b"h2";
 pub(crate) struct Tls {
     dir: PathBuf,
     this: Identity,
-    members: Arc<[String]>,
     anonymous_clients: bool,
     keys: RwLock<Arc<Keys>>,
 }
@@ -81,7 +80,6 @@ impl Tls {
         let Some(dir) = config.tls.dir.clone() else { return Ok(None) };
         let this =
             Identity { cluster: config.cluster.name.clone(), holder: Holder::Node(config.node.name.clone()) };
-        let members = config.cluster.members.iter().map(|member| member.name.clone()).collect();
         let unusable = |error: Unusable| ConfigError::Invalid {
             key: "tls.dir".into(),
             problem: format!("is {}: {error}", dir.display()),
@@ -89,9 +87,9 @@ impl Tls {
         };
         let anonymous_clients = config.tls.anonymous_clients;
         let files = Files::read(&dir).map_err(|error| unusable(error.into()))?;
-        let keys = Keys::new(files, &dir, &this, &members, anonymous_clients).map_err(unusable)?;
+        let keys = Keys::new(files, &dir, &this, anonymous_clients).map_err(unusable)?;
         let keys = RwLock::new(Arc::new(keys));
-        Ok(Some(Arc::new(Tls { dir, this, members, anonymous_clients, keys })))
+        Ok(Some(Arc::new(Tls { dir, this, anonymous_clients, keys })))
     }
 
     pub(crate) fn for_clients(&self) -> TlsAcceptor {
@@ -157,7 +155,7 @@ impl Tls {
         if self.keys.read().files == files {
             return Ok(());
         }
-        Keys::new(files, &self.dir, &self.this, &self.members, self.anonymous_clients).map(drop)
+        Keys::new(files, &self.dir, &self.this, self.anonymous_clients).map(drop)
     }
 
     /// Takes what the files hold now. True: they have changed.
@@ -166,7 +164,7 @@ impl Tls {
         if self.keys.read().files == files {
             return Ok(false);
         }
-        let keys = Keys::new(files, &self.dir, &self.this, &self.members, self.anonymous_clients)?;
+        let keys = Keys::new(files, &self.dir, &self.this, self.anonymous_clients)?;
         *self.keys.write() = Arc::new(keys);
         Ok(true)
     }
@@ -177,7 +175,6 @@ impl Keys {
         files: Files,
         dir: &std::path::Path,
         this: &Identity,
-        members: &Arc<[String]>,
         anonymous_clients: bool,
     ) -> Result<Keys, Unusable> {
         let refused = |error: &dyn std::error::Error| Unusable::Refused(error.to_string());
@@ -216,7 +213,7 @@ impl Keys {
         };
         let cluster = this.cluster.clone();
         let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients)?;
-        let peers = acceptor(Expected::Member { cluster, names: Arc::clone(members) }, false)?;
+        let peers = acceptor(Expected::AnyNode { cluster }, false)?;
         Ok(Keys { files, clients, peers, authorities, from, until })
     }
 

@@ -123,7 +123,7 @@ async fn each_port_lets_in_whom_it_should_and_names_why_not() {
     let rows = [
         (ours.issue("merganser://shop/b", HOLDS), "", ""),
         (ours.issue("merganser://shop/client/ada", HOLDS), "", "no member of this cluster"),
-        (ours.issue("merganser://shop/c", HOLDS), "", "no member of this cluster"),
+        (ours.issue("merganser://shop/c", HOLDS), "", ""),
         (ours.issue("merganser://mall/b", HOLDS), "this is cluster \"shop\"", "this is cluster \"shop\""),
         (ours.issue("https://shop/b", HOLDS), "names nobody", "names nobody"),
         (ours.issue("merganser://shop/b", EXPIRED), "expired", "expired"),

@@ -26,7 +26,8 @@ sim: the cluster in one thread, from one seed
   --ops N          client requests of each run (default 200)
   --profile NAME   with --seeds: only runs of one sort: windows (stand-ins coordinate many operations of shipped types),
                    pipelines (clients send several requests at a time), repeats (of what was acknowledged),
-                   crashes (again and again, of replicas of lattices), operators (many changes amid long faults)
+                   crashes (again and again, of replicas of lattices), operators (many changes amid long faults),
+                   moves (members come, go and change their weights)
   --seed S         run this seed alone
   --options LINE   run this line of expanded options alone
   --trace          with --seed or --options: print its expanded options and every step

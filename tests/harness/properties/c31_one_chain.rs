@@ -67,8 +67,10 @@ impl Chain {
             accepts(**node, &|disk| before.disks.is_empty() || before.disks.get(node) == Some(&disk))
         };
         let votes = before.voters.iter().filter(counts).count();
-        let is_recovered =
-            self.is_forked || before.nodes().all(|node| before.is_absent(node) || accepts(node, &|_| true));
+        let is_recovered = self.is_forked
+            || before
+                .nodes()
+                .all(|node| before.is_absent(node) || before.is_invited(node) || accepts(node, &|_| true));
         if 2 * votes <= before.voters.len() && !is_recovered {
             return broken(
                 "C31",

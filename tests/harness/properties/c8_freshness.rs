@@ -30,7 +30,7 @@ pub(super) fn on_read_but(
         let written_us = history.ops[ack.op].begun_us;
         let blurred =
             history.is_excused(ack) || history.losses.blur(&history.keys[key], written_us, begun_us);
-        if ack.sloppy || ack.at_us >= begun_us || ack.needed + needed <= n || blurred {
+        if ack.sloppy || ack.at_us >= begun_us || ack.asked + needed <= n || blurred {
             continue;
         }
         let fact = history.dots.get(&ack.dot);

@@ -8,6 +8,7 @@
 //!   on_page    every page of a listing                                c28
 //!   on_stored  a node stores a resolution of its own                  c21
 //!   on_document, on_vote   a node obeys a document, or says a vote    c12 c25 c31
+//!   on_dropped, on_left    members change                             c32
 //!   on_boot    a disk is opened again                                 c12
 //!   healthy    faults have stopped                                    c14
 //!   at_end     the cluster has come together                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28
@@ -40,6 +41,7 @@ pub mod c29_conditions;
 pub mod c2_durable_at_ack;
 pub mod c30_sessions;
 pub mod c31_one_chain;
+pub mod c32_moves;
 pub mod c3_dot_uniqueness;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;
@@ -55,7 +57,7 @@ use merganser_core::version::KeyState;
 /// A property that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// `C1` to `C31`, or what the run died of.
+    /// `C1` to `C32`, or what the run died of.
     pub property: &'static str,
     /// What was seen, with names that the trace uses.
     pub text: String,

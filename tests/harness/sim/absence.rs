@@ -40,12 +40,15 @@ impl World {
 
     /// A decree may give a disk up. Whoever lost one before has another by now: both disks may hold what no other does.
     pub(super) fn judge_lost(&mut self, before: &Layout, after: &Layout) -> Check {
-        if before.lost == after.lost {
+        let is_new = |node| before.lost.get(&node) != after.lost.get(&node) && after.lost.contains_key(&node);
+        if !before.nodes().any(is_new) {
             return Ok(());
         }
         let still_has = |machine: &Machine| {
             let life = machine.process.as_ref().and_then(|process| process.node.life_of(machine.id));
-            life.is_some_and(|life| before.lost.get(&machine.id) == Some(&life.disk))
+            // The disk with which a member has left holds nothing.
+            !before.is_invited(machine.id)
+                && life.is_some_and(|life| before.lost.get(&machine.id) == Some(&life.disk))
         };
         self.count("disk lost");
         c12_disk::on_lost(self.machines.iter().any(still_has))

@@ -20,7 +20,7 @@ use merganser_core::catalog::Policy;
 use merganser_core::event::Durability;
 use merganser_core::id::{ClientTicket, Dot, NodeId};
 use merganser_core::request::{
-    Basis, GetReply, Operation, Outcome, Presence, Problem, QueryReply, Resolution, WriteReply,
+    Basis, GetReply, Level, Operation, Outcome, Presence, Problem, QueryReply, Resolution, WriteReply,
 };
 use merganser_core::version::{Context, Stamp};
 
@@ -57,7 +57,10 @@ impl World {
         };
         if let Some(acks) = acks {
             let members: Vec<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
-            c13_members::on_reply(op, acks, &self.primaries(self.history.ops[op].key), &members)?;
+            let key = self.history.ops[op].key;
+            let holders: Vec<NodeId> =
+                self.primaries(key).into_iter().chain(self.moves.holders[key].iter().copied()).collect();
+            c13_members::on_reply(op, acks, &holders, &members)?;
         }
         let told = client.is_none().then(|| outcome.clone());
         let remember = match outcome {
@@ -105,6 +108,19 @@ impl World {
         }
         self.proceed(ticket.0, false);
         Ok(())
+    }
+
+    /// How many of N replicas the level of a request means. A small cluster needs fewer, and promises the same (E35).
+    fn asked_of_all(&self, op: OpIndex, is_write: bool) -> u32 {
+        let n = self.history.keys[self.history.ops[op].key].n as u32;
+        match self.attempts.iter().rfind(|attempt| attempt.op == op).map(|attempt| attempt.request.level) {
+            Some(Level::Keyspace) if is_write => self.options.write_quorum as u32,
+            Some(Level::Keyspace) => self.options.read_quorum as u32,
+            Some(Level::One) | None => 1,
+            Some(Level::Quorum) => n / 2 + 1,
+            Some(Level::All) => n,
+            Some(Level::Count(count)) => count,
+        }
     }
 
     fn open(&self, key: KeyIndex, token: &Bytes) -> Result<Context, crate::properties::Violation> {
@@ -161,6 +177,7 @@ impl World {
             dot: reply.dot,
             at_us: self.now_us,
             needed: reply.acks.needed,
+            asked: self.asked_of_all(op, true),
             sloppy: reply.acks.is_sloppy(),
         });
         if reply.acks.is_sloppy() {
@@ -231,7 +248,8 @@ impl World {
         let live: Vec<_> = self.machines.all().filter(|machine| machine.process.is_some()).collect();
         let mut holders: Vec<_> =
             live.iter().map(|m| of(m, m.kept_state(&self.options, &storage_key, &ids))).collect();
-        let needed = reply.acks.needed;
+        // The cluster may have shrunk while the reply was on its way.
+        let needed = reply.acks.needed.min(self.primaries(key).len() as u32);
         if c2_durable_at_ack::on_ack(reply.dot, stamp, needed, &holders, "live").is_err() {
             // Copies on machines that have died since they acknowledged count as well.
             let dead = self.machines.all().filter(|machine| machine.process.is_none());
@@ -264,7 +282,7 @@ impl World {
         let key = self.history.ops[op].key;
         let context = self.open(key, &reply.context)?;
         if !reply.acks.is_sloppy() {
-            c8_freshness::on_read(&self.history, op, begun_us, reply.acks.needed, &context)?;
+            c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
         }
         let policy = self.history.keys[key].policy.clone();
         let mut seen = Seen { stamp: context.stamp.unwrap_or_default(), ..Seen::default() };
@@ -347,7 +365,7 @@ impl World {
         let key = self.history.ops[op].key;
         let context = self.open(key, &reply.context)?;
         if !reply.acks.is_sloppy() {
-            c8_freshness::on_read(&self.history, op, begun_us, reply.acks.needed, &context)?;
+            c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
         }
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
             broken("C9", format!("op {op} is told {:?}, which no plugin has answered", reply.result))?;

@@ -46,6 +46,7 @@ impl World {
             self.count(if before.disks == document.layout.disks { "decree" } else { "decree about disks" });
         }
         self.chain.on_document(&name, &document)?;
+        self.follow_members(node, &document);
         if self.chain.is_forked { Ok(()) } else { self.kinds.on_catalog(&name, &document.catalog) }
     }
 }

@@ -186,7 +186,9 @@ impl World {
     /// Sends a request to any node.
     fn attempt(&mut self, client: Option<usize>, op: OpIndex, request: Request) -> Check {
         let node = self.client_dice.below(self.machines.len() as u64) as usize;
-        let node = self.door_of(node);
+        // Nobody turns to a machine that is no member.
+        let mut from_there = (node..node + self.machines.len()).map(|node| node % self.machines.len());
+        let node = self.door_of(from_there.find(|node| !self.machines[*node].is_outside).unwrap_or(node));
         self.attempt_at(node, client, op, request)
     }
 

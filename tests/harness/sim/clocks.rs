@@ -64,15 +64,19 @@ impl World {
 
     /// By how much all other clocks are ahead, if a node knows all of them as they are now, and how exactly.
     fn clocks_known_to(&self, node: usize) -> Option<(Vec<i64>, u64)> {
-        let boot = self.machines[node].process.as_ref()?.boot;
+        let process = self.machines[node].process.as_ref()?;
+        let (boot, layout) = (process.boot, &process.node.document().layout);
+        let is_member = |id| layout.nodes().any(|member| member == id) && !layout.is_invited(id);
         let mut error_ms = 0;
-        let others = (0..self.machines.len()).filter(|other| *other != node).map(|other| {
-            let word = self.clock_words.0.get(&(node, other)).filter(|word| word.boot == boot)?;
-            error_ms = error_ms.max(word.took_ms);
-            word.ahead_ms.filter(|ahead_ms| *ahead_ms == self.machines[other].ahead_ms())
-        });
+        let others = (0..self.machines.len())
+            .filter(|other| *other != node && is_member(self.machines[*other].id))
+            .map(|other| {
+                let word = self.clock_words.0.get(&(node, other)).filter(|word| word.boot == boot)?;
+                error_ms = error_ms.max(word.took_ms);
+                word.ahead_ms.filter(|ahead_ms| *ahead_ms == self.machines[other].ahead_ms())
+            });
         let others = others.collect::<Option<Vec<i64>>>()?;
-        Some((others, error_ms + ROUNDING_MS))
+        (!others.is_empty()).then_some((others, error_ms + ROUNDING_MS))
     }
 
     /// A state shows itself: if its write is a new one, of a register, is its stamp fair?

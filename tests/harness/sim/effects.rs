@@ -22,7 +22,6 @@ use merganser_core::id::{NodeId, Ticket};
 use merganser_core::membership::Gossip;
 use merganser_core::message::Message;
 use merganser_core::plugin::{PluginAnswer, PluginCall, PluginFacts};
-use merganser_core::ring::PlanVersion;
 use merganser_core::storage_key;
 use merganser_core::version::{KeyState, Kind, codec};
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind};
@@ -150,6 +149,10 @@ impl World {
                     self.count("second process stood down");
                     let boot = self.machines[node].boots;
                     self.schedule(0, Due::SecondEnds { boot });
+                }
+                Effect::Left => {
+                    let boot = self.machines[node].boots;
+                    self.schedule(0, Due::Undo(Undo::Left { node, boot }));
                 }
                 Effect::RejoinEmpty { reason } => {
                     self.judge_given_up(node, reason)?;
@@ -423,7 +426,7 @@ impl World {
 
     /// Sends a state once more, as nobody may take it: cut short, or of another kind than its keyspace's.
     fn send_broken(&mut self, node: usize, peer: usize, message: &Message) {
-        let Message::Replicate { keyspace, key, record, .. } = message else { return };
+        let Message::Replicate { plan, keyspace, key, record, .. } = message else { return };
         let Some(boot) = self.machines[peer].process.as_ref().map(|process| process.boot) else { return };
         let mut record = record.clone();
         match self.fault_dice.below(2) {
@@ -435,7 +438,7 @@ impl World {
             }
         }
         let message = Box::new(Message::Replicate {
-            plan: PlanVersion::FIRST,
+            plan: *plan,
             op: None,
             keyspace: *keyspace,
             key: key.clone(),

@@ -110,6 +110,7 @@ impl FaultKind {
 pub(super) enum Undo {
     Restart { node: usize },
     RejoinEmpty { node: usize, boot: u64 },
+    Left { node: usize, boot: u64 },
     Verify { node: usize },
     Resume { node: usize },
     PowerLoss { node: usize },
@@ -337,8 +338,8 @@ impl World {
         let stopped = |machine: &&super::machine::Machine| {
             machine.process.is_none() || machine.paused_until_us.is_some()
         };
-        let stopped = self.machines.iter().filter(stopped).count();
-        stopped < (self.machines.len() - 1) / 2
+        let stopped = self.machines.inside().filter(stopped).count();
+        stopped < (self.machines.inside().count().saturating_sub(1) / 2).max(1)
     }
 
     /// Whether a disk may be lost: none was, or all replicas were equal since.
@@ -351,7 +352,7 @@ impl World {
         // Of the catalog every node has a copy, and gossip brings it to those that came back empty.
         let all = self.first.catalog.keyspaces.len();
         let knows = |process: &super::machine::Process| process.node.catalog().keyspaces.len() >= all;
-        let is_known = self.machines.iter().all(|machine| machine.process.as_ref().is_some_and(knows));
+        let is_known = self.machines.inside().all(|machine| machine.process.as_ref().is_some_and(knows));
         // A disk that was put back is no replica before its node has joined: the members may yet refuse it.
         let mut put_back = self.machines.iter().filter(|machine| machine.is_rolled_back);
         let is_judged =
@@ -409,6 +410,11 @@ impl World {
                 }
                 if self.machines[node].boots == boot {
                     return self.rejoin_empty(node);
+                }
+            }
+            Undo::Left { node, boot } => {
+                if self.boot_of(node) == boot {
+                    return self.machine_leaves(node);
                 }
             }
             Undo::Verify { node } => return self.verify(node),

@@ -9,7 +9,9 @@ use crate::properties::{self, Check, broken, c4_no_resurrection, c21_one_owner};
 use bytes::Bytes;
 use merganser_core::event::{Record, WriteOp};
 use merganser_core::id::Dot;
+use merganser_core::layout::Phase;
 use merganser_core::message::{Message, ReadAnswer};
+use merganser_core::transfer::Transfer;
 use merganser_core::version::{DotSet, KeyState, codec};
 use merganser_core::{handoff, storage_key};
 
@@ -80,8 +82,14 @@ impl World {
     fn collected(&mut self, node: usize, index: KeyIndex, key: &Bytes) -> Check {
         let Ok(Some(record)) = self.read_now(node, key) else { return Ok(()) };
         let Ok(state) = codec::state(&record) else { return Ok(()) };
-        self.count("a replica let go of a key");
         self.last_seen.remove(&(node, index));
+        let (primaries, process) = (self.primaries_at(node, index), self.machines[node].process.as_ref());
+        let is_settled = process
+            .is_some_and(|it| matches!(it.node.document().layout.phase(), None | Some(Phase::Settled)));
+        if is_settled && !primaries.contains(&self.machines[node].id) {
+            return self.judge_drop(node, index, &state, &primaries);
+        }
+        self.count("a replica let go of a key");
         // Each has found it gone by its own clock, which may have been put back since.
         c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)
     }
@@ -101,7 +109,7 @@ impl World {
                 }
                 Ok(())
             }
-            Message::ReadReply { op, answer: ReadAnswer::State(Some(record)) } => {
+            Message::ReadReply { op, answer: ReadAnswer::State(Some(record)), .. } => {
                 // An answer may come to the other process of the name that asked, also once the second one has ended.
                 let asked = |peer: usize| self.reads.get(&(peer, *op)).copied();
                 match asked(peer).or_else(|| asked(self.namesake(peer).unwrap_or(self.machines.spare()))) {
@@ -109,7 +117,16 @@ impl World {
                     None => broken("C9", format!("an answer to a read that nobody made: {op:?}")),
                 }
             }
-            Message::Tree(exchange) => {
+            Message::Transfer(_, Transfer::Give { keyspace, states, .. }) => {
+                states.iter().try_for_each(|(key, record)| {
+                    self.count("state given to a new replica");
+                    match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
+                        Some(index) => self.judge(node, index, record),
+                        None => broken("C9", format!("a state of a key that nobody used: {key:?}")),
+                    }
+                })
+            }
+            Message::Tree(_, exchange) => {
                 let Some((keyspace, states)) = exchange.states() else { return Ok(()) };
                 for (key, record) in states {
                     self.count("state sent by an exchange");
@@ -161,7 +178,7 @@ impl World {
         }
         let machine = &self.machines[node];
         let primaries: Vec<_> =
-            self.primaries(key).into_iter().map(|id| (id, process.node.state_of(id))).collect();
+            self.primaries_at(node, key).into_iter().map(|id| (id, process.node.state_of(id))).collect();
         let is_first = primaries.first().is_some_and(|(first, _)| *first == machine.id);
         c21_one_owner::on_stored(&machine.name, machine.id, &primaries)?;
         self.count(if is_first {

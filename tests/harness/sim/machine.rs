@@ -66,6 +66,12 @@ pub(super) struct Machine {
     last_actor: Option<ActorId>,
     /// Its program is of the release before.
     pub(super) is_older: bool,
+    /// It is no member, and runs nothing until it is invited.
+    pub(super) is_outside: bool,
+    /// The version that has invited it last.
+    pub(super) invited_at: Option<u64>,
+    /// An operator has said that it is gone for good.
+    pub(super) was_given_up: bool,
 }
 
 /// What a tripwire does: just after a state was sent, before its own write is synced.
@@ -182,6 +188,9 @@ impl Machine {
             promises: Promises::default(),
             last_actor: None,
             is_older: false,
+            is_outside: false,
+            invited_at: None,
+            was_given_up: false,
         }
     }
 
@@ -266,7 +275,8 @@ impl Machine {
         let body = |key| read(key).map(|record| record.map(|record| record.body));
         let (document, journal) = (body(storage_key::document())?, body(storage_key::journal())?);
         let mut ops = vec![to_op(renewed)];
-        let ledger = if document.is_none() && !(recovery.created && self.boots > 0) {
+        let is_first = self.boots == 0 || (!recovery.created && options.move_period_us == 0);
+        let ledger = if document.is_none() && is_first {
             let mut ledger = Ledger::new(initial.clone(), identity.disk);
             ledger.doubt_disk();
             ops.extend(ledger.take_write().into_iter().flatten().map(to_op));

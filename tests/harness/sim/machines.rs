@@ -30,6 +30,11 @@ impl Machines {
         self.members.iter()
     }
 
+    /// Those that the members know of, or that have not noticed yet that they left.
+    pub(super) fn inside(&self) -> impl Iterator<Item = &Machine> {
+        self.members.iter().filter(|machine| !machine.is_outside)
+    }
+
     /// Those of the members, and the spare one.
     pub(super) fn all(&self) -> impl Iterator<Item = &Machine> {
         self.members.iter().chain([&self.spare])

@@ -25,6 +25,7 @@ mod judging;
 mod listers;
 mod machine;
 mod machines;
+mod moves;
 mod native;
 mod network;
 mod operators;

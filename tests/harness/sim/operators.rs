@@ -5,8 +5,8 @@
 
 use super::dice::Dice;
 use super::settle::LOOK_US;
-use super::upgrade;
 use super::world::{Due, World};
+use super::{moves, upgrade};
 use crate::properties::c18_operators::{Asked, Outcome, Setting, Wish, at_end};
 use crate::properties::{Check, Violation, broken};
 use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
@@ -113,6 +113,9 @@ impl World {
     pub(super) fn operator_told(&mut self, ticket: ClientTicket, reply: &AdminReply) {
         if ticket == upgrade::TICKET {
             return self.upgrade_told(reply);
+        }
+        if ticket == moves::TICKET {
+            return self.mover_told(reply);
         }
         if matches!(reply, AdminReply::Chain(_)) {
             self.count("chain recovered");

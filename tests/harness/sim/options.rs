@@ -142,6 +142,10 @@ options! {
     sorted,
     /// A page of keys ends after at most so many, as if they were large; 0: where core wants it to.
     page_keys_max,
+    /// Mean time between two steps of an operator who changes the members; 0: they stay.
+    move_period_us,
+    /// Where members change: so many of the nodes begin the cluster.
+    founders,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -157,12 +161,20 @@ pub enum Profile {
     Crashes,
     /// Operators change much for many seconds, while faults outlast their patience and disks are lost or put back.
     Operators,
+    /// Members come and go.
+    Moves,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 5] =
-        [Profile::Windows, Profile::Pipelines, Profile::Repeats, Profile::Crashes, Profile::Operators];
+    pub const ALL: [Profile; 6] = [
+        Profile::Windows,
+        Profile::Pipelines,
+        Profile::Repeats,
+        Profile::Crashes,
+        Profile::Operators,
+        Profile::Moves,
+    ];
 
     /// The sort that prints as `name`, in lower case.
     pub fn of_name(name: &str) -> anyhow::Result<Profile> {
@@ -172,13 +184,14 @@ impl Profile {
 
     /// The run of a seed, made into one of this sort.
     pub fn options(self, seed: u64, ops: u64) -> Options {
-        let mut options = Options { ops, ..Options::from_seed(seed, ops) };
+        let mut options = Options { ops, ..Options::of_fixed_members(seed, ops) };
         let dice = &mut Dice::new(seed).fork(9);
         match self {
             Profile::Windows => options.becomes_windows(dice),
             Profile::Pipelines => options.pipeline_permille = dice.between(100, 700),
             Profile::Repeats => options.repeat_permille = dice.between(50, 400),
             Profile::Crashes => options.becomes_crashes(dice),
+            Profile::Moves => options.becomes_moves(dice),
             Profile::Operators => {
                 (options.keyspaces, options.clients, options.think_us_max) = (1, 2, 400_000);
                 (options.list_period_us, options.gossip_period_ms) = (0, 250);
@@ -200,6 +213,15 @@ impl Options {
     /// The run of a seed. Every kind of trouble is on or off by a coin of its own, so that runs
     /// differ in kind and not only in detail.
     pub fn from_seed(seed: u64, ops: u64) -> Options {
+        let (mut options, dice) = (Options::of_fixed_members(seed, ops), &mut Dice::new(seed).fork(10));
+        if dice.chance(400) {
+            options.becomes_moves(dice);
+        }
+        options
+    }
+
+    /// The same, where members do not change.
+    pub fn of_fixed_members(seed: u64, ops: u64) -> Options {
         let dice = &mut Dice::new(seed).fork(1);
         let some = |dice: &mut Dice, permille: u64, low: u64, high: u64| {
             let value = dice.between(low, high);
@@ -343,6 +365,35 @@ impl Options {
         self.hint_period_ms = 20;
         self.loss_permille = self.loss_permille.min(20);
         self.think_us_max = [10_000, 40_000][dice.below(2) as usize];
+    }
+
+    /// Members change while clients work. Each phase takes some periods of gossip, so those are short, and clients take their time.
+    pub(super) fn becomes_moves(&mut self, dice: &mut Dice) {
+        // Copies of a disk fork the chain, and members change only in a finalized cluster.
+        self.faults &= !(FaultKind::SecondProcess.bit()
+            | FaultKind::RolledBackDisk.bit()
+            | FaultKind::AnothersDisk.bit());
+        self.upgrade = 0;
+        if dice.chance(500) {
+            // No disk is lost: the cluster may be as small as one node.
+            self.faults &=
+                !(FaultKind::DiskLoss.bit() | FaultKind::BitRot.bit() | FaultKind::LongAbsence.bit());
+            self.forget_ms = 0;
+        }
+        self.nodes = self.nodes.max(self.holders_min() + 1);
+        self.founders = dice.between(self.holders_min(), self.nodes);
+        self.move_period_us = dice.between(20_000, 150_000);
+        self.gossip_period_ms = [30, 40, 60][dice.below(3) as usize];
+        self.think_us_max = self.think_us_max.max(self.clients * dice.between(8_000, 40_000));
+        self.fault_period_us *= dice.between(1, 4);
+        self.anti_entropy_period_ms = self.anti_entropy_period_ms.min(500);
+    }
+
+    /// The fewest members with keys that outlast the faults of this run: a lost disk must be neither the only copy nor the only voter.
+    pub(super) fn holders_min(&self) -> u64 {
+        let loses_disks =
+            self.allows(FaultKind::DiskLoss) || self.allows(FaultKind::BitRot) || self.forget_ms > 0;
+        if loses_disks { self.replicas.max(3) } else { 1 }
     }
 
     /// Reads what [`std::fmt::Display`] prints. Options that are not named are those of the seed,

@@ -152,6 +152,15 @@ impl World {
         if node == self.machines.spare() || self.is_with_second(node, member) {
             return Ok(());
         }
+        let knows = |one: usize, other: usize| {
+            let layout = self.machines[one].process.as_ref().map(|process| &process.node.document().layout);
+            layout.is_none_or(|layout| {
+                [one, other].iter().all(|node| layout.member(&self.machines[*node].member).is_some())
+            })
+        };
+        if !knows(node, member) || !knows(member, node) {
+            return Ok(());
+        }
         self.count("member down");
         let audible_us = self.options.gossip_period_ms.max(1) * 1_000 * AUDIBLE_PERIODS + 1_000_000;
         // A process that died without a word keeps its name until the detector gives it up: that is the one that is called down.

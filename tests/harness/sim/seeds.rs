@@ -82,7 +82,7 @@ pub fn sweep(
 
 /// The first of `budget` seeds in which a bug is noticed, if it is.
 pub fn hunt(bug: Bug, first_seed: u64, budget: u64, ops: u64, threads: usize) -> Option<Report> {
-    let make = |index| at_home(bug, Options::from_seed(first_seed + index, ops));
+    let make = |index| at_home(bug, Options::of_fixed_members(first_seed + index, ops));
     let mut found = sweep(budget, threads, 1, make, |_, _| {}).failed;
     if found.is_empty() { None } else { Some(found.swap_remove(0)) }
 }
@@ -159,6 +159,23 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         // One partition of several pages, listed all the time, of which replicas miss writes.
         (options.keyspaces, options.keys, options.sorted, options.upgrade) = (1, 8, 1, 0);
         (options.page_keys_max, options.list_period_us, options.loss_permille) = (3, 5_000, 100);
+    }
+    if let Bug::Core(
+        Mutant::JoinWritesOldSetOnly
+        | Mutant::SwitchBeforePasses
+        | Mutant::PassFromAnyReplica
+        | Mutant::DropBeforeProven
+        | Mutant::DropKeepsActor
+        | Mutant::HintDiesWithLeaver
+        | Mutant::CollectsWhileMoving,
+    ) = bug
+    {
+        // Members change all the time, among few replicas that miss writes.
+        options.becomes_moves(&mut Dice::new(options.seed).fork(9));
+        options.loss_permille = options.loss_permille.max(50);
+        if bug == Bug::Core(Mutant::CollectsWhileMoving) {
+            options.collect_period_ms = 20;
+        }
     }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;

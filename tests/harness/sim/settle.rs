@@ -46,6 +46,7 @@ impl World {
         // Who is away for long comes back when the others have ceased to wait.
         self.run_for(self.back_us.saturating_sub(self.now_us))?;
         self.end_second();
+        self.revive();
         self.network.heal();
         (0..self.machines.len()).for_each(|node| self.falls_silent(node, false));
         self.trace.note(self.now_us, "==", [1, 0, 0], || "healing".into());
@@ -78,6 +79,7 @@ impl World {
                 }
             }
         }
+        self.bring_members_to_rest()?;
         // The end of a long fault is still to come: it sets a clock right, or brings links up once more.
         self.run_for(LULL_US.max(self.options.fault_us_max + 2 * LOOK_US))?;
         // What has rotted is read by nobody before it is repaired, and a replaced disk does not vote before it is refilled (R17).
@@ -227,7 +229,7 @@ impl World {
                 && !machine.rot.as_ref().is_some_and(Rot::is_noticed)
                 && !machine.keys_on_disk().iter().any(|key| storage_key::is_hint(key))
         };
-        self.machines.iter().all(at_home)
+        self.machines.inside().all(at_home)
             && self.ends().iter().all(|end| c6_convergence::agree(&self.history, end))
     }
 
@@ -253,10 +255,16 @@ impl World {
         Final { key, replicas, joined }
     }
 
+    /// By the newest document.
     pub(super) fn primaries(&self, key: KeyIndex) -> Vec<NodeId> {
         let facts = &self.history.keys[key];
-        let node = self.machines.iter().find_map(|machine| machine.process.as_ref());
-        let ring = node.map(|process| process.node.ring());
-        ring.map_or(Vec::new(), |ring| ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec())
+        self.moves.ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec()
+    }
+
+    /// The same by the ring of one node.
+    pub(super) fn primaries_at(&self, node: usize, key: KeyIndex) -> Vec<NodeId> {
+        let (facts, process) = (&self.history.keys[key], self.machines[node].process.as_ref());
+        let ring = process.map_or(&self.moves.ring, |process| process.node.ring());
+        ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec()
     }
 }

@@ -12,6 +12,7 @@ use super::faults::Undo;
 use super::listers::Listers;
 use super::machine::{BootFailure, Fresh, Machine};
 use super::machines::Machines;
+use super::moves::Moves;
 use super::network::Network;
 use super::operators::Operators;
 use super::options::Options;
@@ -68,6 +69,8 @@ pub(super) enum Due {
     Lister,
     /// The next step of an operator who changes what holds for all nodes.
     Upgrade,
+    /// The next step of an operator who changes the members.
+    Move,
     /// The next fault.
     Fault,
     /// The end of a fault.
@@ -135,6 +138,7 @@ pub(super) struct World {
     pub(super) operators: Operators,
     pub(super) listers: Listers,
     pub(super) upgrade: Upgrade,
+    pub(super) moves: Moves,
     /// Faults happen; off from [`World::heal`] on.
     pub(super) trouble: bool,
     /// All is well, and a request that fails is a violation.
@@ -167,16 +171,21 @@ impl World {
         upgrade::begins_with(&options, &mut catalog, &mut machines);
         let member = |machine: &Machine| Member {
             name: machine.name.clone(),
-            ring: RingNode { id: machine.id, zone: String::new(), weight: 1.0, vnodes: 8 },
+            ring: RingNode::new(machine.id, "", 1.0, 8),
         };
-        let members: Vec<Member> = machines.iter().map(member).collect();
+        for node in (options.founders..options.nodes).filter(|_| options.move_period_us > 0) {
+            // Its disk is never the first one of a cluster, which is given the catalog.
+            (machines[node as usize].is_outside, machines[node as usize].boots) = (true, 1);
+        }
+        let members: Vec<Member> = machines.inside().map(member).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
         // A cluster that is being upgraded has its first decree before it.
-        layout.disks.extend(machines.iter().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
+        layout.disks.extend(machines.inside().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
         let first = Document::first(layout, catalog);
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
             keys.iter().enumerate().map(|(i, key)| ((key.keyspace_id, key.key.clone()), i)).collect();
+        let key_count = keys.len();
         World {
             now_us: 0,
             latest_clock: Millis(0),
@@ -196,13 +205,14 @@ impl World {
             coverage: Coverage::new(),
             chain: Chain::new(&first),
             kinds: Kinds::default(),
-            first,
             dice: dice.fork(2),
             fault_dice: dice.fork(3),
             client_dice: dice.fork(4),
             operators: Operators::new(dice.fork(5)),
             upgrade: Upgrade::new(dice.fork(6)),
             listers: Listers::new(dice.fork(7)),
+            moves: Moves::new(&first, key_count, dice.fork(8)),
+            first,
             trouble: true,
             healthy: false,
             plugins_out: false,
@@ -252,6 +262,9 @@ impl World {
         }
         if self.options.upgrade != 0 {
             self.schedule(self.options.fault_period_us, Due::Upgrade);
+        }
+        if self.options.move_period_us != 0 {
+            self.schedule(self.options.move_period_us, Due::Move);
         }
         while !self.clients_are_done() {
             c14_progress::on_clients(self.now_us)?;
@@ -336,6 +349,7 @@ impl World {
             Due::Operator => self.operate(),
             Due::Lister => self.begin_listing(),
             Due::Upgrade => self.go_on_with_upgrade(),
+            Due::Move => self.move_members(),
             Due::Fault => self.fault(),
             Due::Undo(undo) => self.undo(undo),
         }
@@ -364,8 +378,14 @@ impl World {
     }
 
     fn config(&self, node: usize) -> Config {
-        let members = self.first.layout.members.clone();
-        let mut config = Config::new(self.machines[node].id, members, SECRET.to_vec());
+        let (machine, mut members) = (&self.machines[node], self.first.layout.members.clone());
+        if machine.invited_at.is_some() {
+            members.retain(|member| member.ring.id != machine.id);
+            members
+                .push(Member { name: machine.member.clone(), ring: RingNode::new(machine.id, "", 0.0, 8) });
+        }
+        let mut config = Config::new(machine.id, members, SECRET.to_vec());
+        config.invited_at = machine.invited_at;
         config.built_in = Plugin::ALL.iter().map(|plugin| plugin.entry()).collect();
         config.timeout_ms = 1_000;
         // A line from before there was gossip does not name it.
@@ -397,6 +417,9 @@ impl World {
 
     /// Starts a process; a disk that fails at that moment is tried again later.
     pub(super) fn boot(&mut self, node: usize) -> Check {
+        if self.machines[node].is_outside || self.moves.dead == Some(node) {
+            return Ok(());
+        }
         self.last_seen.retain(|(whose, _), _| *whose != node);
         let config = self.config(node);
         let mut fresh = Fresh { actor: self.dice.next(), disk: self.dice.next(), seed: self.dice.next() };

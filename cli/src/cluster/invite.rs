@@ -1,0 +1,101 @@
+//! `cluster invite`: one more member, and the token with which it starts.
+//!
+//! In: a name, where the node will listen, and under TLS the cluster's authority or a certificate. Out: a token for `serve --join`.
+//! Absent: keys; the node holds none until a change adds it (`moves`).
+
+use crate::args::Global;
+use crate::cert::{Authority, Certificates, local_addresses};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::serve::{Addresses, Charter, Member};
+use anyhow::Result;
+use clap::Args;
+use merganser_client::proto::{InviteRequest, NodeStatus};
+use merganser_server::Holder;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+#[derive(Debug, Args)]
+pub(super) struct InviteArgs {
+    /// Of the new node: 1 to 64 of a-z 0-9 - _ .
+    name: String,
+    /// Where clients will find it [default: the next port, if all members are on this machine].
+    #[arg(long, value_name = "HOST[:PORT]")]
+    address: Option<String>,
+    /// Where the other nodes will find it [default: 100 ports above].
+    #[arg(long, value_name = "HOST:PORT")]
+    peer_address: Option<String>,
+    /// Nodes of one zone fail together.
+    #[arg(long, default_value = "")]
+    zone: String,
+    /// Under TLS: the authority that signs the node's certificate, as `merganser cert ca` made it.
+    #[arg(long, value_name = "DIR", default_value = "certs")]
+    authority: PathBuf,
+    /// Under TLS: take a certificate that was made beforehand, as `merganser cert node` makes it.
+    #[arg(long, value_name = "DIR", conflicts_with = "authority")]
+    certificate: Option<PathBuf>,
+}
+
+pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> Result<Exit> {
+    let admin = global.admin().await?;
+    let status = admin.status().await?;
+    let invited =
+        status.members.map_or(0, |members| members.invited.iter().filter(|name| **name != args.name).count());
+    let Some(address) = args.address.clone().or_else(|| next_local(&status.nodes, invited)) else {
+        return Err(Failure::usage(
+            "the members are not all on this machine",
+            "say where the node will be: --address HOST",
+        )
+        .into());
+    };
+    let addresses = Addresses::new(&address, args.peer_address.as_deref())?;
+    // Before the cluster is changed: an invitation without a certificate is of no use.
+    let certificates = (!status.insecure).then(|| certify(args, &addresses)).transpose()?;
+    let Addresses { client: client_address, peer: peer_address } = addresses;
+    let (name, zone) = (args.name.clone(), args.zone.clone());
+    let reply =
+        admin.invite(InviteRequest { name: name.clone(), zone, client_address, peer_address }).await?;
+    let charter = Charter {
+        cluster: status.cluster,
+        name: name.clone(),
+        invited_at: Some(reply.invited_at),
+        secret: reply.secret,
+        members: reply.members.into_iter().map(Member::from).collect(),
+        certificates,
+    };
+    let token = charter.token()?;
+    output.result(|| token.clone(), || json!({ "node": name, "token": token }))?;
+    output.note(format!(
+        "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token holds the cluster's secret: keep it like a password."
+    ));
+    Ok(Exit::Ok)
+}
+
+fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
+    if let Some(dir) = &args.certificate {
+        return Certificates::read(dir);
+    }
+    if !args.authority.join("ca.key").exists() {
+        let what = format!("the cluster speaks TLS, and {} holds no authority", args.authority.display());
+        let hint = "name the directory of `merganser cert ca` with --authority, or the node's certificate with --certificate";
+        return Err(Failure::new("certificate", what, hint).into());
+    }
+    let hosts = [vec![addresses.client.clone()], local_addresses()].concat();
+    Authority::open(&args.authority)?.certify(
+        Holder::Node(args.name.clone()),
+        &hosts,
+        Certificates::DAYS_DEFAULT,
+    )
+}
+
+/// An address above those of all members, if they are all on this machine. So many others were `invited` and have not come.
+fn next_local(members: &[NodeStatus], invited: usize) -> Option<String> {
+    let local = |member: &NodeStatus| {
+        member.client_address.parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback())
+    };
+    let last =
+        members.iter().map(local).collect::<Option<Vec<_>>>()?.into_iter().max_by_key(SocketAddr::port)?;
+    let port = last.port().checked_add(u16::try_from(invited + 1).ok()?)?;
+    Some(SocketAddr::new(last.ip(), port).to_string())
+}

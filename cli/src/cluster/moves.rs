@@ -1,0 +1,227 @@
+//! `cluster preview | commit | pause | resume | abort`: members come and go, and their keys move.
+//!
+//! In: edits as flags. Out: what they would do, with the command that commits them; what has begun. Absent: how far a change is
+//! (`progress`); whether it may be, which the cluster says.
+
+use super::{age, progress};
+use crate::args::Global;
+use crate::failure::Exit;
+use crate::output::{Output, size, table};
+use crate::serve::setting;
+use anyhow::Result;
+use clap::Args;
+use futures::future::join_all;
+use merganser_client::Admin;
+use merganser_client::proto::{
+    Edit, Flow, Members, PreviewReply, Transfer, edit::Change, edit::Plain, steer_request::Steer,
+};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// What is to change. Without any of these, all nodes that have joined are added.
+#[derive(Debug, Args)]
+pub(super) struct Edits {
+    /// These nodes have joined, and are to hold keys.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    add: Vec<String>,
+    /// These give their keys away, and end.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    leave: Vec<String>,
+    /// NEW has joined, and takes exactly the keys of OLD, which leaves.
+    #[arg(long, value_name = "OLD=NEW", value_parser = setting)]
+    replace: Vec<(String, String)>,
+    /// A member's share of the keys, relative to the others; with 0 it holds none, and may still vote.
+    #[arg(long, value_name = "NAME=WEIGHT", value_parser = weight)]
+    weight: Vec<(String, f64)>,
+    /// A member stands in another zone.
+    #[arg(long, value_name = "NAME=ZONE", value_parser = setting)]
+    zone: Vec<(String, String)>,
+    /// These are stopped, and their disks never come back: nobody waits for them. What they alone held is given up.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    lose: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct CommitArgs {
+    /// As the preview has printed it.
+    #[arg(long)]
+    plan: String,
+    #[command(flatten)]
+    edits: Edits,
+    /// Show how far the change is, and end when it has. Ctrl-C ends only the waiting.
+    #[arg(long)]
+    wait: bool,
+}
+
+fn weight(text: &str) -> Result<(String, f64), String> {
+    let (name, weight) = setting(text)?;
+    Ok((name, weight.parse().map_err(|_| format!("{weight:?} is no number"))?))
+}
+
+impl Edits {
+    /// In an order in which each finds what it needs.
+    fn wire(&self) -> Vec<Edit> {
+        let edit = |node: &String, change| Edit { node: node.clone(), change: Some(change) };
+        let mut edits: Vec<Edit> = self.lose.iter().map(|node| edit(node, Change::Lose(Plain {}))).collect();
+        edits.extend(self.add.iter().map(|node| edit(node, Change::Add(Plain {}))));
+        edits.extend(self.replace.iter().map(|(old, new)| edit(old, Change::ReplaceBy(new.clone()))));
+        edits.extend(self.weight.iter().map(|(node, weight)| edit(node, Change::Weight(*weight))));
+        edits.extend(self.zone.iter().map(|(node, zone)| edit(node, Change::Zone(zone.clone()))));
+        edits.extend(self.leave.iter().map(|node| edit(node, Change::Leave(Plain {}))));
+        edits
+    }
+}
+
+/// A preview, and what the members' disks make of its shares.
+struct Estimate {
+    reply: PreviewReply,
+    /// Of the members that answer.
+    disks: BTreeMap<String, Transfer>,
+}
+
+impl Estimate {
+    /// None: the source does not say what it stores.
+    fn bytes(&self, flow: &Flow) -> Option<u64> {
+        let held = self.reply.shares.iter().find(|share| share.node == flow.from)?.before;
+        Some((self.disks.get(&flow.from)?.stored_bytes as f64 * flow.share / held) as u64)
+    }
+
+    fn sum(&self, is_counted: impl Fn(&Flow) -> bool) -> u64 {
+        self.reply.flows.iter().filter(|flow| is_counted(flow)).filter_map(|flow| self.bytes(flow)).sum()
+    }
+
+    /// What the source with most to send needs at its highest pace.
+    fn least_ms(&self) -> u64 {
+        let of = |(node, disk): (&String, &Transfer)| {
+            self.sum(|flow| flow.from == *node).saturating_mul(1_000) / disk.bytes_per_s_max.max(1)
+        };
+        self.disks.iter().map(of).max().unwrap_or(0)
+    }
+
+    fn command(&self) -> String {
+        let flags: Vec<String> = self.reply.edits.iter().map(|edit| format!("--{edit}")).collect();
+        format!("merganser cluster commit --plan {} {}", self.reply.plan, flags.join(" "))
+    }
+
+    fn text(&self) -> String {
+        let reply = &self.reply;
+        let mut lines = vec![format!("plan {}: {}", reply.plan, reply.edits.join(", "))];
+        let percent = |share: f64| format!("{:.1} %", share * 100.0);
+        if !reply.awaited.is_empty() {
+            let rows = reply.shares.iter().map(|share| {
+                let (sends, receives) =
+                    (self.sum(|flow| flow.from == share.node), self.sum(|flow| flow.to == share.node));
+                vec![
+                    share.node.clone(),
+                    percent(share.before),
+                    percent(share.after),
+                    size(sends),
+                    size(receives),
+                ]
+            });
+            lines.push(table(&["NODE", "HOLDS", "WILL HOLD", "SENDS", "RECEIVES"], rows));
+            lines.push(format!(
+                "shares are of all keys with {} copies; sizes are as stored, compressed",
+                reply.copies
+            ));
+            lines.push(format!(
+                "about {} move, in {} at the least; an eighth of that pace while clients are at work",
+                size(self.sum(|_| true)),
+                age(self.least_ms().max(1_000))
+            ));
+            lines.push(format!("the change waits for: {}", reply.awaited.join(", ")));
+        }
+        lines.push(format!("voters afterwards: {}", reply.voters.join(", ")));
+        lines.extend(reply.copies_in_one_zone.map(|copies| {
+            format!("the loss of one zone will take at most {copies} of {} copies", reply.copies)
+        }));
+        let thin: BTreeMap<_, _> = reply.thin.iter().collect();
+        lines.extend(thin.iter().map(|(keyspace, n)| {
+            format!("THIN: {keyspace} wants {n} copies, and fewer members will hold keys")
+        }));
+        if !reply.away.is_empty() {
+            lines.push(format!(
+                "AWAY: {}; the change would stand still until that ends, or --lose says so",
+                reply.away.join(", ")
+            ));
+        }
+        if reply.lost_share > 0.0 {
+            lines.push(format!(
+                "DATA LOSS: of {} of the keys every copy is on a lost disk",
+                percent(reply.lost_share)
+            ));
+        }
+        lines.push(format!("\nnext: {}", self.command()));
+        lines.join("\n")
+    }
+
+    fn json(&self) -> Value {
+        let reply = &self.reply;
+        let shares = reply
+            .shares
+            .iter()
+            .map(|share| json!({ "node": share.node, "before": share.before, "after": share.after }));
+        let flows = reply.flows.iter().map(|flow| json!({ "from": flow.from, "to": flow.to, "share": flow.share, "bytes": self.bytes(flow) }));
+        json!({
+            "plan": reply.plan,
+            "edits": reply.edits,
+            "copies": reply.copies,
+            "shares": shares.collect::<Vec<_>>(),
+            "flows": flows.collect::<Vec<_>>(),
+            "bytes": self.sum(|_| true),
+            "least_ms": self.least_ms(),
+            "voters": reply.voters,
+            "awaited": reply.awaited,
+            "away": reply.away,
+            "thin": reply.thin,
+            "copies_in_one_zone": reply.copies_in_one_zone,
+            "lost_share": reply.lost_share,
+            "command": self.command(),
+        })
+    }
+}
+
+pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> Result<Exit> {
+    let admin = global.admin().await?;
+    let mut reply = admin.preview(edits.wire()).await?;
+    reply.shares.sort_by(|a, b| a.node.cmp(&b.node));
+    [&mut reply.voters, &mut reply.awaited, &mut reply.away].into_iter().for_each(|names| names.sort());
+    let mut sources = crate::members::all(&admin).await?;
+    sources.retain(|member| {
+        reply.flows.iter().any(|flow| flow.from == member.name) && !reply.away.contains(&member.name)
+    });
+    let heard = join_all(sources.iter().map(|member| admin.status_of(&member.client_address))).await;
+    let disks =
+        heard.into_iter().flatten().filter_map(|status| Some((status.node, status.transfer?))).collect();
+    let estimate = Estimate { reply, disks };
+    output.result(|| estimate.text(), || estimate.json())?;
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -> Result<Exit> {
+    let admin = global.admin().await?;
+    // Before the commit: the node that is asked may be one that leaves.
+    let nodes = crate::members::all(&admin).await?;
+    let members = admin.commit(args.edits.wire(), args.plan.clone()).await?;
+    let is_under_way = members.moving.as_ref().is_some_and(|moving| moving.plan == args.plan);
+    if !(args.wait && is_under_way) {
+        return tell(&members, output);
+    }
+    let (ended, members) =
+        progress::until_ended(&admin, &nodes, &args.plan, |line| output.note(line)).await?;
+    output.result(|| progress::of_move(&ended), || progress::members_json(&members))?;
+    Ok(if ended.aborted { Exit::Error } else { Exit::Ok })
+}
+
+pub(super) async fn steer(steer: Steer, admin: &Admin, output: Output) -> Result<Exit> {
+    tell(&admin.steer(steer).await?, output)
+}
+
+fn tell(members: &Members, output: Output) -> Result<Exit> {
+    let text = || match &members.moving {
+        Some(moving) => format!("{}\nnext: merganser cluster status --watch", progress::of_move(moving)),
+        None => format!("Committed.{}", progress::of_members(members)),
+    };
+    output.result(text, || progress::members_json(members))?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,182 @@
+//! What operators want of the members: invite one, preview edits, commit them, and steer the change.
+//!
+//! In: wishes. Out: plans and previews, or why they cannot be, with the way out (E47). Absent: what edits come to (`layout`); how a change
+//! goes on (`steward`).
+
+use super::Keyspaces;
+use super::wish::{Plan, within};
+use crate::admin::{AdminProblem, Invitation, Preview, Steer};
+use crate::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
+use crate::config::Config;
+use crate::id::{Millis, NodeId};
+use crate::layout::{
+    Admission, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, Terms, ZONE_BYTES_MAX,
+};
+use crate::life::ADDRESS_BYTES_MAX;
+use crate::membership::Membership;
+
+/// The copies for which a cluster without keyspaces is previewed.
+const COPIES_DEFAULT: u32 = 3;
+
+impl Keyspaces {
+    /// The plan for a layout with other members. Only a finalized cluster has one; a cluster without settings is finalized by it.
+    fn plan_members(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        layout: Layout,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let basics = self.founding(config, membership, revision);
+        if basics.is_none() && self.catalog().protocol() < Protocol::NEWEST {
+            let reason = "earlier releases know no change of members; once no node will go back to one, `merganser cluster finalize`";
+            return Err(AdminProblem::Refused(reason.to_owned()));
+        }
+        Ok(Plan {
+            entries: Catalog { basics, ..Catalog::default() },
+            ..Plan::of_layout(layout, Terms::default())
+        })
+    }
+
+    pub(super) fn plan_invitation(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        invitation: &Invitation,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let Invitation { name, zone, client_address, peer_address } = invitation.clone();
+        let invalid = |field, reason| Err(AdminProblem::InvalidArgument { field, reason });
+        if let Err(reason) = KeyspaceEntry::check_name(&name) {
+            return invalid("name", reason);
+        }
+        if zone.len() > ZONE_BYTES_MAX {
+            return invalid("zone", format!("must have at most {ZONE_BYTES_MAX} bytes"));
+        }
+        if client_address.len().max(peer_address.len()) > ADDRESS_BYTES_MAX {
+            return invalid("address", format!("must have at most {ADDRESS_BYTES_MAX} bytes"));
+        }
+        let (mut layout, node) = (self.next_layout(membership), NodeId::from_name(&name));
+        if layout.nodes().any(|member| member == node) && !layout.is_invited(node) {
+            let reason = format!("{name} is a member already; take another name, or let {name} leave first");
+            return Err(AdminProblem::Refused(reason));
+        }
+        if layout.moving.as_ref().is_some_and(|moving| moving.leavers.contains(&node)) {
+            return Err(AdminProblem::Refused(format!(
+                "{name} is leaving; invite it when the change has ended"
+            )));
+        }
+        within("members", layout.members.len() + 1, MEMBERS_MAX)?;
+        let since = layout.newcomers.get(&node).map_or(revision.counter, |invited| invited.since);
+        layout.invite(
+            &name,
+            &zone,
+            Newcomer { since, admission: Admission::Invited, client_address, peer_address },
+        );
+        self.plan_members(config, membership, layout, revision)
+    }
+
+    /// The layout in which these edits are committed, if they can be.
+    fn edited(&self, membership: &Membership, edits: &[Edit], at: Millis) -> Result<Layout, AdminProblem> {
+        let disk_of = |node| membership.life_of(node).map(|life| life.disk);
+        let layout =
+            self.next_layout(membership).edited(edits, at, disk_of).map_err(AdminProblem::Refused)?;
+        let heard = self.names(self.losses(edits).filter(|node| !membership.is_down(*node)));
+        if !heard.is_empty() {
+            let reason = format!(
+                "{heard} is not lost: it was heard a moment ago; stop it, or let it leave with its keys"
+            );
+            return Err(AdminProblem::Refused(reason));
+        }
+        match self.catalog().undecided().next().filter(|_| layout.moving.is_some()) {
+            Some(dropped) => Err(AdminProblem::Refused(format!(
+                "the dropped keyspace {0:?} can still be restored, and its keys would not move; restore it, or \
+                 `merganser keyspace drop {0} --keep 0`",
+                dropped.entry.name
+            ))),
+            None => Ok(layout),
+        }
+    }
+
+    fn losses<'a>(&'a self, edits: &'a [Edit]) -> impl Iterator<Item = NodeId> + 'a {
+        edits.iter().filter_map(|edit| match edit {
+            Edit::Lose(name) => self.layout().member(name).map(|member| member.ring.id),
+            _ => None,
+        })
+    }
+
+    /// What these edits would do. Without any, all candidates are added.
+    pub(super) fn preview(&self, membership: &Membership, edits: Vec<Edit>) -> Result<Preview, AdminProblem> {
+        let edits = if edits.is_empty() { self.layout().obvious_edits() } else { edits };
+        let layout = self.edited(membership, &edits, Millis(0))?;
+        let copies = || self.catalog().keyspaces.values().map(|entry| entry.settings.n);
+        let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
+        let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
+        let thin = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);
+        Ok(Preview {
+            digest: self.layout().digest_of(&edits),
+            thin: thin.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
+            lost_share: copies().min().map_or(0.0, |fewest| layout.forecast(fewest as usize).lost_share),
+            away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
+            edits,
+            forecast,
+            layout,
+        })
+    }
+
+    /// Whether the change of this digest is under way, or has ended lately. Then the same commit again does nothing (E6).
+    fn was_committed(&self, digest: PlanDigest) -> bool {
+        let layout = self.layout();
+        layout
+            .moving
+            .iter()
+            .map(|moving| &moving.record)
+            .chain(&layout.ended)
+            .any(|record| record.digest == digest)
+    }
+
+    pub(super) fn plan_commit(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        (edits, digest): (&[Edit], PlanDigest),
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        if self.was_committed(digest) {
+            return Ok(Plan::new(Catalog::default()));
+        }
+        let edits = if edits.is_empty() { self.layout().obvious_edits() } else { edits.to_vec() };
+        let layout = self.edited(membership, &edits, Millis(revision.stamp.millis))?;
+        if self.layout().digest_of(&edits) != digest {
+            let reason = format!(
+                "{digest} is not the plan of these edits on the members as they are now; preview again"
+            );
+            return Err(AdminProblem::Refused(reason));
+        }
+        let terms = Terms { away: self.losses(&edits).next(), ..Terms::default() };
+        Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
+    }
+
+    pub(super) fn plan_steering(&self, steer: Steer, at: Millis) -> Result<Plan, AdminProblem> {
+        let refused = |reason: &str| Err(AdminProblem::Refused(reason.to_owned()));
+        let mut layout = self.layout().clone();
+        let Some(moving) = &mut layout.moving else { return refused("no change of members is under way") };
+        match (steer, moving.phase) {
+            (Steer::Resume, _) => moving.is_paused = false,
+            (Steer::Pause, Phase::Copy) => moving.is_paused = true,
+            (Steer::Pause, Phase::Join) => {
+                moving.is_paused = true;
+                layout.enter(Phase::Copy, at);
+            }
+            (Steer::Pause, _) => return refused("all keys are copied, and nothing is left to pause"),
+            (Steer::Abort, _) => {
+                if !layout.abort(at) {
+                    return refused(
+                        "the keys have moved already; wait for the end, then commit the way back",
+                    );
+                }
+            }
+        }
+        Ok(Plan::of_layout(layout, Terms::default()))
+    }
+}

@@ -1,0 +1,155 @@
+//! The bytes of what a layout holds once its members have changed (docs/formats.md). A layout of founders has none of them.
+//!
+//! In: bytes that are never trusted. Out: a layout whose change names only members, and leaves somebody who holds keys. Absent: the bytes
+//! of members and voters (`codec`).
+
+use super::codec::{put_option, read_number, read_option};
+use super::members::{DEPARTED_ACTORS_MAX, DEPARTED_MAX};
+use super::moving::ENDED_MAX;
+use super::{Admission, Departed, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest};
+use crate::boot::words;
+use crate::id::{ActorId, DiskId, Millis, NodeId};
+use crate::ring::{PlanVersion, RingNode};
+use crate::wire::{Malformed, Reader, Writer};
+use bytes::{BufMut, BytesMut};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Layout {
+    pub(super) fn put_changes(&self, b: &mut BytesMut) {
+        b.varint(self.plan.0);
+        b.varint(self.placed.0);
+        for member in &self.members {
+            b.put_u64(member.ring.seed);
+            put_option(b, self.newcomers.get(&member.ring.id), Newcomer::put);
+        }
+        put_option(b, self.moving.as_ref(), |moving, b| {
+            b.put_u8(moving.phase as u8);
+            b.put_u8(u8::from(moving.is_paused));
+            moving.record.put(b);
+            for node in self.nodes() {
+                b.put_u8(u8::from(moving.joiners.contains(&node)));
+                b.put_u8(u8::from(moving.leavers.contains(&node)));
+                put_option(b, moving.roles.get(&node), put_role);
+            }
+        });
+        b.varint(self.departed.len() as u64);
+        self.departed.iter().for_each(|departed| departed.put(b));
+        b.varint(self.ended.len() as u64);
+        self.ended.iter().for_each(|record| record.put(b));
+    }
+
+    /// Reads on behind the members.
+    pub(super) fn read_changes(&mut self, r: &mut Reader) -> Result<(), Malformed> {
+        (self.plan, self.placed) =
+            (PlanVersion(read_number(r, "plan")?), PlanVersion(read_number(r, "plan")?));
+        for member in &mut self.members {
+            member.ring.seed = r.u64("seed")?;
+            self.newcomers.extend(read_option(r, Newcomer::read)?.map(|newcomer| (member.ring.id, newcomer)));
+        }
+        self.moving = read_option(r, |r| self.read_move(r))?;
+        self.departed = read_list(r, DEPARTED_MAX, Departed::read)?;
+        self.ended = read_list(r, ENDED_MAX, MoveRecord::read)?;
+        let has_holder = |roles: &BTreeMap<NodeId, RingNode>| {
+            self.members.iter().any(|member| roles.get(&member.ring.id).unwrap_or(&member.ring).weight > 0.0)
+        };
+        let is_sound =
+            has_holder(&BTreeMap::new()) && self.moving.iter().all(|moving| has_holder(&moving.roles));
+        if is_sound && self.plan > PlanVersion::FIRST { Ok(()) } else { Err(Malformed("change of members")) }
+    }
+
+    fn read_move(&self, r: &mut Reader) -> Result<Move, Malformed> {
+        let phases = [Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
+        let byte = r.u8("phase")?;
+        let phase = phases.into_iter().find(|phase| *phase as u8 == byte).ok_or(Malformed("phase"))?;
+        let (is_paused, record) = (r.flag("pause")?, MoveRecord::read(r)?);
+        let (mut roles, mut joiners, mut leavers) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+        for id in self.nodes() {
+            joiners.extend(r.flag("joiner")?.then_some(id));
+            leavers.extend(r.flag("leaver")?.then_some(id));
+            roles.extend(read_option(r, |r| read_role(r, id))?.map(|role| (id, role)));
+        }
+        Ok(Move { phase, roles, joiners, leavers, is_paused, record })
+    }
+}
+
+fn read_list<T>(
+    r: &mut Reader,
+    most: usize,
+    read: fn(&mut Reader) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let count = Some(r.count(8, "history of members")?).filter(|count| *count <= most);
+    (0..count.ok_or(Malformed("history of members"))?).map(|_| read(r)).collect()
+}
+
+fn put_role(role: &RingNode, b: &mut BytesMut) {
+    b.put_u64(role.seed);
+    b.bytes(role.zone.as_bytes());
+    b.put_f64(role.weight);
+    b.varint(u64::from(role.vnodes));
+}
+
+fn read_role(r: &mut Reader, id: NodeId) -> Result<RingNode, Malformed> {
+    let (seed, zone) = (r.u64("seed")?, r.string("zone")?);
+    Ok(RingNode { id, seed, zone, weight: f64::from_bits(r.u64("weight")?), vnodes: r.varint_u32("vnodes")? })
+}
+
+impl Newcomer {
+    fn put(&self, b: &mut BytesMut) {
+        b.varint(self.since);
+        b.put_u8(self.admission as u8);
+        b.bytes(self.client_address.as_bytes());
+        b.bytes(self.peer_address.as_bytes());
+    }
+
+    fn read(r: &mut Reader) -> Result<Newcomer, Malformed> {
+        let (since, byte) = (read_number(r, "invitation")?, r.u8("admission")?);
+        let all = [Admission::Invited, Admission::Candidate, Admission::Member];
+        let admission =
+            all.into_iter().find(|admission| *admission as u8 == byte).ok_or(Malformed("admission"))?;
+        Ok(Newcomer {
+            since,
+            admission,
+            client_address: r.string("address")?,
+            peer_address: r.string("address")?,
+        })
+    }
+}
+
+impl Departed {
+    fn put(&self, b: &mut BytesMut) {
+        b.bytes(self.name.as_bytes());
+        b.put_u64(self.node.0);
+        put_option(b, self.disk, |disk, b| b.put_u64(disk.0));
+        b.varint(self.actors.len() as u64);
+        self.actors.iter().for_each(|actor| b.put_u64(actor.0));
+    }
+
+    fn read(r: &mut Reader) -> Result<Departed, Malformed> {
+        Ok(Departed {
+            name: r.string("member")?,
+            node: NodeId(r.u64("member")?),
+            disk: read_option(r, |r| r.u64("disk"))?.map(DiskId),
+            actors: words(r, DEPARTED_ACTORS_MAX, "actors")?.into_iter().map(ActorId).collect(),
+        })
+    }
+}
+
+impl MoveRecord {
+    fn put(&self, b: &mut BytesMut) {
+        b.put_u32(self.digest.0);
+        b.bytes(self.summary.as_bytes());
+        b.put_u8(u8::from(self.is_aborted));
+        b.varint(self.began.0);
+        b.varint(self.since.0);
+    }
+
+    fn read(r: &mut Reader) -> Result<MoveRecord, Malformed> {
+        Ok(MoveRecord {
+            digest: PlanDigest(u32::from_be_bytes(r.array("digest of a change")?)),
+            summary: r.string("summary")?,
+            is_aborted: r.flag("abort")?,
+            began: Millis(r.varint("time")?),
+            since: Millis(r.varint("time")?),
+        })
+    }
+}

@@ -1,0 +1,148 @@
+//! Edits, phases and forecasts, as pure functions of a layout. Stories with keys are in `transfer`.
+
+use super::*;
+use crate::catalog::Catalog;
+use crate::id::Millis;
+use crate::ring::{RingNode, VNODES_DEFAULT};
+use crate::wire::Reader;
+
+const AT: Millis = Millis(1_000);
+
+fn id(name: &str) -> NodeId {
+    NodeId::from_name(name)
+}
+
+/// Founders with listed disks, and candidates.
+fn layout(founders: &[&str], candidates: &[&str]) -> Layout {
+    let member =
+        |name: &&str| Member { name: (*name).into(), ring: RingNode::new(id(name), "", 1.0, VNODES_DEFAULT) };
+    let mut layout = Layout::first(&founders.iter().map(member).collect::<Vec<_>>(), TokenFunction::Nested);
+    candidates.iter().for_each(|name| invite(&mut layout, name));
+    founders.iter().chain(candidates).for_each(|name| layout.admit(id(name), DiskId(id(name).0)));
+    layout
+}
+
+fn invite(layout: &mut Layout, name: &str) {
+    let (client_address, peer_address) = (format!("{name}:1"), format!("{name}:2"));
+    layout.invite(
+        name,
+        "",
+        Newcomer { since: 2, admission: Admission::Invited, client_address, peer_address },
+    );
+}
+
+/// Edits as they are printed, with commas between them.
+fn edited(layout: &Layout, edits: &str) -> Result<Layout, String> {
+    let edit = |text: &str| match text.split([' ', '=']).collect::<Vec<_>>()[..] {
+        ["add", name] => Edit::Add(name.into()),
+        ["leave", name] => Edit::Leave(name.into()),
+        ["lose", name] => Edit::Lose(name.into()),
+        ["weight", name, weight] => Edit::Weight(name.into(), weight.parse().unwrap()),
+        ["zone", name, zone] => Edit::Zone(name.into(), zone.into()),
+        ["replace", old, new] => Edit::Replace(old.into(), new.into()),
+        _ => panic!("{text}"),
+    };
+    layout.edited(&edits.split(", ").map(edit).collect::<Vec<_>>(), AT, |_| None)
+}
+
+/// The phases that a change goes through from here.
+fn finish(layout: &mut Layout) -> Vec<Phase> {
+    let mut phases = Vec::new();
+    while let Some(phase) = layout.phase() {
+        phases.push(phase);
+        layout.advance(AT, |_| Vec::new());
+    }
+    phases
+}
+
+#[test]
+fn edits_that_cannot_be_are_refused_with_the_way_out() {
+    let mut layout = layout(&["a", "b", "c"], &["d"]);
+    invite(&mut layout, "e");
+    let rows = [
+        ("add x", "cluster invite x"),
+        ("add e", "serve --join"),
+        ("add a", "a member already"),
+        ("add d, add d", "twice"),
+        ("add d, leave d", "come and leave"),
+        ("weight d=2", "add it, too"),
+        ("weight a=-1", "0 to 1024"),
+        ("weight a=NaN", "0 to 1024"),
+        ("weight a=1", "nothing would change"),
+        ("leave a, weight a=2", "earlier edit"),
+        ("leave a, leave b, weight c=0", "no member would be left"),
+        ("lose e", "let it leave"),
+        ("lose a, lose b", "cluster recover"),
+        ("lose a, add d", "let it leave or be replaced"),
+    ];
+    for (edits, said) in rows {
+        let refusal = edited(&layout, edits).expect_err(edits);
+        assert!(refusal.contains(said), "{edits}: {refusal}");
+    }
+    let moving = edited(&layout, "add d").unwrap();
+    assert!(edited(&moving, "leave a").unwrap_err().contains("cluster abort"));
+    assert!(!edited(&moving, "lose a").unwrap().involved().contains(&id("a")), "a loss cannot wait");
+}
+
+#[test]
+fn an_aborted_change_leads_back_to_the_members_with_which_it_began() {
+    let before = layout(&["a", "b", "c"], &["d"]);
+    let rows = [(0, vec![Phase::Settled]), (1, vec![Phase::Settled]), (2, vec![Phase::Back, Phase::Settled])];
+    for (steps, phases) in rows {
+        let mut layout = edited(&before, "add d, leave a, zone b=east").unwrap();
+        (0..steps).for_each(|_| layout.advance(AT, |_| Vec::new()));
+        assert!(layout.abort(AT));
+        assert_eq!(finish(&mut layout), phases);
+        assert_eq!(Layout { ended: Vec::new(), ..layout }, before);
+    }
+    let mut settled = edited(&before, "add d").unwrap();
+    settled.enter(Phase::Settled, AT);
+    assert!(!settled.abort(AT));
+}
+
+#[test]
+fn a_replacement_gets_the_keys_of_the_replaced_member_and_nothing_else_moves() {
+    let mut layout = edited(&layout(&["a", "b", "c", "d"], &["e"]), "replace b=e").unwrap();
+    let forecast = layout.forecast(3);
+    assert_eq!(forecast.flows.keys().collect::<Vec<_>>(), [&(id("b"), id("e"))]);
+    assert_eq!(forecast.shares[&id("b")].0, forecast.shares[&id("e")].1);
+    assert_eq!(finish(&mut layout), [Phase::Copy, Phase::Join, Phase::Switch, Phase::Settled]);
+    invite(&mut layout, "b");
+    assert_ne!(
+        layout.member("b").unwrap().ring.seed,
+        layout.member("e").unwrap().ring.seed,
+        "the name is free, its tokens are not"
+    );
+}
+
+#[test]
+fn a_layout_in_any_phase_is_read_as_it_was_written_and_never_in_part() {
+    let mut layout =
+        edited(&layout(&["a", "b", "c"], &["d", "e"]), "replace b=d, add e, weight e=0.5, zone a=east")
+            .unwrap();
+    for version in 3..8 {
+        let before = layout.clone();
+        layout.advance(AT, |node| vec![crate::id::ActorId(node.0)]);
+        layout.number(&before, version);
+        let bytes = Document::first(layout.clone(), Catalog::default()).encode();
+        assert_eq!(Document::read(&mut Reader::new(bytes.clone())).unwrap().layout, layout);
+        assert!(
+            (0..bytes.len()).all(|length| Document::read(&mut Reader::new(bytes.slice(..length))).is_err())
+        );
+    }
+}
+
+/// E36. The least possible is what the members gain in all.
+#[test]
+fn a_member_that_comes_or_goes_moves_little_more_than_its_own_share() {
+    for cluster in 0..40 {
+        let names: Vec<String> = (0..5 + cluster % 9).map(|node| format!("c{cluster}n{node}")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let layout = layout(&names[1..], &names[..1]);
+        for edits in [format!("add {}", names[0]), format!("leave {}", names[1])] {
+            let Forecast { shares, flows, .. } = edited(&layout, &edits).unwrap().forecast(3);
+            let least: f64 = shares.values().map(|(before, after)| (after - before).max(0.0)).sum();
+            assert!(flows.values().sum::<f64>() <= 1.15 * least, "{names:?}: {edits}");
+        }
+    }
+}

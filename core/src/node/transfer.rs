@@ -1,0 +1,91 @@
+//! Opens the door of the transfers, and carries out what they ask of other rooms.
+//!
+//! In: events for them, the period. Out: their asks, to whom they concern; this node's report to the voters. Absent: which keys go where.
+
+use super::Node;
+use crate::event::{Effects, WriteOp};
+use crate::id::Millis;
+use crate::leaf::Share;
+use crate::placement::Placement;
+use crate::replica::{Completion, Replica};
+use crate::transfer::{Ask, TransferView, Transfers};
+use crate::turn::Turn;
+
+impl Node {
+    /// Lets the transfers do something, then carries out what they ask.
+    pub(super) fn enter_transfers<T>(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        visit: impl FnOnce(&mut Transfers, &mut Turn, &Placement, &Replica) -> T,
+    ) -> T {
+        let members = self.members_now();
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
+        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
+        let result = visit(&mut self.transfers, &mut self.desk.turn(now, effects), &place, &self.replica);
+        for ask in self.transfers.asks() {
+            match ask {
+                Ask::TakeIn { target, state, record, intake } => {
+                    self.enter_replica(now, effects, |room, turn, rooms| {
+                        room.take_in(turn, rooms, target, state, record, vec![Completion::Given { intake }])
+                    })
+                }
+                Ask::Remove { tour, keys } => {
+                    let (mut ops, mut leaves) = (Vec::new(), Vec::new());
+                    for (target, share) in keys {
+                        let (leaf_op, leaf) = self.anti_entropy.change(&target, share, Share::NONE);
+                        ops.extend([WriteOp::Remove { key: target.storage_key }].into_iter().chain(leaf_op));
+                        leaves.push(leaf);
+                    }
+                    self.transfers.remove(&mut self.desk.turn(now, effects), tour, ops, leaves);
+                }
+                Ask::LeavesWritten(leaves, is_ok) => leaves
+                    .into_iter()
+                    .for_each(|leaf| self.anti_entropy.written(&self.desk.config, leaf, is_ok)),
+                Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
+            }
+        }
+        result
+    }
+
+    /// Once in each period of gossip: this node's part of a change goes on, or is reported.
+    pub(super) fn transfer_period(&mut self, now: Millis, effects: &mut Effects) {
+        let (layout, own) = (self.keyspaces.layout(), self.desk.config.node);
+        let (is_moving, is_leaving) = (layout.moving.is_some(), layout.is_leaving(own));
+        if !is_moving && self.transfers.is_swept(layout.plan) {
+            return;
+        }
+        if is_leaving {
+            self.obey(now, crate::maintenance::Order::Drain);
+        }
+        let is_done = self.enter_transfers(now, effects, |room, turn, place, replica| {
+            room.period(turn, place, || replica.own_keys().all(|storage_key| place.holds(storage_key)));
+            room.is_done(place)
+        });
+        if is_moving && is_done && (!is_leaving || self.is_empty_handed()) {
+            self.keyspaces.report(&mut self.desk.turn(now, effects), &self.membership);
+        }
+    }
+
+    /// Whether nothing is here that another node may need: no hint, and no request (E23).
+    fn is_empty_handed(&self) -> bool {
+        let keeps_hints =
+            self.hints.keeps_any() && !self.desk.config.has(crate::mutant::Mutant::HintDiesWithLeaver);
+        !keeps_hints && self.in_flight() == 0 && self.replica.under_way() == 0
+    }
+
+    /// How far this node is with its part of a change of members.
+    pub fn transfer(&self, now: Millis) -> TransferView {
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
+        let place =
+            Placement { own: self.desk.config.node, ring, keyspaces, copies, members: self.members_now() };
+        let (view, counters) = (self.transfers.view(now, &place), &self.desk.counters);
+        let is_done = view.is_done && (!keyspaces.layout().is_leaving(place.own) || self.is_empty_handed());
+        TransferView {
+            is_done,
+            keys_sent: counters.transfer_keys,
+            bytes_sent: counters.transfer_bytes,
+            ..view
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Changes of members on the wire: edits, previews, and how far a change is.
+//!
+//! In: the wire's messages, core's layouts and views. Out: each in the other's words. Absent: the calls (`cluster`), and any decision.
+
+use super::directory::Directory;
+use super::problem;
+use crate::driver::Snapshot;
+use merganser_core::admin::Preview;
+use merganser_core::id::NodeId;
+use merganser_core::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
+use merganser_proto::v1::{self, edit};
+use tonic::Status;
+
+/// Enough to add, weigh and place every member.
+const EDITS_MAX: usize = 3 * MEMBERS_MAX;
+
+pub(super) fn edits(given: Vec<v1::Edit>) -> Result<Vec<Edit>, Status> {
+    if given.len() > EDITS_MAX {
+        return Err(problem::invalid("edits", format!("must be at most {EDITS_MAX}")));
+    }
+    let edit = |v1::Edit { node, change }| match change {
+        Some(edit::Change::Add(_)) => Ok(Edit::Add(node)),
+        Some(edit::Change::Leave(_)) => Ok(Edit::Leave(node)),
+        Some(edit::Change::Lose(_)) => Ok(Edit::Lose(node)),
+        Some(edit::Change::Weight(weight)) => Ok(Edit::Weight(node, weight)),
+        Some(edit::Change::Zone(zone)) => Ok(Edit::Zone(node, zone)),
+        Some(edit::Change::ReplaceBy(new)) => Ok(Edit::Replace(node, new)),
+        None => Err(problem::invalid("edits", "each must say what is to change".to_owned())),
+    };
+    given.into_iter().map(edit).collect()
+}
+
+pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
+    let Preview { digest, edits, layout, forecast, thin, lost_share, away } = preview;
+    let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
+        node: directory.name(node),
+        before,
+        after,
+    };
+    let flow = |((from, to), share)| v1::Flow { from: directory.name(from), to: directory.name(to), share };
+    v1::PreviewReply {
+        plan: digest.to_string(),
+        edits: edits.iter().map(Edit::to_string).collect(),
+        copies: forecast.copies as u32,
+        shares: forecast.shares.into_iter().map(share).collect(),
+        flows: forecast.flows.into_iter().map(flow).collect(),
+        voters: forecast.voters.into_iter().map(|node| directory.name(node)).collect(),
+        awaited: directory.names(&layout.involved()),
+        away: directory.names(&away),
+        thin: thin.into_iter().collect(),
+        copies_in_one_zone: forecast.copies_in_one_zone.map(|copies| copies as u32),
+        lost_share,
+    }
+}
+
+pub(super) fn members(layout: &Layout) -> v1::Members {
+    let names = |is_so: &dyn Fn(NodeId) -> bool| {
+        let members = layout.members.iter().filter(|member| is_so(member.ring.id));
+        members.map(|member| member.name.clone()).collect()
+    };
+    let moving = layout.moving.as_ref().map(|moving| v1::Move {
+        phase: match moving.phase {
+            Phase::Copy => v1::Phase::Copy,
+            Phase::Join => v1::Phase::Join,
+            Phase::Switch => v1::Phase::Switch,
+            Phase::Back => v1::Phase::Back,
+            Phase::Settled => v1::Phase::Settled,
+        }
+        .into(),
+        paused: moving.is_paused,
+        ..ended(&moving.record)
+    });
+    let involved = layout.involved();
+    v1::Members {
+        invited: names(&|node| layout.is_invited(node)),
+        candidates: names(&|node| layout.admission(node) == Admission::Candidate),
+        lost: names(&|node| layout.is_absent(node)),
+        involved: names(&|node| involved.contains(&node)),
+        moving,
+        ended: layout.ended.iter().map(ended).collect(),
+    }
+}
+
+fn ended(record: &MoveRecord) -> v1::Move {
+    v1::Move {
+        plan: record.digest.to_string(),
+        summary: record.summary.clone(),
+        phase: v1::Phase::Ended.into(),
+        paused: false,
+        aborted: record.is_aborted,
+        began_ms: record.began.0,
+        since_ms: record.since.0,
+    }
+}
+
+pub(super) fn transfer(snapshot: &Snapshot, directory: &Directory, mb_per_s: u64) -> v1::Transfer {
+    let view = &snapshot.transfer;
+    v1::Transfer {
+        done: view.is_done,
+        progress: view.progress,
+        keys_sent: view.keys_sent,
+        bytes_sent: view.bytes_sent,
+        idle_ms: view.idle_ms,
+        waits_for: directory.names(&view.waits_for),
+        unreported: directory.names(&snapshot.unreported),
+        stored_bytes: snapshot.stored_bytes,
+        bytes_per_s_max: mb_per_s << 20,
+    }
+}

@@ -1,0 +1,149 @@
+//! Members come and go while a client writes: by the commands of a newcomer, and in `merganser dev`.
+
+use crate::{eventually, executable, text};
+use anyhow::ensure;
+use merganser_client::{Client, Keyspace};
+use merganser_examples::{ensure_keyspace, local::LocalCluster};
+use serde_json::Value;
+use std::cell::Cell;
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::Stdio;
+use tokio::process::{Child, Command};
+
+/// Writes one key after the other until `work` has ended, and answers how many. No write may fail.
+async fn written_beside(keys: &Keyspace, work: impl Future<Output = ()>) -> usize {
+    let is_over = Cell::new(false);
+    let writes = async {
+        let mut count = 0;
+        while !is_over.get() {
+            keys.put_blind(count.to_string(), count.to_string()).await.unwrap();
+            count += 1;
+        }
+        count
+    };
+    tokio::join!(writes, async {
+        work.await;
+        is_over.set(true);
+    })
+    .0
+}
+
+async fn check(keys: &Keyspace, count: usize) {
+    assert!(count > 10, "only {count} writes");
+    for key in (0..count).map(|key| key.to_string()) {
+        let entry = keys.get(key.clone()).await.unwrap();
+        assert_eq!(entry.value().unwrap().map(|value| &value[..]), Some(key.as_bytes()));
+    }
+}
+
+/// Somebody at a terminal in a directory, whose commands go to one node.
+struct Operator<'a> {
+    dir: &'a Path,
+    node: String,
+}
+
+impl Operator<'_> {
+    fn command(&self, words: &str) -> Command {
+        let mut command = Command::new(executable());
+        command
+            .current_dir(self.dir)
+            .env("MERGANSER_NODE", &self.node)
+            .args(words.split(' '))
+            .kill_on_drop(true);
+        command
+    }
+
+    fn serve(&self, words: &str) -> Child {
+        self.command(&format!("serve {words}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
+    }
+
+    async fn run(&self, words: &str) -> String {
+        text(&self.command(words).output().await.unwrap())
+    }
+
+    async fn join(&self, name: &str) -> Child {
+        let token =
+            self.run(&format!("cluster invite {name} --address {} --peer-address {}", free(), free())).await;
+        let node = self.serve(&format!("--join {}", token.trim()));
+        eventually("the node joins", async || {
+            let status: Value =
+                serde_json::from_slice(&self.command("cluster status --json").output().await?.stdout)?;
+            ensure!(
+                status["members"]["candidates"].as_array().is_some_and(|names| names.contains(&name.into())),
+                "{status}"
+            );
+            Ok(())
+        })
+        .await;
+        node
+    }
+
+    /// The command that the preview prints, without the program's name.
+    async fn preview(&self, flags: &str) -> String {
+        let preview = eventually("there is a preview", async || {
+            let output = self.command(format!("cluster preview {flags}").trim()).output().await?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            Ok(text(&output))
+        });
+        preview.await.rsplit_once("next: merganser ").expect("it says what comes next").1.trim().to_owned()
+    }
+}
+
+/// An address that is free, as is that 100 ports above; below the ports that systems give to outgoing connections.
+fn free() -> String {
+    let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let mut ports = std::iter::repeat_with(|| rand::random_range(10_000..30_000u16));
+    format!("127.0.0.1:{}", ports.find(|port| is_free(*port) && is_free(port + 100)).unwrap())
+}
+
+#[tokio::test]
+async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_editing_a_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let operator = Operator { dir: dir.path(), node: free() };
+    let mut founder = operator.serve(&format!("--address {}", operator.node));
+    let client = eventually("the founder serves", async || {
+        let client = Client::builder().connect([&operator.node]).await?;
+        ensure_keyspace(&client.admin(), "kept", "siblings").await?;
+        Ok(client)
+    });
+    let (kept, mut nodes) = (client.await.keyspace("kept"), Vec::new());
+    let count = written_beside(&kept, async {
+        nodes.extend([operator.join("b").await, operator.join("c").await]);
+        let ended = operator.run(&format!("{} --wait", operator.preview("").await)).await;
+        assert!(ended.contains("(add b, add c) has ended"), "{ended}");
+
+        nodes[0].kill().await.unwrap();
+        nodes.push(operator.join("d").await);
+        operator.run(&format!("{} --wait", operator.preview("--lose b --replace b=d").await)).await;
+    })
+    .await;
+
+    // The replaced node comes back, hears that it is no member, and ends.
+    let returned = operator.command("serve --name b").output().await.unwrap();
+    assert!(returned.status.success(), "{}", String::from_utf8_lossy(&returned.stderr));
+    // Two nodes that the founder's configuration has never named have everything.
+    founder.kill().await.unwrap();
+    check(&kept, count).await;
+}
+
+#[tokio::test]
+async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();
+    let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
+    ensure_keyspace(&client.admin(), "kept", "siblings").await.unwrap();
+    let count = written_beside(&client.keyspace("kept"), async {
+        for words in ["grow 5", "restart d", "shrink 3"] {
+            cluster.say(words).await.unwrap();
+        }
+    })
+    .await;
+    cluster.stop().await.unwrap();
+
+    let mut cluster = LocalCluster::start_in(executable(), dir.path(), 3).await.unwrap();
+    cluster.say("kill a").await.unwrap();
+    let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
+    check(&client.keyspace("kept"), count).await;
+    cluster.stop().await.unwrap();
+}
