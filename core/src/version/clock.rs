@@ -84,11 +84,24 @@ impl DotSet {
 
     /// Also all of `other`.
     pub fn join(&mut self, other: &DotSet) {
-        if other.within(self) {
-            return;
+        if let Some(first) = other.spans.iter().position(|span| !self.widen(span)) {
+            self.spans.extend_from_slice(&other.spans[first..]);
+            self.merge();
         }
-        self.spans.extend_from_slice(&other.spans);
-        self.merge();
+    }
+
+    /// Takes in a span that meets exactly one span of these, as most do. False: it meets none or several, and nothing has changed.
+    fn widen(&mut self, span: &Span) -> bool {
+        let at = self.spans.partition_point(|own| (own.actor, own.upto) < (span.actor, span.after));
+        let meets = |own: &Span| own.actor == span.actor && own.after <= span.upto;
+        match &mut self.spans[at..] {
+            [_, next, ..] if meets(next) => false,
+            [own, ..] if meets(own) => {
+                (own.after, own.upto) = (own.after.min(span.after), own.upto.max(span.upto));
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Canonical form of spans in any order.

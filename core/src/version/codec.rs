@@ -345,7 +345,8 @@ fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
     if count == 0 || count > DONE_MAX {
         return Err(Malformed("requests done"));
     }
-    let mut entries = Vec::with_capacity(count);
+    // The write for which a state is read adds one.
+    let mut entries = Vec::with_capacity(DONE_MAX.min(count + 1));
     for _ in 0..count {
         let (stamp, dot) = (read_stamp(head)?, read_dot(head)?);
         entries.push(Done { stamp, dot, request: RequestMark(head.array("request done")?) });

@@ -84,11 +84,14 @@ impl Siblings {
     /// For each version the place of the first with the same content. Values are looked at only where two are equally long,
     /// and each of those once: a put of one of many large siblings must not compare all of them with one another.
     pub fn firsts(&self) -> Vec<usize> {
+        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
+        if firsts.len() <= 1 {
+            return firsts;
+        }
         let mut by_length: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
         for (index, (_, version)) in self.versions.iter().enumerate() {
             by_length.entry(version.content.value().map(Bytes::len)).or_default().push(index);
         }
-        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
         for (length, places) in by_length.into_iter().filter(|(_, places)| places.len() > 1) {
             let mut known: BTreeMap<[u8; 32], usize> = BTreeMap::new();
             for place in places {
