@@ -362,11 +362,10 @@ impl<N: Network> Parts<N> {
                 Err(Error::NameInUse(why))
             }
             Stopped::Left => {
-                tracing::info!("left");
-                telemetry::say(format!(
-                    "this node has left the cluster; {} may be deleted",
-                    db.dir().display()
-                ));
+                tracing::info!(
+                    advice = "this node is no member any more; its directory may be deleted",
+                    "left"
+                );
                 Ok(db.close()?)
             }
             Stopped::Failed(error) => Err(error.into()),

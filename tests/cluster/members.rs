@@ -2,6 +2,7 @@
 
 use crate::{eventually, executable, text};
 use anyhow::ensure;
+use merganser_client::proto::{Edit, edit::Change, edit::Plain};
 use merganser_client::{Client, Keyspace};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use serde_json::Value;
@@ -145,5 +146,17 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     cluster.say("kill a").await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     check(&client.keyspace("kept"), count).await;
+
+    // A node that leaves by an operator's command has not died.
+    cluster.say("restart a").await.unwrap();
+    let (admin, leave) =
+        (client.admin(), vec![Edit { node: "c".into(), change: Some(Change::Leave(Plain {})) }]);
+    admin.commit(leave.clone(), admin.preview(leave).await.unwrap().plan).await.unwrap();
+    eventually("its files go", async || {
+        ensure!(!dir.path().join("c").exists());
+        Ok(())
+    })
+    .await;
+    assert_eq!(cluster.say("status").await.unwrap()["nodes"].as_array().map(Vec::len), Some(2));
     cluster.stop().await.unwrap();
 }

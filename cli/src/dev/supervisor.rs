@@ -114,7 +114,10 @@ impl Supervisor {
                         Err(error) => self.report.event(&Event::Failed { command: line.trim(), error }),
                     }
                 }
-                (index, how) = next_exit(&mut self.nodes) => self.tell_death(index, how),
+                (index, how) = next_exit(&mut self.nodes) => match self.nodes[index].1.has_left() {
+                    true => self.tell_leave(index).await,
+                    false => self.tell_death(index, how),
+                },
             }
         }
     }

@@ -58,6 +58,16 @@ impl Supervisor {
         self.follow_nodes().await.map(|()| done)
     }
 
+    /// A node has left by a change that somebody committed from outside.
+    pub(super) async fn tell_leave(&mut self, index: usize) {
+        let name = self.nodes.remove(index).0.name;
+        let line = match self.directory.remove(&name).and(self.follow_nodes().await) {
+            Ok(()) => format!("Node {name} has left the cluster."),
+            Err(error) => format!("Node {name} has left the cluster; {error:#}"),
+        };
+        self.report.event(&Event::Story { line: &line });
+    }
+
     /// The console is busy while a change goes on, so nothing may be in the way that only the console could mend.
     async fn admin_of_all(&self) -> anyhow::Result<Admin> {
         let all_run = self.nodes.iter().all(|(_, process)| process.condition() == Condition::Running);
