@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} knows of a voter that cannot vote, or of a fork: `merganser cluster status` says which."
           advice: "chain_voters_unlisted, chain_forked: a voter on a new disk waits for a majority of the voters, or members hold different settings; cluster status says which. Start the other voters, or see cluster recover --help"
+      - alert: MerganserChangeStalled
+        expr: "max by (cluster) (merganser_move_phase) > 0 and sum by (cluster) (increase(merganser_transfer_keys_total[15m]) + increase(merganser_keys_swept_total[15m])) == 0"
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A change of members moves no keys: `merganser cluster status` says whom it waits for."
+          advice: "move_phase, transfer_keys: the change is paused, or waits for a member; cluster status names the member and the way out"
       - alert: MerganserClockOff
         expr: "abs(merganser_clock_offset_seconds) > 0.5"
         for: 1m

@@ -132,7 +132,7 @@ impl Config {
             hint_period_ms: 500,
             anti_entropy_period_ms: 10_000,
             repair_bytes_per_s: 32 << 20,
-            transfer_bytes_per_s: 256 << 20,
+            transfer_bytes_per_s: 64 << 20,
             collect_period_ms: 200,
             grave_ms: 300_000,
             in_flight_max: 20_000,

@@ -112,6 +112,8 @@ pub(crate) const STATES: &[&str] = &[
     "chain_version",
     "chain_voters_unlisted",
     "keys_active",
+    "move_phase",
+    "plan_version",
     "leaves_stale",
     "links",
     "members_down_now",

@@ -159,7 +159,7 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "repair.transfer_mb_per_s",
-        "256",
+        "64",
         "What a node may send each second while members change; an eighth while clients are at work.",
     ),
     key(

@@ -329,7 +329,7 @@ impl Default for Repair {
         Repair {
             period_ms: 10_000,
             mb_per_s: 32,
-            transfer_mb_per_s: 256,
+            transfer_mb_per_s: 64,
             hint_mb: 256,
             hint_h: 3,
             scrub_period_h: 168,

@@ -234,6 +234,19 @@ pub const FIGURES: &[Figure] = &[
         )),
     ),
     figure(
+        "`move_phase`, `transfer_keys`",
+        "0; while members change, keys are sent",
+        "the change is paused, or waits for a member; `cluster status` names the member and the way out",
+        Some(alarm(
+            "ChangeStalled",
+            "max by (cluster) (merganser_move_phase) > 0 and \
+             sum by (cluster) (increase(merganser_transfer_keys_total[15m]) + increase(merganser_keys_swept_total[15m])) == 0",
+            "15m",
+            "warning",
+            "A change of members moves no keys: `merganser cluster status` says whom it waits for.",
+        )),
+    ),
+    figure(
         "`clock_offset_ms`",
         "within ± 100",
         "this node's clock is not that of most members: beyond 500 it refuses writes (below). Set it right (NTP)",
