@@ -5,7 +5,7 @@
 
 mod charter;
 
-pub(crate) use charter::{Addresses, Charter, Member};
+pub(crate) use charter::{Addresses, Charter, Member, PEER_PORT_OFFSET, PORT_DEFAULT};
 
 use crate::{
     failure::{Exit, Failure, once},

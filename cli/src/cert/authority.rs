@@ -64,6 +64,11 @@ pub(super) fn read(dir: &Path, name: &str) -> Result<String> {
 }
 
 impl Authority {
+    /// Where `cert`, `serve` and `cluster invite` keep an authority unless somebody says.
+    pub(crate) const DIR_DEFAULT: &str = "certs";
+    /// For how long an authority holds unless somebody says.
+    pub(crate) const DAYS_DEFAULT: u32 = 3_650;
+
     /// A new one; nothing is on disk yet.
     pub(crate) fn new(cluster: &str, days: u32) -> Result<Authority> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
@@ -104,9 +109,19 @@ impl Authority {
         self.certify(holder, addresses, days)?.write(dir)
     }
 
+    /// The first certificate of a node that clients reach at `address`, and at the addresses of its own machine.
+    pub(crate) fn certify_node(&self, name: &str, address: &str) -> Result<Certificates> {
+        let hosts = [vec![address.to_owned()], local_addresses()].concat();
+        self.certify(Holder::Node(name.into()), &hosts, Certificates::DAYS_DEFAULT)
+    }
+
+    fn identity(&self, holder: Holder) -> Identity {
+        Identity { cluster: self.cluster.clone(), holder }
+    }
+
     /// Makes a certificate. A node's also holds for the addresses at which clients reach it.
-    pub(crate) fn certify(&self, holder: Holder, addresses: &[String], days: u32) -> Result<Certificates> {
-        let identity = Identity { cluster: self.cluster.clone(), holder };
+    fn certify(&self, holder: Holder, addresses: &[String], days: u32) -> Result<Certificates> {
+        let identity = self.identity(holder);
         let mut params = CertificateParams::default();
         hold_for(&mut params, days);
         params.subject_alt_names.push(SanType::URI(identity.to_string().try_into()?));
@@ -199,6 +214,8 @@ mod tests {
         let authority = Authority::open(dir.path()).unwrap();
         let node = dir.path().join("a");
         authority.issue(Holder::Node("a".into()), &local_addresses(), 1, &node).unwrap();
+        let identity = authority.identity(Holder::Node("a".into()));
+        assert_eq!(identity.to_string(), "merganser://a%20shop%2F%C3%A9/a");
         assert_eq!(authority.cluster(), "a shop/é");
         assert!(merganser_client::Tls::read(&node).is_ok());
         assert!(Authority::open(&node).is_err());

@@ -29,7 +29,7 @@ const SECRET: &str = "cluster.secret";
 #[derive(Debug, Args)]
 pub(crate) struct CertArgs {
     /// Where the authority is, and the certificates go.
-    #[arg(long, default_value = "certs", global = true)]
+    #[arg(long, default_value = Authority::DIR_DEFAULT, global = true)]
     dir: PathBuf,
     #[command(subcommand)]
     command: Command,
@@ -41,7 +41,7 @@ enum Command {
     Ca {
         /// The cluster, as in `cluster.name`.
         cluster: String,
-        #[arg(long, default_value_t = 3650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+        #[arg(long, default_value_t = Authority::DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=36_500))]
         days: u32,
     },
     /// Replace the cluster's secret, while its nodes run.

@@ -4,14 +4,13 @@
 //! Absent: keys; the node holds none until a change adds it (`moves`).
 
 use crate::args::Global;
-use crate::cert::{Authority, Certificates, local_addresses};
+use crate::cert::{Authority, Certificates};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::serve::{Addresses, Charter, Member};
 use anyhow::Result;
 use clap::Args;
 use merganser_client::proto::{InviteRequest, NodeStatus};
-use merganser_server::Holder;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -30,7 +29,7 @@ pub(super) struct InviteArgs {
     #[arg(long, default_value = "")]
     zone: String,
     /// Under TLS: the authority that signs the node's certificate, as `merganser cert ca` made it.
-    #[arg(long, value_name = "DIR", default_value = "certs")]
+    #[arg(long, value_name = "DIR", default_value = Authority::DIR_DEFAULT)]
     authority: PathBuf,
     /// Under TLS: take a certificate that was made beforehand, as `merganser cert node` makes it.
     #[arg(long, value_name = "DIR", conflicts_with = "authority")]
@@ -81,12 +80,7 @@ fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
         let hint = "name the directory of `merganser cert ca` with --authority, or the node's certificate with --certificate";
         return Err(Failure::new("certificate", what, hint).into());
     }
-    let hosts = [vec![addresses.client.clone()], local_addresses()].concat();
-    Authority::open(&args.authority)?.certify(
-        Holder::Node(args.name.clone()),
-        &hosts,
-        Certificates::DAYS_DEFAULT,
-    )
+    Authority::open(&args.authority)?.certify_node(&args.name, &addresses.client)
 }
 
 /// An address above those of all members, if they are all on this machine. So many others were `invited` and have not come.

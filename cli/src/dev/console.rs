@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// Each pair of nodes takes two ports.
-const NODES_MAX: usize = 16;
+pub(super) const NODES_MAX: usize = 16;
 
 /// Shown where somebody types.
 pub(super) const INVITATION: &str =

@@ -16,8 +16,9 @@
 //!
 //! In: a path and wishes. Out: a plan that is on disk. Absent: processes, connections.
 
-use crate::cert::{Authority, local_addresses, new_secret};
+use crate::cert::{Authority, Certificates, local_addresses, new_secret};
 use crate::failure::Failure;
+use crate::serve::{PEER_PORT_OFFSET, PORT_DEFAULT};
 use crate::whole_file::{self, For};
 use anyhow::{Context as _, bail};
 use merganser_core::catalog::FIRST_OPERATOR;
@@ -35,15 +36,10 @@ use std::{
 /// The name of the cluster, and of its one zone.
 pub(super) const CLUSTER: &str = "dev";
 const AUTHORITY: &str = "authority";
-const AUTHORITY_DAYS: u32 = 3650;
 /// They name the principal who may do everything once there is one, so that nothing here ever needs a token.
 const OF_CLIENTS: &str = "client";
-const CERTIFICATE_DAYS: u32 = 365;
 const NODES_DEFAULT: u16 = 3;
-const BASE_PORT_DEFAULT: u16 = 7401;
-/// Peer ports lie this far above client ports.
-const PEER_PORT_OFFSET: u16 = 100;
-/// And so far those where a node tells its figures.
+/// The ports where nodes tell their figures lie this far above client ports.
 const ADMIN_PORT_OFFSET: u16 = 200;
 /// Below the ports that systems give to outgoing connections, so that a port stays free while its
 /// node is down.
@@ -200,7 +196,7 @@ impl Directory {
         authority.issue(
             Holder::Node(name.into()),
             &local_addresses(),
-            CERTIFICATE_DAYS,
+            Certificates::DAYS_DEFAULT,
             &self.certificates_of(name),
         )
     }
@@ -220,13 +216,13 @@ impl Directory {
         let authority = match Authority::open(&dir) {
             Ok(authority) => authority,
             Err(_) => {
-                let authority = Authority::new(CLUSTER, AUTHORITY_DAYS)?;
+                let authority = Authority::new(CLUSTER, Authority::DAYS_DEFAULT)?;
                 authority.write(&dir)?;
                 authority
             }
         };
         self.plan.node.iter().try_for_each(|place| self.certify_node(&place.name))?;
-        authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], CERTIFICATE_DAYS, &clients)?;
+        authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], Certificates::DAYS_DEFAULT, &clients)?;
         Ok(())
     }
 
@@ -351,7 +347,7 @@ impl Plan {
             ];
             for (whose, offset, port) in wishes {
                 let wanted = match (base, *port) {
-                    (None, 0) => BASE_PORT_DEFAULT + offset + index,
+                    (None, 0) => PORT_DEFAULT + offset + index,
                     (None, held) => held,
                     (Some(base), _) => base
                         .checked_add(offset + index)

@@ -33,7 +33,7 @@ use supervisor::Supervisor;
 #[derive(Debug, clap::Args)]
 pub(crate) struct DevArgs {
     /// How many nodes [default: 3, or what the directory holds].
-    #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=16))]
+    #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=console::NODES_MAX as i64))]
     node_count: Option<u16>,
     /// Where the nodes keep their data.
     #[arg(long, default_value = "merganser-data")]

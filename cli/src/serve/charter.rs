@@ -8,7 +8,7 @@
 //! A token is a charter as JSON, compressed with zlib, in URL-safe Base64. In: a token, or a name and an address. Out: a directory from
 //! which the node starts, now and later. Absent: the start itself.
 
-use crate::cert::{Authority, Certificates, local_addresses, new_secret};
+use crate::cert::{Authority, Certificates, new_secret};
 use crate::failure::Failure;
 use crate::whole_file::{self, For};
 use anyhow::{Context as _, Result};
@@ -28,13 +28,11 @@ use std::path::{Path, PathBuf};
 const PREFIX: &str = "merganser1-";
 /// A charter of the largest cluster has some 200 KiB.
 const CHARTER_BYTES_MAX: u64 = 1 << 20;
-const PORT_DEFAULT: u16 = 7401;
+/// The port for clients, unless it is given.
+pub(crate) const PORT_DEFAULT: u16 = 7401;
 /// The port for peers lies this far above that for clients, unless it is given.
-const PEER_PORT_OFFSET: u16 = 100;
+pub(crate) const PEER_PORT_OFFSET: u16 = 100;
 const CLUSTER: &str = "merganser";
-/// Where the authority of a new cluster goes: where `cert` and `cluster invite` look for it.
-const AUTHORITY: &str = "certs";
-const AUTHORITY_DAYS: u32 = 3_650;
 const CONFIG: &str = "node.toml";
 
 /// See the head of this file.
@@ -127,13 +125,12 @@ impl Charter {
         let (mut cluster, mut secret, mut certificates, mut of_operator) =
             (CLUSTER.to_owned(), new_secret(), None, None);
         if !listening(&addresses.client).ip().is_loopback() {
-            let dir = Path::new(AUTHORITY);
+            let dir = Path::new(Authority::DIR_DEFAULT);
             if !dir.join("ca.key").exists() {
-                crate::cert::create(dir, CLUSTER, AUTHORITY_DAYS)?;
+                crate::cert::create(dir, CLUSTER, Authority::DAYS_DEFAULT)?;
             }
             let (authority, days) = (Authority::open(dir)?, Certificates::DAYS_DEFAULT);
-            let hosts = [vec![addresses.client.clone()], local_addresses()].concat();
-            certificates = Some(authority.certify(Holder::Node(name.into()), &hosts, days)?);
+            certificates = Some(authority.certify_node(name, &addresses.client)?);
             let operator = dir.join("clients").join(FIRST_OPERATOR);
             authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], days, &operator)?;
             (cluster, secret, of_operator) =

@@ -29,7 +29,7 @@ impl Keyspaces {
         from: NodeId,
         message: Agreement,
     ) {
-        let is_member = self.layout().nodes().any(|node| node == from);
+        let is_member = self.layout().has(from);
         if !is_member && membership.strangers().all(|stranger| stranger != from) {
             return;
         }
@@ -141,7 +141,7 @@ impl Keyspaces {
         if has_other_holders || layout.plan != self.ring.version() {
             (self.ring, self.steward) = (layout.ring(), Steward::default());
             self.replanning = Some(has_other_holders || self.replanning == Some(true));
-            self.forked.retain(|node, _| layout.nodes().any(|member| member == *node));
+            self.forked.retain(|node, _| layout.has(*node));
         }
         self.placed = placed;
     }

@@ -57,7 +57,7 @@ impl Keyspaces {
             return invalid("address", format!("must have at most {ADDRESS_BYTES_MAX} bytes"));
         }
         let (mut layout, node) = (self.next_layout(membership), NodeId::from_name(&name));
-        if layout.nodes().any(|member| member == node) && !layout.is_invited(node) {
+        if layout.has(node) && !layout.is_invited(node) {
             let reason = format!("{name} is a member already; take another name, or let {name} leave first");
             return Err(AdminProblem::Refused(reason));
         }
@@ -113,10 +113,15 @@ impl Keyspaces {
         let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
         let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
         let thin = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);
+        let lost_share = match copies().min().map(|fewest| fewest as usize) {
+            None => 0.0,
+            Some(fewest) if fewest == forecast.copies => forecast.lost_share,
+            Some(fewest) => layout.forecast(fewest).lost_share,
+        };
         Ok(Preview {
             digest: self.layout().digest_of(&edits),
             thin: thin.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
-            lost_share: copies().min().map_or(0.0, |fewest| layout.forecast(fewest as usize).lost_share),
+            lost_share,
             away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
             edits,
             forecast,

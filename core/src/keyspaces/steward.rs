@@ -152,7 +152,7 @@ impl Keyspaces {
     ) {
         self.compare(turn, from, head);
         let layout = &self.ledger.document().layout;
-        let is_named = layout.nodes().any(|node| node == turn.config.node);
+        let is_named = layout.has(turn.config.node);
         if is_named || self.document().relation(head) == Relation::Forked || head.version < layout.plan.0 {
             return;
         }

@@ -78,6 +78,11 @@ impl Layout {
         self.members.iter().map(|member| member.ring.id)
     }
 
+    /// Whether the layout names this node, also as one that is only invited.
+    pub fn has(&self, node: NodeId) -> bool {
+        self.nodes().any(|member| member == node)
+    }
+
     /// How many voters choose a decree: a majority. The first decree needs all, since it lists no disks yet: otherwise a majority that
     /// was wiped would begin a second chain while the last voter of the first one is away.
     pub fn votes_needed(&self) -> usize {

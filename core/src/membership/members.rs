@@ -36,7 +36,7 @@ impl Membership {
     pub(crate) fn follow(&mut self, turn: &mut Turn, document: &Document) {
         let (layout, own) = (&document.layout, self.own.node);
         let awaits_document = turn.config.invited_at.is_some() && document.is_blank();
-        self.is_member = layout.nodes().any(|node| node == own) && !awaits_document;
+        self.is_member = layout.has(own) && !awaits_document;
         if !self.is_member && self.is_serving() {
             self.arrival.serves_no_more();
         }

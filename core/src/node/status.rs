@@ -163,7 +163,7 @@ impl Node {
                 layout.phase().map_or(0, |phase| phase as u64),
             ),
             ("transfer_keys", "states given to members that gain their keys", c.transfer_keys),
-            ("transfer_bytes", "what they take", c.transfer_bytes),
+            ("transfer_bytes", "bytes given to members that gain their keys", c.transfer_bytes),
             ("keys_swept", "keys removed from this disk because other members hold them now", c.keys_swept),
             (
                 "messages_other_plan",

@@ -66,7 +66,7 @@ impl World {
     fn clocks_known_to(&self, node: usize) -> Option<(Vec<i64>, u64)> {
         let process = self.machines[node].process.as_ref()?;
         let (boot, layout) = (process.boot, &process.node.document().layout);
-        let is_member = |id| layout.nodes().any(|member| member == id) && !layout.is_invited(id);
+        let is_member = |id| layout.has(id) && !layout.is_invited(id);
         let mut error_ms = 0;
         let others = (0..self.machines.len())
             .filter(|other| *other != node && is_member(self.machines[*other].id))
