@@ -98,7 +98,7 @@ pub(crate) enum Refusal {
     #[error("{expected:?} was dialled and {theirs:?} answered; check its `peer_address`")]
     OtherNode { expected: String, theirs: String },
     #[error(
-        "node {theirs:?} dialled, but of a pair the node with the lower id dials; is one name used twice?"
+        "node {theirs:?} dialled, but of a pair the later member dials, and of two founders the lower id; is one name used twice?"
     )]
     Direction { theirs: String },
     #[error(
