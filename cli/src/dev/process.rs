@@ -6,7 +6,7 @@
 //! to others, and when to start it.
 
 use anyhow::{Context as _, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Read as _, Seek as _, SeekFrom, Write as _},
@@ -125,9 +125,20 @@ impl Process {
         }
     }
 
-    /// SIGSTOP.
-    pub(super) fn pause(&mut self) {
+    /// SIGSTOP. Returns once all threads stand still: on a busy machine they go on for a moment after the signal.
+    pub(super) async fn pause(&mut self) {
         self.paused = self.signal(Signal::STOP);
+        let asked = Instant::now();
+        while self.paused && !self.stands_still() && asked.elapsed() < STOP {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Whether it has stopped or ended. It is left to be waited for.
+    fn stands_still(&self) -> bool {
+        use WaitIdOptions as Wait;
+        let options = Wait::STOPPED | Wait::EXITED | Wait::NOHANG | Wait::NOWAIT;
+        self.id().is_none_or(|pid| !matches!(waitid(WaitId::Pid(pid), options), Ok(None)))
     }
 
     /// SIGCONT.
@@ -202,8 +213,11 @@ impl Process {
     /// True if there was somebody to tell. The id cannot be another process's: a child that was
     /// not waited for keeps it.
     fn signal(&self, signal: Signal) -> bool {
-        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        pid.is_some_and(|pid| kill_process(pid, signal).is_ok())
+        self.id().is_some_and(|pid| kill_process(pid, signal).is_ok())
+    }
+
+    fn id(&self) -> Option<Pid> {
+        self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw)
     }
 
     fn open_log(&self) -> anyhow::Result<File> {

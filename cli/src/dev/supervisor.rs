@@ -132,7 +132,7 @@ impl Supervisor {
             Command::Stop(name) => self.stop_node(&name).await,
             Command::Restart(name) => self.restart(&name).await,
             Command::Wipe(name) => self.wipe(&name).await,
-            Command::Pause(name) => self.pause(&name),
+            Command::Pause(name) => self.pause(&name).await,
             Command::Resume(name) => self.resume(&name),
             Command::Grow(count) => self.grow(count).await,
             Command::Shrink(count) => self.shrink(count).await,
@@ -206,8 +206,8 @@ impl Supervisor {
         Ok(format!("Started {name} with an empty disk; `merganser cluster repair` shows how it is refilled."))
     }
 
-    fn pause(&mut self, name: &str) -> anyhow::Result<String> {
-        self.running(name)?.pause();
+    async fn pause(&mut self, name: &str) -> anyhow::Result<String> {
+        self.running(name)?.pause().await;
         Ok(format!("Paused {name}: the process exists and does nothing."))
     }
 
