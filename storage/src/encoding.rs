@@ -39,6 +39,7 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.at
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         if len > self.remaining() {
             return None;
@@ -48,6 +49,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
+    #[inline]
     pub(crate) fn u8(&mut self) -> Option<u8> {
         self.take(1).map(|bytes| bytes[0])
     }
@@ -60,6 +62,7 @@ impl<'a> Reader<'a> {
         self.take(8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight bytes were taken")))
     }
 
+    #[inline]
     pub(crate) fn varint(&mut self) -> Option<u64> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -77,10 +80,12 @@ impl<'a> Reader<'a> {
     }
 
     /// A varint that must fit in memory sizes here: at most `max`.
+    #[inline]
     pub(crate) fn len_up_to(&mut self, max: usize) -> Option<usize> {
         self.varint().filter(|len| *len <= max as u64).map(|len| len as usize)
     }
 
+    #[inline]
     pub(crate) fn slice(&mut self) -> Option<&'a [u8]> {
         let len = self.len_up_to(self.remaining())?;
         self.take(len)

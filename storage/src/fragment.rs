@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 
 use crate::compress;
 use crate::error::Error;
@@ -73,6 +74,9 @@ pub(crate) struct Fragment {
     pub(crate) value: Value,
 }
 
+/// The fragments of one key, newest first. Nearly every key has one, which allocates nothing.
+pub(crate) type Fragments = SmallVec<[Fragment; 1]>;
+
 impl Fragment {
     pub(crate) fn remove() -> Fragment {
         Fragment { kind: Kind::Remove, head: Bytes::new(), value: Value::Held(Body::default()) }
@@ -80,6 +84,16 @@ impl Fragment {
 
     pub(crate) fn is_complete(&self) -> bool {
         self.kind != Kind::Merge
+    }
+
+    /// Head and body; as [`Fragment::load_body`].
+    #[inline]
+    pub(crate) fn into_record(self, key: &[u8]) -> Result<Record, Error> {
+        let body = match self.value {
+            Value::Held(Body { stored, zstd: false, .. }) => stored,
+            _ => self.load_body(key)?,
+        };
+        Ok(Record { head: self.head, body })
     }
 
     /// Reads the body from wherever it is; may wait for the disk.
@@ -106,7 +120,7 @@ fn damaged_in_memory(key: &[u8]) -> Error {
 /// How the reduction of a key ended up.
 pub(crate) struct Reduced {
     /// Newest first.
-    pub(crate) fragments: Vec<Fragment>,
+    pub(crate) fragments: Fragments,
     /// Whether the caller's fold refused, so that fragments stay apart.
     pub(crate) fold_failed: bool,
 }
@@ -132,7 +146,7 @@ pub(crate) fn winner<'a>(
 /// `pack` turns a folded body into a stored one.
 pub(crate) fn reduce(
     key: &[u8],
-    mut fragments: Vec<Fragment>,
+    mut fragments: Fragments,
     bottom: bool,
     fold: &dyn Fold,
     pack: &mut dyn FnMut(Bytes) -> Body,
@@ -144,7 +158,7 @@ pub(crate) fn reduce(
     let removed = fragments.last().is_some_and(|last| last.kind == Kind::Remove);
     let parts = fragments.len() - usize::from(removed);
     if parts == 0 {
-        let fragments = if bottom { Vec::new() } else { fragments };
+        let fragments = if bottom { Fragments::new() } else { fragments };
         return Ok(Reduced { fragments, fold_failed: false });
     }
     let whole_kind = if hides_older { Kind::Put } else { Kind::Merge };
@@ -156,7 +170,7 @@ pub(crate) fn reduce(
     if let Some(winner) = winner(key, fragments[..parts].iter(), fold) {
         // Its body goes on as it is stored.
         let whole = Fragment { kind: whole_kind, ..winner.clone() };
-        return Ok(Reduced { fragments: vec![whole], fold_failed: false });
+        return Ok(Reduced { fragments: smallvec![whole], fold_failed: false });
     }
     let mut records = Vec::with_capacity(parts);
     for part in &fragments[..parts] {
@@ -171,14 +185,14 @@ pub(crate) fn reduce(
         // What is longer than the formats hold could be written but never read again.
         Ok(Record { head, body }) if head.len() <= HEAD_BYTES_MAX && body.len() <= BODY_BYTES_MAX => {
             let folded = Fragment { kind: whole_kind, head, value: Value::Held(pack(body)) };
-            Ok(Reduced { fragments: vec![folded], fold_failed: false })
+            Ok(Reduced { fragments: smallvec![folded], fold_failed: false })
         }
         Ok(_) | Err(_) => Ok(unfolded(fragments, parts, bottom)),
     }
 }
 
 /// The parts stay apart; what is known about "nothing older" stays too.
-fn unfolded(mut fragments: Vec<Fragment>, parts: usize, bottom: bool) -> Reduced {
+fn unfolded(mut fragments: Fragments, parts: usize, bottom: bool) -> Reduced {
     if bottom {
         fragments.truncate(parts);
     }

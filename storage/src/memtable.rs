@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::{RwLock, RwLockReadGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::fragment::{Body, Fragment, Kind, Value, reduce};
+use crate::fragment::{Body, Fragment, Fragments, Kind, Value, reduce};
 use crate::map_key::{MapKey, Placed, Sought};
 use crate::record::{Fold, Winner};
 
@@ -37,12 +37,16 @@ struct Entry {
 }
 
 impl Entry {
-    fn fragments(&self) -> Vec<Fragment> {
-        std::iter::once(&self.newest).chain(self.older.iter().rev()).cloned().collect()
+    fn fragments(&self) -> Fragments {
+        let mut fragments = Fragments::from_buf([self.newest.clone()]);
+        if !self.older.is_empty() {
+            fragments.extend(self.older.iter().rev().cloned());
+        }
+        fragments
     }
 }
 
-pub(crate) type Group = (Bytes, Vec<Fragment>);
+pub(crate) type Group = (Bytes, Fragments);
 
 /// An ordered map in shards, so that readers rarely meet the writer.
 pub(crate) struct Memtable {
@@ -131,16 +135,9 @@ impl Memtable {
         }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Vec<Fragment> {
+    pub(crate) fn get(&self, key: &[u8]) -> Fragments {
         let shard = self.shard(key).read();
         shard.get(&Sought::new(key) as &dyn Placed).map(Entry::fragments).unwrap_or_default()
-    }
-
-    /// The only fragment that matters, without a stack's allocation, for the common read.
-    pub(crate) fn get_complete(&self, key: &[u8]) -> Option<Fragment> {
-        let shard = self.shard(key).read();
-        let entry = shard.get(&Sought::new(key) as &dyn Placed);
-        entry.map(|entry| &entry.newest).filter(|newest| newest.is_complete()).cloned()
     }
 
     /// The key before `to` that `n` keys from `from` on lie behind, itself counted; `None` if there are fewer. Writers wait, so `n` is small.
@@ -178,7 +175,7 @@ impl Memtable {
         for (shard, walk) in walks.iter_mut().enumerate() {
             ahead.extend(walk.next().map(|first| Reverse((Ahead(first), shard))));
         }
-        let mut page = Vec::new();
+        let mut page = Vec::with_capacity(if ahead.is_empty() { 0 } else { max });
         while page.len() < max {
             let Some(mut least) = ahead.peek_mut() else { break };
             let Reverse((Ahead((key, entry)), shard)) = &mut *least;

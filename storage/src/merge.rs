@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::fragment::Fragment;
+use crate::fragment::{Fragment, Fragments};
 use crate::key_span::KeySpan;
 use crate::memtable::{Group, Memtable};
 
@@ -87,59 +87,63 @@ impl Merged {
             // Runs are few, so a walk over them beats a heap's bookkeeping. A gap comes before a key.
             let ahead =
                 self.lanes.iter().enumerate().filter_map(|(at, lane)| Some((lane.next.as_ref()?, at)));
-            let first = ahead.min_by_key(|(found, at)| (found.position(), !found.is_gap(), *at));
-            let Some((found, at)) = first else { return Ok(None) };
-            let Found::Group((key, _)) = found else { return self.gap(at).map(Some) };
-            let key = key.clone();
-            if let Some(fragments) = self.group(&key)? {
-                return Ok(Some(Found::Group((key, fragments))));
-            }
-        }
-    }
-
-    fn gap(&mut self, at: usize) -> Result<Found, Error> {
-        let lane = &mut self.lanes[at];
-        let following = lane.source.next()?;
-        let gap = std::mem::replace(&mut lane.next, following).expect("it was looked at");
-        if let Found::Gap(gap) = &gap {
-            lane.gap = Some(gap.keys.clone());
-        }
-        Ok(gap)
-    }
-
-    /// All that counts of a key, and every source goes past it. `None` when it cannot be told.
-    fn group(&mut self, key: &Bytes) -> Result<Option<Vec<Fragment>>, Error> {
-        let mut fragments: Vec<Fragment> = Vec::new();
-        let (mut complete, mut unknown) = (false, false);
-        for lane in &mut self.lanes {
-            let mut own = Vec::new();
-            if matches!(&lane.next, Some(Found::Group((at, _))) if at == key) {
-                let following = lane.source.next()?;
-                debug_assert!(
-                    following.as_ref().is_none_or(|next| next.position() > key),
-                    "sources are sorted"
-                );
-                if let Some(Found::Group((_, taken))) = std::mem::replace(&mut lane.next, following) {
-                    own = taken;
+            let first = ahead.min_by_key(|(found, _)| (&found.position()[..], !found.is_gap()));
+            let Some((_, at)) = first else { return Ok(None) };
+            let mut found = self.lanes[at].advance()?.expect("it was looked at");
+            match &mut found {
+                Found::Gap(gap) => self.lanes[at].gap = Some(gap.keys.clone()),
+                Found::Group((key, fragments)) => {
+                    if !self.complete(key, at, fragments)? {
+                        continue;
+                    }
                 }
             }
-            if complete || unknown {
+            return Ok(Some(found));
+        }
+    }
+
+    /// Makes `fragments`, which the lane `first` had of a key, all that counts of the key; every source goes past it. False: that cannot be told.
+    #[inline]
+    fn complete(&mut self, key: &[u8], first: usize, fragments: &mut Fragments) -> Result<bool, Error> {
+        let (mut is_complete, mut is_known) = (false, true);
+        for (at, lane) in self.lanes.iter_mut().enumerate() {
+            let has_key = at > first && matches!(&lane.next, Some(Found::Group((next, _))) if next == key);
+            let older = if has_key { lane.advance()? } else { None };
+            if is_complete || !is_known {
                 continue;
             }
             if lane.source.gave_up(key) {
-                own = vec![Fragment::remove()];
+                if at <= first {
+                    fragments.clear();
+                }
+                fragments.push(Fragment::remove());
             } else if lane.gap.as_ref().is_some_and(|gap| gap.contains(key)) {
-                unknown = lane.source.may_hold(key);
+                is_known = !lane.source.may_hold(key);
+                continue;
+            } else if let Some(Found::Group((_, older))) = older {
+                fragments.extend(older);
+            } else if at < first {
                 continue;
             }
-            if fragments.is_empty() {
-                fragments = own
-            } else {
-                fragments.append(&mut own)
-            }
-            complete = fragments.last().is_some_and(Fragment::is_complete);
+            is_complete = fragments.last().is_some_and(Fragment::is_complete);
         }
-        Ok((!unknown).then_some(fragments))
+        Ok(is_known)
+    }
+}
+
+impl Lane {
+    /// Gives what lies ahead, and looks at what follows.
+    #[inline]
+    fn advance(&mut self) -> Result<Option<Found>, Error> {
+        let following = self.source.next()?;
+        debug_assert!(
+            match (&self.next, &following) {
+                (Some(Found::Group((key, _))), Some(following)) => following.position() > key,
+                _ => true,
+            },
+            "sources are sorted"
+        );
+        Ok(std::mem::replace(&mut self.next, following))
     }
 }
 
@@ -225,7 +229,7 @@ mod tests {
             let (kind, dividing) = if row.contains(':') { (Kind::Put, ':') } else { (Kind::Merge, '=') };
             let (key, head) = row.split_once(dividing).expect("a key and a head");
             let value = Value::Held(Body::default());
-            Found::Group((Bytes::from(key), vec![Fragment { kind, head: Bytes::from(head), value }]))
+            Found::Group((Bytes::from(key), [Fragment { kind, head: Bytes::from(head), value }].into()))
         };
         Box::new(Listed(rows.split_whitespace().map(found).collect()))
     }

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Inner;
 use crate::error::Error;
-use crate::fragment::{Fragment, Kind, Value, winner};
+use crate::fragment::{Fragment, Fragments, Kind, Value, winner};
 use crate::metrics::Counters;
 use crate::record::{Fold, Lookup, Record};
 use crate::table::Patience;
@@ -92,12 +92,9 @@ impl Inner {
     }
 
     /// All fragments that matter, newest first; `None` when the disk would have to be waited for.
-    fn fragments(&self, key: &[u8], patience: Patience) -> Result<Option<Vec<Fragment>>, Error> {
+    fn fragments(&self, key: &[u8], patience: Patience) -> Result<Option<Fragments>, Error> {
         let shape = self.shape();
-        if let Some(complete) = shape.active.get_complete(key) {
-            return Ok(Some(vec![complete]));
-        }
-        let mut fragments = Vec::new();
+        let mut fragments = Fragments::new();
         for memtable in shape.memtables() {
             fragments.append(&mut memtable.get(key));
             if fragments.last().is_some_and(Fragment::is_complete) {
@@ -162,13 +159,16 @@ pub(super) fn fold_heads_alone(key: &[u8], fragments: &[Fragment], fold: &dyn Fo
 /// Loads all bodies, waiting for the disk and past the cache, and folds: for walks.
 pub(super) fn fold_loaded(
     key: &[u8],
-    fragments: &[Fragment],
+    mut fragments: Fragments,
     fold: &dyn Fold,
 ) -> Result<Option<Record>, Error> {
-    if let Some(winner) = winner(key, visible(fragments), fold) {
+    if matches!(&fragments[..], [alone] if alone.kind != Kind::Remove) {
+        return fragments.pop().map(|alone| alone.into_record(key)).transpose();
+    }
+    if let Some(winner) = winner(key, visible(&fragments), fold) {
         return Ok(Some(Record { head: winner.head.clone(), body: winner.load_body(key)? }));
     }
     let load = |part: &Fragment| Ok(Record { head: part.head.clone(), body: part.load_body(key)? });
-    let records = visible(fragments).map(load).collect::<Result<Vec<_>, Error>>()?;
+    let records = visible(&fragments).map(load).collect::<Result<Vec<_>, Error>>()?;
     fold_records(key, records, fold)
 }

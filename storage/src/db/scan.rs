@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::read::{fold_heads_alone, fold_loaded};
 use super::{Inner, KeyRange};
 use crate::error::Error;
-use crate::fragment::{Fragment, Kind};
+use crate::fragment::Fragments;
 use crate::merge::{Found, MemtableSource, Merged, Source};
 use crate::record::Record;
 use crate::table::sorted_run::RunSource;
@@ -49,13 +49,11 @@ impl Walk {
     /// The next key for which `make` gives something.
     fn next<T>(
         &mut self,
-        make: impl Fn(&Inner, &[u8], Vec<Fragment>) -> Result<Option<T>, Error>,
+        make: impl Fn(&Inner, &[u8], Fragments) -> Result<Option<T>, Error>,
     ) -> Option<Result<(Bytes, T), Error>> {
         while !self.over {
             let made = self.inner.check_usable().and_then(|()| match self.merged.next()? {
-                Some(Found::Group((key, fragments))) => {
-                    Ok(Some((make(&self.inner, &key, live(fragments))?, key)))
-                }
+                Some(Found::Group((key, fragments))) => Ok(Some((make(&self.inner, &key, fragments)?, key))),
                 Some(Found::Gap(gap)) => Err(gap.error),
                 None => Ok(None),
             });
@@ -71,15 +69,6 @@ impl Walk {
         }
         None
     }
-}
-
-/// What the newest complete fragment leaves visible.
-fn live(mut fragments: Vec<Fragment>) -> Vec<Fragment> {
-    if let Some(complete) = fragments.iter().position(Fragment::is_complete) {
-        let removed = fragments[complete].kind == Kind::Remove;
-        fragments.truncate(if removed { complete } else { complete + 1 });
-    }
-    fragments
 }
 
 fn is_empty(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
@@ -100,7 +89,7 @@ impl Iterator for Scan {
     type Item = Result<(Bytes, Record), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next(|inner, key, parts| fold_loaded(key, &parts, inner.fold.as_ref()))
+        self.0.next(|inner, key, parts| fold_loaded(key, parts, inner.fold.as_ref()))
     }
 }
 
@@ -116,7 +105,7 @@ impl Iterator for ScanHeads {
     fn next(&mut self) -> Option<Self::Item> {
         self.0.next(|inner, key, parts| match fold_heads_alone(key, &parts, inner.fold.as_ref()) {
             Some(head) => Ok(head),
-            None => Ok(fold_loaded(key, &parts, inner.fold.as_ref())?.map(|record| record.head)),
+            None => Ok(fold_loaded(key, parts, inner.fold.as_ref())?.map(|record| record.head)),
         })
     }
 }

@@ -12,7 +12,7 @@ use super::format::ValueFrame;
 use super::index::{Positions, put_starts};
 use super::reader::Table;
 use crate::encoding::{Reader, put_slice, put_varint};
-use crate::fragment::{Body, Fragment, Kind, Value};
+use crate::fragment::{Body, Fragment, Fragments, Kind, Value};
 use crate::limits::BODY_BYTES_MAX;
 
 const ZSTD_BIT: u8 = 0x10;
@@ -126,18 +126,23 @@ impl Block {
     }
 
     /// A group, sharing the block's bytes. `None` on damage.
-    pub(crate) fn group(&self, at: usize, table: &Arc<Table>) -> Option<(Bytes, Vec<Fragment>)> {
+    pub(crate) fn group(&self, at: usize, table: &Arc<Table>) -> Option<(Bytes, Fragments)> {
         let mut reader = Reader::new(self.groups.entry(at));
         let key = self.share(reader.slice()?);
         let count = reader.len_up_to(reader.remaining())?;
-        let fragments = (0..count).map(|_| self.fragment(&mut reader, table)).collect::<Option<Vec<_>>>()?;
-        (reader.remaining() == 0 && !fragments.is_empty()).then_some((key, fragments))
+        let mut fragments = Fragments::from_buf([self.fragment(&mut reader, table)?]);
+        for _ in 0..count.checked_sub(1)? {
+            fragments.push(self.fragment(&mut reader, table)?);
+        }
+        (reader.remaining() == 0).then_some((key, fragments))
     }
 
+    #[inline]
     fn share(&self, part: &[u8]) -> Bytes {
         self.groups.bytes.slice_ref(part)
     }
 
+    #[inline]
     fn fragment(&self, reader: &mut Reader<'_>, table: &Arc<Table>) -> Option<Fragment> {
         let bits = reader.u8()?;
         let kind = Kind::from_bits(bits & KIND_BITS)?;

@@ -67,12 +67,14 @@ impl Positions {
         self.count
     }
 
+    #[inline]
     fn start(&self, at: usize) -> usize {
         let slot = self.end + at * 4;
         u32::from_le_bytes(self.bytes[slot..slot + 4].try_into().expect("four bytes")) as usize
     }
 
     /// The bytes of one entry.
+    #[inline]
     pub(crate) fn entry(&self, at: usize) -> &[u8] {
         let end = if at + 1 < self.count { self.start(at + 1) } else { self.end };
         &self.bytes[self.start(at)..end]

@@ -21,7 +21,7 @@ use super::health::{DamageNumbers, Health};
 use super::index::Index;
 use crate::cache::{Cache, Cached};
 use crate::error::Error;
-use crate::fragment::{Body, Fragment};
+use crate::fragment::{Body, Fragments};
 use crate::fs::{File, Fs, read_exact_at};
 use crate::key_span::{KeySpan, successor};
 use crate::metrics::Counters;
@@ -254,11 +254,11 @@ impl Table {
         cache: &Cache,
         counters: &Counters,
         patience: Patience,
-    ) -> Result<Option<Vec<Fragment>>, Error> {
+    ) -> Result<Option<Fragments>, Error> {
         if let Some(lost) = &self.lost {
             return Err(lost.clone());
         }
-        let Some(at) = self.index.block_for(key) else { return Ok(Some(Vec::new())) };
+        let Some(at) = self.index.block_for(key) else { return Ok(Some(Fragments::new())) };
         let handle = self.index.handle(at);
         let block = match cache.block(self.meta.number, handle.offset) {
             Some(block) => {
@@ -280,7 +280,7 @@ impl Table {
         let damaged = || self.undecodable(at);
         match block.seek(key).ok_or_else(damaged)? {
             (at, true) => Ok(Some(block.group(at, self).ok_or_else(damaged)?.1)),
-            (_, false) => Ok(Some(Vec::new())),
+            (_, false) => Ok(Some(Fragments::new())),
         }
     }
 

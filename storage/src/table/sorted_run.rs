@@ -54,6 +54,8 @@ pub(crate) struct RunSource {
     /// Made all at once: what was given up counts as of the beginning.
     tables: Vec<(Arc<Table>, TableSource)>,
     at: usize,
+    /// Nothing of these tables was given up, as nearly always.
+    is_whole: bool,
 }
 
 impl RunSource {
@@ -64,7 +66,8 @@ impl RunSource {
         };
         let walk =
             |table: &Arc<Table>| (table.clone(), TableSource::new(table.clone(), from.clone(), to.clone()));
-        RunSource { tables: run.tables().iter().filter(is_inside).map(walk).collect(), at: 0 }
+        let tables: Vec<_> = run.tables().iter().filter(is_inside).map(walk).collect();
+        RunSource { is_whole: tables.iter().all(|(_, source)| source.is_whole()), tables, at: 0 }
     }
 
     fn source_for(&self, key: &[u8]) -> Option<&TableSource> {
@@ -85,7 +88,7 @@ impl Source for RunSource {
     }
 
     fn gave_up(&self, key: &[u8]) -> bool {
-        self.source_for(key).is_some_and(|source| source.gave_up(key))
+        !self.is_whole && self.source_for(key).is_some_and(|source| source.gave_up(key))
     }
 
     fn may_hold(&self, key: &[u8]) -> bool {

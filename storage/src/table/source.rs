@@ -35,6 +35,8 @@ pub(crate) struct TableSource {
     read_ahead: u64,
     block: Option<Block>,
     next_group: usize,
+    /// The walk ends within this block, so its keys are held against `to`.
+    is_last_block: bool,
 }
 
 impl TableSource {
@@ -54,11 +56,17 @@ impl TableSource {
             read_ahead: READ_AHEAD_BYTES_MIN,
             block: None,
             next_group: 0,
+            is_last_block: false,
         };
         if let Some(lost) = source.table.lost().cloned() {
             source.leave_out(source.table.keys(), &lost);
         }
         source
+    }
+
+    /// Whether nothing of the table was given up when the walk began.
+    pub(super) fn is_whole(&self) -> bool {
+        self.excised.is_empty()
     }
 
     /// Tells of what cannot be read, as far as the walk comes there and it was not given up.
@@ -92,8 +100,11 @@ impl TableSource {
             }
             Err(error) => return Err(error),
         };
+        self.is_last_block = is_after(&keys.to, &self.to);
         let first = match &self.from {
-            Bound::Included(key) | Bound::Excluded(key) => block.seek(key).map(|(at, _)| at),
+            _ if !is_before(&keys.from, &self.from) => Some(0),
+            Bound::Included(key) => block.seek(key).map(|(at, _)| at),
+            Bound::Excluded(key) => block.seek(key).map(|(at, is_key)| at + usize::from(is_key)),
             Bound::Unbounded => Some(0),
         };
         match first {
@@ -106,7 +117,7 @@ impl TableSource {
     /// Nothing follows; what was read ahead is let go of, as the walk over the next table may be long.
     fn end(&mut self) {
         self.next_block = self.table.index().len();
-        self.chunk = (0, Bytes::new());
+        (self.chunk, self.block) = ((0, Bytes::new()), None);
     }
 
     fn read(&mut self, at: usize) -> Result<Block, Error> {
@@ -141,10 +152,10 @@ impl TableSource {
     }
 
     /// What a block holds from a group on cannot be told.
-    fn leave_out_rest(&mut self, block: &Block, group: usize) {
-        let at = self.next_block - 1;
+    fn leave_out_rest(&mut self, group: usize) {
+        let (at, block) = (self.next_block - 1, self.block.take());
         let mut keys = self.table.block_keys(at);
-        if let Some(previous) = group.checked_sub(1).and_then(|previous| block.key(previous)) {
+        if let Some(previous) = group.checked_sub(1).and_then(|previous| block.as_ref()?.key(previous)) {
             keys.from = successor(previous);
         }
         self.leave_out(keys, &self.table.undecodable(at));
@@ -157,28 +168,25 @@ impl Source for TableSource {
             if let Some(gap) = self.gaps.pop_front() {
                 return Ok(Some(Found::Gap(gap)));
             }
-            let Some(block) = self.block.take() else {
+            let group = self.next_group;
+            let Some(block) = self.block.as_ref().filter(|block| group < block.count()) else {
+                self.block = None;
                 if self.turn()? {
                     continue;
                 }
                 return Ok(self.gaps.pop_front().map(Found::Gap));
             };
-            let group = self.next_group;
-            if group >= block.count() {
-                continue;
-            }
             let Some((key, fragments)) = block.group(group, &self.table) else {
-                self.leave_out_rest(&block, group);
+                self.leave_out_rest(group);
                 continue;
             };
             self.next_group += 1;
-            if is_after(&key, &self.to) {
+            if self.is_last_block && is_after(&key, &self.to) {
                 // Nothing later can be inside.
                 self.end();
                 return Ok(None);
             }
-            self.block = Some(block);
-            if is_before(&key, &self.from) || any_contains(&self.excised, &key) {
+            if any_contains(&self.excised, &key) {
                 continue;
             }
             return Ok(Some(Found::Group((key, fragments))));
