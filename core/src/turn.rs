@@ -16,6 +16,7 @@ mod asks;
 mod desk;
 pub(crate) mod load;
 mod mail;
+mod numbered;
 mod reports;
 mod tasks;
 mod timer;
@@ -24,6 +25,7 @@ mod timer;
 pub(crate) use alone::Alone;
 pub(crate) use asks::Asks;
 pub(crate) use desk::{Desk, Owner};
+pub(crate) use numbered::Numbered;
 pub(crate) use tasks::{Task, Tasks};
 pub(crate) use timer::{Timer, Timers};
 

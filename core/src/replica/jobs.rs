@@ -50,14 +50,16 @@ pub(crate) enum Completion {
 /// See the head of this file.
 #[derive(Default)]
 pub(super) struct Jobs {
-    waiting: VecDeque<Job>,
+    /// The next one. Most keys never have a second, and so no queue.
+    first: Option<Job>,
+    behind: VecDeque<Job>,
 }
 
 impl Jobs {
     /// Puts a job behind all others. Answers dots that carry one value in one peer's state and another in another's.
     pub(super) fn push(&mut self, job: Job) -> Vec<Dot> {
-        let crowded = self.waiting.len() >= APART_MAX;
-        match (job, self.waiting.back_mut()) {
+        let crowded = self.len() >= APART_MAX;
+        match (job, self.behind.back_mut()) {
             (
                 Job::Sync { state, completions, .. },
                 Some(Job::Sync { state: before, record, completions: waiting }),
@@ -67,7 +69,10 @@ impl Jobs {
                 before.sync(&state)
             }
             (job, _) => {
-                self.waiting.push_back(job);
+                match self.first {
+                    None => self.first = Some(job),
+                    Some(_) => self.behind.push_back(job),
+                }
                 Vec::new()
             }
         }
@@ -75,21 +80,31 @@ impl Jobs {
 
     /// Puts a job back that was begun and has to wait.
     pub(super) fn push_front(&mut self, job: Job) {
-        self.waiting.push_front(job);
+        if let Some(second) = self.first.replace(job) {
+            self.behind.push_front(second);
+        }
     }
 
     pub(super) fn pop(&mut self) -> Option<Job> {
-        self.waiting.pop_front()
+        std::mem::replace(&mut self.first, self.behind.pop_front())
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.first.is_none()
+    }
+
+    fn len(&self) -> usize {
+        usize::from(self.first.is_some()) + self.behind.len()
     }
 }
 
 /// Adds those who are to be told; beyond a bound the oldest of the peers are forgotten.
 pub(super) fn extend(completions: &mut Vec<Completion>, more: Vec<Completion>) {
-    completions.extend(more);
+    if completions.is_empty() {
+        *completions = more;
+    } else {
+        completions.extend(more);
+    }
     let mut over = completions.len().saturating_sub(COMPLETIONS_MAX);
     if over > 0 {
         completions.retain(|completion| match completion {
@@ -131,7 +146,7 @@ mod tests {
         for counter in 1..=10_000 {
             assert!(jobs.push(sync(counter % 100 + 1)).is_empty());
         }
-        assert_eq!(jobs.waiting.len(), APART_MAX);
+        assert_eq!(jobs.len(), APART_MAX);
         let mut seen = DotSet::new();
         let mut told = 0;
         while let Some(job) = jobs.pop() {

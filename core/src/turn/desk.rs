@@ -4,6 +4,7 @@
 //! In: requests of the turn. Out: the next number. Absent: what any of them is for; a room keeps that beside
 //! its ticket.
 
+use super::Numbered;
 use super::Turn;
 use super::load::Load;
 use super::mail::Mail;
@@ -16,7 +17,6 @@ use crate::event::Effects;
 use crate::id::{Millis, OpId, Ticket};
 use crate::ring::PlanVersion;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use std::collections::BTreeMap;
 
 /// The room that knows what a ticket's answer is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub(crate) struct Numbers {
     rng: StdRng,
     next_ticket: u64,
     next_op: u64,
-    owners: BTreeMap<Ticket, Owner>,
+    owners: Numbered<Ticket, Owner>,
 }
 
 impl Numbers {
@@ -87,7 +87,7 @@ impl Numbers {
         let mut rng = StdRng::seed_from_u64(seed);
         // Operations of an earlier boot must not match this one's.
         let next_op = rng.random::<u64>() >> 16;
-        Numbers { rng, next_ticket: 1, next_op: next_op.max(1), owners: BTreeMap::new() }
+        Numbers { rng, next_ticket: 1, next_op: next_op.max(1), owners: Numbered::default() }
     }
 
     /// A ticket whose answer nobody waits for.

@@ -3,11 +3,10 @@
 //! In: what an answer will be for. Out: questions in the room's name, and, once an answer has come, what it is for. Absent: the answers,
 //! which the node brings to the room that asked.
 
-use super::{Owner, PageSize, Turn};
+use super::{Numbered, Owner, PageSize, Turn};
 use crate::id::Ticket;
 use crate::message::pages::Range;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 
 /// What an answer of storage is for: each room has its own.
 pub(crate) trait Task {
@@ -16,11 +15,11 @@ pub(crate) trait Task {
 }
 
 /// See the head of this file.
-pub(crate) struct Tasks<T>(BTreeMap<Ticket, T>);
+pub(crate) struct Tasks<T>(Numbered<Ticket, T>);
 
 impl<T> Default for Tasks<T> {
     fn default() -> Tasks<T> {
-        Tasks(BTreeMap::new())
+        Tasks(Numbered::default())
     }
 }
 

@@ -35,14 +35,13 @@ use crate::quorum::Need;
 use crate::recent::Recent;
 use crate::ring::Primaries;
 use crate::target::Target;
-use crate::turn::{Asks, Owner, Tasks};
+use crate::turn::{Asks, Numbered, Owner, Tasks};
 use crate::version::{Context, DotSet, KeyState, RequestMark};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
 use mint::LastDots;
 use replication::Replication;
-use std::collections::BTreeMap;
 use write_back::WriteBacks;
 
 /// When a client that was shed should come back.
@@ -71,8 +70,8 @@ impl crate::turn::Task for Task {
 #[derive(Default)]
 pub(crate) struct Writes {
     // Boxed: these are large, and a map moves its values to make and close gaps.
-    writes: BTreeMap<OpId, Box<Write>>,
-    replications: BTreeMap<OpId, Box<Replication>>,
+    writes: Numbered<OpId, Box<Write>>,
+    replications: Numbered<OpId, Box<Replication>>,
     recent: Recent,
     last_dots: LastDots,
     tasks: Tasks<Task>,

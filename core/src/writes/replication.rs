@@ -122,7 +122,7 @@ impl Writes {
     /// otherwise. Each state on its way is sent again, with the dots that it has: no client sees that (E17).
     pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
         let (own, mut displaced) = (turn.config.node, Vec::new());
-        for (op, write) in &mut self.writes {
+        for (op, write) in self.writes.iter_mut() {
             let former = std::mem::replace(&mut write.primaries, sight.primaries(&write.target).clone());
             let stays_primary = former.contains(&own) && write.primaries.contains(&own);
             let stays_stand_in = former == write.primaries && !sight.holds(own, &write.target);
@@ -133,7 +133,7 @@ impl Writes {
         displaced
             .into_iter()
             .for_each(|op| self.refuse(turn, sight, op, Problem::Overloaded { retry_after_ms: 1 }));
-        for (former, replication) in std::mem::take(&mut self.replications) {
+        for (former, replication) in self.replications.take_all() {
             let Replication { target, record, quorum, silent_at } = *replication;
             silent_at.into_iter().for_each(|at| turn.clear_timer(at, Timer::StandIn(former)));
             let writes: Vec<OpId> = quorum.awaited().collect();
