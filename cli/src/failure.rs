@@ -137,7 +137,7 @@ fn exit_of(error: &Error) -> Exit {
 fn facts(error: &Error) -> Value {
     match error {
         Error::Unavailable { node, sent, .. } => json!({ "node": node, "sent": sent }),
-        Error::Stale { missing } => {
+        Error::Stale { missing, .. } => {
             json!({ "missing": missing.iter().map(ToString::to_string).collect::<Vec<_>>() })
         }
         Error::UncertainChange { change } => json!({ "change": change }),

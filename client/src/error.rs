@@ -4,7 +4,12 @@
 //! the facts in fields, a stable [`Error::code`] and a [`Error::hint`] of what to do next.
 //! Absent: whether to try again; that is `retry`.
 
-use crate::{Context, client::PendingWrite, entry::Written, tls};
+use crate::{
+    Context,
+    client::PendingWrite,
+    entry::{Entry, Written},
+    tls,
+};
 use merganser_core::id::{ActorId, Dot};
 use merganser_proto::v1::{self, problem::Detail};
 use prost::Message;
@@ -81,10 +86,12 @@ pub enum Error {
         /// Covers what was found, unseen.
         context: Context,
     },
-    /// No replica within reach holds all that the context of an operation or query covers. Nothing was done.
+    /// No replica within reach holds all that a context or a session covers. Nothing was done.
     Stale {
         /// Of each run of writes that is missing the last one, 16 at most.
         missing: Vec<Dot>,
+        /// Of a get: what there is without them. None: that could not be read in time either.
+        found: Option<Box<Entry>>,
     },
     /// A key, value, or reply beyond its limit.
     TooLarge {
@@ -522,7 +529,9 @@ impl Error {
                 context: Context::from_bytes(d.context),
             },
             Detail::Changed(d) => Error::Changed { context: Context::from_bytes(d.context) },
-            Detail::Stale(d) => Error::Stale { missing: d.missing.into_iter().map(dot).collect() },
+            Detail::Stale(d) => {
+                Error::Stale { missing: d.missing.into_iter().map(dot).collect(), found: None }
+            }
             Detail::DiskFull(d) => Error::DiskFull { node: d.node },
             Detail::NotServing(d) => Error::NotServing { node: d.node },
             Detail::TooLarge(d) => {

@@ -148,7 +148,7 @@ impl Keyspace {
 
     /// The same keys, in a new session: a read through this handle, its clones, and the entries that it gives, shows at least what was read and
     /// written through them before, also at [`Quorum::One`], for the last 8,192 keys. It asks further replicas where those that answer first lag.
-    /// [`Error::Stale`] where nobody within reach holds as much: without the session there may be something older to read.
+    /// [`Error::Stale`] where nobody within reach holds as much: the error brings what there is.
     #[must_use]
     pub fn with_session(&self) -> Keyspace {
         Keyspace { session: Some(Arc::default()), ..self.clone() }
@@ -247,11 +247,24 @@ impl Keyspace {
         self.send_get(self.get_request(key, want)).await
     }
 
-    async fn send_get(&self, get: v1::GetRequest) -> Result<Entry, Error> {
+    async fn send_get(&self, mut get: v1::GetRequest) -> Result<Entry, Error> {
         check_key(&get.key)?;
+        let began = tokio::time::Instant::now();
+        match self.get_within(&get, self.timeout).await {
+            // A gRPC status has no room for values.
+            Err(Error::Stale { missing, .. }) => {
+                get.at_least.clear();
+                let found = self.get_within(&get, self.timeout.saturating_sub(began.elapsed())).await;
+                Err(Error::Stale { missing, found: found.ok().map(Box::new) })
+            }
+            got => got,
+        }
+    }
+
+    async fn get_within(&self, get: &v1::GetRequest, timeout: Duration) -> Result<Entry, Error> {
         let request = Request::Get(get.clone());
-        match self.client.request((&self.name, &get.key), self.timeout, &request).await? {
-            Outcome::Get(reply) => Entry::from_wire(self.clone(), &get, reply),
+        match self.client.request((&self.name, &get.key), timeout, &request).await? {
+            Outcome::Get(reply) => Entry::from_wire(self.clone(), get, reply),
             _ => Err(Error::protocol("another kind of reply than a get's")),
         }
     }

@@ -417,3 +417,19 @@ async fn a_session_asks_for_what_it_has_seen_and_nobody_else_does() {
     assert_eq!(asked, expected[..asked.len()], "each reply takes the place of what its request covered");
     assert_eq!(asked.len(), 6);
 }
+
+#[tokio::test]
+async fn a_stale_get_brings_what_there_is_and_the_session_goes_on_asking_for_more() {
+    let [node] = nodes(["a"]).await;
+    let carts = client(std::slice::from_ref(&node)).await.keyspace("carts").with_session();
+    let written = carts.put_blind("ada", "4 apples").await.unwrap();
+    let stale = Detail::Stale(v1::Stale { missing: vec![v1::Dot { actor: 5, counter: 1 }] });
+    node.will([Answer::Problem(Code::Unavailable, stale)]);
+    let Err(Error::Stale { missing, found: Some(found) }) = carts.get("ada").await else {
+        panic!("{:?}", node.seen())
+    };
+    assert_eq!((missing.len(), found.value().unwrap()), (1, Some(&Bytes::from("found"))));
+    carts.get("ada").await.unwrap();
+    let Some(Asked::Get(last)) = node.seen().pop() else { panic!("the last request is a get") };
+    assert!(last.at_least.iter().any(|context| context == written.context.as_bytes()));
+}
