@@ -123,14 +123,13 @@ impl Scan {
         let page = self.ask(from, Show::Values).await?;
         let item = |item: v1::ScanItem| {
             let key = whole_key(&item)?;
-            match item.outcome {
-                Some(scan_item::Outcome::Reply(reply)) => {
-                    let asked = v1::GetRequest { key, ..Default::default() };
-                    Entry::from_wire(self.keyspace.clone(), &asked, reply)
-                }
-                Some(scan_item::Outcome::Problem(problem)) => Err(Error::from_problem(problem)),
-                None => Err(Error::protocol("a key without what it holds")),
-            }
+            let reply = match item.outcome {
+                Some(scan_item::Outcome::Reply(reply)) => *reply,
+                Some(scan_item::Outcome::Value(value)) => value.into(),
+                Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(*problem)),
+                None => return Err(Error::protocol("a key without what it holds")),
+            };
+            Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
         };
         let keys = page.items.iter().map(whole_key).collect::<Result<Vec<_>, _>>()?;
         let known = self.known_in_session(&keys, &page);
@@ -225,6 +224,7 @@ impl Scan {
 fn shown_with<'a>((key, item): (&'a Bytes, &'a v1::ScanItem)) -> Option<(&'a Bytes, &'a Bytes)> {
     match &item.outcome {
         Some(scan_item::Outcome::Reply(reply)) => Some((key, &reply.context)),
+        Some(scan_item::Outcome::Value(value)) => Some((key, &value.context)),
         Some(scan_item::Outcome::Problem(_)) | None => None,
     }
 }

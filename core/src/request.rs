@@ -461,16 +461,76 @@ pub struct ScanReply {
 pub struct Item {
     /// The whole key.
     pub key: Bytes,
-    /// What a get would answer, without the replicas that did, or why it would not. None: keys alone were wanted.
-    pub got: Option<Result<GetReply, Problem>>,
+    /// What it holds.
+    pub content: ItemContent,
+}
+
+/// What a scan says of a key.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ItemContent {
+    /// Keys alone were wanted.
+    Unsaid,
+    /// One value of one write, as nearly every key has.
+    Value(LoneValue),
+    /// What a get would answer, without the replicas that did, or why it would not.
+    Got(Box<Result<GetReply, Problem>>),
+}
+
+/// All that a get of a key with one value answers; the fields are those of [`SiblingView`] and [`GetReply`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct LoneValue {
+    /// The bytes.
+    pub value: Bytes,
+    /// The write that put them.
+    pub dot: Dot,
+    /// When, by the coordinator's hybrid clock.
+    pub stamp: crate::version::Stamp,
+    /// As the writer gave it.
+    pub content_type: Option<Bytes>,
+    /// When the value will be gone, if it will.
+    pub expires_at: Option<Millis>,
+    /// Covers everything that was seen.
+    pub context: Bytes,
+}
+
+impl From<Result<GetReply, Problem>> for ItemContent {
+    fn from(got: Result<GetReply, Problem>) -> ItemContent {
+        ItemContent::Got(Box::new(got))
+    }
 }
 
 impl Item {
+    /// What a get would answer, without the replicas that did, or why it would not. None: keys alone were wanted.
+    pub fn got(&self) -> Option<Result<GetReply, Problem>> {
+        let LoneValue { value, dot, stamp, content_type, expires_at, context } = match &self.content {
+            ItemContent::Unsaid => return None,
+            ItemContent::Got(got) => return Some((**got).clone()),
+            ItemContent::Value(lone) => lone.clone(),
+        };
+        let siblings = vec![SiblingView {
+            content: Some(value),
+            dots: vec![dot],
+            stamp,
+            content_type,
+            receipt: None,
+            expires_at,
+            apart: None,
+            context: Bytes::new(),
+        }];
+        let (presence, resolution) = (Presence::Found, Resolution::NoneNeeded);
+        Some(Ok(GetReply { presence, siblings, context, resolution, acks: Acks::default() }))
+    }
+
     /// About how many bytes it takes.
     pub fn size_bytes(&self) -> usize {
-        let got =
-            self.got.as_ref().map_or(0, |got| got.as_ref().map_or(256, |reply| reply.size_bytes() + 16));
-        self.key.len() + 8 + got
+        let content = match &self.content {
+            ItemContent::Unsaid => 0,
+            ItemContent::Value(lone) => {
+                lone.value.len() + lone.context.len() + lone.content_type.as_ref().map_or(0, Bytes::len) + 100
+            }
+            ItemContent::Got(got) => (**got).as_ref().map_or(256, |reply| reply.size_bytes() + 16),
+        };
+        self.key.len() + 8 + content
     }
 }
 

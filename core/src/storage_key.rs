@@ -12,7 +12,7 @@ use crate::id::{KeyspaceId, NodeId, PluginHash};
 use crate::key::{SEPARATOR, SortRange};
 use crate::limits::KEY_BYTES_MAX;
 use crate::ring::{Slot, Token, token};
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 /// Bytes before the key in an object's storage key.
 const PREFIX_BYTES: usize = 12;
@@ -126,6 +126,15 @@ pub fn parse_object(storage_key: &Bytes) -> Option<(KeyspaceId, Bytes)> {
         return None;
     }
     Some((KeyspaceId(keyspace), storage_key.slice(PREFIX_BYTES..)))
+}
+
+/// The key in an object's storage key; None of another's.
+pub(crate) fn into_key(mut storage_key: Bytes) -> Option<Bytes> {
+    let is_object = storage_key.len() > PREFIX_BYTES && storage_key[..4] != [0; 4];
+    is_object.then(|| {
+        storage_key.advance(PREFIX_BYTES);
+        storage_key
+    })
 }
 
 /// The token of an object's storage key; None of another's.

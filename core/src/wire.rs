@@ -6,7 +6,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-const VARINT_BYTES_MAX: usize = 10;
+pub(crate) const VARINT_BYTES_MAX: usize = 10;
 
 /// The bytes are not what they should be; says what was being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,19 +47,20 @@ impl Reader {
 
     /// A varint (LEB128), in its shortest form only: one value, one encoding.
     pub fn varint(&mut self, what: &'static str) -> Result<u64, Malformed> {
-        let mut value: u64 = 0;
-        for (index, &byte) in self.rest.iter().take(VARINT_BYTES_MAX).enumerate() {
-            let low = u64::from(byte & 0x7f);
-            if index == 9 && byte > 1 {
-                return Err(Malformed(what));
-            }
-            value |= low << (7 * index);
-            if byte & 0x80 == 0 {
-                self.rest.advance(index + 1);
-                return if byte == 0 && index > 0 { Err(Malformed(what)) } else { Ok(value) };
-            }
-        }
-        Err(Malformed(what))
+        self.read(what, take_varint)
+    }
+
+    /// What `take` makes of the front of the bytes, which it leaves behind that.
+    #[inline]
+    pub(crate) fn read<T>(
+        &mut self,
+        what: &'static str,
+        take: impl FnOnce(&mut &[u8]) -> Option<T>,
+    ) -> Result<T, Malformed> {
+        let mut rest = &self.rest[..];
+        let taken = take(&mut rest).ok_or(Malformed(what))?;
+        self.rest.advance(self.rest.len() - rest.len());
+        Ok(taken)
     }
 
     /// A varint that must fit into 32 bits.
@@ -95,12 +96,7 @@ impl Reader {
 
     /// An array of bytes.
     pub fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], Malformed> {
-        if self.rest.len() < N {
-            return Err(Malformed(what));
-        }
-        let mut array = [0; N];
-        self.rest.copy_to_slice(&mut array);
-        Ok(array)
+        self.read(what, take_array)
     }
 
     /// Bytes after their length.
@@ -121,6 +117,62 @@ impl Reader {
     }
 }
 
+/// A varint at the front of `bytes`, which are left behind it; as [`Reader::varint`].
+#[inline(always)]
+pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value: u64 = 0;
+    for (index, &byte) in bytes.iter().take(VARINT_BYTES_MAX).enumerate() {
+        value |= u64::from(byte & 0x7f) << (7 * index);
+        if byte & 0x80 == 0 {
+            *bytes = &bytes[index + 1..];
+            let is_shortest = byte != 0 || index == 0;
+            return (is_shortest && (index < VARINT_BYTES_MAX - 1 || byte == 1)).then_some(value);
+        }
+    }
+    None
+}
+
+/// An array at the front of `bytes`, which are left behind it.
+#[inline(always)]
+pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (array, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(*array)
+}
+
+/// A few small fields, put together on the stack: each append to a buffer checks for room and calls `memcpy`.
+pub(crate) struct Fields<const N: usize> {
+    bytes: [u8; N],
+    len: usize,
+}
+
+impl<const N: usize> Fields<N> {
+    pub(crate) fn new() -> Fields<N> {
+        Fields { bytes: [0; N], len: 0 }
+    }
+
+    /// Requires room for them.
+    #[inline]
+    pub(crate) fn slice(&mut self, bytes: &[u8]) {
+        self.bytes[self.len..self.len + bytes.len()].copy_from_slice(bytes);
+        self.len += bytes.len();
+    }
+
+    /// Requires room for [`VARINT_BYTES_MAX`].
+    #[inline]
+    pub(crate) fn varint(&mut self, mut value: u64) {
+        while value >= 0x80 {
+            self.slice(&[value as u8 | 0x80]);
+            value >>= 7;
+        }
+        self.slice(&[value as u8]);
+    }
+
+    pub(crate) fn as_slice(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
 /// Writes what [`Reader`] reads.
 pub trait Writer {
     /// See [`Reader::varint`].
@@ -130,15 +182,15 @@ pub trait Writer {
 }
 
 impl Writer for BytesMut {
-    fn varint(&mut self, mut value: u64) {
-        // Each append checks for room and calls `memcpy`, so a number is appended whole.
-        let (mut bytes, mut last) = ([0; VARINT_BYTES_MAX], 0);
-        while value >= 0x80 {
-            bytes[last] = value as u8 | 0x80;
-            (value, last) = (value >> 7, last + 1);
+    #[inline]
+    fn varint(&mut self, value: u64) {
+        // A length that is known here needs no `memcpy`.
+        if value < 0x80 {
+            return self.extend_from_slice(&[value as u8]);
         }
-        bytes[last] = value as u8;
-        self.put_slice(&bytes[..=last]);
+        let mut fields = Fields::<VARINT_BYTES_MAX>::new();
+        fields.varint(value);
+        self.extend_from_slice(fields.as_slice());
     }
 
     fn bytes(&mut self, bytes: &[u8]) {

@@ -5,8 +5,15 @@
 //! purpose: any conversion to or from the types of other rooms; that is `server` and `client`.
 #![allow(missing_docs, unreachable_pub, clippy::all)]
 
+mod codec;
+
 /// The public API.
+#[path = "."]
 pub mod v1 {
+    pub mod scan_item;
+
+    pub use scan_item::ScanItem;
+
     tonic::include_proto!("merganser.v1");
 }
 

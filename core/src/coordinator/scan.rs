@@ -5,7 +5,8 @@
 //!                                                                └ replicas differ, or a plugin is to be asked ─▶ a get of that key
 //! ```
 //!
-//! A page begins so many gets at most; it ends before the next key that would need one. In: a checked request, what was found, outcomes of gets. Out: one
+//! A page begins so many gets at most; it ends before the next key that would need one. Keys in which replicas differ are repaired
+//! behind the page. In: a checked request, what was found, outcomes of gets. Out: one
 //! page. Absent: which keys there are (`scan`).
 
 use super::{Ask, Coordinator};
@@ -15,9 +16,9 @@ use crate::key::{self, SortRange};
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::request::{
-    Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, Operation, Outcome, Presence, Problem, Request,
-    SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply, Segment, Show,
-    Sloppiness, Want,
+    Acks, Counts, GetReply, Item, ItemContent, KEY_BYTES_MAX, Level, LoneValue, Operation, Outcome, Presence,
+    Problem, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply,
+    Segment, Show, Sloppiness, Want,
 };
 use crate::ring::Slot;
 use crate::scan::{Ended, Found, Held, Range, Wanted};
@@ -26,13 +27,16 @@ use crate::storage_key;
 use crate::target::Target;
 use crate::turn::Turn;
 use crate::version::KeyState;
+use crate::version::codec::Lone;
 use crate::view::{self, Shown, View};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Gets that one page may begin.
 const GETS_MAX: usize = 64;
+/// What the context of an item mostly takes.
+const CONTEXT_BYTES: usize = 48;
 
 /// A scan that was checked.
 pub(super) struct Asked {
@@ -165,51 +169,95 @@ impl Coordinator {
     /// Which keys there are is known.
     pub(crate) fn page_found(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, ended: Ended) {
         let Some(mut page) = self.pages.remove(&op) else { return };
-        let found = match ended {
-            Ended::Page { found, counts, rest } => {
+        let (found, differing) = match ended {
+            Ended::Page { found, counts, differing, rest } => {
                 (page.rest, page.counts) = (rest, counts);
-                found
+                (found, differing)
             }
             Ended::Failed(problem) => return self.refuse(turn, sight, page.origin, problem),
         };
         let mut gets = Vec::new();
+        let mut contexts = BytesMut::with_capacity(found.len() * CONTEXT_BYTES);
+        page.items.reserve(found.len());
         for Found { storage_key, held } in found {
-            let Some(target) = Target::at(page.entry.clone(), storage_key) else { continue };
-            let key = target.key.clone();
-            let got = match held {
-                Held::Unsaid => Some(None),
-                Held::State(state) => Self::shown_at_once(sight, &target, &state, page.wall).map(Some),
+            let Some(key) = storage_key::into_key(storage_key) else { continue };
+            let target = || Target::new(page.entry.clone(), &key);
+            let content = match held {
+                Held::Unsaid => Some(ItemContent::Unsaid),
+                Held::Lone(lone) => Some(Self::lone_value(sight, &page.entry, &key, lone, &mut contexts)),
+                Held::State(state) => {
+                    Self::shown_at_once(sight, &target(), &state, page.wall).map(|reply| Ok(reply).into())
+                }
                 Held::Apart => None,
             };
-            match got {
-                Some(got) => page.items.push(Item { key, got: got.map(Ok) }),
-                None if gets.len() >= GETS_MAX => {
-                    page.end_before(&target.storage_key);
+            if content.is_none() {
+                if gets.len() >= GETS_MAX {
+                    page.end_before(&target().storage_key);
                     break;
                 }
-                None => {
-                    gets.push((page.items.len(), key.clone()));
-                    page.items.push(Item { key, got: None });
-                }
+                gets.push((page.items.len(), key.clone()));
             }
+            page.items.push(Item { key, content: content.unwrap_or(ItemContent::Unsaid) });
         }
         page.awaited += gets.len();
-        let (keyspace, level, deadline) = (page.entry.name.clone(), page.level, page.deadline);
-        self.pages.insert(op, page);
-        for (place, key) in gets {
-            let request = Request {
-                keyspace: keyspace.clone(),
-                key,
-                level,
-                sloppiness: Sloppiness::Strict,
-                timeout_ms: None,
-                until: None,
-                retry_of_ms_ago: None,
-                operation: Operation::Get { want: Want::Resolved, at_least: Vec::new() },
-            };
-            self.asks.push(Ask::Get { origin: Origin::Scan { page: op, place }, request, deadline });
+        for (place, key) in &gets {
+            self.get(
+                &page,
+                Origin::Scan { page: op, place: *place },
+                key.clone(),
+                page.level,
+                Want::Resolved,
+            );
         }
         self.asks.push(Ask::PageGoesOn(op));
+        for target in
+            differing.into_iter().filter_map(|storage_key| Target::at(page.entry.clone(), storage_key))
+        {
+            if gets.iter().all(|(_, key)| *key != target.key) {
+                self.repair(turn, sight, &page, target);
+            }
+        }
+        self.pages.insert(op, page);
+    }
+
+    /// A get at all replicas within reach repairs those that lag. The get is of no page, so nobody waits for it.
+    fn repair(&mut self, turn: &mut Turn, sight: &Sight, page: &Page, target: Target) {
+        let level = Level::Count(sight.count_reachable(sight.primaries(&target)).max(1));
+        self.get(page, Origin::Scan { page: turn.op(), place: 0 }, target.key, level, Want::Siblings);
+    }
+
+    fn get(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, want: Want) {
+        let request = Request {
+            keyspace: page.entry.name.clone(),
+            key,
+            level,
+            sloppiness: Sloppiness::Strict,
+            timeout_ms: None,
+            until: None,
+            retry_of_ms_ago: None,
+            operation: Operation::Get { want, at_least: Vec::new() },
+        };
+        self.asks.push(Ask::Get { origin, request, deadline: page.deadline });
+    }
+
+    /// What a get would answer whose replicas hold this one value. The contexts of a page share one buffer.
+    fn lone_value(
+        sight: &Sight,
+        entry: &KeyspaceEntry,
+        key: &[u8],
+        lone: Lone,
+        contexts: &mut BytesMut,
+    ) -> ItemContent {
+        let sealer = sight.keyspaces.sealer();
+        sealer.append(contexts, entry.id, key, lone.context_stamp(), |token| lone.put_seen(token));
+        ItemContent::Value(LoneValue {
+            dot: lone.dot,
+            stamp: lone.stamp,
+            content_type: lone.content_type(),
+            expires_at: lone.expires_at,
+            context: contexts.split().freeze(),
+            value: lone.record.body,
+        })
     }
 
     /// What a get would answer whose replicas hold this; None: it would ask a plugin, or have more to do.
@@ -236,11 +284,13 @@ impl Coordinator {
         outcome: Outcome,
     ) {
         let Some(page) = self.pages.get_mut(&op) else { return };
-        page.items[place].got = match outcome {
-            Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply })),
-            Outcome::Failed(problem) => Some(Err(problem)),
+        page.items[place].content = match outcome {
+            Outcome::Got(reply) => Ok(GetReply { acks: Acks::default(), ..reply }).into(),
+            Outcome::Failed(problem) => Err(problem).into(),
             // Nothing else answers a get.
-            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
+            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => {
+                ItemContent::Unsaid
+            }
         };
         self.page_goes_on(turn, sight, op);
     }
@@ -253,23 +303,26 @@ impl Coordinator {
             return;
         }
         let Some(mut page) = self.pages.remove(&op) else { return };
-        let is_there =
-            |item: &Item| !matches!(&item.got, Some(Ok(reply)) if reply.presence != Presence::Found);
-        let mut reply = ScanReply { counts: page.counts, ..ScanReply::default() };
-        let mut bytes = 0;
-        for mut item in std::mem::take(&mut page.items).into_iter().filter(is_there) {
+        let mut items = std::mem::take(&mut page.items);
+        items.retain(|item| match &item.content {
+            ItemContent::Got(got) => !matches!(&**got, Ok(reply) if reply.presence != Presence::Found),
+            ItemContent::Unsaid | ItemContent::Value(_) => true,
+        });
+        let (mut bytes, mut fitting) = (0, 0);
+        for item in &mut items {
             let size = item.size_bytes();
-            if !reply.items.is_empty() && bytes + size > SCAN_PAGE_BYTES_MAX {
+            if fitting > 0 && bytes + size > SCAN_PAGE_BYTES_MAX {
                 page.end_before(&storage_key::object(page.entry.id, &item.key));
                 break;
             }
             if size > SCAN_PAGE_BYTES_MAX {
                 let (size_bytes, limit_bytes) = (size as u64, SCAN_PAGE_BYTES_MAX as u64);
-                item.got = Some(Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }));
+                item.content = Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into();
             }
-            bytes += item.size_bytes();
-            reply.items.push(item);
+            (bytes, fitting) = (bytes + item.size_bytes(), fitting + 1);
         }
+        items.truncate(fitting);
+        let mut reply = ScanReply { items, counts: page.counts, ..ScanReply::default() };
         if let Some(alone) = &page.alone {
             let (first, end) =
                 (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));

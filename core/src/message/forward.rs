@@ -9,7 +9,7 @@ use crate::id::{Millis, NodeId};
 use crate::key::SortRange;
 use crate::moment::Moment;
 use crate::record::Durability;
-use crate::request::{OutcomeReply, Segment, WriteEffect, WriteId};
+use crate::request::{ItemContent, OutcomeReply, Segment, WriteEffect, WriteId};
 use crate::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::version::context::read_stamp;
 
@@ -294,9 +294,9 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
         Outcome::Scanned(reply) => {
             b.put_u8(5);
             b.varint(reply.items.len() as u64);
-            for Item { key, got } in &reply.items {
-                b.bytes(key);
-                match got {
+            for item in &reply.items {
+                b.bytes(&item.key);
+                match &item.got() {
                     None => b.put_u8(0),
                     Some(Ok(reply)) => {
                         b.put_u8(1);
@@ -367,13 +367,13 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             let count = r.count(2, "items")?;
             let item = |r: &mut Reader| {
                 let key = r.bytes("key")?;
-                let got = match r.u8("item")? {
-                    0 => None,
-                    1 => Some(Ok(read_got(r)?)),
-                    2 => Some(Err(read_problem(r)?)),
+                let content = match r.u8("item")? {
+                    0 => ItemContent::Unsaid,
+                    1 => Ok(read_got(r)?).into(),
+                    2 => Err(read_problem(r)?).into(),
                     _ => return Err(Malformed("item")),
                 };
-                Ok(Item { key, got })
+                Ok(Item { key, content })
             };
             let items = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
             let next = read_optional(r)?;

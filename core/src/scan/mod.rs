@@ -12,6 +12,8 @@
 //! snapshot. What only stand-ins hold is not found. In: questions, records of replicas. Out: pages of states. Absent: what a reader is shown
 //! (`coordinator::scan`).
 
+mod join;
+
 pub use crate::message::pages::{Pages, Range};
 
 use crate::catalog::KeyspaceEntry;
@@ -25,11 +27,11 @@ use crate::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
 use crate::ring::{Primaries, Ring};
 use crate::storage_key;
 use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
-use crate::version::{KeyState, codec};
+use crate::version::KeyState;
+use crate::version::codec::Lone;
 use bytes::Bytes;
-use std::cmp::Ordering;
+use join::Joined;
 use std::collections::BTreeMap;
-use std::iter::Peekable;
 use std::sync::Arc;
 
 /// Scans under way at one node, and questions of peers.
@@ -42,6 +44,8 @@ const RECORDS_MIN: usize = 16;
 const HEADS_BYTES_MAX: usize = 128 << 10;
 /// A page with values, in bytes.
 const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
+/// Keys that one page has repaired. Anti-entropy sees to a replica that lags by more.
+const REPAIRS_MAX: usize = 16;
 /// After so long another replica is asked, too.
 const LATE_MS: u64 = 100;
 /// When somebody who was sent away should come back.
@@ -74,6 +78,8 @@ pub(crate) struct Found {
 pub(crate) enum Held {
     /// Nobody wants to know.
     Unsaid,
+    /// One value, alike at all R replicas.
+    Lone(Lone),
     /// This, at R replicas together.
     State(Box<KeyState>),
     /// No replica has sent all of it, or it does not decode: a get will tell.
@@ -87,6 +93,8 @@ pub(crate) enum Ended {
         found: Vec<Found>,
         /// Instead of them, where they were to be counted.
         counts: Counts,
+        /// Storage keys in which the replicas that answered differ, [`REPAIRS_MAX`] at most.
+        differing: Vec<Bytes>,
         /// What is left of the range; None: nothing.
         rest: Option<Range>,
     },
@@ -121,6 +129,7 @@ struct Leg<W> {
     part: Range,
     found: Vec<Found>,
     found_bytes: usize,
+    differing: Vec<Bytes>,
     counts: Counts,
     /// Records that each replica is asked for: as many as there is room for, and more where few of them were live.
     records_max: usize,
@@ -168,7 +177,8 @@ impl<W: Copy> Scans<W> {
             return self.ended.push((whose, Ended::Failed(problem)));
         }
         if wanted.range.is_empty() {
-            let nothing = Ended::Page { found: Vec::new(), counts: Counts::default(), rest: None };
+            let (found, differing) = (Vec::new(), Vec::new());
+            let nothing = Ended::Page { found, counts: Counts::default(), differing, rest: None };
             return self.ended.push((whose, nothing));
         }
         let enough_at = turn.now.after(wanted.deadline.since(turn.now) / 2);
@@ -183,6 +193,7 @@ impl<W: Copy> Scans<W> {
             wanted,
             found: Vec::new(),
             found_bytes: 0,
+            differing: Vec::new(),
             counts: Counts::default(),
             needed: 0,
             answers: Vec::new(),
@@ -363,28 +374,32 @@ impl<W: Copy> Scans<W> {
         }
         turn.clear_timer(round.due, Timer::Scan(op));
         if round.takes_in(turn) {
-            let rest = Some(round.wanted.range).filter(|range| !range.is_empty());
-            let page = Ended::Page { found: round.found, counts: round.counts, rest };
-            return self.ended.push((round.whose, page));
+            return self.ended.push((round.whose, round.into_page()));
         }
         self.go_on(turn, place, round);
     }
 
     /// Too few replicas can answer: what was found before is told first.
     fn give_up(&mut self, round: Leg<W>, reachable: u32) {
+        let whose = round.whose;
         let ended = match round.found.is_empty() && round.counts.keys == 0 {
-            false => Ended::Page { found: round.found, counts: round.counts, rest: Some(round.wanted.range) },
+            false => round.into_page(),
             true => Ended::Failed(Problem::NotEnoughReplicas {
                 needed: round.needed as u32,
                 reachable,
                 refilling: round.refilling,
             }),
         };
-        self.ended.push((round.whose, ended));
+        self.ended.push((whose, ended));
     }
 }
 
 impl<W> Leg<W> {
+    fn into_page(self) -> Ended {
+        let rest = Some(self.wanted.range).filter(|range| !range.is_empty());
+        Ended::Page { found: self.found, counts: self.counts, differing: self.differing, rest }
+    }
+
     /// Takes what enough replicas hold; whether the page ends with that.
     fn takes_in(&mut self, turn: &Turn) -> bool {
         // What one of them has not looked at it may hold.
@@ -404,25 +419,34 @@ impl<W> Leg<W> {
         }
         let (wall, show) = (self.wanted.wall, self.wanted.show);
         let with_values = matches!(show, Show::Values { .. });
-        let mut taken = 0;
+        let (mut taken, replicas) = (0, self.answers.len());
+        let records = self.answers.iter().map(|answer| answer.records.len()).max().unwrap_or_default();
+        self.found.reserve(if show == Show::Counts { 0 } else { records });
         for (storage_key, copies) in Joined::new(std::mem::take(&mut self.answers), looked_at.backwards) {
             if !looked_at.holds(&storage_key) {
                 continue;
             }
             taken += 1;
-            let place =
-                if looked_at.backwards { storage_key.clone() } else { storage_key::after(&storage_key) };
-            let size_bytes = copies.size_bytes();
-            if show == Show::Counts {
-                count(&copies, wall, &mut self.counts);
-            } else if let Some(held) = joined(copies, wall, with_values) {
-                self.found_bytes += storage_key.len() + size_bytes;
-                self.found.push(Found { storage_key, held });
+            if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {
+                self.differing.push(storage_key.clone());
             }
-            self.wanted.range.go_to(place);
+            if show == Show::Counts {
+                copies.count(wall, &mut self.counts);
+                continue;
+            }
+            let size_bytes = storage_key.len() + copies.size_bytes();
+            let Some(held) = copies.joined(wall, with_values) else { continue };
+            self.found_bytes += size_bytes;
             let is_large =
                 matches!(show, Show::Values { bytes_max } if self.found_bytes >= bytes_max as usize);
-            if is_large || self.found.len() >= self.wanted.limit {
+            let is_last = is_large || self.found.len() + 1 >= self.wanted.limit;
+            if is_last {
+                let is_backwards = looked_at.backwards;
+                let place = if is_backwards { storage_key.clone() } else { storage_key::after(&storage_key) };
+                self.wanted.range.go_to(place);
+            }
+            self.found.push(Found { storage_key, held });
+            if is_last {
                 return true;
             }
         }
@@ -431,104 +455,6 @@ impl<W> Leg<W> {
         self.records_max =
             (if with_values { taken.max(RECORDS_MIN) } else { self.records_max } * 2).min(RECORDS_MAX);
         self.wanted.range.is_empty() || turn.now >= self.enough_at
-    }
-}
-
-/// What replicas hold of one key.
-struct Copies {
-    /// Their heads, as far as they differ.
-    heads: Vec<Bytes>,
-    /// The first one that came with values; without any, one whose body may be missing.
-    record: Option<Record>,
-}
-
-impl Copies {
-    fn size_bytes(&self) -> usize {
-        self.record.as_ref().map_or(0, |record| record.head.len() + record.body.len())
-    }
-}
-
-/// What they come to; None: nothing that is live.
-fn joined(copies: Copies, wall: Millis, with_values: bool) -> Option<Held> {
-    if with_values
-        && copies.heads.len() == 1
-        && let Some(Ok(state)) = copies.record.as_ref().map(codec::state)
-    {
-        // As nearly always: all say the same, and one has sent all of it.
-        return state.is_live(wall).then(|| Held::State(Box::new(state)));
-    }
-    let mut state: Option<KeyState> = None;
-    for head in &copies.heads {
-        match (codec::outline(head), &mut state) {
-            (Ok(theirs), Some(mine)) => drop(mine.sync(&theirs)),
-            (Ok(theirs), None) => state = Some(theirs),
-            // One that cannot be read is there, and a get says what is wrong with it.
-            (Err(_), _) => return Some(if with_values { Held::Apart } else { Held::Unsaid }),
-        }
-    }
-    let state = state.filter(|state| state.is_live(wall))?;
-    if !with_values {
-        return Some(Held::Unsaid);
-    }
-    let whole = copies.record.and_then(|record| codec::state(&record).ok());
-    let whole = whole.filter(|whole| whole.digest() == state.digest());
-    Some(whole.map_or(Held::Apart, |state| Held::State(Box::new(state))))
-}
-
-/// Adds what replicas hold of one key, if that is something.
-fn count(copies: &Copies, wall: Millis, counts: &mut Counts) {
-    let states = copies.heads.iter().filter_map(|head| codec::sized(head).ok());
-    let state = states.reduce(|mut mine, theirs| {
-        let _ = mine.sync(&theirs);
-        mine
-    });
-    let Some(state) = state.filter(|state| state.is_live(wall)) else { return };
-    let state = state.live_at(wall);
-    counts.keys += 1;
-    counts.value_bytes += codec::sized_bytes(&state);
-    let (versions, since) = state.versions();
-    counts.versions += versions as u64;
-    if versions > 1 {
-        counts.conflicts += 1;
-        counts.oldest_conflict = counts.oldest_conflict.into_iter().chain(since).min();
-    }
-}
-
-/// The answers of replicas, key by key.
-struct Joined {
-    answers: Vec<Peekable<std::vec::IntoIter<(Bytes, Record)>>>,
-    backwards: bool,
-}
-
-impl Joined {
-    fn new(answers: Vec<Answer>, backwards: bool) -> Joined {
-        let answers = answers.into_iter().map(|answer| answer.records.into_iter().peekable());
-        Joined { answers: answers.collect(), backwards }
-    }
-}
-
-impl Iterator for Joined {
-    type Item = (Bytes, Copies);
-
-    fn next(&mut self) -> Option<(Bytes, Copies)> {
-        let backwards = self.backwards;
-        let order = |one: &Bytes, other: &Bytes| if backwards { other.cmp(one) } else { one.cmp(other) };
-        let ahead = self.answers.iter_mut().filter_map(|records| records.peek().map(|(key, _)| key));
-        let next = ahead.min_by(|one, other| order(one, other))?.clone();
-        let mut copies = Copies { heads: Vec::new(), record: None };
-        for records in &mut self.answers {
-            // A peer whose records are in no order is taken at its word no further.
-            while records.peek().is_some_and(|(key, _)| order(key, &next) != Ordering::Greater) {
-                let Some((_, record)) = records.next() else { break };
-                if !copies.heads.contains(&record.head) {
-                    copies.heads.push(record.head.clone());
-                }
-                if copies.record.as_ref().is_none_or(|known| known.body.is_empty()) {
-                    copies.record = Some(record);
-                }
-            }
-        }
-        Some((next, copies))
     }
 }
 

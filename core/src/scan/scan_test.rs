@@ -4,8 +4,8 @@ use crate::catalog::{KeyspaceEntry, Policy};
 use crate::id::RequestId;
 use crate::key::{self, SortRange};
 use crate::request::{
-    Basis, Counts, Item, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Scan, ScanReply,
-    Segment, Show, SiblingView,
+    Acks, Basis, Counts, GetReply, Item, ItemContent, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX,
+    SCAN_KEYS_MAX, Scan, ScanReply, Segment, Show, SiblingView,
 };
 use crate::storage_key;
 use crate::story::{Cluster, named};
@@ -204,7 +204,7 @@ fn partition(policy: Policy, sorts: usize) -> Cluster {
 fn shown(items: Vec<Item>) -> Vec<String> {
     let value = |sibling: SiblingView| String::from_utf8(sibling.content.unwrap().to_vec()).unwrap();
     let item = |item: Item| {
-        let reply = item.got.expect("values were wanted").expect("it was got");
+        let reply = item.got().expect("values were wanted").expect("it was got");
         let values: Vec<String> = reply.siblings.into_iter().map(value).collect();
         format!("{}={}", String::from_utf8_lossy(key::parts(&item.key).1), values.join("|"))
     };
@@ -280,7 +280,7 @@ fn a_key_that_replicas_hold_apart_is_shown_as_a_get_shows_it() {
 fn what_was_deleted_is_in_no_scan_and_may_be_written_with_the_context_that_a_scan_gave() {
     let mut cluster = partition(Policy::Siblings, 3);
     let items = cluster.scan(1, Level::Quorum, "p", values()).unwrap();
-    let context = |item: &Item| item.got.clone().unwrap().unwrap().context;
+    let context = |item: &Item| item.got().unwrap().unwrap().context;
     cluster.key = items[1].key.clone();
     let delete =
         Operation::Delete { basis: Basis::Context(context(&items[1])), request_id: RequestId([9; 16]) };
@@ -353,5 +353,42 @@ fn the_segments_of_a_keyspace_hold_each_key_once_and_those_that_are_none_are_ref
     for (partition, index, count) in [("", 0, 0), ("", 2, 2), ("", 0, 65_537), ("", u32::MAX, 1), ("p", 0, 2)]
     {
         assert!(matches!(scan(partition, index, count), Err(Problem::InvalidArgument { .. })));
+    }
+}
+
+#[test]
+fn a_scan_has_a_replica_repaired_that_missed_puts_and_deletes() {
+    let mut cluster = filled(3);
+    cluster.isolate(2);
+    write(&mut cluster, KEYS, Level::Quorum);
+    cluster.key = name(3).into();
+    let basis = Basis::Context(cluster.get(0, Level::Quorum).context);
+    let delete = Operation::Delete { basis, request_id: RequestId([9; 16]) };
+    assert!(matches!(cluster.ask(0, Level::Quorum, delete), Outcome::Wrote(_)));
+    cluster.cut.clear();
+    let expected = sorted(all_but(&[3]).into_iter().chain([name(KEYS)]).collect());
+    assert_eq!(sorted(cluster.list(2, Level::One, 100).unwrap()), all_but(&[]), "the replica lags");
+    assert_eq!(sorted(cluster.list(0, Level::All, 100).unwrap()), expected);
+    assert_eq!(sorted(cluster.list(2, Level::One, 100).unwrap()), expected);
+}
+
+#[test]
+fn an_item_says_all_that_a_get_of_its_key_says() {
+    for policy in [Policy::Siblings, Policy::Lww] {
+        let mut cluster = partition(policy, 3);
+        let put = Operation::Put {
+            value: "typed".into(),
+            content_type: Some("text/plain".into()),
+            basis: Basis::Context(cluster.get(0, Level::All).context),
+            request_id: RequestId([9; 16]),
+            ttl_ms: Some(60_000),
+        };
+        assert!(matches!(cluster.ask(0, Level::All, put), Outcome::Wrote(_)));
+        for item in cluster.scan(1, Level::Quorum, "q", values()).unwrap() {
+            assert!(matches!(item.content, ItemContent::Value(_)), "{item:?}");
+            cluster.key = item.key.clone();
+            let got = GetReply { acks: Acks::default(), ..cluster.get(1, Level::Quorum) };
+            assert_eq!(item.got(), Some(Ok(got)));
+        }
     }
 }

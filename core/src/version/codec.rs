@@ -15,7 +15,7 @@
 //! dots (R1). In: states, or bytes of a disk or peer, never trusted. Out: the other. Absent:
 //! compression and checksums, which are storage's.
 
-use super::context::{put_dots, read_dots, read_stamp};
+use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
     Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, RequestMark, Siblings,
@@ -23,8 +23,13 @@ use super::{
 };
 use crate::id::{ActorId, Dot, Millis, PluginHash};
 use crate::record::Record;
-use crate::wire::{Malformed, Reader, Writer};
+use crate::wire::{Fields, Malformed, Reader, VARINT_BYTES_MAX, Writer, take_array, take_varint};
+
 use bytes::{BufMut, Bytes, BytesMut};
+
+mod lone;
+
+pub(crate) use lone::Lone;
 
 const FORMAT: u8 = 1;
 const CAUSAL: u8 = 1;
@@ -48,6 +53,8 @@ const VALUE_DIGEST_BYTES: usize = 16;
 
 /// What a request that is done mostly takes in a head.
 const DONE_BYTES: usize = 36;
+/// And at most: stamp, dot, mark.
+const DONE_BYTES_MAX: usize = 2 * VARINT_BYTES_MAX + 8 + VARINT_BYTES_MAX + 16;
 
 /// The record of a state.
 pub fn record(state: &KeyState) -> Record {
@@ -329,12 +336,16 @@ fn put_done(head: &mut BytesMut, done: &DoneSet) {
     if done.iter().len() == 0 {
         return;
     }
-    head.varint(done.iter().len() as u64);
+    let mut fields = Fields::<{ 1 + DONE_MAX * DONE_BYTES_MAX }>::new();
+    fields.varint(done.iter().len() as u64);
     for Done { stamp, dot, request } in done.iter() {
-        put_stamp(head, *stamp);
-        put_dot(head, *dot);
-        head.put_slice(&request.0);
+        fields.varint(stamp.millis);
+        fields.varint(u64::from(stamp.logical));
+        fields.slice(&dot.actor.0.to_be_bytes());
+        fields.varint(dot.counter);
+        fields.slice(&request.0);
     }
+    head.extend_from_slice(fields.as_slice());
 }
 
 fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
@@ -348,10 +359,14 @@ fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
     // The write for which a state is read adds one.
     let mut entries = Vec::with_capacity(DONE_MAX.min(count + 1));
     for _ in 0..count {
-        let (stamp, dot) = (read_stamp(head)?, read_dot(head)?);
-        entries.push(Done { stamp, dot, request: RequestMark(head.array("request done")?) });
+        entries.push(head.read("request done", take_done)?);
     }
     DoneSet::from_parts(entries).ok_or(Malformed("order of requests done"))
+}
+
+#[inline]
+fn take_done(bytes: &mut &[u8]) -> Option<Done> {
+    Some(Done { stamp: take_stamp(bytes)?, dot: take_dot(bytes)?, request: RequestMark(take_array(bytes)?) })
 }
 
 fn value_digest(value: &[u8]) -> [u8; VALUE_DIGEST_BYTES] {
@@ -366,8 +381,13 @@ pub(crate) fn put_dot(buffer: &mut BytesMut, dot: Dot) {
 }
 
 pub(crate) fn read_dot(reader: &mut Reader) -> Result<Dot, Malformed> {
-    let dot = Dot { actor: ActorId(reader.u64("dot")?), counter: reader.varint("dot")? };
-    if dot.counter == 0 { Err(Malformed("dot")) } else { Ok(dot) }
+    reader.read("dot", take_dot)
+}
+
+#[inline(always)]
+fn take_dot(bytes: &mut &[u8]) -> Option<Dot> {
+    let dot = Dot { actor: ActorId(u64::from_be_bytes(take_array(bytes)?)), counter: take_varint(bytes)? };
+    (dot.counter > 0).then_some(dot)
 }
 
 pub(crate) fn put_stamp(buffer: &mut BytesMut, stamp: Stamp) {

@@ -13,7 +13,7 @@
 use super::fill::squeezed;
 use super::{DotSet, KeyState, Kind, Span, Stamp};
 use crate::id::{ActorId, KeyspaceId};
-use crate::wire::{Malformed, Reader, Writer};
+use crate::wire::{Fields, Malformed, Reader, Writer, take_array, take_varint};
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Spans of a token. A state may have more; then its tokens leave some out (see `fill`).
@@ -31,6 +31,8 @@ const FORMAT_OF_SECRET: u8 = 1;
 const FORMAT: u8 = 2;
 const HAS_STAMP: u8 = 1;
 const SEAL_BYTES: usize = 16;
+/// What is sealed is hashed in one piece up to this length.
+const SHORT_BYTES_MAX: usize = 192;
 
 /// What a client has seen of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,23 +111,32 @@ impl Sealer {
     pub fn seal(&self, keyspace: KeyspaceId, key: &[u8], context: &Context) -> Bytes {
         assert!(context.seen.spans().len() <= SPANS_MAX, "what is handed out is taken back");
         let mut token = BytesMut::with_capacity(3 + context.seen.spans().len() * 14 + 12 + SEAL_BYTES);
-        let (id, seal_key) = &self.keys[self.used];
-        match id {
-            0 => token.put_u8(FORMAT_OF_SECRET),
-            id => {
-                token.put_u8(FORMAT);
-                token.varint(u64::from(*id));
-            }
-        }
-        token.put_u8(if context.stamp.is_some() { HAS_STAMP } else { 0 });
-        put_dots(&mut token, &context.seen);
-        if let Some(stamp) = context.stamp {
-            token.varint(stamp.millis);
-            token.varint(u64::from(stamp.logical));
-        }
-        let mac = mac(seal_key, keyspace, key, &token);
-        token.put_slice(&mac);
+        self.append(&mut token, keyspace, key, context.stamp, |token| put_dots(token, &context.seen));
         token.freeze()
+    }
+
+    /// Appends the token of this key that has the stamp, and the dots that `put_seen` writes.
+    pub(crate) fn append(
+        &self,
+        tokens: &mut BytesMut,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        stamp: Option<Stamp>,
+        put_seen: impl FnOnce(&mut BytesMut),
+    ) {
+        let (begin, (id, seal_key)) = (tokens.len(), &self.keys[self.used]);
+        tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
+        if *id != 0 {
+            tokens.varint(u64::from(*id));
+        }
+        tokens.extend_from_slice(&[if stamp.is_some() { HAS_STAMP } else { 0 }]);
+        put_seen(tokens);
+        if let Some(stamp) = stamp {
+            tokens.varint(stamp.millis);
+            tokens.varint(u64::from(stamp.logical));
+        }
+        let mac = mac(seal_key, keyspace, key, &tokens[begin..]);
+        tokens.extend_from_slice(&mac);
     }
 
     /// What the token says, if it is one of this key.
@@ -182,14 +193,17 @@ impl Sealer {
 }
 
 fn mac(seal_key: &[u8; 32], keyspace: KeyspaceId, key: &[u8], body: &[u8]) -> [u8; SEAL_BYTES] {
-    let mut hasher = blake3::Hasher::new_keyed(seal_key);
-    hasher.update(&keyspace.0.to_be_bytes());
-    hasher.update(&(key.len() as u64).to_be_bytes());
-    hasher.update(key);
-    hasher.update(body);
-    let mut mac = [0; SEAL_BYTES];
-    mac.copy_from_slice(&hasher.finalize().as_bytes()[..SEAL_BYTES]);
-    mac
+    let parts = [&keyspace.0.to_be_bytes()[..], &(key.len() as u64).to_be_bytes(), key, body];
+    // A hasher takes longer to set up than a short input takes to hash.
+    let hash = if 12 + key.len() + body.len() <= SHORT_BYTES_MAX {
+        let mut whole = Fields::<SHORT_BYTES_MAX>::new();
+        parts.iter().for_each(|part| whole.slice(part));
+        blake3::keyed_hash(seal_key, whole.as_slice())
+    } else {
+        let mut hasher = blake3::Hasher::new_keyed(seal_key);
+        parts.iter().fold(&mut hasher, |hasher, part| hasher.update(part)).finalize()
+    };
+    std::array::from_fn(|at| hash.as_bytes()[at])
 }
 
 fn padded(mac: [u8; SEAL_BYTES]) -> blake3::Hash {
@@ -220,9 +234,11 @@ fn read_context(mut reader: Reader) -> Result<Context, Malformed> {
 pub(crate) fn put_dots(buffer: &mut BytesMut, dots: &DotSet) {
     buffer.varint(dots.spans().len() as u64);
     for span in dots.spans() {
-        buffer.put_u64(span.actor.0);
-        buffer.varint(span.after);
-        buffer.varint(span.upto - span.after);
+        let mut fields = Fields::<SPAN_BYTES_MAX>::new();
+        fields.slice(&span.actor.0.to_be_bytes());
+        fields.varint(span.after);
+        fields.varint(span.upto - span.after);
+        buffer.extend_from_slice(fields.as_slice());
     }
 }
 
@@ -230,18 +246,24 @@ pub(crate) fn read_dots(reader: &mut Reader) -> Result<DotSet, Malformed> {
     let count = reader.count(10, "dots")?;
     let mut spans = Vec::with_capacity(count);
     for _ in 0..count {
-        let actor = ActorId(reader.u64("actor")?);
-        let after = reader.varint("span")?;
-        let upto = after.checked_add(reader.varint("span")?).ok_or(Malformed("span"))?;
-        spans.push(Span { actor, after, upto });
+        spans.push(reader.read("span", take_span)?);
     }
     DotSet::from_spans(spans).ok_or(Malformed("order of spans"))
 }
 
 pub(crate) fn read_stamp(reader: &mut Reader) -> Result<Stamp, Malformed> {
-    let millis = reader.varint("stamp")?;
-    let logical = u32::try_from(reader.varint("stamp")?).map_err(|_| Malformed("stamp"))?;
-    Ok(Stamp { millis, logical })
+    reader.read("stamp", take_stamp)
+}
+
+#[inline(always)]
+pub(super) fn take_span(bytes: &mut &[u8]) -> Option<Span> {
+    let (actor, after) = (ActorId(u64::from_be_bytes(take_array(bytes)?)), take_varint(bytes)?);
+    Some(Span { actor, after, upto: after.checked_add(take_varint(bytes)?)? })
+}
+
+#[inline(always)]
+pub(super) fn take_stamp(bytes: &mut &[u8]) -> Option<Stamp> {
+    Some(Stamp { millis: take_varint(bytes)?, logical: take_varint(bytes)?.try_into().ok()? })
 }
 
 #[cfg(test)]
@@ -274,6 +296,16 @@ mod tests {
             assert_eq!(sealer.open(KeyspaceId(7), b"key", &token), Ok(context(actors)));
             assert!(actors > 3 || token.len() < 128, "{}", token.len());
             assert!(token.len() < 512);
+        }
+    }
+
+    #[test]
+    fn a_seal_is_the_same_whether_its_input_is_hashed_whole_or_in_parts() {
+        for length in 0..2 * SHORT_BYTES_MAX {
+            let key = vec![7; length];
+            let whole = [&[0, 0, 0, 9][..], &(length as u64).to_be_bytes(), &key, b"body"].concat();
+            let expected = blake3::keyed_hash(&[3; 32], &whole);
+            assert_eq!(mac(&[3; 32], KeyspaceId(9), &key, b"body"), expected.as_bytes()[..SEAL_BYTES]);
         }
     }
 

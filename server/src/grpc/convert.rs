@@ -11,9 +11,9 @@ use merganser_core::id::{ActorId, Dot, RequestId};
 use merganser_core::key::{self, SortRange};
 use merganser_core::moment::Moment;
 use merganser_core::request::{
-    Acks, Basis, Counts, GetReply, Item, Level, Operation, OutcomeReply, Presence, Problem, QueryReply,
-    Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want, WriteEffect, WriteId,
-    WriteReply,
+    Acks, Basis, Counts, GetReply, Item, ItemContent, Level, Operation, OutcomeReply, Presence, Problem,
+    QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
+    WriteEffect, WriteId, WriteReply,
 };
 use merganser_proto::v1::{self, quorum, resolution, sibling};
 use parking_lot::Mutex;
@@ -271,14 +271,16 @@ fn sibling(sibling: SiblingView) -> v1::Sibling {
         content: Some(content),
         dots: sibling.dots.into_iter().map(dot).collect(),
         stamp: Some(v1::Stamp { millis: sibling.stamp.millis, logical: sibling.stamp.logical }),
-        // Came in as text; of a peer that sent other bytes, what can be shown is shown.
-        content_type: sibling
-            .content_type
-            .map_or_else(String::new, |t| String::from_utf8_lossy(&t).into_owned()),
+        content_type: content_type(sibling.content_type),
         receipt,
         apart: sibling.apart.unwrap_or_default(),
         context: sibling.context,
     }
+}
+
+/// Came in as text; of a peer that sent other bytes, what can be shown is shown.
+fn content_type(bytes: Option<Bytes>) -> String {
+    bytes.map_or_else(String::new, |bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
 fn resolution(from: Resolution) -> v1::Resolution {
@@ -339,13 +341,25 @@ pub(crate) fn queried(reply: QueryReply, directory: &Directory) -> v1::QueryRepl
 
 pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply {
     use v1::scan_item::Outcome;
-    let item = |Item { key, got }: Item| {
+    let item = |Item { mut key, content }: Item| {
         let (partition, sort) = key::parts(&key);
-        let outcome = got.map(|got| match got {
-            Ok(reply) => Outcome::Reply(got_of(reply)),
-            Err(problem) => Outcome::Problem(problem::of(&problem, directory)),
-        });
-        v1::ScanItem { key: key.slice_ref(partition), sort_key: key.slice_ref(sort), outcome }
+        let (partition, sort_key) = (partition.len(), key.slice(key.len() - sort.len()..));
+        key.truncate(partition);
+        let outcome = match content {
+            ItemContent::Unsaid => None,
+            ItemContent::Value(lone) => Some(Outcome::Value(v1::scan_item::Value {
+                value: lone.value,
+                context: lone.context,
+                dot: dot(lone.dot),
+                stamp: v1::Stamp { millis: lone.stamp.millis, logical: lone.stamp.logical },
+                content_type: content_type(lone.content_type),
+            })),
+            ItemContent::Got(got) => Some(match *got {
+                Ok(reply) => Outcome::Reply(Box::new(got_of(reply))),
+                Err(problem) => Outcome::Problem(Box::new(problem::of(&problem, directory))),
+            }),
+        };
+        v1::ScanItem { key, sort_key, outcome }
     };
     let Counts { keys, versions, value_bytes, conflicts, oldest_conflict } = reply.counts;
     let oldest_conflict_ms = oldest_conflict.map_or(0, |at| at.0);

@@ -171,7 +171,7 @@ impl World {
 
     /// Whoever reads a key in a scan is shown what a get would show.
     fn judge_item(&mut self, wanted: &Wanted, item: &Item, needed: u32, begun_us: u64) -> Check {
-        match &item.got {
+        match &item.got() {
             None if wanted.scan.show == Show::Keys => Ok(()),
             Some(Ok(reply)) if wanted.scan.show != Show::Keys => {
                 let is_it = |key: &Key| {

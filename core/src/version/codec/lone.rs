@@ -1,0 +1,220 @@
+//! The record of a key that holds one value and nothing else, read where it lies.
+//!
+//! Nearly every key that a scan meets is such a key, and building its state would cost more than all the rest of the scan. In: a record,
+//! never trusted. Out: what a reader is told of the value, without an allocation. Absent: every other record; [`super::state`] reads those.
+
+use super::{
+    CAUSAL, DONE_MAX, EXPIRES, FORMAT, LWW, REQUESTED, TYPED, VALUE_DIGEST_BYTES, take_done, take_dot,
+};
+use crate::id::{Dot, Millis};
+use crate::record::Record;
+use crate::version::context::{SPANS_MAX, put_dots, take_span, take_stamp};
+use crate::version::{DotSet, Span, Stamp};
+use crate::wire::{take_array, take_varint};
+use bytes::{Bytes, BytesMut};
+use std::ops::Range;
+
+/// The only version of a key. Its value is the record's body.
+pub(crate) struct Lone {
+    pub(crate) record: Record,
+    /// Where in the head the dots end that the key has seen. None: the key is a register.
+    seen_end: Option<u32>,
+    /// Where in the head the content type is.
+    content_type: Option<Range<u32>>,
+    pub(crate) dot: Dot,
+    pub(crate) stamp: Stamp,
+    pub(crate) expires_at: Option<Millis>,
+}
+
+/// Format and kind stand before the dots.
+const SEEN_AT: usize = 2;
+
+impl Lone {
+    /// The record comes back if it holds siblings, a delete, a resolution or a lattice, lacks its body, or is malformed.
+    #[inline]
+    pub(crate) fn of(record: Record) -> Result<Lone, Record> {
+        match Lone::of_head(&record.head, record.body.len()) {
+            Some(lone) => Ok(Lone { record, ..lone }),
+            None => Err(record),
+        }
+    }
+
+    /// All but the record.
+    #[inline]
+    fn of_head(whole: &[u8], body_bytes: usize) -> Option<Lone> {
+        let head = &mut &whole[..];
+        let place = |rest: &[u8]| u32::try_from(whole.len() - rest.len()).ok();
+        let (last_span, seen_end) = match take_array(head)? {
+            [FORMAT, CAUSAL] => (Some(take_last_span(head)?), Some(place(head)?)),
+            [FORMAT, LWW] => (None, None),
+            _ => return None,
+        };
+        let ([1], dot, [flags]) = (take_array(head)?, take_dot(head)?, take_array(head)?) else {
+            return None;
+        };
+        let stamp = take_stamp(head)?;
+        if flags & !(TYPED | REQUESTED | EXPIRES) != 0 || take_varint(head)? != body_bytes as u64 {
+            return None;
+        }
+        take_array::<VALUE_DIGEST_BYTES>(head)?;
+        let mut content_type = None;
+        if flags & TYPED != 0 {
+            let (length, begin) = (usize::try_from(take_varint(head)?).ok()?, place(head)?);
+            head.split_off(..length)?;
+            content_type = Some(begin..place(head)?);
+        }
+        if flags & REQUESTED != 0 {
+            take_array::<16>(head)?;
+        }
+        let expires_at = if flags & EXPIRES != 0 { Some(Millis(take_varint(head)?)) } else { None };
+        if let Some((last, end)) = last_span.zip(seen_end) {
+            (holds(last, dot) || has_dot(&whole[SEEN_AT..end as usize], dot)).then_some(())?;
+            skip_done(head)?;
+        }
+        head.is_empty().then(|| Lone {
+            record: Record::default(),
+            seen_end,
+            content_type,
+            dot,
+            stamp,
+            expires_at,
+        })
+    }
+
+    /// Whether a reader is shown the value at `now`.
+    pub(crate) fn is_live(&self, now: Millis) -> bool {
+        self.expires_at.is_none_or(|at| at > now)
+    }
+
+    /// As the writer gave it.
+    pub(crate) fn content_type(&self) -> Option<Bytes> {
+        self.content_type
+            .as_ref()
+            .map(|place| self.record.head.slice(place.start as usize..place.end as usize))
+    }
+
+    /// The stamp of the context that covers the key: only a register's has one.
+    pub(crate) fn context_stamp(&self) -> Option<Stamp> {
+        self.seen_end.is_none().then_some(self.stamp)
+    }
+
+    /// Writes the dots of the context that covers the key.
+    pub(crate) fn put_seen(&self, buffer: &mut BytesMut) {
+        match self.seen_end {
+            Some(end) => buffer.extend_from_slice(&self.record.head[SEEN_AT..end as usize]),
+            None => put_dots(buffer, &DotSet::single(self.dot, 0)),
+        }
+    }
+}
+
+/// Goes past a set of dots. None unless the set is in canonical form, and a context can hold all of it.
+#[inline]
+fn take_last_span(bytes: &mut &[u8]) -> Option<Span> {
+    let count = take_varint(bytes).filter(|count| *count <= SPANS_MAX as u64)?;
+    let mut last: Option<Span> = None;
+    for _ in 0..count {
+        let span = take_span(bytes).filter(|span| span.after < span.upto)?;
+        last.is_none_or(|last| (last.actor, last.upto) < (span.actor, span.after)).then_some(())?;
+        last = Some(span);
+    }
+    last
+}
+
+fn has_dot(mut dots: &[u8], dot: Dot) -> bool {
+    take_varint(&mut dots);
+    std::iter::from_fn(|| take_span(&mut dots)).any(|span| holds(span, dot))
+}
+
+fn holds(span: Span, dot: Dot) -> bool {
+    span.actor == dot.actor && span.after < dot.counter && dot.counter <= span.upto
+}
+
+#[inline]
+fn skip_done(head: &mut &[u8]) -> Option<()> {
+    if head.is_empty() {
+        return Some(());
+    }
+    let count = take_varint(head).filter(|count| (1..=DONE_MAX as u64).contains(count))?;
+    let mut last = None;
+    for _ in 0..count {
+        last = Some(take_done(head).filter(|done| last < Some(*done))?);
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::ActorId;
+    use crate::version::{Content, Context, KeyState, Register, RequestMark, Siblings, Version, codec};
+    use rand::rngs::SmallRng;
+    use rand::{Rng, SeedableRng};
+
+    fn version(random: &mut SmallRng) -> Version {
+        let value = Bytes::from(vec![random.random(); random.random_range(0..200)]);
+        Version {
+            content: if random.random_ratio(1, 8) { Content::Tombstone } else { Content::Value(value) },
+            stamp: Stamp { millis: random.random_range(0..50_000), logical: random.random_range(0..3) },
+            content_type: random.random::<bool>().then(|| Bytes::from_static(b"text/plain")),
+            request: random.random::<bool>().then(|| RequestMark(random.random())),
+            receipt: None,
+            expires_at: random.random::<bool>().then(|| Millis(random.random_range(0..200))),
+        }
+    }
+
+    fn state(random: &mut SmallRng) -> KeyState {
+        let dot = |random: &mut SmallRng, counter| Dot { actor: ActorId(random.random_range(1..4)), counter };
+        if random.random_ratio(1, 4) {
+            return KeyState::Lww(Register::of(dot(random, 300), version(random)));
+        }
+        let mut siblings = Siblings::default();
+        for counter in 1..random.random_range(2..12) {
+            let context = if random.random_ratio(1, 5) { DotSet::new() } else { siblings.seen().clone() };
+            siblings.write(&context, dot(random, counter), counter - 1, version(random));
+        }
+        KeyState::Causal(siblings)
+    }
+
+    /// The one version of a state, if it has one and that is a value.
+    fn only(state: &KeyState) -> Option<&(Dot, Version)> {
+        let only = match state {
+            KeyState::Causal(siblings) => siblings.iter().next().filter(|_| siblings.len() == 1),
+            KeyState::Lww(register) => register.winner.as_ref(),
+            KeyState::Lattice(_) => None,
+        };
+        only.filter(|(_, version)| version.content != Content::Tombstone)
+    }
+
+    #[test]
+    fn a_lone_value_is_read_as_its_whole_state_is_whatever_was_done_to_its_head() {
+        let (mut random, mut lone_ones) = (SmallRng::seed_from_u64(1), 0);
+        for _ in 0..50_000 {
+            let mut record = codec::record(&state(&mut random));
+            let mut head = record.head.to_vec();
+            let at = random.random_range(0..head.len());
+            match random.random_range(0..6) {
+                0 => head[at] ^= 1 << random.random_range(0..8),
+                1 => head[at] = random.random_range(0..3),
+                2 => head.truncate(at),
+                3 => record.body.clear(),
+                _ => {}
+            }
+            record.head = head.into();
+            let whole = codec::state(&record).ok();
+            let (lone, expected) = (Lone::of(record.clone()).ok(), whole.as_ref().and_then(only));
+            assert_eq!(lone.is_some(), expected.is_some(), "{record:?}");
+            let (Some(lone), Some((dot, version)), Some(whole)) = (lone, expected, &whole) else { continue };
+            assert_eq!((lone.dot, lone.stamp, lone.expires_at), (*dot, version.stamp, version.expires_at));
+            assert_eq!(lone.content_type(), version.content_type);
+            assert_eq!(Some(&lone.record.body), version.content.value());
+            assert_eq!(lone.is_live(Millis(100)), whole.is_live(Millis(100)));
+            let (context, mut told, mut written) =
+                (Context::of(&whole.seen(), whole), BytesMut::new(), BytesMut::new());
+            lone.put_seen(&mut told);
+            put_dots(&mut written, &context.seen);
+            assert_eq!((told, lone.context_stamp()), (written, context.stamp));
+            lone_ones += 1;
+        }
+        assert!(lone_ones > 10_000, "{lone_ones}");
+    }
+}
