@@ -79,7 +79,7 @@ pub(crate) enum Command {
     Scan(crate::scan::ScanArgs),
     /// As scan, without what the keys hold.
     Keys(crate::scan::ScanArgs),
-    /// Count keys, their bytes and their conflicts.
+    /// Count keys, their bytes and their conflicts: at once and approximately, or --exact.
     Count(crate::scan::CountArgs),
     /// Replication and conflict policy.
     Keyspace(crate::keyspace::KeyspaceArgs),

@@ -67,6 +67,7 @@ fn lines_that_are_accepted() {
         "merganser keys carts --limit 10 --page 0a0b --read ONE --json",
         "merganser scan carts ada --prefix 2026-11 --backwards --limit 1",
         "merganser count carts ada --from 2026 --to 2027",
+        "merganser count carts --exact",
         "merganser get carts ada --sort 2026-11-30",
         "merganser get carts --key-hex ff00",
         "merganser put carts ff00 value --key-hex --blind",

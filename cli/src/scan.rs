@@ -13,7 +13,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use merganser_client::{Entry, Error, Page, Quorum, Scan, add_counts};
+use merganser_client::{Entry, Error, Page, Quorum, Scan, add_counts, proto::Counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -71,6 +71,9 @@ pub(crate) struct ScanArgs {
 pub(crate) struct CountArgs {
     #[command(flatten)]
     range: Range,
+    /// Look at every key; --read does so, too [default: what one replica has kept, where expired values count until they are collected].
+    #[arg(long)]
+    exact: bool,
 }
 
 fn place(digits: &str) -> Result<Bytes, String> {
@@ -129,13 +132,15 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
     Ok(if any_failed.get() { Exit::Error } else { Exit::Ok })
 }
 
-/// How many keys there are, by looking at each.
+/// How many keys there are: as the nodes have kept it, or by looking at each.
 pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> Result<Exit> {
     let scans = args.range.scans(global).await?;
     let bar = output.bar(0, "{human_pos} keys {wide_msg}");
+    let is_exact = args.exact || args.range.read.is_some();
     let count = async |scan: &Scan| {
         let mut shown = 0;
-        scan.count(|counts| bar.inc(counts.keys - std::mem::replace(&mut shown, counts.keys))).await
+        let told = |counts: &Counts| bar.inc(counts.keys - std::mem::replace(&mut shown, counts.keys));
+        if is_exact { scan.count_exactly(told).await } else { scan.count(told).await }
     };
     let counts =
         try_join_all(scans.iter().map(count)).await?.into_iter().reduce(add_counts).unwrap_or_default();
@@ -143,9 +148,10 @@ pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> R
     let since = (counts.oldest_conflict_ms > 0).then_some(counts.oldest_conflict_ms);
     output.result(
         || {
-            let since = since.map_or(String::new(), |ms| format!(", the oldest for {}", age(ms)));
+            let (about, at_most) = if counts.approximate { ("about ", "at most ") } else { ("", "") };
+            let since = since.map_or(String::new(), |ms| format!(", the oldest for {at_most}{}", age(ms)));
             format!(
-                "{} keys, {} in values; {} keys are in conflict{since}",
+                "{about}{} keys, {} in values; {} keys are in conflict{since}",
                 counts.keys,
                 size(counts.value_bytes),
                 counts.conflicts,
@@ -158,6 +164,7 @@ pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> R
                 "value_bytes": counts.value_bytes,
                 "conflicts": counts.conflicts,
                 "oldest_conflict_ms": since,
+                "approximate": counts.approximate,
             })
         },
     )?;

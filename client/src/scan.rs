@@ -173,11 +173,23 @@ impl Scan {
         Ok(Page { items: page.items.iter().map(whole_key).collect::<Result<_, _>>()?, next: next(page.next) })
     }
 
-    /// How many keys there are, and what they come to: each as it was at some moment since the question. `told` hears what was counted so far.
-    pub async fn count(&self, mut told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+    /// How many keys there are, and what they come to, as the nodes have kept it: at once, and approximate. One replica tells of each key, and
+    /// what has expired counts until it is collected. `told` hears what was counted so far.
+    pub async fn count(&self, told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+        let mut forwards = self.clone();
+        forwards.request.backwards = false;
+        forwards.add_up(Show::KeptCounts, told).await
+    }
+
+    /// As [`Scan::count`], by looking at every key with the read quorum: each as it was at some moment since the question.
+    pub async fn count_exactly(&self, told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+        self.add_up(Show::Counts, told).await
+    }
+
+    async fn add_up(&self, show: Show, mut told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
         let (mut counts, mut from) = (v1::Counts::default(), None);
         loop {
-            let page = self.ask(from, Show::Counts).await?;
+            let page = self.ask(from, show).await?;
             counts = add_counts(counts, page.counts.unwrap_or_default());
             from = next(page.next);
             if from.is_none() {
@@ -237,11 +249,12 @@ fn next(place: Bytes) -> Option<Bytes> {
 pub fn add_counts(one: v1::Counts, other: v1::Counts) -> v1::Counts {
     let since = [one.oldest_conflict_ms, other.oldest_conflict_ms];
     v1::Counts {
-        keys: one.keys + other.keys,
-        versions: one.versions + other.versions,
-        value_bytes: one.value_bytes + other.value_bytes,
-        conflicts: one.conflicts + other.conflicts,
+        keys: one.keys.saturating_add(other.keys),
+        versions: one.versions.saturating_add(other.versions),
+        value_bytes: one.value_bytes.saturating_add(other.value_bytes),
+        conflicts: one.conflicts.saturating_add(other.conflicts),
         oldest_conflict_ms: since.into_iter().filter(|at| *at > 0).min().unwrap_or_default(),
+        approximate: one.approximate || other.approximate,
     }
 }
 

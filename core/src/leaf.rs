@@ -4,14 +4,20 @@
 //!   share of a key   BLAKE3(digest of its causality │ key)[..16], as a number; a key never written: 0
 //!   leaf             the sum of its keys' shares, wrapping
 //!   record           head: format 1 │ flags │ from │ to │ sum (16)        body: none
+//!                    or   format 2 │ the same │ tally
 //! ```
 //!
 //! Sums are additive: a write adds (new share − old share) and reads nothing, and the sum over any set
 //! of slots stands for all keys in them. Writes of a leaf are numbered: a record says that it holds the
 //! writes `from..to`. Records fold by adding where they meet; a write that failed between two that did not leaves
-//! a gap, and a leaf with a gap is *stale*: its sum is not known until its keys are read.
+//! a gap, and a leaf with a gap is *stale*: its sum is not known until its keys are read. A [`Tally`] rides beside the sum,
+//! and is not known where one of the records has none.
 //!
 //! In: states, records. Out: sums, records. Absent: when a leaf is written or read; see `upkeep`.
+
+mod tally;
+
+pub use tally::Tally;
 
 use crate::record::Record;
 use crate::version::{Digest, KeyState};
@@ -19,29 +25,42 @@ use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
 const FORMAT: u8 = 1;
+/// With a tally. The earlier release does not read it.
+const FORMAT_TALLIED: u8 = 2;
 const STALE: u8 = 1;
+/// Room for a head; storage folds heads of up to so many bytes at once.
+const HEAD_BYTES: usize = 64;
 
 /// What one key adds to its leaf.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Share(u128);
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    hash: u128,
+    tally: Tally,
+    /// The leaf may have counted bytes of the key that are gone since.
+    has_let_go: bool,
+}
 
 impl Share {
     /// Of a key that was never written, or is no more.
-    pub const NONE: Share = Share(0);
+    pub const NONE: Share = Share { hash: 0, tally: Tally::NONE, has_let_go: false };
 
-    /// Of a key whose state has this digest.
-    pub fn new(key: &[u8], digest: Digest) -> Share {
+    /// Of a key whose state has this digest and this tally.
+    pub fn new(key: &[u8], digest: Digest, tally: Tally) -> Share {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&digest.0);
         hasher.update(key);
         let mut first = [0; 16];
         first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-        Share(u128::from_be_bytes(first))
+        Share { hash: u128::from_be_bytes(first), tally, has_let_go: false }
     }
 
-    /// Of a key in this state.
-    pub fn of(key: &[u8], state: &KeyState) -> Share {
-        if state.is_empty() { Share::NONE } else { Share::new(key, state.digest()) }
+    /// Of a key in this state, whose record has a body of so many bytes.
+    pub fn of(key: &[u8], state: &KeyState, value_bytes: usize) -> Share {
+        if state.is_empty() {
+            return Share::NONE;
+        }
+        let share = Share::new(key, state.digest(), Tally::of(state, value_bytes));
+        Share { has_let_go: tally::has_let_go(state), ..share }
     }
 }
 
@@ -50,11 +69,6 @@ impl Share {
 pub struct Sum(pub u128);
 
 impl Sum {
-    /// Also this key.
-    pub fn add(&mut self, share: Share) {
-        self.0 = self.0.wrapping_add(share.0);
-    }
-
     /// Also all of these.
     pub fn join(&mut self, other: Sum) {
         self.0 = self.0.wrapping_add(other.0);
@@ -64,10 +78,50 @@ impl Sum {
     pub fn without(self, other: Sum) -> Sum {
         Sum(self.0.wrapping_sub(other.0))
     }
+}
 
-    /// The difference that a write makes to the leaf of its key.
-    pub fn change(old: Share, new: Share) -> Sum {
-        Sum(new.0.wrapping_sub(old.0))
+/// What some keys of one slot add up to.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Total {
+    /// For replicas that compare.
+    pub sum: Sum,
+    /// For somebody who counts.
+    pub tally: Tally,
+}
+
+impl Total {
+    /// Also this key.
+    pub fn add(&mut self, share: Share) {
+        self.join(Total::from(share));
+    }
+
+    /// Also all of these.
+    pub fn join(&mut self, other: Total) {
+        self.sum.join(other.sum);
+        self.tally = self.tally.and(other.tally);
+    }
+}
+
+impl From<Share> for Total {
+    fn from(share: Share) -> Total {
+        Total { sum: Sum(share.hash), tally: share.tally }
+    }
+}
+
+/// The difference that a write makes to the leaf of its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Change {
+    /// To its sum.
+    pub sum: Sum,
+    /// To its tally; None: nobody knows.
+    pub tally: Option<Tally>,
+}
+
+impl Change {
+    /// Of a write that takes a key from `old` to `new`.
+    pub fn between(old: Share, new: Share) -> Change {
+        let tally = (!old.has_let_go).then(|| new.tally.without(old.tally));
+        Change { sum: Sum(new.hash.wrapping_sub(old.hash)), tally }
     }
 }
 
@@ -80,6 +134,8 @@ pub struct LeafRecord {
     pub to: u64,
     /// What they add.
     pub sum: Sum,
+    /// What they add to the counts; None: that is not known.
+    pub tally: Option<Tally>,
     /// The sum is not known.
     pub stale: bool,
 }
@@ -87,19 +143,21 @@ pub struct LeafRecord {
 impl LeafRecord {
     /// Its record.
     pub fn record(&self) -> Record {
-        let mut head = BytesMut::with_capacity(24);
-        head.put_u8(FORMAT);
+        let mut head = BytesMut::with_capacity(HEAD_BYTES);
+        head.put_u8(if self.tally.is_some() { FORMAT_TALLIED } else { FORMAT });
         head.put_u8(if self.stale { STALE } else { 0 });
         head.varint(self.from);
         head.varint(self.to);
         head.put_u128(self.sum.0);
+        self.tally.iter().for_each(|tally| tally.put(&mut head));
         Record { head: head.freeze(), body: Bytes::new() }
     }
 
     /// What a record says.
     pub fn decode(record: &Record) -> Result<LeafRecord, Malformed> {
         let mut reader = Reader::new(record.head.clone());
-        if reader.u8("leaf format")? != FORMAT {
+        let format = reader.u8("leaf format")?;
+        if format != FORMAT && format != FORMAT_TALLIED {
             return Err(Malformed("leaf format"));
         }
         let flags = reader.u8("leaf flags")?;
@@ -108,11 +166,12 @@ impl LeafRecord {
         }
         let (from, to) = (reader.varint("leaf writes")?, reader.varint("leaf writes")?);
         let sum = Sum(u128::from_be_bytes(reader.array("leaf sum")?));
+        let tally = (format == FORMAT_TALLIED).then(|| Tally::read(&mut reader)).transpose()?;
         reader.end("leaf")?;
         if from > to || !record.body.is_empty() {
             return Err(Malformed("leaf"));
         }
-        Ok(LeafRecord { from, to, sum, stale: flags & STALE != 0 })
+        Ok(LeafRecord { from, to, sum, tally, stale: flags & STALE != 0 })
     }
 
     /// This and the writes before it.
@@ -120,7 +179,11 @@ impl LeafRecord {
         let mut sum = older.sum;
         sum.join(self.sum);
         let stale = self.stale || older.stale || older.to != self.from;
-        LeafRecord { from: older.from.min(self.from), to: self.to.max(older.to), sum, stale }
+        let (from, to) = (older.from.min(self.from), self.to.max(older.to));
+        let tally = older.tally.zip(self.tally).filter(|_| !stale).map(|(older, newer)| older.and(newer));
+        // Only a record of all writes knows whether any conflict is left.
+        let tally = tally.map(|tally| if from == 0 { tally.tidied() } else { tally });
+        LeafRecord { from, to, sum, tally, stale }
     }
 }
 
@@ -139,7 +202,38 @@ mod tests {
     use super::*;
 
     fn wrote(from: u64, sum: u128) -> Record {
-        LeafRecord { from, to: from + 1, sum: Sum(sum), stale: false }.record()
+        LeafRecord { from, to: from + 1, sum: Sum(sum), tally: None, stale: false }.record()
+    }
+
+    fn counted(from: u64, conflicts: i32, oldest_conflict_ms: u64) -> Record {
+        let tally = Tally { versions: conflicts, conflicts, oldest_conflict_ms, ..Tally::NONE };
+        LeafRecord { from, to: from + 1, tally: Some(tally), ..LeafRecord::default() }.record()
+    }
+
+    #[test]
+    fn tallies_add_up_and_the_time_goes_with_the_last_conflict() {
+        let all = [counted(3, -1, 0), counted(2, -1, 0), counted(1, 1, 90), counted(0, 1, 70)];
+        assert_eq!(folded(&all[1..]).tally, folded(&[counted(0, 1, 70)]).tally, "not later than");
+        for cut in 1..4 {
+            let parts = [fold(&all[..cut]).unwrap(), fold(&all[cut..]).unwrap()];
+            assert_eq!(folded(&parts).tally, Some(Tally::NONE));
+        }
+        for mixed in [[counted(1, 1, 70), wrote(0, 5)], [wrote(1, 5), counted(0, 1, 70)]] {
+            assert_eq!(folded(&mixed), LeafRecord { to: 2, sum: Sum(5), ..LeafRecord::default() });
+        }
+    }
+
+    #[test]
+    fn the_head_of_a_huge_slot_is_small_and_comes_back() {
+        let (most, value_bytes, oldest_conflict_ms) = (i32::MAX, 1 << 50, 1 << 44);
+        let tally = Tally { keys: most, versions: -most, conflicts: most, value_bytes, oldest_conflict_ms };
+        let leaf = LeafRecord { from: 1 << 48, to: 1 << 48, sum: Sum(1), tally: Some(tally), stale: false };
+        let Record { head, body } = leaf.record();
+        assert!(head.len() <= HEAD_BYTES, "{}", head.len());
+        for length in 0..=head.len() {
+            let read = LeafRecord::decode(&Record { head: head.slice(..length), body: body.clone() });
+            assert_eq!(read.ok(), (length == head.len()).then_some(leaf));
+        }
     }
 
     fn folded(newest_first: &[Record]) -> LeafRecord {
@@ -150,7 +244,7 @@ mod tests {
     fn writes_that_meet_add_up_whatever_part_is_folded_first() {
         let all = [wrote(4, 40), wrote(3, u128::MAX), wrote(2, 2), wrote(1, 1)];
         let at_once = folded(&all);
-        assert_eq!(at_once, LeafRecord { from: 1, to: 5, sum: Sum(42), stale: false });
+        assert_eq!(at_once, LeafRecord { from: 1, to: 5, sum: Sum(42), tally: None, stale: false });
         for cut in 1..4 {
             let newer = fold(&all[..cut]).unwrap();
             let older = fold(&all[cut..]).unwrap();

@@ -7,7 +7,7 @@
 //! In reading order: [`id`] · [`key`] · [`ring`] (who holds a key) · [`version`] (what a key holds) ·
 //! [`request`], [`message`], [`event`], [`plugin`], [`admin`] (what is said at the door) · [`Node`] (who routes it)
 //! · `coordinator` (where a request arrives) · `writes`, `reads`, `quorum` (puts and gets) · `replica` (a node's own copy) · [`fence`] (what deletes
-//! leave) · [`membership`] (who is there) · [`maintenance`] (what operators want of one node) · [`handoff`] (what is kept for a node that is away) · [`scan`] (which keys there are, in order) · [`transfer`] (keys that move when members change) · `purge` (what dropped keyspaces leave) · [`catalog`], `keyspaces` (policies and
+//! leave) · [`membership`] (who is there) · [`maintenance`] (what operators want of one node) · [`handoff`] (what is kept for a node that is away) · [`scan`] (which keys there are, in order) · `census` (how many) · [`transfer`] (keys that move when members change) · `purge` (what dropped keyspaces leave) · [`catalog`], `keyspaces` (policies and
 //! plugins) · [`boot`] (who this node is after a start) · [`storage_key`], [`fold`], [`wire`].
 //!
 //! Absent on purpose: clocks, threads, files, sockets, Wasm, randomly seeded maps (see
@@ -20,6 +20,7 @@ pub mod anti_entropy;
 pub mod boot;
 mod budget;
 pub mod catalog;
+mod census;
 pub mod config;
 mod coordinator;
 mod counters;

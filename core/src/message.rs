@@ -15,6 +15,7 @@ use crate::storage_key;
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
+use census::{CountWanted, Counted};
 use exchange::Exchange;
 use fence::FenceMessage;
 use gossip::Gossip;
@@ -106,6 +107,10 @@ pub enum Message {
     Tree(PlanVersion, Exchange),
     /// Which keys there are.
     Pages(PlanVersion, Pages),
+    /// How many keys do you hold?
+    Count(PlanVersion, CountWanted),
+    /// So many.
+    Counted(PlanVersion, Counted),
     /// What members say of a collection.
     Fence(PlanVersion, FenceMessage),
     /// The next document of the chain is chosen, or a chosen one is spread.
@@ -265,6 +270,14 @@ impl Message {
                 b.put_u8(30);
                 message.put(b);
             }
+            Message::Count(_, wanted) => {
+                b.put_u8(33);
+                wanted.put(b);
+            }
+            Message::Counted(_, answer) => {
+                b.put_u8(34);
+                answer.put(b);
+            }
             Message::Pages(_, pages) => {
                 b.put_u8(31);
                 pages.put(b);
@@ -375,6 +388,8 @@ impl Message {
             },
             11 => Message::Tree(first, Exchange::read(&mut r)?),
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
+            33 => Message::Count(first, CountWanted::read(&mut r)?),
+            34 => Message::Counted(first, Counted::read(&mut r)?),
             32 => Message::Transfer(first, Transfer::read(&mut r)?),
             _ => return Err(Malformed("message kind")),
         };
@@ -382,6 +397,8 @@ impl Message {
         | Message::ReadReply { plan, .. }
         | Message::Tree(plan, _)
         | Message::Pages(plan, _)
+        | Message::Count(plan, _)
+        | Message::Counted(plan, _)
         | Message::Fence(plan, _)
         | Message::Scrub(plan, _)
         | Message::Transfer(plan, _) = &mut message
@@ -411,6 +428,8 @@ impl Message {
             | Message::ReadReply { plan, .. }
             | Message::Tree(plan, _)
             | Message::Pages(plan, _)
+            | Message::Count(plan, _)
+            | Message::Counted(plan, _)
             | Message::Fence(plan, _)
             | Message::Scrub(plan, _)
             | Message::Transfer(plan, _) => Some(*plan),
@@ -519,6 +538,7 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
 }
 
 mod agreement;
+pub(crate) mod census;
 pub(crate) mod exchange;
 pub(crate) mod fence;
 pub(crate) mod gossip;

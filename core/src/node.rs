@@ -6,6 +6,7 @@
 use crate::anti_entropy::AntiEntropy;
 use crate::boot;
 use crate::catalog::Catalog;
+use crate::census::Census;
 use crate::config::Config;
 use crate::coordinator::Coordinator;
 use crate::event::{Effects, Event};
@@ -28,6 +29,7 @@ use crate::turn::Desk;
 use crate::writes::Writes;
 
 mod anti_entropy;
+mod census;
 mod coordinator;
 mod fence;
 mod frames;
@@ -59,6 +61,7 @@ pub struct Node {
     replica: Replica,
     pub(crate) hints: Hints,
     scans: Scans<OpId>,
+    census: Census,
     purge: Purge,
     transfers: Transfers,
     pub(crate) anti_entropy: AntiEntropy,
@@ -84,6 +87,7 @@ impl Node {
             replica: Replica::default(),
             hints: Hints::default(),
             scans: Scans::default(),
+            census: Census::default(),
             purge: Purge::default(),
             transfers: Transfers::default(),
             anti_entropy: AntiEntropy::default(),
@@ -99,6 +103,7 @@ impl Node {
         let turn = &mut self.desk.turn(now, effects);
         self.membership.start(turn, self.keyspaces.document(), self.keyspaces.ready());
         self.keyspaces.start(turn);
+        self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
         self.enter_hints(now, effects, |hints, turn, _| hints.count(turn, None));
         let first = self.desk.numbers.random_below(self.desk.config.anti_entropy_period_ms);
@@ -214,6 +219,14 @@ impl Node {
             }
             Message::Pages(_, pages) => {
                 self.enter_scans(now, effects, |scans, turn, place| scans.message(turn, place, from, pages));
+            }
+            Message::Count(_, wanted) => {
+                self.enter_anti_entropy(now, effects, |trees, turn, place| {
+                    trees.count(turn, place, from, wanted)
+                });
+            }
+            Message::Counted(_, answer) => {
+                self.enter_census(now, effects, |room, turn, place| room.answered(turn, place, from, answer));
             }
             Message::Fence(_, message) => self.fence_message(now, from, message, effects),
             Message::Agreement(agreement) => self.enter_keyspaces(now, effects, |room, turn, membership| {

@@ -426,6 +426,8 @@ pub enum Show {
     },
     /// Nothing: a page says only how many there are. The scan's `limit` does not matter.
     Counts,
+    /// As `Counts`, by what the write path of one replica has kept: at once, and approximate.
+    KeptCounts,
 }
 
 /// What some keys come to.
@@ -441,6 +443,8 @@ pub struct Counts {
     pub conflicts: u64,
     /// When the oldest of these conflicts arose: with the second version, by the clock of whoever wrote that.
     pub oldest_conflict: Option<Millis>,
+    /// They are one replica's, what has expired counts until it is collected, and the oldest conflict may be younger.
+    pub is_approximate: bool,
 }
 
 /// Some keys of a keyspace.

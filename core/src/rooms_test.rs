@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// The desk, and one field for each of the thirteen rooms.
-const NODE_FIELDS_MAX: usize = 14;
+/// The desk, and one field for each of the fourteen rooms.
+const NODE_FIELDS_MAX: usize = 15;
 /// The list of modules, and what only tests are built with.
 const LEFT_OUT: [&str; 4] = ["/lib.rs", "/story.rs", "/alone.rs", "_test.rs"];
 

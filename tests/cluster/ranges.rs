@@ -66,11 +66,15 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let listed = text(&merganser(&cluster, &nodes[..2], &["keys", "orders", "--parallel", "7"]).await);
     assert_eq!(listed.lines().count(), ORDERS);
     orders.put_blind(key("ada", sort(1)).unwrap(), "beside").await.unwrap();
-    let counted = text(&merganser(&cluster, &nodes[..2], &["count", "orders", "ada"]).await);
+    let counted = text(&merganser(&cluster, &nodes[..2], &["count", "orders", "ada", "--exact"]).await);
     assert!(
         counted.starts_with(&format!("{ORDERS} keys")) && counted.contains("1 keys are in conflict"),
         "{counted}"
     );
+    for count in [&["count", "orders"][..], &["count", "orders", "ada"]] {
+        let kept = text(&merganser(&cluster, &nodes[..2], count).await);
+        assert!(kept.starts_with(&format!("about {ORDERS} keys")), "{kept}");
+    }
     assert_eq!(orders.get(key("ada", sort(0)).unwrap()).await.unwrap().value().unwrap().unwrap(), "changed");
 
     cluster.say("restart c").await.unwrap();

@@ -6,7 +6,7 @@
 //! Absent: the disk's time, the network's; the simulator has those.
 
 use bytes::Bytes;
-use merganser_core::anti_entropy::leaf::{LeafRecord, Share, Sum};
+use merganser_core::anti_entropy::leaf::{LeafRecord, Share, Sum, Total};
 use merganser_core::boot;
 use merganser_core::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings};
 use merganser_core::config::{Config, Member};
@@ -149,8 +149,8 @@ impl Disk {
         for (place, number) in &keys.all {
             let key = storage_key::leaf(keys.keyspace, Token(*place).slot());
             let leaf = leaves.entry(key).or_default();
-            let share = Share::of(&number.to_be_bytes(), &state(*number, self.has_again(*number)));
-            leaf.sum.add(share);
+            let share = Share::of(&number.to_be_bytes(), &state(*number, self.has_again(*number)), 0);
+            leaf.sum.join(Total::from(share).sum);
             leaf.to += 1;
         }
         self.written.extend(leaves.into_iter().map(|(key, leaf)| (key, leaf.record())));

@@ -10,7 +10,7 @@ use super::take::Whom;
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId, OpId};
-use crate::leaf::{Share, Sum};
+use crate::leaf::{Share, Sum, Total};
 use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
@@ -188,7 +188,7 @@ impl AntiEntropy {
             |ranges: &[(Bytes, Bytes)], key: &Bytes| ranges.iter().any(|(from, to)| from <= key && key < to);
         let is_lacking = |storage_key: &Bytes| !is_within(&page.damaged, storage_key);
         let mut theirs = theirs.into_iter().peekable();
-        let (mut heads, mut bytes, mut sum, mut upto) = (Vec::new(), 0, Sum::default(), page.next);
+        let (mut heads, mut bytes, mut sum, mut upto) = (Vec::new(), 0, Total::default(), page.next);
         let mut differs = |key: Bytes, head: Bytes| {
             bytes += key.len() + head.len();
             heads.push((key, head));
@@ -197,12 +197,12 @@ impl AntiEntropy {
         let mut undecodable = false;
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
-            let Ok(state) = codec::outline(&record.head) else {
+            let Ok((state, value_bytes)) = codec::weighed(&record.head) else {
                 undecodable = true;
                 continue;
             };
             let digest = state.digest();
-            sum.add(Share::of(&key, &state));
+            sum.add(Share::of(&key, &state, value_bytes));
             let mut full = false;
             while let Some((other, key, _)) = theirs.next_if(|(other, ..)| *other < storage_key) {
                 full |= is_lacking(&other) && differs(key, Bytes::new());

@@ -4,7 +4,7 @@ use super::*;
 use crate::catalog::Policy;
 use crate::event::{Event, Notice, Record};
 use crate::id::{ActorId, ClientTicket, Dot, RequestId};
-use crate::leaf::{Share, Sum};
+use crate::leaf::{Share, Total};
 use crate::message::Message;
 use crate::request::{Basis, Level, Operation, Request};
 use crate::ring::{PlanVersion, Slot, token};
@@ -64,16 +64,18 @@ impl Cluster {
     /// Every leaf that a node thinks it knows is what a rebuild finds.
     fn assert_trees(&self) {
         for node in 0..self.nodes.len() {
-            let mut sums: BTreeMap<(KeyspaceId, Slot), Sum> = BTreeMap::new();
+            let mut sums: BTreeMap<(KeyspaceId, Slot), Total> = BTreeMap::new();
             for (storage_key, record) in self.objects(node) {
                 let (keyspace, key) = storage_key::parse_object(&storage_key).unwrap();
                 let slot = token(keyspace, &key).slot();
-                let state = codec::outline(&record.head).unwrap();
-                sums.entry((keyspace, slot)).or_default().add(Share::of(&key, &state));
+                let (state, value_bytes) = codec::weighed(&record.head).unwrap();
+                sums.entry((keyspace, slot)).or_default().add(Share::of(&key, &state, value_bytes));
             }
-            for ((keyspace, slot), sum) in sums {
+            for ((keyspace, slot), Total { sum, tally }) in sums {
                 let known = self.nodes[node].leaf(keyspace, slot);
                 assert!(known.is_none_or(|known| known == sum), "node {node} {slot:?}");
+                let kept = self.nodes[node].tally(keyspace, slot);
+                assert!(kept.is_none_or(|kept| kept.agrees_with(tally)), "node {node}: {kept:?}, {tally:?}");
             }
         }
     }

@@ -36,7 +36,7 @@ impl Replica {
 
     fn writes(&mut self, key: &str) {
         let (_, write) =
-            self.room.change(&Alone::target(key), Share::NONE, Share::of(b"key", &Alone::state()));
+            self.room.change(&Alone::target(key), Share::NONE, Share::of(b"key", &Alone::state(), 0));
         self.room.written(&self.alone.desk.config, write, true);
     }
 

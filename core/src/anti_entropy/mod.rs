@@ -6,6 +6,7 @@
 //!            ─▶ keys of the slots that differ ─▶ who lacks what       slot_work, compare, twigs
 //!            ─▶ raw states to the side that lacks them, at a pace     take
 //!   a peer's question ─▶ an answer                                    exchange, answer
+//!   how many keys? ─▶ tallies of leaves, or heads                     counting
 //! ```
 //!
 //! The tree of a keyspace stands over all slots, whoever holds them; with each peer the sums of those slots are compared that
@@ -14,6 +15,7 @@
 
 mod answer;
 mod compare;
+mod counting;
 mod lost_leaves;
 mod rescans;
 mod roots;
@@ -49,6 +51,10 @@ pub(crate) struct AntiEntropy {
     trees: BTreeMap<KeyspaceId, tree::Tree>,
     /// Leaves have been read from the disk; until then none is fresh.
     loaded: bool,
+    /// No node will go back to a release that cannot read a leaf with a tally. Until then tallies are in memory alone.
+    stores_tallies: bool,
+    /// Counts that wait for the disk.
+    counting: usize,
     /// Storage keys of leaves that could not be read at the start: ranges.
     lost_leaves: Vec<(Bytes, Bytes)>,
     rescans: rescans::Rescans,
@@ -84,6 +90,8 @@ enum Task {
     LostLeaves(lost_leaves::LostLeaves),
     /// The keys of leaves that are stale: which page, and where its range ends.
     Leaf(upkeep::Rescan, (twigs::PageNumber, Bytes)),
+    /// Heads for a count: which page, and where its range ends.
+    Count(Box<(counting::Counting, counting::Reading)>, (twigs::PageNumber, Bytes)),
     /// A leaf is being written: as a rescan found it, or with a range that the scrub writes anew.
     Settled(TreeWrite),
     /// Own keys of a slot that differs from a peer's.
@@ -125,6 +133,7 @@ impl AntiEntropy {
             Some(Task::Leaves { to }) => self.leaves_scanned(turn, place, to, result),
             Some(Task::LostLeaves(lost)) => self.lost_leaves_scanned(turn, lost, result),
             Some(Task::Leaf(rescan, page)) => self.leaf_scanned(turn, place, rescan, page, result),
+            Some(Task::Count(count, page)) => self.count_scanned(turn, *count, page, result),
             Some(Task::Work { id, scan }) => self.work_scanned(turn, place, id, scan, result),
             Some(Task::Keys(asked)) => self.keys_scanned(turn, asked, result),
             Some(Task::States(asked)) => self.states_read(turn, asked, result),

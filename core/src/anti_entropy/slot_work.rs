@@ -20,7 +20,7 @@ use super::twigs::{PageNumber, Shares};
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::OpId;
-use crate::leaf::{Share, Sum};
+use crate::leaf::{Share, Tally, Total};
 use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
@@ -49,7 +49,7 @@ pub(crate) struct SlotWork {
     page: Option<PageNumber>,
     runs: VecDeque<Run>,
     /// What the keys of a single slot add up to so far, and when that began; None: it does not count.
-    sum: Option<(Slot, u64, Sum)>,
+    sum: Option<(Slot, u64, Total)>,
 }
 
 struct Own {
@@ -84,7 +84,7 @@ impl AntiEntropy {
         let (from, end) = slots.objects(pass.keyspace);
         let sum = self.trees.get(&pass.keyspace).and_then(|tree| {
             let slot = slots.only()?;
-            Some((slot, tree.begin_rescan(slot)?, Sum::default()))
+            Some((slot, tree.begin_rescan(slot)?, Total::default()))
         });
         let to = end.clone();
         let work = SlotWork { slots, from, to, end, own: Vec::new(), page: None, runs: VecDeque::new(), sum };
@@ -136,10 +136,10 @@ impl AntiEntropy {
         work.own.clear();
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
-            match codec::outline(&record.head) {
-                Ok(state) if !state.is_empty() => {
+            match codec::weighed(&record.head) {
+                Ok((state, value_bytes)) if !state.is_empty() => {
                     let digest = state.digest();
-                    let share = Share::new(&key, digest);
+                    let share = Share::new(&key, digest, Tally::of(&state, value_bytes));
                     work.own.push(Own { storage_key, key, digest, share, head: record.head });
                 }
                 Ok(_) => {}

@@ -8,12 +8,16 @@
 //! A fresh leaf is the sum over what the disk holds once all writes under way are done. A leaf turns
 //! stale by a write whose old state nobody knows (a register's) or by one that failed. A rescan counts only if no write of the leaf
 //! was under way when it began and none came meanwhile: then what it read is exactly what the leaf stands for.
+//! A fresh leaf may lack its tally; that concerns nobody who compares, and a rescan brings the tally back.
 //!
 //! In: writes, outcomes, rescans. Out: records for the disk, sums. Absent: keys, tickets, peers.
 
-use crate::leaf::{LeafRecord, Sum};
+use crate::leaf::{Change, LeafRecord, Sum, Tally, Total};
 use crate::ring::Slot;
 use crate::stretch::{BRANCHES, LEAVES};
+
+/// Up to so many leaves a branch keeps no room to spare.
+const FEW_LEAVES: usize = 4;
 
 /// One keyspace's tree.
 pub(crate) struct Tree {
@@ -50,6 +54,9 @@ impl Branch {
 #[derive(Clone, Copy, Default)]
 struct Leaf {
     sum: Sum,
+    tally: Tally,
+    /// The tally is not known, though the sum may be.
+    untallied: bool,
     /// Writes submitted so far.
     writes: u64,
     /// Of them, not yet done.
@@ -68,8 +75,8 @@ pub(crate) struct LeafWrite {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteKind {
-    /// Adds to the sum.
-    Adds(Sum),
+    /// Adds to the sum and the tally.
+    Adds(Total),
     /// Says that the leaf is stale.
     Marks,
     /// Of a leaf that the disk knows to be stale.
@@ -83,7 +90,7 @@ enum WriteKind {
 pub(crate) enum Settled {
     /// The leaf was fresh and right.
     AsKnown,
-    /// It was stale.
+    /// It was stale, or its tally was not what was read.
     Fresh(LeafRecord, LeafWrite),
     /// It was fresh and wrong: a bug, or a disk that is not what it was.
     Corrected(LeafRecord, LeafWrite),
@@ -109,6 +116,9 @@ impl Tree {
         if !is_known {
             let (word, bit) = Branch::bit(slot);
             branch.known[word] |= bit;
+            if branch.leaves.len() < FEW_LEAVES {
+                branch.leaves.reserve_exact(1);
+            }
             branch.leaves.insert(at, Leaf::default());
         }
         let Branch { leaves, sum, stale, .. } = &mut **branch;
@@ -118,6 +128,12 @@ impl Tree {
     /// What a leaf stands for: all of its keys, once all writes are done. None: stale.
     pub(crate) fn sum(&self, slot: Slot) -> Option<Sum> {
         self.leaf(slot).map_or(Some(Sum::default()), |leaf| (!leaf.stale).then_some(leaf.sum))
+    }
+
+    /// What the keys of a leaf come to, without the writes under way. None: not known.
+    pub(crate) fn tally(&self, slot: Slot) -> Option<Tally> {
+        self.leaf(slot)
+            .map_or(Some(Tally::NONE), |leaf| (!leaf.stale && !leaf.untallied).then_some(leaf.tally))
     }
 
     /// What all leaves of a branch stand for. None: one of them is stale.
@@ -146,12 +162,13 @@ impl Tree {
         }
         leaf.writes = record.to;
         leaf.marked = record.stale;
+        (leaf.tally, leaf.untallied) = (record.tally.unwrap_or_default(), record.tally.is_none());
         leaf.set(whole, record.sum, record.stale || record.from != 0);
     }
 
     /// A write of a key of `slot` is submitted; `change` is None where its old state is not known.
     /// Answers the record that goes into the write's own batch, as a merge.
-    pub(crate) fn change(&mut self, slot: Slot, change: Option<Sum>) -> (Option<LeafRecord>, LeafWrite) {
+    pub(crate) fn change(&mut self, slot: Slot, change: Option<Change>) -> (Option<LeafRecord>, LeafWrite) {
         let (leaf, whole) = self.leaf_mut(slot);
         let from = leaf.writes;
         leaf.writes += 1;
@@ -161,9 +178,13 @@ impl Tree {
         }
         let to = leaf.writes;
         let (record, kind) = match change.filter(|_| !leaf.stale) {
-            Some(sum) => (Some(LeafRecord { from, to, sum, stale: false }), WriteKind::Adds(sum)),
+            Some(Change { sum, tally }) => {
+                leaf.untallied |= tally.is_none();
+                let adds = WriteKind::Adds(Total { sum, tally: tally.unwrap_or_default() });
+                (Some(LeafRecord { from, to, sum, tally, stale: false }), adds)
+            }
             None if leaf.marked => (None, WriteKind::Silent),
-            None => (Some(LeafRecord { from, to, sum: Sum::default(), stale: true }), WriteKind::Marks),
+            None => (Some(LeafRecord { from, to, stale: true, ..LeafRecord::default() }), WriteKind::Marks),
         };
         (record, LeafWrite { slot, kind })
     }
@@ -174,7 +195,8 @@ impl Tree {
         assert!(leaf.under_way > 0, "a write of a leaf is done once");
         leaf.under_way -= 1;
         match (write.kind, is_ok) {
-            (WriteKind::Adds(sum), true) => {
+            (WriteKind::Adds(Total { sum, tally }), true) => {
+                leaf.tally = leaf.tally.and(tally).tidied();
                 let mut all = leaf.sum;
                 all.join(sum);
                 leaf.set(whole, all, leaf.stale);
@@ -219,25 +241,27 @@ impl Tree {
     }
 
     /// All keys of the slot have been read.
-    pub(crate) fn settle(&mut self, slot: Slot, begun: u64, found: Sum) -> Settled {
-        if found == Sum::default() && self.leaf(slot).is_none() {
+    pub(crate) fn settle(&mut self, slot: Slot, begun: u64, found: Total) -> Settled {
+        if found == Total::default() && self.leaf(slot).is_none() {
             return Settled::AsKnown;
         }
         let (leaf, whole) = self.leaf_mut(slot);
         if leaf.writes != begun || leaf.under_way > 0 {
             return Settled::Disturbed;
         }
-        if !leaf.stale && leaf.sum == found {
+        let Total { sum, tally } = found;
+        let was_wrong = !leaf.stale && leaf.sum != sum;
+        if !leaf.stale && !was_wrong && !leaf.untallied && leaf.tally == tally {
             return Settled::AsKnown;
         }
-        let was_stale = leaf.stale;
+        (leaf.tally, leaf.untallied) = (tally, false);
         leaf.marked = false;
-        leaf.set(whole, found, false);
+        leaf.set(whole, sum, false);
         leaf.under_way += 1;
         // It takes the place of all records before it: those say nothing that it does not.
-        let record = LeafRecord { from: 0, to: leaf.writes, sum: found, stale: false };
+        let record = LeafRecord { from: 0, to: leaf.writes, sum, tally: Some(tally), stale: false };
         let write = LeafWrite { slot, kind: WriteKind::Settles };
-        if was_stale { Settled::Fresh(record, write) } else { Settled::Corrected(record, write) }
+        if was_wrong { Settled::Corrected(record, write) } else { Settled::Fresh(record, write) }
     }
 }
 

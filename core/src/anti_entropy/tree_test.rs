@@ -9,6 +9,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 const SLOT: Slot = Slot(0x1234);
 
+/// Each write of a key has another size.
+fn share(key: u8, digest: Digest) -> Share {
+    Share::new(&[key], digest, Tally { keys: 1, versions: 1, value_bytes: digest.0[3].into(), ..Tally::NONE })
+}
+
+fn only(sum: Sum) -> Total {
+    Total { sum, tally: Tally::NONE }
+}
+
 /// A disk that takes batches in order: keys, and the leaf's record.
 #[derive(Clone, Default)]
 struct Disk {
@@ -37,9 +46,9 @@ impl Disk {
         }
     }
 
-    fn sum(&self) -> Sum {
-        let mut sum = Sum::default();
-        self.keys.iter().for_each(|(key, digest)| sum.add(Share::new(&[*key], *digest)));
+    fn total(&self) -> Total {
+        let mut sum = Total::default();
+        self.keys.iter().for_each(|(key, digest)| sum.add(share(*key, *digest)));
         sum
     }
 }
@@ -61,7 +70,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
         let mut tree = Tree::new();
         let mut known = Known::default();
         let mut queue: VecDeque<(Batch, LeafWrite)> = VecDeque::new();
-        let mut rescan: Option<(u64, Sum)> = None;
+        let mut rescan: Option<(u64, Total)> = None;
         for step in 0..300u32 {
             match rng.random_range(0..100) {
                 0..45 => {
@@ -69,15 +78,15 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                     let waits = known.under_way.get(&key).is_some_and(|count| *count > 0);
                     // A key that must be read waits for its writes.
                     let Some(old) = known.share.get(&key).copied().or_else(|| {
-                        (!waits).then(|| disk.keys.get(&key).map_or(Share::NONE, |d| Share::new(&[key], *d)))
+                        (!waits).then(|| disk.keys.get(&key).map_or(Share::NONE, |d| share(key, *d)))
                     }) else {
                         continue;
                     };
                     let mut bytes = [0; 16];
                     bytes[..4].copy_from_slice(&step.to_be_bytes());
                     let digest = Digest(bytes);
-                    let new = Share::new(&[key], digest);
-                    let change = (!registers).then(|| Sum::change(old, new));
+                    let new = share(key, digest);
+                    let change = (!registers).then(|| Change::between(old, new));
                     let (record, write) = tree.change(SLOT, change);
                     known.share.insert(key, new);
                     *known.under_way.entry(key).or_default() += 1;
@@ -101,7 +110,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                         }
                     }
                 }
-                80..90 => rescan = tree.begin_rescan(SLOT).map(|begun| (begun, disk.sum())),
+                80..90 => rescan = tree.begin_rescan(SLOT).map(|begun| (begun, disk.total())),
                 90..96 => {
                     if let Some((begun, sum)) = rescan.take() {
                         match tree.settle(SLOT, begun, sum) {
@@ -130,7 +139,8 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                         && let Some(sum) = tree.sum(SLOT)
                     {
                         fresh += 1;
-                        assert_eq!(sum, disk.sum(), "seed {seed} step {step}");
+                        let tally = tree.tally(SLOT).expect("of a fresh leaf");
+                        assert_eq!(Total { sum, tally }, disk.total(), "seed {seed} step {step}");
                     }
                 }
             }
@@ -141,7 +151,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
         queue.drain(..).for_each(|(batch, _)| disk.apply(&batch));
         if let Some(record) = &disk.leaf {
             let record = LeafRecord::decode(record).unwrap();
-            assert!(record.stale || record.from != 0 || record.sum == disk.sum(), "seed {seed}");
+            assert!(record.stale || record.from != 0 || record.sum == disk.total().sum, "seed {seed}");
         }
     }
     assert!(fresh > 100 && settled > 100 && crashes > 100, "{fresh} {settled} {crashes}");
@@ -160,7 +170,7 @@ fn a_registers_leaf_is_marked_once_and_then_costs_nothing() {
     assert_eq!(record, None);
     tree.done(third, true);
     let begun = tree.begin_rescan(SLOT).unwrap();
-    let Settled::Fresh(_, write) = tree.settle(SLOT, begun, Sum(5)) else { panic!("it was stale") };
+    let Settled::Fresh(_, write) = tree.settle(SLOT, begun, only(Sum(5))) else { panic!("it was stale") };
     assert_eq!((tree.sum(SLOT), tree.stale()), (Some(Sum(5)), 0));
     assert!(tree.change(SLOT, None).0.is_some(), "it is fresh on disk now");
     tree.done(write, true);
@@ -175,25 +185,26 @@ fn a_rescan_with_writes_in_it_counts_for_nothing() {
     let begun = tree.begin_rescan(SLOT).unwrap();
     let (_, late) = tree.change(SLOT, None);
     tree.done(late, true);
-    assert_eq!(tree.settle(SLOT, begun, Sum(1)), Settled::Disturbed);
+    assert_eq!(tree.settle(SLOT, begun, only(Sum(1))), Settled::Disturbed);
     assert_eq!(tree.sum(SLOT), None);
 }
 
 /// F23: a keyspace of three hundred keys took as much memory for its tree as one of a billion, two megabytes.
 #[test]
 fn a_tree_takes_room_for_the_leaves_that_it_knows() {
-    for (leaves, bytes_max) in [(0_usize, 4 << 10), (300, 64 << 10), (65_536, 9 << 18)] {
+    for (leaves, bytes_max) in [(0_usize, 4 << 10), (300, 64 << 10), (65_536, 17 << 18)] {
         let mut tree = Tree::new();
         let slots = || (0..leaves).map(|leaf| Slot((leaf * 65_536 / leaves.max(1)) as u16));
         // In no order, as keys come.
         for slot in slots().filter(|slot| slot.0 % 2 == 1).chain(slots().filter(|slot| slot.0 % 2 == 0)) {
-            let (_, write) = tree.change(slot, Some(Sum(u128::from(slot.0) + 1)));
+            let (_, write) =
+                tree.change(slot, Some(Change { sum: Sum(u128::from(slot.0) + 1), tally: None }));
             tree.done(write, true);
         }
         // Looking at what is not there leaves nothing behind.
         for slot in (0..=u16::MAX).map(Slot).filter(|slot| tree.is_blank(*slot)).collect::<Vec<_>>() {
             let begun = tree.begin_rescan(slot).unwrap();
-            assert_eq!(tree.settle(slot, begun, Sum::default()), Settled::AsKnown);
+            assert_eq!(tree.settle(slot, begun, Total::default()), Settled::AsKnown);
         }
         assert!(slots().all(|slot| tree.sum(slot) == Some(Sum(u128::from(slot.0) + 1))));
         let held = |branch: &Branch| size_of::<Branch>() + branch.leaves.capacity() * size_of::<Leaf>();

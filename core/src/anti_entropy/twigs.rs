@@ -1,7 +1,7 @@
 //! Twigs: what is remembered below the leaf of a large slot, so that repair reads only what was written since repair last looked.
 //!
 //! ```text
-//!   a page of heads of a large slot ─▶ twigs: a range of keys, its sum ─▶ a peer holds the same: noted at the twig
+//!   a page of heads of a large slot ─▶ twigs: a range of keys, its total ─▶ a peer holds the same: noted at the twig
 //!   a write is done                 ─▶ the twig of its key is gone
 //!   a rescan passes over every twig; a comparison passes over the twigs that its peer held alike
 //! ```
@@ -10,7 +10,7 @@
 //! that stores the write, and the next round of that node finds the difference (`docs/decisions/twigs.md`). In: pages, writes. Out: which
 //! range to read next. Absent: the disk; a node reads a large slot once after its boot, when the slot first differs.
 
-use super::leaf::{Share, Sum};
+use super::leaf::{Share, Total};
 use crate::id::NodeId;
 use crate::ring::Slot;
 use crate::storage_key;
@@ -19,7 +19,7 @@ use std::collections::BTreeMap;
 
 /// Keys of a twig when it is made: half a page, so that one page reads the twig again with the keys that came since.
 const KEYS_MAX: usize = if cfg!(test) { 8 } else { 256 };
-/// Twigs of a node: some 50 MB, for 67 million keys.
+/// Twigs of a node: some 60 MB, for 67 million keys.
 const TWIGS_MAX: usize = 1 << 18;
 
 /// See the head of this file.
@@ -39,7 +39,7 @@ pub(crate) struct PageNumber(u64);
 struct Twig {
     /// Exclusive.
     to: Bytes,
-    sum: Sum,
+    total: Total,
     keys: usize,
     /// No write in the range was done since this page was asked for.
     since: PageNumber,
@@ -58,20 +58,20 @@ pub(super) struct Shares {
 }
 
 impl Twigs {
-    /// The part of a range that is read next; never empty. `passed` hears the sum of each twig before that part. With a `peer` only
+    /// The part of a range that is read next; never empty. `passed` hears the total of each twig before that part. With a `peer` only
     /// twigs that the peer held alike are passed over. [`Twigs::read`] must follow.
     pub(super) fn next_page(
         &mut self,
         (from, end): (&Bytes, &Bytes),
         peer: Option<NodeId>,
-        mut passed: impl FnMut(Slot, Sum),
+        mut passed: impl FnMut(Slot, Total),
     ) -> (PageNumber, (Bytes, Bytes)) {
         let mut from = from;
         for (first, twig) in self.twigs.range::<Bytes, _>(from..) {
             if first != from || twig.to >= *end || peer.is_some_and(|peer| !twig.equal.contains(&peer)) {
                 break;
             }
-            passed(storage_key::slot_at(first), twig.sum);
+            passed(storage_key::slot_at(first), twig.total);
             from = &twig.to;
         }
         let edge = match self.holding(from) {
@@ -101,11 +101,11 @@ impl Twigs {
             if *to > unwritten_to || !self.make_room(&slot) {
                 return;
             }
-            let mut sum = Sum::default();
-            keys[first..end].iter().for_each(|(_, share)| sum.add(*share));
+            let mut total = Total::default();
+            keys[first..end].iter().for_each(|(_, share)| total.add(*share));
             // Copies, for a key of a page keeps the page's whole block alive.
             let own = Bytes::copy_from_slice;
-            let twig = Twig { to: own(to), sum, keys: end - first, since: page, equal: Vec::new() };
+            let twig = Twig { to: own(to), total, keys: end - first, since: page, equal: Vec::new() };
             self.twigs.insert(own(&from), twig);
             from = to.clone();
         }

@@ -7,10 +7,11 @@
 use super::tree::{LeafWrite, Settled, Tree};
 use super::twigs::{PageNumber, Shares};
 use super::{AntiEntropy, Task};
+use crate::catalog::Protocol;
 use crate::config::Config;
-use crate::event::{Durability, Effect, Notice, ScanPage, StorageFailure, WriteOp};
+use crate::event::{Durability, Effect, Notice, Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::KeyspaceId;
-use crate::leaf::{LeafRecord, Share, Sum};
+use crate::leaf::{Change, LeafRecord, Share, Sum, Total};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::ring::Slot;
@@ -46,7 +47,7 @@ pub(crate) struct TreeWrite {
 pub(crate) struct Rescan {
     keyspace: KeyspaceId,
     /// In order; when each was begun, and what its keys add up to so far.
-    slots: Vec<(Slot, u64, Sum)>,
+    slots: Vec<(Slot, u64, Total)>,
     tries: u32,
     to: Bytes,
 }
@@ -55,7 +56,7 @@ impl AntiEntropy {
     /// A write of a key is about to be submitted, which takes it from `old` to `new`. Answers what goes into
     /// the same batch, and what [`AntiEntropy::written`] is told when storage is done with it.
     pub(crate) fn change(&mut self, target: &Target, old: Share, new: Share) -> (Option<WriteOp>, TreeWrite) {
-        self.leaf_of_write(target, Some(Sum::change(old, new)))
+        self.leaf_of_write(target, Some(Change::between(old, new)))
     }
 
     /// As [`AntiEntropy::change`], where nobody knows what the key was before: its leaf turns stale.
@@ -63,7 +64,7 @@ impl AntiEntropy {
         self.leaf_of_write(target, None)
     }
 
-    fn leaf_of_write(&mut self, target: &Target, change: Option<Sum>) -> (Option<WriteOp>, TreeWrite) {
+    fn leaf_of_write(&mut self, target: &Target, change: Option<Change>) -> (Option<WriteOp>, TreeWrite) {
         let (keyspace, slot) = (target.entry.id, target.token.slot());
         let tree = self.trees.entry(keyspace).or_insert_with(Tree::new);
         if !self.loaded {
@@ -71,7 +72,7 @@ impl AntiEntropy {
         }
         let (record, write) = tree.change(slot, change);
         let key = Some(target.storage_key.clone());
-        (record.map(|leaf| merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key, write })
+        (record.map(|leaf| self.merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key, write })
     }
 
     /// The leaf of a slot turns stale, on the disk, too, though no key of it is written. None: it was so, or stands for
@@ -88,7 +89,7 @@ impl AntiEntropy {
             tree.done(write, true);
             return None;
         };
-        Some((merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, key: None, write }))
+        Some((self.merge_leaf(keyspace, slot, leaf), TreeWrite { keyspace, key: None, write }))
     }
 
     /// As [`AntiEntropy::doubt_slot`], for slots from the first to the last, some at a time: up to which it came, and what the disk
@@ -200,7 +201,7 @@ impl AntiEntropy {
         tries: u32,
     ) -> Vec<Slot> {
         let tree = self.trees.entry(keyspace).or_insert_with(Tree::new);
-        let begun = |slot: &Slot| Some((*slot, tree.begin_rescan(*slot)?, Sum::default()));
+        let begun = |slot: &Slot| Some((*slot, tree.begin_rescan(*slot)?, Total::default()));
         let slots: Vec<_> = slots.iter().filter_map(begun).collect();
         let began = slots.iter().map(|(slot, ..)| *slot).collect();
         if let (Some((first, ..)), Some((last, ..))) = (slots.first(), slots.last()) {
@@ -238,24 +239,10 @@ impl AntiEntropy {
         };
         let bytes: usize = page.entries.iter().map(|(key, record)| key.len() + record.head.len()).sum();
         self.scan_budget.spend(bytes + SCAN_COST_BYTES);
-        let (mut keys, mut is_whole) = (Vec::with_capacity(page.entries.len()), true);
-        for (storage_key, record) in page.entries {
-            let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
-            match codec::outline(&record.head) {
-                Ok(state) => {
-                    let (slot, share) = (storage_key::slot_at(&storage_key), Share::of(&key, &state));
-                    rescan
-                        .slots
-                        .iter_mut()
-                        .filter(|(of, ..)| *of == slot)
-                        .for_each(|(.., sum)| sum.add(share));
-                    keys.push((storage_key, share));
-                }
-                Err(malformed) => {
-                    is_whole = false;
-                    turn.corrupt_record(storage_key, malformed.to_string());
-                }
-            }
+        let (keys, is_whole) = shares_of(turn, page.entries);
+        for (storage_key, share) in &keys {
+            let slot = storage_key::slot_at(storage_key);
+            rescan.slots.iter_mut().filter(|(of, ..)| *of == slot).for_each(|(.., sum)| sum.add(*share));
         }
         let (is_cut, to) = (page.next.is_some(), page.next.unwrap_or(to));
         self.twigs.read(number, is_whole.then(|| Shares { keys, to: to.clone(), is_cut }));
@@ -280,7 +267,7 @@ impl AntiEntropy {
         keyspace: KeyspaceId,
         slot: Slot,
         begun: u64,
-        sum: Sum,
+        sum: Total,
     ) -> bool {
         let Some(tree) = self.trees.get_mut(&keyspace) else { return false };
         let (record, write) = match tree.settle(slot, begun, sum) {
@@ -293,13 +280,38 @@ impl AntiEntropy {
             }
         };
         turn.counters.leaves_rescanned += 1;
-        let op = WriteOp::Put { key: storage_key::leaf(keyspace, slot), record: record.record() };
+        let op = WriteOp::Put { key: storage_key::leaf(keyspace, slot), record: self.stored_as(record) };
         let ticket = self.tasks.ticket(turn, Task::Settled(TreeWrite { keyspace, key: None, write }));
         turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::None });
         true
     }
+
+    /// The cluster was finalized for this protocol.
+    pub(crate) fn finalized_for(&mut self, protocol: Protocol) {
+        self.stores_tallies = protocol >= Protocol::NEWEST;
+    }
+
+    fn stored_as(&self, leaf: LeafRecord) -> Record {
+        LeafRecord { tally: leaf.tally.filter(|_| self.stores_tallies), ..leaf }.record()
+    }
+
+    fn merge_leaf(&self, keyspace: KeyspaceId, slot: Slot, leaf: LeafRecord) -> WriteOp {
+        WriteOp::Merge { key: storage_key::leaf(keyspace, slot), record: self.stored_as(leaf) }
+    }
 }
 
-fn merge_leaf(keyspace: KeyspaceId, slot: Slot, leaf: LeafRecord) -> WriteOp {
-    WriteOp::Merge { key: storage_key::leaf(keyspace, slot), record: leaf.record() }
+/// What each head of a page adds to its leaf, by storage key, and whether all of them could be read.
+pub(super) fn shares_of(turn: &mut Turn, entries: Vec<(Bytes, Record)>) -> (Vec<(Bytes, Share)>, bool) {
+    let (mut keys, mut is_whole) = (Vec::with_capacity(entries.len()), true);
+    for (storage_key, record) in entries {
+        let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
+        match codec::weighed(&record.head) {
+            Ok((state, value_bytes)) => keys.push((storage_key, Share::of(&key, &state, value_bytes))),
+            Err(malformed) => {
+                is_whole = false;
+                turn.corrupt_record(storage_key, malformed.to_string());
+            }
+        }
+    }
+    (keys, is_whole)
 }

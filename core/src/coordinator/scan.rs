@@ -105,6 +105,9 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
             "only a whole keyspace has segments; divide a partition by sort keys".into(),
         );
     }
+    if scan.backwards && scan.show == Show::KeptCounts {
+        return invalid("backwards", "kept counts have no order".into());
+    }
     let is_whole = scan.sort == Default::default() && !scan.backwards;
     if partition.is_empty() && !is_whole {
         return invalid("key", "say which partition: only in one there are sort keys and a way back".into());

@@ -76,6 +76,7 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
             b.varint(match scan.show {
                 Show::Keys => 0,
                 Show::Counts => 1,
+                Show::KeptCounts => u64::MAX,
                 Show::Values { bytes_max } => u64::from(bytes_max) + 2,
             });
             put_optional(b, scan.page.as_ref());
@@ -137,6 +138,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
             show: match r.varint("show")? {
                 0 => Show::Keys,
                 1 => Show::Counts,
+                u64::MAX => Show::KeptCounts,
                 bytes => Show::Values { bytes_max: u32::try_from(bytes - 2).map_err(|_| Malformed("show"))? },
             },
             page: read_optional(r)?,
@@ -309,10 +311,7 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
                 }
             }
             put_optional(b, reply.next.as_ref());
-            let Counts { keys, versions, value_bytes, conflicts, oldest_conflict } = reply.counts;
-            for number in [keys, versions, value_bytes, conflicts, oldest_conflict.map_or(0, |at| at.0 + 1)] {
-                b.varint(number);
-            }
+            reply.counts.put(b);
             b.bytes(&reply.sort.from);
             b.bytes(&reply.sort.to);
         }
@@ -377,13 +376,7 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             };
             let items = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
             let next = read_optional(r)?;
-            let counts = Counts {
-                keys: r.varint("keys")?,
-                versions: r.varint("versions")?,
-                value_bytes: r.varint("value bytes")?,
-                conflicts: r.varint("conflicts")?,
-                oldest_conflict: r.varint("oldest conflict")?.checked_sub(1).map(Millis),
-            };
+            let counts = Counts::read(r)?;
             let sort = SortRange { from: r.bytes("from")?, to: r.bytes("to")? };
             Outcome::Scanned(ScanReply { items, next, counts, sort })
         }

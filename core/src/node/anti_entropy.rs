@@ -80,4 +80,9 @@ impl Node {
     pub fn leaf(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::leaf::Sum> {
         self.anti_entropy.leaf(keyspace, slot)
     }
+
+    /// As [`Node::leaf`], of what the tree has counted.
+    pub fn tally(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::leaf::Tally> {
+        self.anti_entropy.tally(keyspace, slot)
+    }
 }

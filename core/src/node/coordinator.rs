@@ -1,11 +1,12 @@
 //! Opens the door of the coordinator, and carries out what that asks of other rooms.
 //!
-//! In: requests, outcomes. Out: admitted requests, to `reads`, `writes` and `scan`. Absent: who coordinates what.
+//! In: requests, outcomes. Out: admitted requests, to `reads`, `writes`, `scan` and `census`. Absent: who coordinates what.
 
 use super::Node;
 use crate::coordinator::{Ask, Coordinator};
 use crate::event::Effects;
 use crate::id::Millis;
+use crate::request::Show;
 use crate::sight::Sight;
 use crate::turn::Turn;
 
@@ -37,6 +38,9 @@ impl Node {
                     self.enter_writes(now, effects, |room, turn, sight| {
                         room.begin(turn, sight, admitted, operation, retry_of_ms_ago)
                     })
+                }
+                Ask::Scan(page, wanted) if wanted.show == Show::KeptCounts => {
+                    self.enter_census(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))
                 }
                 Ask::Scan(page, wanted) => {
                     self.enter_scans(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))

@@ -47,8 +47,9 @@ impl Node {
         effects: &mut Effects,
     ) {
         match wanted {
-            Recipient::Active(active) => self
-                .enter_replica(now, effects, |room, turn, rooms| room.loaded(turn, rooms, &active, result)),
+            Recipient::Active(active) => self.enter_replica(now, effects, |room, turn, rooms| {
+                room.loaded(turn, rooms, &active, result, 0)
+            }),
             Recipient::Read(op) => {
                 self.enter_reads(now, effects, |room, turn, sight| room.own_copy(turn, sight, op, result))
             }

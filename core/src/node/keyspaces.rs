@@ -22,6 +22,7 @@ impl Node {
     ) {
         let mut turn = self.desk.turn(now, effects);
         visit(&mut self.keyspaces, &mut turn, &mut self.membership);
+        self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
         self.follow_plan(now, effects);
         self.carry_out_of_membership(now, effects);
     }

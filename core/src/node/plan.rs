@@ -75,6 +75,7 @@ impl Node {
         self.enter_fence(now, effects, |room, turn, sight| room.replan(turn, sight));
         self.enter_writes(now, effects, |room, turn, sight| room.replan(turn, sight));
         self.enter_reads(now, effects, |room, turn, sight| room.replan(turn, sight));
+        self.enter_census(now, effects, |room, turn, place| room.replan(turn, place));
         self.enter_scans(now, effects, |room, turn, place| room.replan(turn, place));
         if self.membership.is_refilling() {
             self.round_at(now);

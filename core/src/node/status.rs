@@ -21,7 +21,11 @@ pub struct Status {
 impl Node {
     /// Requests that this node coordinates or forwards at this moment.
     pub(crate) fn in_flight(&self) -> usize {
-        self.writes.under_way() + self.reads.under_way() + self.coordinator.under_way() + self.scans.len()
+        self.writes.under_way()
+            + self.reads.under_way()
+            + self.coordinator.under_way()
+            + self.scans.len()
+            + self.census.len()
     }
 
     /// The keys that are asked for most at this node, the hottest first.

@@ -57,6 +57,9 @@ impl Node {
                 Timer::Scan(op) => {
                     self.enter_scans(now, effects, |scans, turn, place| scans.woken(turn, place, op))
                 }
+                Timer::Census(op) => {
+                    self.enter_census(now, effects, |room, turn, place| room.woken(turn, place, op))
+                }
                 Timer::Purge => self.purge_due(now, effects),
                 Timer::PurgePage => self.enter_purge(now, effects, Purge::go_on),
                 Timer::Transfer => {

@@ -49,21 +49,23 @@ impl Replica {
         match self.tasks.remove(ticket) {
             Some(Task::Load(name)) => {
                 let Some(active) = self.active.get(&name) else { return };
+                let value_bytes = result.iter().flatten().map(|record| record.body.len()).sum();
                 let state = turn.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
-                self.loaded(turn, rooms, &name, state);
+                self.loaded(turn, rooms, &name, state, value_bytes);
             }
             Some(Task::Show(read)) => read.answer_from_disk(turn, &rooms.sight(), result),
             Some(Task::Store(_) | Task::Call { .. }) | None => {}
         }
     }
 
-    /// An active key's state is known, or why not.
+    /// An active key's state is known, or why not. Of an own copy: the body of its record has so many bytes.
     pub(crate) fn loaded(
         &mut self,
         turn: &mut Turn,
         rooms: &mut impl Neighbours,
         name: &Bytes,
         state: Result<KeyState, String>,
+        value_bytes: usize,
     ) {
         let Some(mut active) = self.active.remove(name) else { return };
         assert_eq!(active.batches, 0, "a key is read only while no batch of the key is under way");
@@ -71,7 +73,7 @@ impl Replica {
             Ok(state) => state,
             Err(reason) => return self.unreadable(turn, rooms, &mut active, &reason),
         };
-        active.share = Some(Share::of(&active.draft.target.key, &state));
+        active.share = Some(Share::of(&active.draft.target.key, &state, value_bytes));
         active.draft.load(match active.draft.home {
             Home::Object => rooms.graves().unless_buried(name, state),
             Home::Hints(_) => state,

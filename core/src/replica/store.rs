@@ -233,7 +233,8 @@ impl ActiveKey {
         rooms.graves().touch(&key);
         let state = self.draft.state().filter(|_| self.draft.phase() != Phase::Removed);
         let before = self.share;
-        self.share = before.map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state)));
+        self.share = before
+            .map(|_| state.map_or(Share::NONE, |state| Share::of(&target.key, state, record.body.len())));
         let (leaf_op, leaf) = rooms.change_leaf(target, before.zip(self.share));
         let (op, bound) = match (state, before) {
             (None, _) => (WriteOp::Remove { key }, None),

@@ -181,12 +181,12 @@ impl Transfers {
             else {
                 continue;
             };
-            let state = codec::outline(&record.head)
+            let state = codec::weighed(&record.head)
                 .inspect_err(|malformed| {
                     turn.corrupt_record(target.storage_key.clone(), malformed.to_string())
                 })
                 .ok();
-            if let Some(state) = state.as_ref().filter(|state| !state.is_empty()) {
+            if let Some((state, _)) = state.as_ref().filter(|(state, _)| !state.is_empty()) {
                 let offered = Offered {
                     storage_key: target.storage_key.clone(),
                     digest: state.digest(),
@@ -195,7 +195,7 @@ impl Transfers {
                 route.receivers.iter().for_each(|to| offers.entry(*to).or_default().push(offered.clone()));
             }
             if tour.routes.purpose == Purpose::Sweep {
-                let share = state.map_or(Share::NONE, |state| Share::of(&target.key, &state));
+                let share = state.map_or(Share::NONE, |(state, bytes)| Share::of(&target.key, &state, bytes));
                 strays.push((target, share));
             }
         }

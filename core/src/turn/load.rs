@@ -56,7 +56,7 @@ pub(crate) fn cost(operation: &Operation) -> u32 {
         Operation::Scan(scan) => match scan.show {
             Show::Keys => SCAN_COST_PER_KEY * scan.limit as usize,
             Show::Values { bytes_max } => SCAN_COST_PER_KEY * scan.limit as usize + bytes_max as usize,
-            Show::Counts => COUNT_COST,
+            Show::Counts | Show::KeptCounts => COUNT_COST,
         },
     };
     u32::try_from(cost).unwrap_or(u32::MAX)

@@ -46,6 +46,8 @@ pub(crate) enum Timer {
     Collect,
     /// Replicas are late with their part of a scan.
     Scan(OpId),
+    /// A replica is late with its counts.
+    Census(OpId),
     /// Look which keyspaces are gone.
     Purge,
     /// The rate allows another page of what they leave.

@@ -123,7 +123,14 @@ pub fn state(record: &Record) -> Result<KeyState, Malformed> {
 
 /// The state of a record's head alone: every value is empty, all else is as it is, the digest too.
 pub fn outline(head: &Bytes) -> Result<KeyState, Malformed> {
-    read_state(head, &mut Values::Empty)
+    weighed(head).map(|(state, _)| state)
+}
+
+/// As [`outline`], and how long the record's body is.
+pub fn weighed(head: &Bytes) -> Result<(KeyState, usize), Malformed> {
+    let mut body_bytes = 0;
+    let state = read_state(head, &mut Values::Empty(&mut body_bytes))?;
+    Ok((state, body_bytes))
 }
 
 /// What the values of two records' join come to, of their heads alone.
@@ -159,10 +166,10 @@ pub fn sized_bytes(state: &KeyState) -> u64 {
 }
 
 /// Where the values of a head come from.
-enum Values {
+enum Values<'a> {
     Of(Reader),
-    /// Nowhere.
-    Empty,
+    /// Nowhere; their lengths are added up.
+    Empty(&'a mut usize),
     /// Each is its length and its digest.
     Sizes,
 }
@@ -475,7 +482,10 @@ fn read_value(head: &mut Reader, values: &mut Values) -> Result<Bytes, Malformed
     let digest: [u8; VALUE_DIGEST_BYTES] = head.array("value digest")?;
     match values {
         Values::Of(body) => body.take(length, "value"),
-        Values::Empty => Ok(Bytes::new()),
+        Values::Empty(body_bytes) => {
+            **body_bytes = body_bytes.saturating_add(length);
+            Ok(Bytes::new())
+        }
         Values::Sizes => Ok(Bytes::from([&(length as u64).to_be_bytes()[..], &digest[..]].concat())),
     }
 }

@@ -159,10 +159,12 @@ impl KeyState {
     pub(crate) fn versions(&self) -> (usize, Option<Millis>) {
         match self {
             KeyState::Causal(siblings) => {
-                let mut written: Vec<u64> =
-                    siblings.iter().map(|(_, version)| version.stamp.millis).collect();
-                written.sort_unstable();
-                (written.len(), written.get(1).copied().map(Millis))
+                // Each write asks, so nothing is sorted.
+                let (mut first, mut second) = (u64::MAX, u64::MAX);
+                for written in siblings.iter().map(|(_, version)| version.stamp.millis) {
+                    (first, second) = (first.min(written), second.min(first.max(written)));
+                }
+                (siblings.len(), (siblings.len() > 1).then_some(Millis(second)))
             }
             KeyState::Lww(register) => (usize::from(register.winner.is_some()), None),
             KeyState::Lattice(fragments) => {

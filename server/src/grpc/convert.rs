@@ -133,6 +133,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
             }
             Ok(v1::scan_request::Show::Keys) => Show::Keys,
             Ok(v1::scan_request::Show::Counts) => Show::Counts,
+            Ok(v1::scan_request::Show::KeptCounts) => Show::KeptCounts,
             Err(_) => return Err(invalid("show", "is none that this node knows")),
         },
         page: (!scan.page.is_empty()).then_some(scan.page),
@@ -361,14 +362,15 @@ pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply 
         };
         v1::ScanItem { key, sort_key, outcome }
     };
-    let Counts { keys, versions, value_bytes, conflicts, oldest_conflict } = reply.counts;
+    let Counts { keys, versions, value_bytes, conflicts, oldest_conflict, is_approximate: approximate } =
+        reply.counts;
     let oldest_conflict_ms = oldest_conflict.map_or(0, |at| at.0);
     v1::ScanReply {
         items: reply.items.into_iter().map(item).collect(),
         sort_from: reply.sort.from,
         sort_to: reply.sort.to,
         next: reply.next.unwrap_or_default(),
-        counts: Some(v1::Counts { keys, versions, value_bytes, conflicts, oldest_conflict_ms }),
+        counts: Some(v1::Counts { keys, versions, value_bytes, conflicts, oldest_conflict_ms, approximate }),
     }
 }
 

@@ -16,7 +16,7 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 /// Whether only the latest release knows it, and a sender sees to that.
 fn is_new(message: &Message) -> bool {
     match message {
-        Message::Pages(..) => true,
+        Message::Pages(..) | Message::Count(..) | Message::Counted(..) => true,
         Message::Forward { request, .. } => request.operation.is_new(),
         _ => false,
     }
