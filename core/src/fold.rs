@@ -19,8 +19,7 @@ use std::cmp::Ordering;
 /// a leaf takes part in every write, and piles of its parts would cost more than the sum. None: not such records.
 pub fn fold_at_once(storage_key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
     storage_key::parse_leaf(storage_key)?;
-    let part = |head: &Bytes| Record { head: head.clone(), body: Bytes::new() };
-    leaf::fold(&[part(newer_head), part(older_head)]).ok().map(|folded| folded.head)
+    leaf::fold_heads(newer_head, older_head)
 }
 
 /// Which of two fragments of a register alone is what [`fold`] makes of both: of their heads, so that only one value is

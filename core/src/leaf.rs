@@ -21,15 +21,15 @@ pub use tally::Tally;
 
 use crate::record::Record;
 use crate::version::{Digest, KeyState};
-use crate::wire::{Malformed, Reader, Writer};
-use bytes::{BufMut, Bytes, BytesMut};
+use crate::wire::{Fields, Malformed, VARINT_BYTES_MAX, take_array, take_varint};
+use bytes::Bytes;
 
 const FORMAT: u8 = 1;
 /// With a tally. The earlier release does not read it.
 const FORMAT_TALLIED: u8 = 2;
 const STALE: u8 = 1;
-/// Room for a head; storage folds heads of up to so many bytes at once.
-const HEAD_BYTES: usize = 64;
+/// Format, flags, the sum, and seven numbers.
+const HEAD_BYTES_MAX: usize = 2 + 16 + 7 * VARINT_BYTES_MAX;
 
 /// What one key adds to its leaf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -143,35 +143,32 @@ pub struct LeafRecord {
 impl LeafRecord {
     /// Its record.
     pub fn record(&self) -> Record {
-        let mut head = BytesMut::with_capacity(HEAD_BYTES);
-        head.put_u8(if self.tally.is_some() { FORMAT_TALLIED } else { FORMAT });
-        head.put_u8(if self.stale { STALE } else { 0 });
+        let mut head = Fields::<HEAD_BYTES_MAX>::new();
+        head.slice(&[
+            if self.tally.is_some() { FORMAT_TALLIED } else { FORMAT },
+            if self.stale { STALE } else { 0 },
+        ]);
         head.varint(self.from);
         head.varint(self.to);
-        head.put_u128(self.sum.0);
+        head.slice(&self.sum.0.to_be_bytes());
         self.tally.iter().for_each(|tally| tally.put(&mut head));
-        Record { head: head.freeze(), body: Bytes::new() }
+        Record { head: Bytes::copy_from_slice(head.as_slice()), body: Bytes::new() }
     }
 
     /// What a record says.
     pub fn decode(record: &Record) -> Result<LeafRecord, Malformed> {
-        let mut reader = Reader::new(record.head.clone());
-        let format = reader.u8("leaf format")?;
-        if format != FORMAT && format != FORMAT_TALLIED {
-            return Err(Malformed("leaf format"));
-        }
-        let flags = reader.u8("leaf flags")?;
-        if flags & !STALE != 0 {
-            return Err(Malformed("leaf flags"));
-        }
-        let (from, to) = (reader.varint("leaf writes")?, reader.varint("leaf writes")?);
-        let sum = Sum(u128::from_be_bytes(reader.array("leaf sum")?));
-        let tally = (format == FORMAT_TALLIED).then(|| Tally::read(&mut reader)).transpose()?;
-        reader.end("leaf")?;
-        if from > to || !record.body.is_empty() {
-            return Err(Malformed("leaf"));
-        }
-        Ok(LeafRecord { from, to, sum, tally, stale: flags & STALE != 0 })
+        LeafRecord::of_head(&record.head).filter(|_| record.body.is_empty()).ok_or(Malformed("leaf"))
+    }
+
+    fn of_head(mut head: &[u8]) -> Option<LeafRecord> {
+        let head = &mut head;
+        let [format @ (FORMAT | FORMAT_TALLIED), flags @ (0 | STALE)] = take_array(head)? else {
+            return None;
+        };
+        let (from, to) = (take_varint(head)?, take_varint(head)?);
+        let sum = Sum(u128::from_be_bytes(take_array(head)?));
+        let tally = if format == FORMAT_TALLIED { Some(Tally::take(head)?) } else { None };
+        (head.is_empty() && from <= to).then_some(LeafRecord { from, to, sum, tally, stale: flags == STALE })
     }
 
     /// This and the writes before it.
@@ -185,6 +182,11 @@ impl LeafRecord {
         let tally = tally.map(|tally| if from == 0 { tally.tidied() } else { tally });
         LeafRecord { from, to, sum, tally, stale }
     }
+}
+
+/// The head that [`fold`] makes of two; None: one is no leaf's.
+pub(crate) fn fold_heads(newer: &[u8], older: &[u8]) -> Option<Bytes> {
+    Some(LeafRecord::of_head(newer)?.after(LeafRecord::of_head(older)?).record().head)
 }
 
 /// How storage folds the records of a leaf.
@@ -229,7 +231,7 @@ mod tests {
         let tally = Tally { keys: most, versions: -most, conflicts: most, value_bytes, oldest_conflict_ms };
         let leaf = LeafRecord { from: 1 << 48, to: 1 << 48, sum: Sum(1), tally: Some(tally), stale: false };
         let Record { head, body } = leaf.record();
-        assert!(head.len() <= HEAD_BYTES, "{}", head.len());
+        assert!(head.len() <= 64, "storage folds no longer heads at once: {}", head.len());
         for length in 0..=head.len() {
             let read = LeafRecord::decode(&Record { head: head.slice(..length), body: body.clone() });
             assert_eq!(read.ok(), (length == head.len()).then_some(leaf));

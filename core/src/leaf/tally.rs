@@ -6,8 +6,7 @@
 //! In: states, bytes of a disk. Out: tallies, their bytes. Absent: who asks (`census`).
 
 use crate::version::{Content, KeyState, Version};
-use crate::wire::{Malformed, Reader, Writer};
-use bytes::BytesMut;
+use crate::wire::{Fields, take_varint};
 
 /// Of one key, of the keys of one slot, or the difference that writes make. Numbers wrap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,19 +85,19 @@ impl Tally {
         is_no_later && Tally { oldest_conflict_ms: read.oldest_conflict_ms, ..self } == read
     }
 
-    pub(super) fn put(&self, head: &mut BytesMut) {
+    pub(super) fn put(&self, head: &mut Fields<{ super::HEAD_BYTES_MAX }>) {
         for number in [self.keys.into(), self.versions.into(), self.conflicts.into(), self.value_bytes] {
             head.varint(((number << 1) ^ (number >> 63)) as u64);
         }
         head.varint(self.oldest_conflict_ms);
     }
 
-    pub(super) fn read(reader: &mut Reader) -> Result<Tally, Malformed> {
-        let mut signed = || reader.varint("leaf tally").map(|it| (it >> 1) as i64 ^ -((it & 1) as i64));
-        let mut small = || i32::try_from(signed()?).map_err(|_| Malformed("leaf tally"));
+    pub(super) fn take(head: &mut &[u8]) -> Option<Tally> {
+        let mut signed = || take_varint(head).map(|it| (it >> 1) as i64 ^ -((it & 1) as i64));
+        let mut small = || i32::try_from(signed()?).ok();
         let (keys, versions, conflicts) = (small()?, small()?, small()?);
         let value_bytes = signed()?;
-        Ok(Tally { keys, versions, conflicts, value_bytes, oldest_conflict_ms: reader.varint("leaf tally")? })
+        Some(Tally { keys, versions, conflicts, value_bytes, oldest_conflict_ms: take_varint(head)? })
     }
 }
 

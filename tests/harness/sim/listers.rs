@@ -100,6 +100,9 @@ impl World {
             let alone = storage_key::object(self.history.keys[of].keyspace_id, PARTITION);
             wanted.left = wanted.scan.sort.storage_keys(&alone);
         }
+        if !wanted.scan.backwards && self.listers.dice.chance(100) {
+            wanted.scan.show = Show::KeptCounts;
+        }
         self.ask_for_page(wanted).map(drop)
     }
 
@@ -151,6 +154,11 @@ impl World {
             }
             other => return broken("C14", format!("page {number} is answered by {other:?}")),
         };
+        if wanted.scan.show == Show::KeptCounts {
+            // Counts are approximate amid faults. What counting does to the leaves is judged at rest (`trees`).
+            self.count("page of kept counts");
+            return Ok(());
+        }
         let has_values = wanted.scan.show != Show::Keys;
         self.count(if has_values { "page of values" } else { "page of keys" });
         let (keyspace, backwards) = (self.history.keys[wanted.of].keyspace_id, wanted.scan.backwards);
