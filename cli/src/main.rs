@@ -63,7 +63,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
     let global = &cli.global;
     match cli.command {
         Command::Serve(args) => serve::run(args, output),
-        Command::Dev(args) => dev::run(args, output).map(|()| Exit::Ok),
+        Command::Dev(args) => dev::run(args, output),
         Command::Inspect(args) => inspect::run(args, output),
         Command::Cert(args) => cert::run(args, output),
         Command::Plugin(args) => plugin::run(args, global, output),

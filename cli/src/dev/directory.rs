@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!   merganser-data/
+//!     console         a socket for commands from other terminals
 //!     dev.lock        held while a supervisor runs; its process id inside
 //!     dev.toml        nodes, ports, secret: read by the next `merganser dev`
 //!     authority/      signs the certificates

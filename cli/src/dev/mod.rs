@@ -18,9 +18,11 @@ mod demo;
 mod directory;
 mod links;
 mod process;
+mod remote;
 mod report;
 mod supervisor;
 
+use crate::failure::Exit;
 use crate::output::Output;
 use anyhow::Context as _;
 use directory::Directory;
@@ -32,6 +34,9 @@ use supervisor::Supervisor;
 /// Runs a cluster on this machine.
 #[derive(Debug, clap::Args)]
 pub(crate) struct DevArgs {
+    /// Words for the console of the cluster that runs in --dir, such as `grow 4`, `kill a` or `help` [default: run the cluster].
+    #[arg(value_name = "COMMAND", conflicts_with_all = ["node_count", "base_port", "insecure", "demo"])]
+    words: Vec<String>,
     /// How many nodes [default: 3, or what the directory holds].
     #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=console::NODES_MAX as i64))]
     node_count: Option<u16>,
@@ -52,13 +57,16 @@ pub(crate) struct DevArgs {
     exit: bool,
 }
 
-/// Runs the cluster until it is told to stop.
-pub(crate) fn run(args: DevArgs, out: Output) -> anyhow::Result<()> {
+/// Runs the cluster until it is told to stop, or tells one that runs what to do.
+pub(crate) fn run(args: DevArgs, out: Output) -> anyhow::Result<Exit> {
+    if !args.words.is_empty() {
+        return remote::send(&args.dir, &remote::Order { line: args.words.join(" "), json: out.json });
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(supervise(args, out));
     // A thread may be waiting in a read of standard input, which nothing can call back.
     runtime.shutdown_background();
-    done
+    done.map(|()| Exit::Ok)
 }
 
 async fn supervise(args: DevArgs, out: Output) -> anyhow::Result<()> {

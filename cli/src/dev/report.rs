@@ -5,7 +5,7 @@
 
 use crate::output::{Output, table};
 use serde::Serialize;
-use std::{io::IsTerminal as _, path::Path};
+use std::{io::IsTerminal as _, os::unix::net::UnixStream, path::Path};
 
 /// Something that a reader may want to know.
 #[derive(Debug, Serialize)]
@@ -63,10 +63,12 @@ pub(super) struct Sees {
 }
 
 /// A way to say it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(super) struct Report {
     json: bool,
     colour: bool,
+    /// Another terminal, whose command is being carried out, and whether a program listens there.
+    pub(super) remote: Option<(UnixStream, bool)>,
 }
 
 /// Terminal colours, by what they stand for.
@@ -83,34 +85,52 @@ impl Report {
     pub(super) fn new(out: Output) -> Report {
         let json = out.json;
         let wished = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-        Report { json, colour: !json && wished && std::io::stdout().is_terminal() }
+        Report { json, colour: !json && wished && std::io::stdout().is_terminal(), remote: None }
+    }
+
+    fn plain(json: bool) -> Report {
+        Report { json, colour: false, remote: None }
     }
 
     /// Whether a program listens.
-    pub(super) fn json(self) -> bool {
+    pub(super) fn json(&self) -> bool {
         self.json
     }
 
     /// Whether somebody types at a console and reads what it answers.
-    pub(super) fn prompts(self) -> bool {
+    pub(super) fn prompts(&self) -> bool {
         !self.json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
     }
 
     /// Says it.
-    pub(super) fn event(self, event: &Event<'_>) {
-        let text = if self.json {
+    pub(super) fn event(&self, event: &Event<'_>) {
+        // A program takes each answer for that to its own last command.
+        let is_answer = matches!(event, Event::Done { .. } | Event::Failed { .. } | Event::Status { .. });
+        if !(self.json && is_answer && self.remote.is_some()) {
+            say(&self.words(event));
+        }
+        if let Some((terminal, json)) = &self.remote {
+            super::remote::tell(
+                terminal,
+                Report::plain(*json).words(event),
+                matches!(event, Event::Failed { .. }),
+            );
+        }
+    }
+
+    fn words(&self, event: &Event<'_>) -> String {
+        if self.json {
             // Strings, numbers, lists: there is nothing in an event that JSON could not hold,
             // except a path that is no text.
             serde_json::to_string(event)
                 .unwrap_or_else(|error| format!("{{\"event\":\"failed\",\"error\":\"{error}\"}}"))
         } else {
             self.text(event)
-        };
-        say(&text);
+        }
     }
 
     /// `text` in a tone, where there are colours.
-    pub(super) fn paint(self, tone: Tone, text: &str) -> String {
+    pub(super) fn paint(&self, tone: Tone, text: &str) -> String {
         if !self.colour {
             return text.to_owned();
         }
@@ -124,7 +144,7 @@ impl Report {
         format!("\u{1b}[{code}m{text}\u{1b}[0m")
     }
 
-    fn text(self, event: &Event<'_>) -> String {
+    fn text(&self, event: &Event<'_>) -> String {
         match event {
             Event::PortTaken { what, wanted, port } => {
                 format!("Port {wanted} ({what}) is taken; {port} is used instead.")
@@ -204,7 +224,7 @@ mod tests {
     use super::*;
 
     fn plain() -> Report {
-        Report { json: false, colour: false }
+        Report::plain(false)
     }
 
     #[test]

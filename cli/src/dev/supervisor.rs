@@ -11,12 +11,14 @@ use super::{
     directory::{Directory, Place},
     links::{Links, Traffic},
     process::{Condition, Process, Signals},
+    remote,
     report::{Event, Node, Report, Sees, Sight},
 };
 use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
 use std::{
-    collections::BTreeSet, io::BufRead as _, path::PathBuf, process::ExitStatus, task::Poll, time::Duration,
+    collections::BTreeSet, io::BufRead as _, ops::ControlFlow, path::PathBuf, process::ExitStatus,
+    task::Poll, time::Duration,
 };
 use tokio::{sync::mpsc, time::Instant};
 
@@ -97,8 +99,21 @@ impl Supervisor {
         if self.report.prompts() {
             self.report.event(&Event::Help { text: console::INVITATION });
         }
+        let mut orders = remote::listen(self.directory.path()).unwrap_or_else(|error| {
+            let line = format!("Other terminals cannot give commands to this cluster: {error}.");
+            self.report.event(&Event::Story { line: &line });
+            mpsc::channel(1).1
+        });
         loop {
             tokio::select! {
+                Some((order, terminal)) = orders.recv() => {
+                    self.report.remote = Some((terminal, order.json));
+                    // Whoever says `quit` waits until the nodes have stopped.
+                    if self.hear(&order.line).await.is_break() {
+                        return;
+                    }
+                    self.report.remote = None;
+                }
                 line = lines.recv(), if !closed => {
                     let Some(line) = line else {
                         closed = true;
@@ -107,11 +122,8 @@ impl Supervisor {
                             false => continue,
                         }
                     };
-                    match console::parse(&line, &self.names()) {
-                        Ok(None) => {}
-                        Ok(Some(Command::Quit)) => return,
-                        Ok(Some(command)) => self.obey(line.trim(), command).await,
-                        Err(error) => self.report.event(&Event::Failed { command: line.trim(), error }),
+                    if self.hear(&line).await.is_break() {
+                        return;
                     }
                 }
                 (index, how) = next_exit(&mut self.nodes) => match self.nodes[index].1.has_left() {
@@ -120,6 +132,17 @@ impl Supervisor {
                 },
             }
         }
+    }
+
+    /// Carries a line out, unless it says `quit`.
+    async fn hear(&mut self, line: &str) -> ControlFlow<()> {
+        match console::parse(line, &self.names()) {
+            Ok(None) => {}
+            Ok(Some(Command::Quit)) => return ControlFlow::Break(()),
+            Ok(Some(command)) => self.obey(line.trim(), command).await,
+            Err(error) => self.report.event(&Event::Failed { command: line.trim(), error }),
+        }
+        ControlFlow::Continue(())
     }
 
     async fn obey(&mut self, line: &str, command: Command) {
@@ -294,8 +317,8 @@ impl Supervisor {
     }
 
     /// How to say something.
-    pub(super) fn report(&self) -> Report {
-        self.report
+    pub(super) fn report(&self) -> &Report {
+        &self.report
     }
 
     async fn start_node(&mut self, index: usize) -> anyhow::Result<()> {
