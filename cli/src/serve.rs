@@ -5,7 +5,7 @@
 
 mod charter;
 
-pub(crate) use charter::{Addresses, Charter, Member, PEER_PORT_OFFSET, PORT_DEFAULT};
+pub(crate) use charter::{Addresses, PEER_PORT_OFFSET, PORT_DEFAULT};
 
 use crate::{
     failure::{Exit, Failure, once},
@@ -13,7 +13,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_server::{Config, ConfigError, KEYS};
+use merganser_server::{Config, ConfigError, InviteToken, KEYS};
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -88,8 +88,7 @@ fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
     if !charter::config_in(&home).exists() && !args.check_config {
         let addresses = Addresses::new(args.address.as_deref().unwrap_or("127.0.0.1"), None)?;
         let address = addresses.client.clone();
-        let (charter, of_operator) = Charter::found(name, addresses)?;
-        charter.write(&home)?;
+        let of_operator = charter::found(name, addresses, &home)?;
         output.note(format!(
             "A new cluster of one node, in {}. It grows by `merganser cluster invite NAME`.",
             home.display()
@@ -105,18 +104,16 @@ fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
 }
 
 fn join(token: &str, args: &ServeArgs, output: Output) -> Result<PathBuf> {
-    let charter = match token.strip_prefix('@') {
-        Some(file) => Charter::from_token(
-            &std::fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?,
-        )?,
-        None => Charter::from_token(token)?,
+    let token = match token.strip_prefix('@') {
+        Some(file) => std::fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?,
+        None => token.to_owned(),
     };
-    let home = charter::home(&charter.name, args.dir.as_deref())?;
-    if !charter.is_in(&home)? {
-        charter.write(&home)?;
+    let token: InviteToken = token.parse().map_err(charter::refusal)?;
+    let home = charter::home(&token.name, args.dir.as_deref())?;
+    if charter::join(&token, &home)? {
         output.note(format!(
             "{} joins, and holds no keys until `merganser cluster preview` and `commit`. Later starts: `merganser serve --dir {}`.",
-            charter.name,
+            token.name,
             home.display()
         ));
     }

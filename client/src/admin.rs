@@ -311,7 +311,7 @@ impl Admin {
         of_reply(reply.await?.chain)
     }
 
-    /// One more member, which holds no keys until a change adds it. Answers what the node's configuration needs.
+    /// One more member, which holds no keys until a change adds it. Answers the token with which the node starts.
     pub async fn invite(&self, request: v1::InviteRequest) -> Result<v1::InviteReply, Error> {
         self.ask_long(
             Repeat::Never,

@@ -5,10 +5,11 @@
 //!      └───────────────── a stranger: see `strangers`; 64 KiB at most ─────────────────┘
 //! ```
 //!
-//! HTTP/2's keepalive begins once both sides have greeted, so that a silent socket would hold its place for ever. In: a bound
+//! A stranger at the peer port may also be a newcomer that fetches its charter (`invitations`); its first byte tells. HTTP/2's keepalive begins once both sides have greeted, so that a silent socket would hold its place for ever. In: a bound
 //! listener. Out: a stream of sockets for tonic, each with its [`Caller`], which every request on it carries in its extensions.
 //! Absent: what a caller may do.
 
+use crate::invitations::{Invitations, REDEEM};
 use crate::metrics::Metrics;
 use crate::strangers::{Overdue, PROOF_WITHIN, Stranger, Strangers};
 use crate::surroundings::Network;
@@ -20,13 +21,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
-use tonic::transport::server::{Connected, TcpConnectInfo};
+use tonic::transport::server::Connected;
 
 /// Pause after an accept that failed for want of something, such as file descriptors.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -90,6 +91,8 @@ enum Refused {
     SpeaksTls,
     #[error("it said more than {STRANGER_BYTES_MAX} bytes before it proved who it is")]
     Talkative,
+    #[error("it shows the token of no invitation that waits here")]
+    Uninvited,
     #[error("{0}")]
     Handshake(String),
 }
@@ -112,7 +115,7 @@ impl Gate {
 
     fn refuse(&self, caller: &Caller, why: &Refused) -> io::Error {
         let counter = match why {
-            Refused::Late | Refused::Crowded | Refused::Talkative => {
+            Refused::Late | Refused::Crowded | Refused::Talkative | Refused::Uninvited => {
                 &self.metrics.connections_refused_stranger
             }
             Refused::Full => &self.metrics.connections_refused_full,
@@ -121,6 +124,30 @@ impl Gate {
         counter.add(1);
         tracing::warn!(port = ?self.port, from = ?caller.address, reason = %why, "connection_refused");
         io::Error::new(io::ErrorKind::ConnectionAborted, why.to_string())
+    }
+
+    /// What becomes of a stranger before HTTP/2 begins. None: the connection is over.
+    async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
+        self: Arc<Gate>,
+        mut stream: BufReader<S>,
+        caller: Caller,
+        mut stranger: Stranger,
+        invitations: Option<&Invitations>,
+    ) -> Option<Socket<BufReader<S>>> {
+        if let Some(invitations) = invitations {
+            let is_served = tokio::select! {
+                biased;
+                is_served = serve_newcomer(&mut stream, &caller, invitations) => is_served,
+                overdue = stranger.overdue() => Err(overdue.into()),
+            };
+            if is_served.map_err(|why| self.refuse(&caller, &why)).unwrap_or(true) {
+                return None;
+            }
+        }
+        match self.tls.clone() {
+            Some(tls) => self.shake_hands(&tls, stream, caller, stranger).await,
+            None => Some(Socket::new(Either::Left(stream), self, caller, stranger)),
+        }
     }
 
     /// The handshake of a connection, within the time of a stranger.
@@ -157,6 +184,20 @@ impl Gate {
     }
 }
 
+/// Hands a newcomer its charter. False: the stranger is no newcomer, and nothing of what it has said is gone.
+async fn serve_newcomer(
+    stream: &mut BufReader<impl AsyncRead + AsyncWrite + Unpin>,
+    caller: &Caller,
+    invitations: &Invitations,
+) -> Result<bool, Refused> {
+    if !matches!(stream.fill_buf().await, Ok([REDEEM, ..])) {
+        return Ok(false);
+    }
+    let node = invitations.hand_out(stream).await.ok().flatten().ok_or(Refused::Uninvited)?;
+    tracing::info!(node, from = ?caller.address, "invitation_redeemed");
+    Ok(true)
+}
+
 impl From<Overdue> for Refused {
     fn from(overdue: Overdue) -> Refused {
         match overdue {
@@ -166,11 +207,12 @@ impl From<Overdue> for Refused {
     }
 }
 
-/// Sockets from `listener`. Ends when the stream is dropped.
+/// Sockets from `listener`; newcomers are served from `invitations`. Ends when the stream is dropped.
 pub(crate) fn incoming<N: Network>(
     listener: N::Listener,
     gate: Arc<Gate>,
-) -> impl Stream<Item = io::Result<Socket<N::Socket>>> {
+    invitations: Option<Arc<Invitations>>,
+) -> impl Stream<Item = io::Result<Socket<BufReader<N::Socket>>>> {
     let (sockets, stream) = mpsc::channel(1);
     tokio::spawn(async move {
         loop {
@@ -191,22 +233,15 @@ pub(crate) fn incoming<N: Network>(
             let address = stream.connect_info().remote_addr();
             let stranger = gate.strangers.admit(address.map(|address| address.ip()));
             let caller = address.map(Caller::at).unwrap_or_default();
-            let gate = Arc::clone(&gate);
-            if let Some(tls) = gate.tls.clone() {
-                let sockets = sockets.clone();
-                tokio::spawn(async move {
-                    if let Some(socket) = gate.shake_hands(&tls, stream, caller, stranger).await {
-                        // Closed only when the node stops.
-                        let _ = sockets.send(Ok(socket)).await;
-                    }
-                });
-            } else if sockets
-                .send(Ok(Socket::new(Either::Left(stream), gate, caller, stranger)))
-                .await
-                .is_err()
-            {
-                return;
-            }
+            let (gate, sockets, invitations) = (Arc::clone(&gate), sockets.clone(), invitations.clone());
+            tokio::spawn(async move {
+                // One byte can be looked at; all longer reads go past the buffer.
+                let stream = BufReader::with_capacity(1, stream);
+                if let Some(socket) = gate.receive(stream, caller, stranger, invitations.as_deref()).await {
+                    // Closed only when the node stops.
+                    let _ = sockets.send(Ok(socket)).await;
+                }
+            });
         }
     });
     ReceiverStream::new(stream)
@@ -272,7 +307,7 @@ impl<S> Socket<S> {
     }
 }
 
-impl<S: Connected<ConnectInfo = TcpConnectInfo>> Connected for Socket<S> {
+impl<S> Connected for Socket<S> {
     type ConnectInfo = Caller;
 
     fn connect_info(&self) -> Caller {

@@ -10,7 +10,7 @@
 //!
 //! In reading order: [`Config`] (what an operator says) · `run` (start and stop, in order) ·
 //! `driver` (the hall) · `store`, `resolve`, `peers`, `grpc` (what surrounds it) · `roster` (who the members are) · `surroundings`
-//! (what all of it stands on) · `accept`, `strangers`, `tls` (who comes in) · `access` (what he may) · `clock`, `metrics`,
+//! (what all of it stands on) · `accept`, `strangers`, `invitations`, `tls` (who comes in) · `access` (what he may) · `clock`, `metrics`,
 //! `admin` (who watches the node asks here), `telemetry`.
 //!
 //! In: a configuration. Out: a node that serves until it is told to stop. Absent on purpose: any
@@ -28,6 +28,7 @@ mod doctor;
 mod driver;
 mod error;
 mod grpc;
+mod invitations;
 mod metrics;
 mod niceness;
 mod owner;
@@ -52,6 +53,7 @@ pub use config::{
 };
 pub use doctor::{Finding, Verdict, examine};
 pub use error::Error;
+pub use invitations::{InviteToken, NotRedeemed};
 pub use metrics::figures::{Alarm, FIGURES, Figure};
 pub use resolve::COMPILE_COMMAND;
 pub use run::{Running, run_within, serve, start};

@@ -21,6 +21,7 @@ use crate::disk_work::DiskWork;
 use crate::driver::{Door, Driver, Input, Spans, Stopped, UnderWay};
 use crate::error::Error;
 use crate::grpc::{self, Directory};
+use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use crate::owner;
 use crate::peers::{self, Credentials, Peers};
@@ -398,7 +399,9 @@ impl<N: Network> Parts<N> {
         let last_spans = self.driver.spans.traces.as_ref().map(Traces::flush);
 
         let (stopping, stopping_seen) = watch::channel(false);
+        let invitations = Arc::<Invitations>::default();
         let shared = grpc::Shared {
+            invitations: Arc::clone(&invitations),
             door: door.clone(),
             give_way: Arc::default(),
             directory: Arc::clone(&directory),
@@ -424,7 +427,7 @@ impl<N: Network> Parts<N> {
 
         let connections_max = config.limits.connections as usize;
         let gate = Gate::new(Port::Clients, connections_max, tls.clone(), Arc::clone(&metrics));
-        let incoming = accept::incoming::<N>(self.clients, gate);
+        let incoming = accept::incoming::<N>(self.clients, gate, None);
         let mut until = stopping_seen.clone();
         let serving = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async move {
             let _ = until.wait_for(|stopping| *stopping).await;
@@ -432,7 +435,7 @@ impl<N: Network> Parts<N> {
 
         let gate = Gate::new(Port::Peers, peers::CONNECTIONS_SPARE, tls, Arc::clone(&metrics));
         tokio::spawn(make_room(Arc::clone(&gate), directory.rosters()));
-        let incoming = accept::incoming::<N>(self.peers, gate);
+        let incoming = accept::incoming::<N>(self.peers, gate, Some(invitations));
         tokio::spawn(links.server().add_service(links.service()).serve_with_incoming(incoming));
         tokio::spawn(peers::dial_all(network, links, directory.rosters()));
 

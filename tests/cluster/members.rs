@@ -77,6 +77,9 @@ impl Operator<'_> {
             Ok(())
         })
         .await;
+        let again =
+            self.command(&format!("serve --dir thief --join {}", token.trim())).output().await.unwrap();
+        assert!(String::from_utf8_lossy(&again.stderr).contains("the token was used"), "{again:?}");
         node
     }
 
@@ -131,13 +134,17 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
 #[tokio::test]
 async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();
+    let cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     ensure_keyspace(&client.admin(), "kept", "siblings").await.unwrap();
     let count = written_beside(&client.keyspace("kept"), async {
-        for words in ["grow 5", "restart d", "shrink 3"] {
-            cluster.say(words).await.unwrap();
+        let operator = Operator { dir: dir.path(), node: String::new() };
+        for words in ["grow 5", "restart d"] {
+            operator.run(&format!("dev --dir . {words}")).await;
         }
+        let refused = operator.command("dev --dir . shrink 9").output().await.unwrap();
+        assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stdout).contains("1 to 4"));
+        assert!(operator.run("dev --dir . shrink 3").await.contains("(leave d, leave e) has ended"));
     })
     .await;
     cluster.stop().await.unwrap();

@@ -6,12 +6,12 @@
 use crate::failure::Failure;
 use crate::whole_file::{self, For};
 use anyhow::{Context as _, Result};
+use merganser_client::proto;
 use merganser_server::{Holder, Identity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
-use serde::{Deserialize, Serialize};
 use std::{
     fs,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -31,30 +31,25 @@ pub(crate) struct Authority {
 }
 
 /// What a node or a client shows and believes, each in PEM.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Certificates {
-    authority: String,
-    certificate: String,
-    key: String,
-}
+pub(crate) struct Certificates(pub(crate) proto::Certificates);
 
 impl Certificates {
     /// For how long a certificate holds unless somebody says.
     pub(crate) const DAYS_DEFAULT: u32 = 365;
 
     pub(crate) fn read(dir: &Path) -> Result<Certificates> {
-        Ok(Certificates {
+        Ok(Certificates(proto::Certificates {
             authority: read(dir, "ca.crt")?,
             certificate: read(dir, "tls.crt")?,
             key: read(dir, "tls.key")?,
-        })
+        }))
     }
 
     pub(crate) fn write(&self, dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        whole_file::replace(&dir.join("ca.crt"), self.authority.as_bytes(), For::All)?;
-        whole_file::replace(&dir.join("tls.key"), self.key.as_bytes(), For::Owner)?;
-        whole_file::replace(&dir.join("tls.crt"), self.certificate.as_bytes(), For::All)
+        whole_file::replace(&dir.join("ca.crt"), self.0.authority.as_bytes(), For::All)?;
+        whole_file::replace(&dir.join("tls.key"), self.0.key.as_bytes(), For::Owner)?;
+        whole_file::replace(&dir.join("tls.crt"), self.0.certificate.as_bytes(), For::All)
     }
 }
 
@@ -137,7 +132,8 @@ impl Authority {
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let certificate = params.signed_by(&key, &self.issuer)?.pem();
-        Ok(Certificates { authority: self.certificate.clone(), certificate, key: key.serialize_pem() })
+        let (authority, key) = (self.certificate.clone(), key.serialize_pem());
+        Ok(Certificates(proto::Certificates { authority, certificate, key }))
     }
 }
 

@@ -3,17 +3,18 @@
 //! In: a name, where the node will listen, and under TLS the cluster's authority or a certificate. Out: a token for `serve --join`.
 //! Absent: keys; the node holds none until a change adds it (`moves`).
 
-use crate::args::Global;
+use crate::args::{Global, duration};
 use crate::cert::{Authority, Certificates};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
-use crate::serve::{Addresses, Charter, Member};
+use crate::serve::Addresses;
 use anyhow::Result;
 use clap::Args;
 use merganser_client::proto::{InviteRequest, NodeStatus};
 use serde_json::json;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(super) struct InviteArgs {
@@ -28,6 +29,9 @@ pub(super) struct InviteArgs {
     /// Nodes of one zone fail together.
     #[arg(long, default_value = "")]
     zone: String,
+    /// For how long the token is good; 7d at most.
+    #[arg(long, default_value = "1h", value_parser = duration)]
+    ttl: Duration,
     /// Under TLS: the authority that signs the node's certificate, as `merganser cert ca` made it.
     #[arg(long, value_name = "DIR", default_value = Authority::DIR_DEFAULT)]
     authority: PathBuf,
@@ -39,8 +43,12 @@ pub(super) struct InviteArgs {
 pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let status = admin.status().await?;
-    let invited =
-        status.members.map_or(0, |members| members.invited.iter().filter(|name| **name != args.name).count());
+    let invited = status.members.map(|members| members.invited).unwrap_or_default();
+    if args.address.is_none() && invited.len() > 1 && invited.contains(&args.name) {
+        let what = format!("{} and others were invited, and the next port may be another's", args.name);
+        return Err(Failure::usage(what, "say where the node will be: --address HOST:PORT").into());
+    }
+    let invited = invited.iter().filter(|name| **name != args.name).count();
     let Some(address) = args.address.clone().or_else(|| next_local(&status.nodes, invited)) else {
         return Err(Failure::usage(
             "the members are not all on this machine",
@@ -53,20 +61,16 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
     let certificates = (!status.insecure).then(|| certify(args, &addresses)).transpose()?;
     let Addresses { client: client_address, peer: peer_address } = addresses;
     let (name, zone) = (args.name.clone(), args.zone.clone());
-    let reply =
-        admin.invite(InviteRequest { name: name.clone(), zone, client_address, peer_address }).await?;
-    let charter = Charter {
-        cluster: status.cluster,
-        name: name.clone(),
-        invited_at: Some(reply.invited_at),
-        secret: reply.secret,
-        members: reply.members.into_iter().map(Member::from).collect(),
-        certificates,
-    };
-    let token = charter.token()?;
+    let (ttl_ms, certificates) =
+        (args.ttl.as_millis() as u64, certificates.map(|certificates| certificates.0));
+    let request =
+        InviteRequest { name: name.clone(), zone, client_address, peer_address, ttl_ms, certificates };
+    let token = admin.invite(request).await?.token;
     output.result(|| token.clone(), || json!({ "node": name, "token": token }))?;
     output.note(format!(
-        "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token holds the cluster's secret: keep it like a password."
+        "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token is good once, for {}, while {} runs; keep it secret until then.",
+        super::age(ttl_ms),
+        status.node
     ));
     Ok(Exit::Ok)
 }

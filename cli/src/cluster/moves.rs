@@ -72,6 +72,15 @@ impl Edits {
     }
 }
 
+/// An edit in words as a shell takes it. A zone may hold any character.
+fn flag(edit: &str) -> String {
+    let (name, value) = edit.split_once(' ').unwrap_or((edit, ""));
+    if value.starts_with('-') || value.contains(|c: char| !c.is_ascii_alphanumeric() && !"=._-".contains(c)) {
+        return format!("--{name}='{}'", value.replace('\'', r"'\''"));
+    }
+    format!("--{name} {value}")
+}
+
 /// A preview, and what the members' disks make of its shares.
 struct Estimate {
     reply: PreviewReply,
@@ -99,7 +108,7 @@ impl Estimate {
     }
 
     fn command(&self) -> String {
-        let flags: Vec<String> = self.reply.edits.iter().map(|edit| format!("--{edit}")).collect();
+        let flags: Vec<String> = self.reply.edits.iter().map(|edit| flag(edit)).collect();
         format!("merganser cluster commit --plan {} {}", self.reply.plan, flags.join(" "))
     }
 
@@ -201,7 +210,7 @@ pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> R
 pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     // Before the commit: the node that is asked may be one that leaves.
-    let nodes = crate::members::all(&admin).await?;
+    let nodes = if args.wait { crate::members::all(&admin).await? } else { Vec::new() };
     let members = admin.commit(args.edits.wire(), args.plan.clone()).await?;
     let is_under_way = members.moving.as_ref().is_some_and(|moving| moving.plan == args.plan);
     if !(args.wait && is_under_way) {
@@ -224,4 +233,21 @@ fn tell(members: &Members, output: Output) -> Result<Exit> {
     };
     output.result(text, || progress::members_json(members))?;
     Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commit_that_a_preview_prints_can_be_pasted_into_a_shell() {
+        for (edit, said) in [
+            ("weight c=0.5", "--weight c=0.5"),
+            ("zone c=east; rm x", "--zone='c=east; rm x'"),
+            ("zone c=it's", r"--zone='c=it'\''s'"),
+            ("add -d", "--add='-d'"),
+        ] {
+            assert_eq!(flag(edit), said);
+        }
+    }
 }

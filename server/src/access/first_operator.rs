@@ -24,11 +24,16 @@ const TEMPORARY: &str = "operator.token.tmp";
 /// By which people, and programs that look for secrets, know a token.
 const PREFIX: &str = "merganser_";
 
-/// A token of 256 random bits.
-pub(crate) fn new_token() -> Result<String, Error> {
+/// 256 random bits of the operating system.
+pub(crate) fn new_key() -> Result<[u8; 32], Error> {
     let mut bytes = [0; 32];
     OsRng.try_fill_bytes(&mut bytes).map_err(|error| Error::System(std::io::Error::other(error)))?;
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    Ok(bytes)
+}
+
+/// A token of as many.
+pub(crate) fn new_token() -> Result<String, Error> {
+    let hex: String = new_key()?.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{PREFIX}{hex}"))
 }
 

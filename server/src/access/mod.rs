@@ -19,7 +19,7 @@ mod guard;
 mod table;
 
 pub(crate) use audit::Audit;
-pub(crate) use first_operator::{FirstOperator, new_token};
+pub(crate) use first_operator::{FirstOperator, new_key, new_token};
 pub(crate) use guard::Guards;
 
 use crate::accept::Caller;

@@ -1,7 +1,7 @@
 //! The Cluster service: this node's state, the topology as it changes, and what holds for all nodes.
 
 use super::{Shared, gone, members, problem, views};
-use crate::access::Asker;
+use crate::access::{Asker, new_key};
 use crate::config::{Member, is_address};
 use crate::driver::Snapshot;
 use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, Invitation, Steer};
@@ -10,7 +10,7 @@ use merganser_core::id::NodeId;
 use merganser_core::layout::{Edit, Layout, NoChangeId};
 use merganser_proto::v1::cluster_server::Cluster;
 use merganser_proto::v1::{
-    CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
+    Charter, CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
     GetChangeReply, GetChangeRequest, HintsReply, HintsRequest, HotKeysReply, HotKeysRequest, InviteReply,
     InviteRequest, InvitedTo, PreviewReply, PreviewRequest, RecoverReply, RecoverRequest,
     RenewContextKeyReply, RenewContextKeyRequest, RepairReply, RepairRequest, StatusReply, StatusRequest,
@@ -19,10 +19,17 @@ use merganser_proto::v1::{
 use serde_json::{Value, json};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
+
+/// For how long an invitation's token is good, unless the operator says; and at most.
+const TOKEN_TTL_MS_DEFAULT: u64 = 3_600_000;
+const TOKEN_TTL_MS_MAX: u64 = 7 * 86_400_000;
+/// Each of an invited node's three files.
+const PEM_BYTES_MAX: usize = 64 << 10;
 
 /// See the head of this file.
 pub(crate) struct ClusterService(pub(crate) Shared);
@@ -136,7 +143,19 @@ impl Cluster for ClusterService {
 
     async fn invite(&self, call: Request<InviteRequest>) -> Result<Response<InviteReply>, Status> {
         let asker = Asker::of(&call)?;
-        let InviteRequest { name, zone, client_address, peer_address } = call.into_inner();
+        let InviteRequest { name, zone, client_address, peer_address, ttl_ms, certificates } =
+            call.into_inner();
+        if ttl_ms > TOKEN_TTL_MS_MAX {
+            return Err(problem::invalid("ttl", "must be 7 days at most".to_owned()));
+        }
+        let files = certificates.iter().flat_map(|all| [&all.authority, &all.certificate, &all.key]);
+        if files.map(String::len).max() > Some(PEM_BYTES_MAX) {
+            return Err(problem::invalid(
+                "certificates",
+                format!("must have {PEM_BYTES_MAX} bytes at most, each"),
+            ));
+        }
+        let key = new_key().map_err(|error| Status::internal(error.to_string()))?;
         if !is_address(&client_address) || !is_address(&peer_address) {
             return Err(problem::invalid(
                 "address",
@@ -147,7 +166,9 @@ impl Cluster for ClusterService {
         let invitation = Invitation { name, zone, client_address, peer_address };
         let layout = self.change_members(&asker, what, AdminRequest::Invite(invitation)).await?;
         let roster = self.0.directory.roster_of(&layout);
-        let (Some(newcomer), Some(invited)) = (layout.newcomers.get(&node), roster.entry(node)) else {
+        let (Some(newcomer), Some(invited), Some(own)) =
+            (layout.newcomers.get(&node), roster.entry(node), roster.entry(self.0.directory.this))
+        else {
             return Err(problem::admin_status(AdminProblem::Refused(
                 "the node has left again; invite it anew".into(),
             )));
@@ -157,8 +178,17 @@ impl Cluster for ClusterService {
             let Member { name, client_address, peer_address, zone, weight } = entry.member.clone();
             InvitedTo { name, client_address, peer_address, zone, weight }
         });
-        let secret = self.0.config.lock().cluster.secret.0.clone();
-        Ok(Response::new(InviteReply { invited_at: newcomer.since, secret, members: members.collect() }))
+        let charter = Charter {
+            cluster: self.0.directory.cluster.clone(),
+            name: invited.member.name.clone(),
+            invited_at: Some(newcomer.since),
+            secret: self.0.config.lock().cluster.secret.0.clone(),
+            members: members.collect(),
+            certificates,
+        };
+        let ttl = Duration::from_millis(if ttl_ms == 0 { TOKEN_TTL_MS_DEFAULT } else { ttl_ms });
+        let token = self.0.invitations.keep(&charter, own.member.peer_address.clone(), key, ttl);
+        Ok(Response::new(InviteReply { invited_at: newcomer.since, token: token.to_string() }))
     }
 
     async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {

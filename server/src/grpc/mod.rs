@@ -35,6 +35,7 @@ use crate::access::{Access, Guards};
 use crate::config::Config;
 use crate::disk_work::DiskWork;
 use crate::driver::Door;
+use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use cluster::ClusterService;
 use keyspaces::KeyspacesService;
@@ -85,6 +86,7 @@ pub(crate) struct Shared {
     /// True once the node stops: open streams end.
     pub(crate) stopping: watch::Receiver<bool>,
     pub(crate) give_way: Arc<give_way::GiveWay>,
+    pub(crate) invitations: Arc<Invitations>,
     pub(crate) host: Arc<Host>,
     pub(crate) metrics: Arc<Metrics>,
     /// As it holds now.

@@ -24,6 +24,9 @@ impl Supervisor {
                 zone: CLUSTER.into(),
                 client_address,
                 peer_address,
+                // The directory has all that the node needs, so nobody wants the token.
+                ttl_ms: 1,
+                certificates: None,
             };
             let place = self.directory.add(place, admin.invite(request).await?.invited_at)?;
             names.push(place.name.clone());
