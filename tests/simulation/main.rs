@@ -5,6 +5,7 @@
 //! `docs/testing.md`. Absent: real processes.
 
 mod algebra;
+mod balance;
 mod chain_model;
 mod pages;
 mod scenarios;
