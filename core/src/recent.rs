@@ -14,9 +14,11 @@ const SETS_BITS: u32 = 14;
 const SETS: usize = 1 << SETS_BITS;
 const PAGE_SETS: usize = 32;
 /// Requests in all: some hundred megabytes, or 50,000 a second for as long as they are kept.
-const REQUESTS_MAX: usize = if cfg!(test) { 200_000 } else { 1_000_000 };
+pub(crate) const REQUESTS_MAX: usize = if cfg!(test) { 200_000 } else { 1_000_000 };
 /// How long an id is kept, by this node's own time: several times what a client waits for one attempt.
-const KEPT_MS: u64 = 20_000;
+pub(crate) const KEPT_MS: u64 = 20_000;
+/// Sets that are looked after for a write that finds no room.
+const SETS_SEARCHED_MAX: usize = 64;
 
 /// Writes of the last seconds by their request's id.
 ///
@@ -84,16 +86,22 @@ impl Recent {
             .map(|noted| noted.write)
     }
 
-    /// Whether there is no room for one more: nothing is forgotten before its time.
-    pub(crate) fn is_full(&self) -> bool {
-        self.held >= REQUESTS_MAX
+    /// Whether there is room for one more: nothing is forgotten before its time. A write that is refused notes nothing, so what is too old
+    /// has to leave here, too.
+    pub(crate) fn make_room(&mut self, now_ms: u64) -> bool {
+        for _ in 0..SETS_SEARCHED_MAX {
+            if self.held < REQUESTS_MAX {
+                break;
+            }
+            self.look_after_next(now_ms);
+        }
+        self.held < REQUESTS_MAX
     }
 
     pub(crate) fn set(&mut self, id: RecentId, write: RecentWrite, now_ms: u64) {
         let set = set_of(id);
-        let turn = self.turn;
-        self.turn = (turn + 1) % SETS;
-        [set, turn].into_iter().for_each(|set| self.look_after(set, now_ms));
+        self.look_after(set, now_ms);
+        self.look_after_next(now_ms);
         let page = &mut self.pages[set / PAGE_SETS];
         page.resize_with(PAGE_SETS, Set::default);
         let writes = &mut page[set % PAGE_SETS].writes;
@@ -114,6 +122,11 @@ impl Recent {
 
     fn made(&mut self, set: usize) -> Option<&mut Set> {
         self.pages[set / PAGE_SETS].get_mut(set % PAGE_SETS)
+    }
+
+    fn look_after_next(&mut self, now_ms: u64) {
+        self.look_after(self.turn, now_ms);
+        self.turn = (self.turn + 1) % SETS;
     }
 
     fn look_after(&mut self, set: usize, now_ms: u64) {
@@ -200,7 +213,7 @@ mod tests {
     fn where_there_is_no_room_for_more_nothing_is_forgotten() {
         let mut recent = Recent::default();
         let mut number = 0;
-        while !recent.is_full() {
+        while recent.make_room(5) {
             recent.set(id(number), minted(number), 5);
             number += 1;
         }
@@ -208,7 +221,7 @@ mod tests {
         // One under way outlives those that are over.
         recent.set(id(3), RecentWrite::Writing { op: OpId(3), fingerprint: 3 }, 5);
         (0..1 << SETS_BITS).for_each(|n| recent.set(id(number + n), minted(n), 6 + KEPT_MS));
-        assert!(!recent.is_full() && recent.get(id(0)).is_none() && recent.get(id(3)).is_some());
+        assert!(recent.make_room(6 + KEPT_MS) && recent.get(id(0)).is_none() && recent.get(id(3)).is_some());
         recent.forget(id(3));
         assert_eq!(recent.get(id(3)), None);
     }

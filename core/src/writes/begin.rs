@@ -133,14 +133,14 @@ impl Writes {
     }
 
     /// A write that is new here needs a sound clock, if a clock orders it, and room for its id.
-    fn may_begin(&self, turn: &mut Turn, sight: &Sight, write: &Write) -> Result<(), Problem> {
+    fn may_begin(&mut self, turn: &mut Turn, sight: &Sight, write: &Write) -> Result<(), Problem> {
         if write.change.needs_clock(&write.target.entry.settings.policy)
             && let Err(ahead_ms) = sight.membership.may_order(turn.now)
         {
             turn.counters.clock_refused += 1;
             return Err(Problem::ClockSkew { node: turn.config.own_name(), ahead_ms });
         }
-        if self.recent.is_full() {
+        if !self.recent.make_room(sight.membership.running_ms()) {
             turn.counters.shed += 1;
             return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }

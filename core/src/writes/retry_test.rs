@@ -3,6 +3,7 @@
 use crate::catalog::Policy;
 use crate::event::Event;
 use crate::id::{ClientTicket, RequestId};
+use crate::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
 use crate::story::{Cluster, values};
 use bytes::Bytes;
@@ -207,5 +208,21 @@ fn a_retry_that_takes_effect_elsewhere_is_noticed() {
         cluster.pass(50);
         again(&mut cluster, 1, "v1", 100);
         assert_eq!(cluster.get(2, Level::All).presence, Presence::Found, "{policy:?}");
+    }
+}
+
+/// Seen on a node that took a million writes in one burst: it refused every write from then on, until it was started again.
+#[test]
+fn a_node_that_had_no_room_for_more_ids_takes_writes_again_once_they_are_old() {
+    let mut cluster = Cluster::new(1);
+    cluster.keyspace("k", Policy::Lww);
+    for _ in 0..REQUESTS_MAX {
+        cluster.wrote(0, Level::One, "v", Basis::Blind);
+    }
+    let refused = cluster.put(0, Level::One, "v", Basis::Blind);
+    assert!(matches!(refused, Outcome::Failed(Problem::Overloaded { .. })), "{refused:?}");
+    cluster.live(KEPT_MS + 100);
+    for _ in 0..1_000 {
+        cluster.wrote(0, Level::One, "v", Basis::Blind);
     }
 }
