@@ -336,6 +336,22 @@ pub struct SiblingView {
     pub context: Bytes,
 }
 
+impl SiblingView {
+    /// A value without a content type, a receipt or an expiry.
+    pub(crate) fn of(value: Bytes, dots: Vec<Dot>, stamp: crate::version::Stamp) -> SiblingView {
+        SiblingView {
+            content: Some(value),
+            dots,
+            stamp,
+            content_type: None,
+            receipt: None,
+            expires_at: None,
+            apart: None,
+            context: Bytes::new(),
+        }
+    }
+}
+
 /// What became of a conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
@@ -511,16 +527,8 @@ impl Item {
             ItemContent::Got(got) => return Some((**got).clone()),
             ItemContent::Value(lone) => lone.clone(),
         };
-        let siblings = vec![SiblingView {
-            content: Some(value),
-            dots: vec![dot],
-            stamp,
-            content_type,
-            receipt: None,
-            expires_at,
-            apart: None,
-            context: Bytes::new(),
-        }];
+        let siblings =
+            vec![SiblingView { content_type, expires_at, ..SiblingView::of(value, vec![dot], stamp) }];
         let (presence, resolution) = (Presence::Found, Resolution::NoneNeeded);
         Some(Ok(GetReply { presence, siblings, context, resolution, acks: Acks::default() }))
     }

@@ -121,20 +121,20 @@ pub fn own_all() -> (Bytes, Bytes) {
 
 /// The keyspace and key of an object's storage key; None of another's.
 pub fn parse_object(storage_key: &Bytes) -> Option<(KeyspaceId, Bytes)> {
-    let keyspace = u32::from_be_bytes(storage_key.get(..4)?.try_into().ok()?);
-    if keyspace == 0 || storage_key.len() <= PREFIX_BYTES {
-        return None;
-    }
-    Some((KeyspaceId(keyspace), storage_key.slice(PREFIX_BYTES..)))
+    Some((keyspace_of_object(storage_key)?, storage_key.slice(PREFIX_BYTES..)))
+}
+
+/// None: the storage key is no object's.
+fn keyspace_of_object(storage_key: &[u8]) -> Option<KeyspaceId> {
+    let keyspace = u32::from_be_bytes(*storage_key.first_chunk()?);
+    (keyspace != 0 && storage_key.len() > PREFIX_BYTES).then_some(KeyspaceId(keyspace))
 }
 
 /// The key in an object's storage key; None of another's.
 pub(crate) fn into_key(mut storage_key: Bytes) -> Option<Bytes> {
-    let is_object = storage_key.len() > PREFIX_BYTES && storage_key[..4] != [0; 4];
-    is_object.then(|| {
-        storage_key.advance(PREFIX_BYTES);
-        storage_key
-    })
+    keyspace_of_object(&storage_key)?;
+    storage_key.advance(PREFIX_BYTES);
+    Some(storage_key)
 }
 
 /// The token of an object's storage key; None of another's.

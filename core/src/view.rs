@@ -103,16 +103,7 @@ pub(crate) fn answered(entry: &KeyspaceEntry, state: &KeyState, answer: PluginAn
                 }
                 _ => None,
             };
-            let merged = SiblingView {
-                content: Some(value),
-                dots,
-                stamp,
-                content_type,
-                receipt: None,
-                expires_at,
-                apart: None,
-                context: Bytes::new(),
-            };
+            let merged = SiblingView { content_type, expires_at, ..SiblingView::of(value, dots, stamp) };
             View { presence: Presence::Found, siblings: vec![merged], resolution }
         }
         Err(PluginAnswer::Delete) => View { presence: Presence::Deleted, siblings: Vec::new(), resolution },
@@ -312,16 +303,7 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
     match within_limit(answer) {
         PluginAnswer::Value(value) => {
             let claims = DotSet::union(fragments.valid().map(|fragment| &fragment.claim));
-            let merged = SiblingView {
-                content: Some(value),
-                dots: last_dots(&claims),
-                stamp: fragments.stamp,
-                content_type: None,
-                receipt: None,
-                expires_at: None,
-                apart: None,
-                context: Bytes::new(),
-            };
+            let merged = SiblingView::of(value, last_dots(&claims), fragments.stamp);
             let resolution = Resolution::Resolved { plugin, epoch };
             let view = View { presence: Presence::Found, siblings: vec![merged], resolution };
             with_apart(entry, fragments, view)

@@ -89,9 +89,8 @@ impl Census {
         if leg.wanted.range.is_empty() || leg.has_moved && turn.now >= leg.enough_at {
             return self.end(leg);
         }
-        let territories = place.ring.territories(leg.wanted.entry.settings.n as usize);
         let slot = storage_key::slot_at(&leg.wanted.range.from);
-        let primaries = &territories[territories.partition_point(|it| it.last < slot)].primaries;
+        let primaries = place.ring.primaries(slot.first_token(), leg.wanted.entry.settings.n as usize);
         leg.unasked = primaries.iter().rev().copied().collect();
         // Its own costs no message.
         leg.unasked.sort_by_key(|node| *node == place.own);
@@ -165,9 +164,8 @@ impl Leg {
         self.unasked.retain(|replica| place.is_reachable(*replica));
         let Some(replica) = self.unasked.pop() else { return false };
         let Wanted { entry, range, .. } = &self.wanted;
-        let territories = place.ring.territories(entry.settings.n as usize);
         let slot = storage_key::slot_at(&range.from);
-        let ahead = &territories[territories.partition_point(|it| it.last < slot)..];
+        let ahead = place.ring.territories_from(slot, entry.settings.n as usize);
         let last = ahead.iter().take_while(|it| it.primaries.contains(&replica)).last();
         let to = storage_key::object_range(entry.id, last.map_or(slot, |it| it.last)).1.min(range.to.clone());
         self.waiting.push((replica, to.clone()));

@@ -63,11 +63,13 @@ impl Ring {
 
     /// The primaries of `token`: as many as there are to be copies, or all nodes.
     pub fn primaries(&self, token: Token, n: usize) -> &Primaries {
+        &self.territories_from(token.slot(), n)[0].primaries
+    }
+
+    /// The territory of `slot`, and those behind it. The list is never empty, since the last territory ends with the last slot.
+    pub(crate) fn territories_from(&self, slot: Slot, n: usize) -> &[Territory] {
         let territories = self.territories(n);
-        let slot = token.slot();
-        let at = territories.partition_point(|territory| territory.last < slot);
-        // The last of them ends with the last slot.
-        &territories[at].primaries
+        &territories[territories.partition_point(|territory| territory.last < slot)..]
     }
 
     /// All slots, in order, in territories that have the same primaries where there are `n` copies of a key.

@@ -465,13 +465,11 @@ fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
 
 /// Where the slots end that follow a place and whose keys the same nodes hold, and these nodes.
 fn ahead(ring: &Ring, entry: &KeyspaceEntry, from: &Bytes) -> (Bytes, Primaries) {
-    let territories = ring.territories(entry.settings.n as usize);
-    let slot = storage_key::slot_at(from);
-    let at = territories.partition_point(|territory| territory.last < slot);
-    let primaries = territories[at].primaries.clone();
+    let territories = ring.territories_from(storage_key::slot_at(from), entry.settings.n as usize);
+    let primaries = territories[0].primaries.clone();
     let are_same = |others: &Primaries| others.iter().all(|node| primaries.contains(node));
-    let last = territories[at..].iter().take_while(|territory| are_same(&territory.primaries)).last();
-    let last = last.map_or(territories[at].last, |territory| territory.last);
+    let last = territories.iter().take_while(|territory| are_same(&territory.primaries)).last();
+    let last = last.map_or(territories[0].last, |territory| territory.last);
     (storage_key::object_range(entry.id, last).1, primaries)
 }
 

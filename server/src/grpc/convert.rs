@@ -15,6 +15,7 @@ use merganser_core::request::{
     QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
     WriteEffect, WriteId, WriteReply,
 };
+use merganser_core::version::Stamp;
 use merganser_proto::v1::{self, quorum, resolution, sibling};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -223,6 +224,10 @@ pub(crate) fn dot(dot: Dot) -> v1::Dot {
     v1::Dot { actor: dot.actor.0, counter: dot.counter }
 }
 
+fn stamp(Stamp { millis, logical }: Stamp) -> v1::Stamp {
+    v1::Stamp { millis, logical }
+}
+
 pub(crate) fn acks(acks: &Acks, directory: &Directory) -> v1::Acks {
     v1::Acks {
         replicas: directory.names(&acks.replicas),
@@ -271,7 +276,7 @@ fn sibling(sibling: SiblingView) -> v1::Sibling {
     v1::Sibling {
         content: Some(content),
         dots: sibling.dots.into_iter().map(dot).collect(),
-        stamp: Some(v1::Stamp { millis: sibling.stamp.millis, logical: sibling.stamp.logical }),
+        stamp: Some(stamp(sibling.stamp)),
         content_type: content_type(sibling.content_type),
         receipt,
         apart: sibling.apart.unwrap_or_default(),
@@ -352,7 +357,7 @@ pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply 
                 value: lone.value,
                 context: lone.context,
                 dot: dot(lone.dot),
-                stamp: v1::Stamp { millis: lone.stamp.millis, logical: lone.stamp.logical },
+                stamp: stamp(lone.stamp),
                 content_type: content_type(lone.content_type),
             })),
             ItemContent::Got(got) => Some(match *got {
