@@ -125,6 +125,24 @@ fn what_has_expired_is_collected_and_what_has_not_is_not() {
 }
 
 #[test]
+fn a_delete_from_far_ahead_stays_so_that_a_node_without_its_grave_writes_above_it() {
+    let mut cluster = cluster(3, Settings::new(Policy::Lww));
+    cluster.ahead_ms.fill(3_600_000);
+    live(&mut cluster);
+    let context = put(&mut cluster, 0, "v");
+    delete(&mut cluster, 0, context);
+    cluster.ahead_ms.fill(0);
+    live(&mut cluster);
+    assert!(!is_collected(&cluster));
+    cluster.boot(1);
+    live(&mut cluster);
+    cluster.wrote(1, Level::All, "later", Basis::Blind);
+    assert!(
+        held(&cluster).iter().all(|state| state.as_ref().is_some_and(|state| state.is_live(cluster.now)))
+    );
+}
+
+#[test]
 fn nothing_older_comes_back_however_late_it_arrives() {
     for policy in policies() {
         let mut cluster = cluster(4, Settings::new(policy));

@@ -138,7 +138,7 @@ impl Fence {
         if state.kind() != entry.settings.policy.kind() || !sight.collects(&target) {
             return None;
         }
-        let (fate, noted) = match state.gone_at() {
+        let (fate, noted) = match state.collectable_at() {
             Some(at) if at <= turn.now => {
                 let since = at.max(Millis(state.stamp().millis));
                 (Fate::Reap, Noted::of(storage_key, self.rested(turn), Some(since)))

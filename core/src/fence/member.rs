@@ -220,9 +220,11 @@ impl Fence {
         let Some(mut question) = self.member.asked.remove(&of) else { return };
         let (target, outline, subject) = &question.subjects[index];
         let held = turn.state_of(target.entry.settings.policy.kind(), &target.storage_key, result).ok();
-        // Every member that holds an expired value must find it expired, by its own clock.
+        // Every member that holds an expired value must find it expired, and a register's stamp past, by its own clock.
+        let now = turn.now.min(sight.membership.wall_time(turn.now));
         let agrees = held.is_some_and(|held| {
-            held.digest() == outline.digest() && (subject.fate != Fate::Reap || held.is_gone(turn.now))
+            let is_due = held.collectable_at().is_some_and(|at| at <= now);
+            held.digest() == outline.digest() && (subject.fate != Fate::Reap || is_due)
         });
         question.confirmed[index] &= agrees && self.vouches(turn, sight, target, of.1);
         question.unread = question.unread.map(|unread| unread.saturating_sub(1));

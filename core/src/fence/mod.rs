@@ -312,7 +312,7 @@ impl Fence {
             KeyState::Lww(_) => 0,
         };
         self.largest[0] = self.largest[0].max(actors);
-        let gone_at = state.gone_at();
+        let gone_at = state.collectable_at();
         let may_retire = actors > RETIRE_FROM && !to_retire(membership, state).is_empty();
         if (gone_at.is_none() && !may_retire) || !collects() {
             return;

@@ -41,6 +41,15 @@ impl KeyState {
         self.gone_at().is_some_and(|at| at <= now)
     }
 
+    /// From when on it may be collected; None: never. A register stays until the time has passed its stamp: a member that has
+    /// no grave of it would stamp a new write below it, and those that have one would take that write for a late one (R15).
+    pub fn collectable_at(&self) -> Option<Millis> {
+        match self {
+            KeyState::Lww(register) => Some(self.gone_at()?.max(Millis(register.stamp().millis))),
+            KeyState::Causal(_) | KeyState::Lattice(_) => self.gone_at(),
+        }
+    }
+
     /// The same causality with no bytes of values: equal in its digest.
     pub fn outline(&self) -> KeyState {
         let bare = |version: &Version| Version {
@@ -154,6 +163,9 @@ mod tests {
             (register.gone_at(), KeyState::Lww(Register::default()).gone_at()),
             (Some(Millis(5)), None)
         );
+        let stamp = Stamp { millis: 900, logical: 0 };
+        let ahead = KeyState::Lww(Register::of(dot(1, 1), Version { stamp, ..version(value("a"), Some(5)) }));
+        assert_eq!((ahead.gone_at(), ahead.collectable_at()), (Some(Millis(5)), Some(Millis(900))));
     }
 
     #[test]
