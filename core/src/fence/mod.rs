@@ -76,6 +76,9 @@ pub(crate) trait Writes {
 
     /// Whether one from a storage key, inclusive, to another, exclusive, is being written here.
     fn any_within(&self, from: &Bytes, to: &Bytes) -> bool;
+
+    /// The own copies that are being written here.
+    fn own(&self) -> Vec<Bytes>;
 }
 
 /// What the fence asks of other rooms, in the order in which that is to happen.

@@ -10,6 +10,7 @@
 
 use super::{Ask, Fence, Sight, Task};
 use crate::event::{ScanPage, StorageFailure};
+use crate::id::Millis;
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::{PageSize, Turn};
@@ -65,14 +66,26 @@ impl Fence {
     pub(crate) fn walk_all(&mut self, sight: &Sight) {
         self.walked_deaths = Some(sight.membership.deaths());
         match self.walk.is_under_way() {
-            true => self.walk.add_all(),
+            true => {
+                self.note_under_way(sight);
+                self.walk.add_all();
+            }
             false => self.begin_walk(sight),
+        }
+    }
+
+    /// What is on its way to the disk has passed the write path before the news came, and the walk may read what it replaces. A look
+    /// knows of writes that it may miss.
+    fn note_under_way(&mut self, sight: &Sight) {
+        if sight.config.collect_period_ms > 0 {
+            sight.writes.own().iter().for_each(|key| self.index.note(key, Millis(0), None));
         }
     }
 
     /// A walk from the first key to the last, which roll calls need. None is under way, or has just ended.
     pub(super) fn begin_walk(&mut self, sight: &Sight) {
         self.walked_deaths = Some(sight.membership.deaths());
+        self.note_under_way(sight);
         self.walk.ranges = vec![storage_key::objects_all()];
         self.roll.walk_begins();
     }

@@ -25,6 +25,10 @@ impl fence::Writes for UnderWay<'_> {
     fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
         self.0.is_busy_within(from, to)
     }
+
+    fn own(&self) -> Vec<Bytes> {
+        self.0.own_keys().cloned().collect()
+    }
 }
 
 impl Node {
