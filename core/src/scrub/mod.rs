@@ -62,6 +62,8 @@ pub(crate) struct Scrub {
     /// What cannot be read, as far as it is known.
     damaged: Ranges,
     refill: Option<Refill>,
+    /// What was written anew while the disk knew of no damage later than that of this number.
+    written_anew: (u64, Ranges),
     /// Pages of ours that are being read for peers.
     serving: usize,
     /// Records of evidence on disk.

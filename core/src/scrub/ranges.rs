@@ -26,10 +26,14 @@ impl Ranges {
         self.0.len()
     }
 
+    /// Whether a range lies within one of them.
+    pub(super) fn covers(&self, range: &(Bytes, Bytes)) -> bool {
+        self.0.keys().any(|(from, to)| *from <= range.0 && range.1 <= *to)
+    }
+
     /// Whether it was not known.
     pub(super) fn add(&mut self, range: (Bytes, Bytes), at: Millis, begun: Option<Refill>) -> bool {
-        let is_known = self.0.keys().any(|(from, to)| *from <= range.0 && range.1 <= *to);
-        if is_known || self.0.len() >= RANGES_MAX || range.0 >= range.1 {
+        if self.covers(&range) || self.0.len() >= RANGES_MAX || range.0 >= range.1 {
             return false;
         }
         self.forget(&range);

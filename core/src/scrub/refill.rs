@@ -26,6 +26,7 @@
 
 use super::evidence::Loss;
 use super::progress::{Refill, Section};
+use super::ranges::Ranges;
 use super::replace::fetch_range;
 use super::{Ask, Scrub, Task, Then, look_ms};
 use crate::budget::KEY_COST_BYTES;
@@ -275,7 +276,8 @@ impl Scrub {
 
     fn end_refill(&mut self, turn: &mut Turn, place: &Placement) {
         if let Some(Refill { keyspace, from, to, seen: Some(seen), gaps, .. }) = self.refill.take() {
-            if !gaps.is_empty() {
+            let is_first = self.is_first_repair((from.clone(), to.clone()), seen);
+            if is_first && !gaps.is_empty() {
                 let peers = gaps.into_iter().collect();
                 self.range_lost(
                     turn,
@@ -294,6 +296,17 @@ impl Scrub {
             self.asks.push(Ask::Excise { from, to, seen, renews });
         }
         self.wake_in(turn, 0);
+    }
+
+    /// A range is written anew: whether for the first time since the last damage was found. What was read before a range was given
+    /// up may tell of it afterwards. Then it is repaired once more, and what a peer cannot give by now is on this disk.
+    fn is_first_repair(&mut self, range: (Bytes, Bytes), seen: u64) -> bool {
+        if self.written_anew.0 != seen {
+            self.written_anew = (seen, Ranges::default());
+        }
+        let is_first = !self.written_anew.1.covers(&range);
+        self.written_anew.1.add(range, Millis(0), None);
+        is_first
     }
 
     /// Nobody can read what was there.
