@@ -117,6 +117,8 @@ pub struct PageWanted {
     pub heads_only: bool,
     /// From the last key to the first.
     pub backwards: bool,
+    /// In a damaged range, also the keys that [`Effect::Excise`] will leave: what was merged into them after the damage.
+    pub above_damage: bool,
     /// A client waits for it; other pages are read off the path of clients.
     pub is_awaited: bool,
 }

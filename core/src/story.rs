@@ -380,7 +380,9 @@ impl Cluster {
                 self.queue.push_back((at, Event::ReadDone { ticket, result }));
             }
             Effect::Scan { ticket, page } => {
-                let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, .. } = page;
+                let PageWanted {
+                    from, to, records_max, bytes_max, heads_only, backwards, above_damage, ..
+                } = page;
                 let mut page = ScanPage::default();
                 let mut bytes = 0;
                 for (first, end) in &self.damage[at] {
@@ -388,8 +390,10 @@ impl Cluster {
                     page.damaged.extend((first < end).then_some((first, end)));
                 }
                 page.damage_seen = 1;
-                let mut inside: Vec<_> =
-                    self.disks[at].range(from..to).filter(|(key, _)| !self.hidden(at, key)).collect();
+                let mut inside: Vec<_> = self.disks[at]
+                    .range(from..to)
+                    .filter(|(key, _)| above_damage || !self.hidden(at, key))
+                    .collect();
                 if backwards {
                     inside.reverse();
                 }

@@ -65,31 +65,47 @@ pub(crate) struct PageSize {
     records_max: usize,
     bytes_max: usize,
     heads_only: bool,
+    above_damage: bool,
 }
 
 impl PageSize {
     /// Heads alone.
     pub(crate) fn heads(records_max: usize, bytes_max: usize) -> PageSize {
-        PageSize { records_max, bytes_max, heads_only: true }
+        PageSize { records_max, bytes_max, heads_only: true, above_damage: false }
     }
 
     /// Whole records.
     pub(crate) fn records(records_max: usize, bytes_max: usize) -> PageSize {
-        PageSize { records_max, bytes_max, heads_only: false }
+        PageSize { records_max, bytes_max, heads_only: false, above_damage: false }
+    }
+
+    /// See [`PageWanted::above_damage`].
+    pub(crate) fn above_damage(self) -> PageSize {
+        PageSize { above_damage: true, ..self }
     }
 
     /// The question for the first page of a range: from, inclusive, and to, exclusive.
     pub(crate) fn of(self, ticket: Ticket, (from, to): (Bytes, Bytes)) -> Effect {
-        let PageSize { records_max, bytes_max, heads_only } = self;
+        let PageSize { records_max, bytes_max, heads_only, above_damage } = self;
         let (backwards, is_awaited) = (false, false);
-        let page = PageWanted { from, to, records_max, bytes_max, heads_only, backwards, is_awaited };
+        let page =
+            PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited };
         Effect::Scan { ticket, page }
     }
 
     /// The question for a page that a client waits for.
     fn awaited(self, ticket: Ticket, Range { from, to, backwards }: Range) -> Effect {
-        let PageSize { records_max, bytes_max, heads_only } = self;
-        let page = PageWanted { from, to, records_max, bytes_max, heads_only, backwards, is_awaited: true };
+        let PageSize { records_max, bytes_max, heads_only, above_damage } = self;
+        let page = PageWanted {
+            from,
+            to,
+            records_max,
+            bytes_max,
+            heads_only,
+            backwards,
+            above_damage,
+            is_awaited: true,
+        };
         Effect::Scan { ticket, page }
     }
 }

@@ -253,8 +253,9 @@ impl Readers {
     /// False: too many wait already.
     #[must_use]
     pub(crate) fn scan(&self, ticket: Ticket, page: PageWanted) -> bool {
-        let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, is_awaited } = page;
-        let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards };
+        let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited } =
+            page;
+        let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
         self.put(ScanJob::Page(ticket, request), is_awaited)
     }
 

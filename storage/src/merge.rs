@@ -2,8 +2,8 @@
 //!
 //! In: sources of key groups, newest source first. Out: each key once, its fragments newest first; and the gaps
 //! that a source could not read. In a gap only those keys are given whose state does not depend on what was not
-//! read, as reads of single keys do. Deliberately absent: folding and the bounds of a range; sources know their
-//! own.
+//! read, as reads of single keys do, unless the caller asks for what lies above damage. Deliberately absent: folding and
+//! the bounds of a range; sources know their own.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -67,13 +67,15 @@ struct Lane {
 pub(crate) struct Merged {
     lanes: Vec<Lane>,
     started: bool,
+    /// What a gap hides counts as given up: the keys that come are those that [`crate::Db::excise`] leaves.
+    pub(crate) above_damage: bool,
 }
 
 impl Merged {
     /// `sources` are ordered from newest to oldest.
     pub(crate) fn new(sources: Vec<Box<dyn Source>>) -> Merged {
         let lanes = sources.into_iter().map(|source| Lane { source, next: None, gap: None }).collect();
-        Merged { lanes, started: false }
+        Merged { lanes, started: false, above_damage: false }
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<Found>, Error> {
@@ -112,12 +114,13 @@ impl Merged {
             if is_complete || !is_known {
                 continue;
             }
-            if lane.source.gave_up(key) {
+            let is_in_gap = lane.gap.as_ref().is_some_and(|gap| gap.contains(key));
+            if lane.source.gave_up(key) || (is_in_gap && self.above_damage && lane.source.may_hold(key)) {
                 if at <= first {
                     fragments.clear();
                 }
                 fragments.push(Fragment::remove());
-            } else if lane.gap.as_ref().is_some_and(|gap| gap.contains(key)) {
+            } else if is_in_gap {
                 is_known = !lane.source.may_hold(key);
                 continue;
             } else if let Some(Found::Group((_, older))) = older {

@@ -422,6 +422,7 @@ fn a_page_tells_what_is_damaged_and_what_lies_behind() {
             bytes_max: 1 << 20,
             heads_only: false,
             backwards: false,
+            above_damage: false,
         };
         let page = db.page(&request).unwrap();
         assert!(page.entries.len() <= 7);
@@ -457,10 +458,33 @@ fn a_page_that_damage_alone_fills_still_leads_on() {
             bytes_max: 1,
             heads_only: false,
             backwards: false,
+            above_damage: false,
         };
         let page = db.page(&request).unwrap();
         beside_damage += page.damaged.len();
         assert!(page.next.is_none_or(|next| next > request.from), "{request:?}");
     }
     assert!(beside_damage > 0);
+}
+
+#[test]
+fn a_page_above_damage_names_the_keys_that_an_excision_leaves() {
+    let (fs, model) = with_hidden_keys(7);
+    let db = open_apart(&fs);
+    for (key, record) in model.0.clone() {
+        db.write(vec![Op::Merge { key, record }], Durability::Sync).unwrap();
+    }
+    let page = |above_damage| {
+        let (from, to, records_max, bytes_max) = (bytes::Bytes::new(), "z".into(), usize::MAX, usize::MAX);
+        let (heads_only, backwards) = (true, false);
+        db.page(&PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage })
+            .unwrap()
+    };
+    let (plain, above) = (page(false), page(true));
+    assert!(plain.entries.len() < above.entries.len());
+    assert_eq!(plain.damaged, above.damaged);
+    for (from, to) in above.damaged {
+        db.excise(&merganser_storage::KeySpan { from, to }, above.damage_seen).unwrap();
+    }
+    assert_eq!(page(false).entries, above.entries);
 }

@@ -66,7 +66,15 @@ fn check_range(db: &Db, model: &Model, history: &mut History) {
         let mut end = Some(to.clone());
         while let Some(to) = end.take() {
             let from = from.clone();
-            let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards: true };
+            let request = PageRequest {
+                from,
+                to,
+                records_max,
+                bytes_max,
+                heads_only,
+                backwards: true,
+                above_damage: false,
+            };
             let page = db.page(&request).unwrap();
             assert!(page.entries.len() <= records_max && page.damaged.is_empty());
             found.extend(page.entries);

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A slot without a record has no keys, so nothing is lost of a leaf that stood for none; a range of sparse records spans thousands of those.
-//! Keys that cannot be read themselves turn their leaves stale when they are written anew.
+//! Keys that cannot be read themselves turn their leaves stale when they are written anew. A key that damage hides until its range is
+//! given up counts as a key: no replica may hold it, and then nobody writes it anew.
 //!
 //! In: ranges, pages. Out: leaves that are stale. Absent: how those are worked out anew; see `rescans`.
 
@@ -61,7 +62,7 @@ impl AntiEntropy {
 
     fn scan_lost_leaves(&mut self, turn: &mut Turn, from: Bytes, lost: LostLeaves) {
         let to = lost.to.clone();
-        let page = PageSize::heads(PAGE_RECORDS, PAGE_BYTES);
+        let page = PageSize::heads(PAGE_RECORDS, PAGE_BYTES).above_damage();
         self.tasks.scan(turn, Task::LostLeaves(lost), (from, to), page);
     }
 

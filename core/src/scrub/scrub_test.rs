@@ -274,6 +274,39 @@ fn of_leaves_that_no_key_ever_had_nothing_is_lost() {
 }
 
 #[test]
+fn a_key_that_damage_hid_with_its_leaf_reaches_the_replicas_that_lack_it() {
+    let (mut cluster, key) = cluster(Policy::Siblings);
+    let keyspace = storage_key::keyspace_of(&key);
+    let leaf = storage_key::leaf(keyspace, token(keyspace, KEY).slot());
+    for node in 0..3 {
+        cluster.disks[node].remove(&leaf);
+    }
+    for node in [1, 2] {
+        cluster.disks[node].remove(&key);
+    }
+    let ranges = [&leaf, &key].map(|key| (key.clone(), storage_key::after(key))).to_vec();
+    cluster.damage[0] = ranges.clone();
+    (0..3).for_each(|node| cluster.boot(node));
+    cluster.queue.push_back((0, Event::Damaged { ranges }));
+    cluster.live(120_000);
+    assert_eq!(cluster.damage[0], []);
+    assert!(cluster.disks.iter().all(|disk| disk.contains_key(&key)));
+}
+
+#[test]
+fn a_late_word_of_damage_that_was_repaired_loses_nothing_to_a_peer_that_is_damaged_by_then() {
+    let (mut cluster, key) = cluster(Policy::Siblings);
+    let ranges = vec![(key.clone(), storage_key::after(&key))];
+    cluster.disks[0].remove(&key);
+    for damaged in [0, 1] {
+        cluster.damage[damaged] = ranges.clone();
+        cluster.queue.push_back((0, Event::Damaged { ranges: ranges.clone() }));
+        cluster.live(5_000);
+    }
+    assert_eq!((cluster.nodes[0].scrub().repaired, cluster.nodes[0].scrub().lost), (2, 0));
+}
+
+#[test]
 fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_be_lost() {
     for policy in policies() {
         let (mut cluster, key) = cluster(policy);

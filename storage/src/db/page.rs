@@ -26,6 +26,9 @@ pub struct PageRequest {
     pub heads_only: bool,
     /// From the last key to the first.
     pub backwards: bool,
+    /// In a damaged range, give also the keys whose newer fragments lie above the damage, as [`Db::excise`] will leave them.
+    /// Only a page that goes forwards does that.
+    pub above_damage: bool,
 }
 
 /// Some records of a range.
@@ -52,10 +55,11 @@ impl Db {
         } else if request.heads_only {
             let heads = self
                 .scan_heads(range)
+                .above_damage(request.above_damage)
                 .map(|item| item.map(|(key, head)| (key, Record { head, body: Bytes::new() })));
             page.fill(request, heads)?;
         } else {
-            page.fill(request, self.scan(range))?;
+            page.fill(request, self.scan(range).above_damage(request.above_damage))?;
         }
         page.damage_seen = self.damage_seen();
         Ok(page)

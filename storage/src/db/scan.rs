@@ -83,6 +83,12 @@ impl Scan {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> Scan {
         Scan(Walk::new(inner, range))
     }
+
+    /// See [`super::PageRequest::above_damage`].
+    pub(super) fn above_damage(mut self, is_wanted: bool) -> Scan {
+        self.0.merged.above_damage = is_wanted;
+        self
+    }
 }
 
 impl Iterator for Scan {
@@ -96,6 +102,12 @@ impl Iterator for Scan {
 impl ScanHeads {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> ScanHeads {
         ScanHeads(Walk::new(inner, range))
+    }
+
+    /// See [`super::PageRequest::above_damage`].
+    pub(super) fn above_damage(mut self, is_wanted: bool) -> ScanHeads {
+        self.0.merged.above_damage = is_wanted;
+        self
     }
 }
 

@@ -91,13 +91,23 @@ impl World {
                 }
                 Effect::Read { ticket, key } => self.begin_read(node, ticket, key),
                 Effect::Scan { ticket, page } => {
-                    let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, .. } = page;
+                    let PageWanted {
+                        from,
+                        to,
+                        records_max,
+                        bytes_max,
+                        heads_only,
+                        backwards,
+                        above_damage,
+                        ..
+                    } = page;
                     let is_short = self.options.page_keys_max > 0 && storage_key::keyspace_of(&from).0 != 0;
                     let records_max = match is_short {
                         true => records_max.min(self.dice.between(1, self.options.page_keys_max) as usize),
                         false => records_max,
                     };
-                    let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards };
+                    let request =
+                        PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
                     let result = self.page_now(node, &request);
                     let us = self.dice.between(1, 5_000) * self.machines[node].disk_slowness;
                     let boot = self.machines[node].process.as_ref().map_or(0, |process| process.boot);
