@@ -114,6 +114,11 @@ impl Node {
         self.membership.is_reachable(node)
     }
 
+    /// Whether what `node` says of keys counts here (R16).
+    pub fn may_speak_of_keys(&self, node: NodeId) -> bool {
+        self.membership.may_speak_of_keys(node)
+    }
+
     /// All members, this one included, by name.
     pub fn members(&self, now: Millis) -> Vec<MemberView> {
         self.membership.views(&self.desk.config, now)

@@ -62,6 +62,13 @@ impl World {
         self.clock_words.0.insert((to, from), Word { boot, asked_ms, took_ms, ahead_ms });
     }
 
+    /// A node has another document: with a member that has left, it forgets that member's clock.
+    pub(super) fn forget_clocks_of_leavers(&mut self, node: usize) {
+        let Some(process) = &self.machines[node].process else { return };
+        let (layout, machines) = (&process.node.document().layout, &self.machines);
+        self.clock_words.0.retain(|(to, from), _| *to != node || layout.has(machines[*from].id));
+    }
+
     /// By how much all other clocks are ahead, if a node knows all of them as they are now, and how exactly.
     fn clocks_known_to(&self, node: usize) -> Option<(Vec<i64>, u64)> {
         let process = self.machines[node].process.as_ref()?;

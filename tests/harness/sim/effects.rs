@@ -19,7 +19,6 @@ use merganser_core::event::{
     Durability, Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure,
 };
 use merganser_core::id::{NodeId, Ticket};
-use merganser_core::membership::Gossip;
 use merganser_core::message::Message;
 use merganser_core::plugin::{PluginAnswer, PluginCall, PluginFacts};
 use merganser_core::storage_key;
@@ -396,7 +395,7 @@ impl World {
             self.count("message without a connection");
             return Ok(());
         };
-        if matches!(message, Message::Gossip(Gossip::InUse(_))) {
+        if self.refuses_process(peer, message) {
             self.presence.refused_us.insert((node, peer), self.now_us);
         }
         if self.knows_boot(node, peer) {

@@ -245,7 +245,7 @@ impl Machine {
             Arc::new(CoreFold),
             done.clone(),
         );
-        let (db, recovery) = opened.map_err(|error| match error {
+        let (db, _) = opened.map_err(|error| match error {
             Error::Io { .. } | Error::NoSpace { .. } | Error::Poisoned { .. } => {
                 BootFailure::Disk(error.to_string())
             }
@@ -275,8 +275,8 @@ impl Machine {
         let body = |key| read(key).map(|record| record.map(|record| record.body));
         let (document, journal) = (body(storage_key::document())?, body(storage_key::journal())?);
         let mut ops = vec![to_op(renewed)];
-        let is_first = self.boots == 0 || (!recovery.created && options.move_period_us == 0);
-        let ledger = if document.is_none() && is_first {
+        // Only a founder's first disk is given the catalog: every later one learns it from the members, as in the product.
+        let ledger = if document.is_none() && self.boots == 0 {
             let mut ledger = Ledger::new(initial.clone(), identity.disk);
             ledger.doubt_disk();
             ops.extend(ledger.take_write().into_iter().flatten().map(to_op));

@@ -10,7 +10,7 @@ use crate::properties::{Check, c13_presence, c14_progress};
 use merganser_core::catalog::Protocol;
 use merganser_core::event::{Event, Notice};
 use merganser_core::id::NodeId;
-use merganser_core::membership::MemberState;
+use merganser_core::membership::{Gossip, MemberState};
 use merganser_core::message::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ const REDIAL_US_MAX: u64 = 500_000;
 #[derive(Debug, Default)]
 pub(super) struct Presence {
     silent_us: BTreeMap<(usize, usize), u64>,
-    /// When a node last refused a member's process because it took an earlier one to be alive.
+    /// When a node last refused a member's process because it took an earlier one to be alive, or its disk for an old one.
     pub(super) refused_us: BTreeMap<(usize, usize), u64>,
     /// Which boot a node's link to a member goes to, as it was last told.
     linked: BTreeMap<(usize, NodeId), u64>,
@@ -131,6 +131,19 @@ impl World {
             && self.presence.down.contains(&(to, self.machines[from].id))
     }
 
+    /// Whether a message tells a member's process that another is taken for it: one that is heard, or one that came after its
+    /// disk, where there was such a one. The heartbeats of a process that is told so do not count (R16).
+    pub(super) fn refuses_process(&self, member: usize, message: &Message) -> bool {
+        let (machine, session) = (&self.machines[member], self.session(member));
+        match message {
+            Message::Gossip(Gossip::InUse(_)) => true,
+            Message::Gossip(Gossip::News { news }) if machine.is_rolled_back || machine.displaced => {
+                news.iter().any(|entry| entry.node == machine.id && entry.life.session != session)
+            }
+            _ => false,
+        }
+    }
+
     /// A node says something of itself or of a member.
     pub(super) fn judge_notice(&mut self, node: usize, notice: &Notice) -> Check {
         match notice {
@@ -142,7 +155,10 @@ impl World {
                 Ok(())
             }
             Notice::Member { node: member, state: MemberState::Down } => self.judge_down(node, *member),
-            Notice::CatalogChanged => self.judge_document(node),
+            Notice::CatalogChanged => {
+                self.forget_clocks_of_leavers(node);
+                self.judge_document(node)
+            }
             _ => Ok(()),
         }
     }
@@ -164,6 +180,7 @@ impl World {
         self.count("member down");
         let audible_us = self.options.gossip_period_ms.max(1) * 1_000 * AUDIBLE_PERIODS + 1_000_000;
         // A process that died without a word keeps its name until the detector gives it up: that is the one that is called down.
+        // So it is where an old disk has booted, and waits for a majority's word.
         let refused_us = self.presence.refused_us.get(&(node, member)).copied().unwrap_or_default();
         match self.audible_us(node, member) {
             Some(us) if us.min(self.now_us - refused_us) > audible_us => {
@@ -194,6 +211,15 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Whether all listen to all. A member may reach a name, and still take a process that is gone for the one that has it (R16).
+    pub(super) fn are_all_heard(&self) -> bool {
+        let running = || self.machines.iter().filter(|machine| machine.process.is_some());
+        running().all(|machine| {
+            let hears = |id| machine.process.as_ref().is_some_and(|own| own.node.may_speak_of_keys(id));
+            running().all(|other| other.id == machine.id || hears(other.id))
+        })
     }
 
     /// What all make of all.

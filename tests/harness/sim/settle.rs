@@ -90,7 +90,8 @@ impl World {
         self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
         // Where a name had two processes, members wait for the one that is gone before they hear the other.
         let is_shared = self.coverage.contains_key("notice NameInUse");
-        self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || world.judge_reach().is_ok())
+        let is_settled = |world: &World| world.judge_reach().is_ok() && world.are_all_heard();
+        self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))
     }
 
     /// Time goes on until something is so, or for so long.
