@@ -1,4 +1,4 @@
-//! The nemesis itself works: half a minute of kills, pauses and cuts, on the program that this build made.
+//! The nemesis itself works: half a minute of kills, pauses, cuts and a change of members, on the program that this build made.
 
 use std::{path::Path, process::Command};
 

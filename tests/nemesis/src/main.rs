@@ -1,7 +1,7 @@
 //! `nemesis`: a real cluster, loaded, broken, healed and judged, in one command.
 //!
 //! ```text
-//!   options ─▶ cluster (processes, disks, network) ◀── faults (atlas, inflict, refill)
+//!   options ─▶ cluster (processes, disks, network) ◀── faults (atlas, inflict, refill, members)
 //!                 ▲                                       │
 //!                 └── load (clients, canaries) ─▶ history ─▶ settle ─▶ check ─▶ report
 //! ```

@@ -13,9 +13,12 @@ pub(crate) struct Options {
     /// How long faults are inflicted, such as 90s, 60m or 8h.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
     pub(crate) duration: Duration,
-    /// Nodes of the cluster, 3 to 9. Keys have 3 replicas.
+    /// Nodes of the cluster at first, 3 to 9. Keys have 3 replicas.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
     pub(crate) nodes: u8,
+    /// How many members there are at first and after each change of members, such as 1,3,5,4,2; then from the start again [default: drawn].
+    #[arg(long, value_name = "N,N…", value_delimiter = ',', conflicts_with = "nodes", value_parser = clap::value_parser!(u8).range(1..=9))]
+    pub(crate) sizes: Vec<u8>,
     /// Fixes the order of the faults, their victims and their lengths [default: drawn].
     #[arg(long)]
     pub(crate) seed: Option<u64>,
@@ -62,10 +65,13 @@ pub(crate) struct Options {
     /// Settings of the nodes, such as log.level=debug.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub(crate) settings: Vec<String>,
-    /// Short: 20 s of a kill, a pause and a cut. Under a minute altogether.
-    #[arg(long, conflicts_with_all = ["duration", "faults"])]
+    /// Short: 20 s of a kill, a pause, a cut and a change of members. Under a minute altogether.
+    #[arg(long, conflicts_with_all = ["duration", "faults", "sizes"])]
     pub(crate) smoke: bool,
 }
+
+/// Machines beside the founders: for two more members, and a replacement.
+const SPARES: u8 = 3;
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 everything holds · 1 something is violated · 2 wrong arguments · 3 could not run";
@@ -102,11 +108,22 @@ impl Disks {
 }
 
 impl Options {
+    /// How many members there are at first.
+    pub(crate) fn founders(&self) -> usize {
+        usize::from(*self.sizes.first().unwrap_or(&self.nodes))
+    }
+
+    /// The founders, and the spare machines that changes of members need.
+    pub(crate) fn machines(&self) -> usize {
+        let changes = self.faults.is_empty() || self.faults.contains(&Kind::Members);
+        usize::from(self.sizes.iter().copied().max().unwrap_or(self.nodes + u8::from(changes) * SPARES))
+    }
+
     /// With what `--smoke` stands for.
     pub(crate) fn expanded(mut self) -> Options {
         if self.smoke {
             self.duration = Duration::from_secs(20);
-            self.faults = vec![Kind::Kill, Kind::Pause, Kind::Cut];
+            self.faults = vec![Kind::Kill, Kind::Pause, Kind::Cut, Kind::Members];
             self.rate = self.rate.min(150);
             self.settle = self.settle.min(Duration::from_secs(20));
         }
@@ -147,7 +164,7 @@ mod tests {
     fn the_smoke_is_short_and_has_no_disk_faults() {
         let options = Options::parse_from(["nemesis", "--smoke"]).expanded();
         assert_eq!(options.duration, Duration::from_secs(20));
-        assert_eq!(options.faults, [Kind::Kill, Kind::Pause, Kind::Cut]);
+        assert_eq!(options.faults, [Kind::Kill, Kind::Pause, Kind::Cut, Kind::Members]);
         assert!(Options::try_parse_from(["nemesis", "--smoke", "--duration", "5m"]).is_err());
         assert!(Options::try_parse_from(["nemesis", "--nodes", "2"]).is_err());
     }

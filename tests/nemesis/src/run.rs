@@ -84,6 +84,7 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     let history = Arc::new(History::default());
     let measures = Arc::new(Measures::new(options.duration.as_micros() as Micros));
     let log = Arc::new(inflict::Log::default());
+    (options.founders()..cluster.len()).for_each(|spare| log.goes_down(spare, 0));
     let shared = Arc::new(load::Shared {
         history: Arc::clone(&history),
         measures: Arc::clone(&measures),
@@ -128,7 +129,7 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     canaries.spawn(load::canary::run(Arc::clone(&shared), client.clone(), Arc::clone(cluster)));
 
     let hurried = options.duration < Duration::from_secs(60);
-    let plan = Plan::new(seed, kinds.clone(), cluster.len(), hurried);
+    let plan = Plan::new(seed, kinds.clone(), usize::from(options.nodes), hurried).through(&options.sizes);
     let mut faults = JoinSet::new();
     faults.spawn({
         let nemesis = Arc::clone(&nemesis);
@@ -152,7 +153,7 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     if let Err(error) = cluster.heal().await {
         log.violate("C14", "the end", format!("{error:#}"));
     }
-    (0..cluster.len()).for_each(|node| log.comes_up(node, clock.now()));
+    cluster.members().into_iter().for_each(|node| log.comes_up(node, clock.now()));
     // Life goes on for a moment without faults, so that the end of the plots shows it.
     sleep(Duration::from_secs(if hurried { 1 } else { 5 })).await;
     stop.store(true, Ordering::Relaxed);
@@ -256,7 +257,8 @@ async fn sample(cluster: Arc<Cluster>, measures: Arc<Measures>, clock: Clock) {
         nodes.push((cluster.direct(&address).await.ok(), address));
     }
     loop {
-        for (node, (client, address)) in nodes.iter().enumerate() {
+        for node in cluster.members() {
+            let (client, address) = &nodes[node];
             let resident_bytes = match cluster.node(node).try_lock() {
                 Ok(process) => process.resident_bytes(),
                 Err(_) => None,

@@ -44,8 +44,8 @@ pub(crate) async fn settle(
     let began = clock.now();
     let since = || Duration::from_micros(clock.now() - began);
     let mut nodes = BTreeMap::new();
-    for (node, address) in cluster.addresses().iter().enumerate() {
-        nodes.insert(network::name(node), cluster.direct(address).await?);
+    for node in cluster.members() {
+        nodes.insert(network::name(node), cluster.direct(&cluster.network.client_address(node)).await?);
     }
     let keys = history.keys().into_iter();
     let mut due: Vec<Key> =

@@ -6,10 +6,12 @@
 
 mod disk;
 mod leftovers;
+mod members;
 pub(crate) mod network;
 mod node;
 pub(crate) mod tool;
 
+pub(crate) use members::Standing;
 pub(crate) use node::{Node, told};
 
 use crate::{
@@ -32,6 +34,9 @@ use tokio::sync::Mutex;
 const CLUSTER: &str = "nemesis";
 /// How long a node may take to answer after its start.
 const READY: Duration = Duration::from_secs(60);
+/// Small memtables and logs, so that a short run flushes and compacts, too.
+const STORAGE: [(&str, u32); 4] =
+    [("memtable_mb", 1), ("log_file_mb", 1), ("ballast_mb", 4), ("cache_mb", 16)];
 
 /// What this machine can do.
 #[derive(Clone, Debug, Default)]
@@ -63,7 +68,9 @@ pub(crate) struct Cluster {
     pub(crate) version: String,
     /// What clients show.
     tls: Tls,
-    _home: Home,
+    standings: std::sync::Mutex<Vec<Standing>>,
+    executable: String,
+    home: Home,
 }
 
 /// The directory of this run.
@@ -92,7 +99,7 @@ impl Cluster {
         let executable = executable(options)?;
         let version = tool::run(&executable.to_string_lossy(), ["--version"])?.trim().to_owned();
         let mut rights = Rights::default();
-        let count = usize::from(options.nodes);
+        let (founders, count) = (options.founders(), options.machines());
         let network = match options.no_network {
             true => Err(anyhow::anyhow!("--no-network")),
             false => Network::bridged(count),
@@ -121,23 +128,28 @@ impl Cluster {
             let directory = home.0.join(network::name(i));
             let config = directory.join("node.toml");
             let certificates = home.0.join("certs/nodes").join(network::name(i));
-            fs::write(&config, configuration(&network, count, i, &disk.data(), &certificates))?;
+            fs::write(&config, configuration(&network, founders, i, &disk.data(), &certificates))?;
             let mut command = network.inside(i);
             command.push(executable.to_string_lossy().into_owned());
-            command.extend(["serve".into(), "--config".into(), config.to_string_lossy().into_owned()]);
+            command.push("serve".into());
             for setting in &options.settings {
                 command.extend(["--set".into(), setting.clone()]);
             }
-            nodes.push(Mutex::new(Node::new(network::name(i), disk, directory, command)));
+            let origin = vec!["--config".into(), config.to_string_lossy().into_owned()];
+            nodes.push(Mutex::new(Node::new(network::name(i), disk, directory, command, origin)));
         }
-        Ok(Cluster { nodes, network, rights, disks: kind, version, tls, _home: home })
+        let standing = |node| if node < founders { Standing::Inside } else { Standing::Outside };
+        let standings = std::sync::Mutex::new((0..count).map(standing).collect());
+        let executable = executable.to_string_lossy().into_owned();
+        Ok(Cluster { nodes, network, rights, disks: kind, version, tls, standings, executable, home })
     }
 
+    /// How many machines there are, the spare ones included.
     pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Where clients reach each node.
+    /// Where clients reach each machine.
     pub(crate) fn addresses(&self) -> Vec<String> {
         (0..self.len()).map(|node| self.network.client_address(node)).collect()
     }
@@ -147,14 +159,14 @@ impl Cluster {
         &self.nodes[node]
     }
 
-    /// Starts all and waits until they answer.
+    /// Starts the founders and waits until they answer.
     pub(crate) async fn start(&self) -> anyhow::Result<()> {
-        for node in &self.nodes {
-            node.lock().await.start()?;
+        for node in self.members() {
+            self.node(node).lock().await.start()?;
         }
-        for (i, node) in self.nodes.iter().enumerate() {
-            if let Err(silent) = self.ready(i).await {
-                let said = node.lock().await.last_words(10).join("\n  ");
+        for node in self.members() {
+            if let Err(silent) = self.ready(node).await {
+                let said = self.node(node).lock().await.last_words(10).join("\n  ");
                 return Err(silent.context(format!("a node did not start; it said:\n  {said}")));
             }
         }
@@ -163,7 +175,8 @@ impl Cluster {
 
     /// A client of the whole cluster.
     pub(crate) async fn client(&self) -> Result<Client, merganser_client::Error> {
-        Client::builder().tls(self.tls.clone()).connect(self.addresses()).await
+        let seeds = self.members().into_iter().map(|node| self.network.client_address(node));
+        Client::builder().tls(self.tls.clone()).connect(seeds).await
     }
 
     /// A client that speaks to one node only, once for each request.
@@ -180,7 +193,7 @@ impl Cluster {
         admin.with_timeout(Duration::from_secs(1)).status_of(address).await.map(drop)
     }
 
-    /// Waits until a node answers.
+    /// Waits until a node answers, or has left.
     pub(crate) async fn ready(&self, node: usize) -> anyhow::Result<Duration> {
         let began = Instant::now();
         let address = self.network.client_address(node);
@@ -188,6 +201,7 @@ impl Cluster {
         while began.elapsed() < READY {
             match self.ping(&address).await {
                 Ok(()) => return Ok(began.elapsed()),
+                Err(_) if self.has_left(node).await => return Ok(began.elapsed()),
                 Err(error) => last = error.what(),
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -197,9 +211,9 @@ impl Cluster {
 
     /// Takes back all that may have been done to the nodes, and starts those that do not run.
     pub(crate) async fn heal(&self) -> anyhow::Result<()> {
-        for (i, node) in self.nodes.iter().enumerate() {
+        for i in self.members() {
             self.network.heal(i)?;
-            let mut node = node.lock().await;
+            let mut node = self.node(i).lock().await;
             node.disk.empty()?;
             node.signal(Signal::CONT);
             node.ended();
@@ -212,7 +226,7 @@ impl Cluster {
                 node.start()?;
             }
         }
-        for node in 0..self.len() {
+        for node in self.members() {
             self.ready(node).await?;
         }
         Ok(())
@@ -299,7 +313,7 @@ fn clock_key(executable: &Path) -> anyhow::Result<Option<String>> {
     Ok(names.map(str::to_owned).find(|name| name.ends_with("clock_offset_ms")))
 }
 
-/// Small memtables and logs, so that a short run flushes and compacts, too.
+/// Of a founder, of which there are `count`.
 fn configuration(network: &Network, count: usize, node: usize, data: &Path, tls: &Path) -> String {
     let members: Vec<String> = (0..count)
         .map(|i| {
@@ -315,10 +329,11 @@ fn configuration(network: &Network, count: usize, node: usize, data: &Path, tls:
         "[node]\nname = \"{}\"\n\n\
          [tls]\ndir = {:?}\n\n\
          [cluster]\nname = \"{CLUSTER}\"\nsecret = \"known to everybody here\"\nmembers = [\n{}]\n\n\
-         [storage]\ndir = {:?}\nmemtable_mb = 1\nlog_file_mb = 1\nballast_mb = 4\ncache_mb = 16\n",
+         [storage]\ndir = {:?}\n{}",
         network::name(node),
         tls.display().to_string(),
         members.concat(),
         data.display().to_string(),
+        STORAGE.map(|(key, size_mb)| format!("{key} = {size_mb}\n")).concat(),
     )
 }

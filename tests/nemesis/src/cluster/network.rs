@@ -99,6 +99,9 @@ impl Network {
     /// Drops packets between `node` and `peers` from now on.
     pub(crate) fn cut(&self, node: usize, peers: &[usize], direction: Direction) -> anyhow::Result<()> {
         let bridge = self.bridge.as_ref().context("there is nothing to cut on 127.0.0.1")?;
+        if peers.is_empty() {
+            return Ok(());
+        }
         let mut rules = String::new();
         for &peer in peers {
             let address = bridge.address(peer);

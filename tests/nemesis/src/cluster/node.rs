@@ -27,15 +27,25 @@ pub(crate) struct Node {
     pub(crate) disk: Disk,
     home: PathBuf,
     command: Vec<String>,
+    /// The words that say who the node is: a configuration, or a token.
+    pub(super) origin: Vec<String>,
     /// Settings for this start and the next ones.
     pub(crate) extra: Vec<String>,
     child: Option<Child>,
+    /// How the last process ended, if it did so by itself.
+    exit: Option<ExitStatus>,
 }
 
 impl Node {
-    /// `command` runs it, in its namespace, with its configuration.
-    pub(crate) fn new(name: String, disk: Disk, home: PathBuf, command: Vec<String>) -> Node {
-        Node { name, disk, home, command, extra: Vec::new(), child: None }
+    /// `command` and `origin` run it, in its namespace.
+    pub(crate) fn new(
+        name: String,
+        disk: Disk,
+        home: PathBuf,
+        command: Vec<String>,
+        origin: Vec<String>,
+    ) -> Node {
+        Node { name, disk, home, command, origin, extra: Vec::new(), child: None, exit: None }
     }
 
     fn log(&self) -> PathBuf {
@@ -53,13 +63,13 @@ impl Node {
                 command.env_remove(name);
             }
         }
-        command.args(arguments);
+        command.args(arguments).args(&self.origin);
         for setting in &self.extra {
             command.arg("--set").arg(setting);
         }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).kill_on_drop(true);
         let child = command.spawn().with_context(|| format!("failed to start {program}"))?;
-        self.child = Some(child);
+        (self.child, self.exit) = (Some(child), None);
         Ok(())
     }
 
@@ -76,8 +86,20 @@ impl Node {
     /// How it ended, if it did so by itself; from then on it does not run.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
-        self.child = None;
+        (self.child, self.exit) = (None, Some(status));
         Some(status)
+    }
+
+    /// Whether it has ended as a member does that has left: with code 0, or refused by its directory at a later start.
+    pub(crate) fn has_ended_well(&mut self) -> bool {
+        let status = self.child.as_mut().and_then(|child| child.try_wait().ok()?).or(self.exit);
+        let is_refused =
+            |status: ExitStatus| status.code().is_some() && self.disk.data().join("LEFT").exists();
+        let is_well = status.is_some_and(|status| status.success() || is_refused(status));
+        if is_well {
+            self.ended();
+        }
+        is_well
     }
 
     /// Sends a signal, if it runs.
@@ -134,9 +156,11 @@ impl Node {
         all[all.len().saturating_sub(lines)..].iter().map(|line| (*line).to_owned()).collect()
     }
 
-    /// Copies its log.
+    /// Copies its log, if it has ever run.
     pub(crate) fn keep_log(&self, directory: &Path) -> anyhow::Result<()> {
-        std::fs::copy(self.log(), directory.join(format!("{}.log", self.name)))?;
+        if self.log().exists() {
+            std::fs::copy(self.log(), directory.join(format!("{}.log", self.name)))?;
+        }
         Ok(())
     }
 }

@@ -4,10 +4,10 @@
 //! they must not: ended by themselves, survived a failed sync, did not come back. Absent: judging
 //! what clients were told.
 
-use super::{Deed, Fault, Kind, Plan, refill::Refill};
+use super::{Deed, Fault, Kind, Plan, members::MEMBERS_MIN, refill::Refill};
 use crate::{
     check::Violation,
-    cluster::{Cluster, network, told},
+    cluster::{Cluster, Standing, network, told},
     history::{Clock, Micros, locked},
 };
 use rustix::process::Signal;
@@ -62,14 +62,13 @@ pub(crate) struct Down {
 }
 
 impl Log {
-    fn begin(&self, fault: &Fault, now: Micros) -> usize {
+    pub(super) fn begin(&self, kind: Kind, node: usize, what: String, now: Micros) -> usize {
         let mut entries = locked(&self.entries);
         let number = entries.len() as u32 + 1;
-        let node = network::name(fault.node);
-        let what = describe(fault);
+        let node = network::name(node);
         let entry = Entry {
             number,
-            kind: fault.kind.name(),
+            kind: kind.name(),
             node,
             what,
             begin_us: now,
@@ -81,7 +80,15 @@ impl Log {
         entries.len() - 1
     }
 
-    fn note(&self, entry: usize, note: String) {
+    pub(super) fn describe(&self, entry: usize, what: String) {
+        locked(&self.entries)[entry].what = what;
+    }
+
+    pub(super) fn end(&self, entry: usize, now: Micros) {
+        locked(&self.entries)[entry].end_us = Some(now);
+    }
+
+    pub(super) fn note(&self, entry: usize, note: String) {
         locked(&self.entries)[entry].notes.push(note);
     }
 
@@ -125,8 +132,8 @@ impl Nemesis {
     pub(crate) async fn run(&self, plan: Plan) {
         self.quiet(Duration::from_secs(3)).await;
         for fault in plan {
-            if fault.kind.loses_data() && !self.refill.wait(&self.stop).await {
-                // What was lost before is not back: one more loss would be no bug of the cluster.
+            if fault.kind.loses_data() && !self.may_lose_data().await {
+                // What was lost before is not back, or members are few: one more loss would be no bug of the cluster.
                 self.quiet(fault.pause).await;
                 if self.stop.load(Ordering::Relaxed) {
                     break;
@@ -136,7 +143,12 @@ impl Nemesis {
             if self.stop.load(Ordering::Relaxed) {
                 break;
             }
-            if let Err(error) = self.one(&fault).await {
+            let fault = fault.among(&self.cluster.members());
+            if let Deed::Members(change) = &fault.deed {
+                if let Err(error) = self.change_members(change, fault.length).await {
+                    self.log.violate("C32", "a change of members", format!("{error:#}"));
+                }
+            } else if let Err(error) = self.one(&fault).await {
                 // What this program could not do or undo; the rest is still worth seeing.
                 self.log.violate("nemesis", &network::name(fault.node), format!("{error:#}"));
             }
@@ -144,18 +156,23 @@ impl Nemesis {
         }
     }
 
+    /// Waits until every disk is whole; whether the loss of one is within the atlas then.
+    pub(super) async fn may_lose_data(&self) -> bool {
+        self.cluster.members().len() >= MEMBERS_MIN && self.refill.wait(&self.stop).await
+    }
+
     /// A time, or until it is enough.
-    async fn quiet(&self, time: Duration) {
+    pub(super) async fn quiet(&self, time: Duration) {
         let end = self.clock.now() + time.as_micros() as Micros;
         while self.clock.now() < end && !self.stop.load(Ordering::Relaxed) {
             sleep(Duration::from_millis(50)).await;
         }
     }
 
-    async fn one(&self, fault: &Fault) -> anyhow::Result<()> {
-        let entry = self.log.begin(fault, self.clock.now());
+    pub(super) async fn one(&self, fault: &Fault) -> anyhow::Result<()> {
+        let entry = self.log.begin(fault.kind, fault.node, describe(fault), self.clock.now());
         let done = self.inflict(fault, entry).await;
-        locked(&self.log.entries)[entry].end_us = Some(self.clock.now());
+        self.log.end(entry, self.clock.now());
         done
     }
 
@@ -190,6 +207,7 @@ impl Nemesis {
                     self.cluster.network.heal(*member)?;
                 }
             }
+            Deed::Members(_) => anyhow::bail!("a change of members comes beside no other one"),
             Deed::FailedSync => self.fail_syncs(fault, entry).await?,
             Deed::FullDisk => self.fill(fault, entry).await?,
             Deed::LostDisk => {
@@ -226,7 +244,7 @@ impl Nemesis {
         Ok(())
     }
 
-    async fn kill(&self, node: usize) -> anyhow::Result<()> {
+    pub(super) async fn kill(&self, node: usize) -> anyhow::Result<()> {
         self.log.goes_down(node, self.clock.now());
         self.cluster.node(node).lock().await.kill().await
     }
@@ -376,8 +394,16 @@ impl Nemesis {
             for index in 0..self.cluster.len() {
                 // A node that somebody does something to is not ours now.
                 let Ok(mut node) = self.cluster.node(index).try_lock() else { continue };
-                node.disk.left_behind().iter().for_each(|name| self.set_aside(index, name));
-                let Some(status) = node.ended() else { continue };
+                // A member that was given up may set its disk aside before it hears that it has left.
+                let is_leaving = self.cluster.standing(index) != Standing::Inside;
+                node.disk
+                    .left_behind()
+                    .iter()
+                    .filter(|_| !is_leaving)
+                    .for_each(|name| self.set_aside(index, name));
+                let Some(status) = node.ended().filter(|_| !is_leaving || !node.has_ended_well()) else {
+                    continue;
+                };
                 let now = self.clock.now();
                 self.log.goes_down(index, now);
                 let mut what = format!("ended by itself at {:.1} s with {}", now as f64 / 1e6, told(status));
@@ -406,6 +432,7 @@ impl Nemesis {
 fn describe(fault: &Fault) -> String {
     let length = format!("{:.1} s", fault.length.as_secs_f64());
     match &fault.deed {
+        Deed::Members(_) => "a change of members".into(),
         Deed::Kill => format!("kill -9, started again after {length}"),
         Deed::Pause => format!("SIGSTOP, SIGCONT after {length}"),
         Deed::Cut { peers, direction } => {

@@ -6,9 +6,12 @@
 //!
 //! The atlas stays within what N = 3 and W = 2 survive, beyond which a loss is no bug: one fault at
 //! a time and so one node at a time (or a minority that goes on among itself), and no disk is lost or rolled back before the last one that
-//! was is whole again. What is repaired is still broken by others meanwhile.
+//! was is whole again. What is repaired is still broken by others meanwhile. A change of members is no fault of a node: one
+//! other fault may come beside it.
 
 pub(crate) mod inflict;
+mod members;
+mod operator;
 pub(crate) mod refill;
 
 use crate::{
@@ -16,7 +19,9 @@ use crate::{
     history::Micros,
 };
 use clap::ValueEnum;
-use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use members::{Change, PHASES, Role, Trouble};
+use merganser_client::proto::Phase;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use std::time::Duration;
 
 /// A kind of fault.
@@ -42,10 +47,12 @@ pub(crate) enum Kind {
     Rot,
     /// The node's clock is shifted.
     Clock,
+    /// A member comes, leaves, is replaced or gets another weight; mostly with another fault, an abort or a rival beside the change.
+    Members,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 10] = [
+    pub(crate) const ALL: [Kind; 11] = [
         Kind::Kill,
         Kind::Pause,
         Kind::Cut,
@@ -56,6 +63,7 @@ impl Kind {
         Kind::OldDisk,
         Kind::Rot,
         Kind::Clock,
+        Kind::Members,
     ];
 
     /// As on the command line.
@@ -71,6 +79,7 @@ impl Kind {
             Kind::OldDisk => "old-disk",
             Kind::Rot => "rot",
             Kind::Clock => "clock",
+            Kind::Members => "members",
         }
     }
 
@@ -81,7 +90,7 @@ impl Kind {
 
     fn possible(self, rights: &Rights) -> bool {
         match self {
-            Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot => true,
+            Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot | Kind::Members => true,
             Kind::Cut | Kind::Part => rights.cut,
             Kind::FailedSync => rights.trace,
             Kind::FullDisk => rights.fill,
@@ -126,12 +135,14 @@ pub(crate) enum Deed {
     Clock {
         offset_ms: i64,
     },
+    Members(Change),
 }
 
 /// One fault to come.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
+    /// In the plan, a place in the list of members.
     pub(crate) node: usize,
     pub(crate) deed: Deed,
     pub(crate) length: Duration,
@@ -151,20 +162,81 @@ pub(crate) struct Plan {
     dice: StdRng,
     kinds: Vec<Kind>,
     nodes: usize,
-    /// Of the present round: each kind comes once in each.
+    /// Of the present round: each kind comes once in each, and changes of members half as often as all others together.
     round: Vec<Kind>,
+    /// Of the present round of changes: each role is struck once in each phase.
+    targets: Vec<(Role, Phase)>,
+    /// How many members there are, and will be after each change.
+    sizes: Vec<usize>,
     hurried: bool,
 }
 
 impl Plan {
     /// `hurried`: a run so short that faults must be, too.
     pub(crate) fn new(seed: u64, kinds: Vec<Kind>, nodes: usize, hurried: bool) -> Plan {
-        Plan { dice: StdRng::seed_from_u64(seed), kinds, nodes, round: Vec::new(), hurried }
+        Plan {
+            dice: StdRng::seed_from_u64(seed),
+            kinds,
+            nodes,
+            round: Vec::new(),
+            targets: Vec::new(),
+            sizes: Vec::new(),
+            hurried,
+        }
+    }
+
+    /// Changes lead from each of these numbers of members to the next.
+    pub(crate) fn through(self, sizes: &[u8]) -> Plan {
+        Plan { sizes: sizes.iter().copied().map(usize::from).collect(), ..self }
+    }
+
+    fn change(&mut self) -> Change {
+        let turned = self.sizes.len().min(1);
+        self.sizes.rotate_left(turned);
+        let trouble = match self.dice.random_range(0..10) {
+            0 => Trouble::None,
+            1 => Trouble::Abort(PHASES[self.dice.random_range(0..PHASES.len())]),
+            2 => Trouble::Rival,
+            3 => Trouble::Death,
+            _ => {
+                if self.targets.is_empty() {
+                    self.targets =
+                        Role::ALL.iter().flat_map(|role| PHASES.map(|phase| (*role, phase))).collect();
+                    self.targets.shuffle(&mut self.dice);
+                }
+                let (role, phase) = self.targets.swap_remove(0);
+                let others: Vec<Kind> =
+                    self.kinds.iter().copied().filter(|kind| *kind != Kind::Members).collect();
+                let kind = others.choose(&mut self.dice).copied().unwrap_or(Kind::Kill);
+                Trouble::Fault(role, phase, Box::new(self.fault(kind)))
+            }
+        };
+        Change { size: self.sizes.first().copied(), trouble, dice: self.dice.random() }
+    }
+
+    fn fault(&mut self, kind: Kind) -> Fault {
+        let node = self.dice.random_range(0..self.nodes);
+        let deed = self.deed(kind, node);
+        let (shortest, longest) = match (kind, self.hurried) {
+            (_, true) => (1_000, 3_000),
+            // Some restarts are quicker than anybody notices.
+            (Kind::Kill, _) => (0, 12_000),
+            (Kind::Pause, _) => (500, 15_000),
+            (Kind::Cut | Kind::Part | Kind::FullDisk, _) => (3_000, 25_000),
+            (Kind::Clock, _) => (10_000, 25_000),
+            (Kind::FailedSync | Kind::Rot | Kind::Members, _) => (0, 5_000),
+            (Kind::LostDisk | Kind::OldDisk, _) => (2_000, 12_000),
+        };
+        let length = Duration::from_millis(self.dice.random_range(shortest..=longest));
+        let pauses = if self.hurried { 500..=2_000 } else { 2_000..=10_000 };
+        let pause = Duration::from_millis(self.dice.random_range(pauses));
+        Fault { kind, node, deed, length, pause }
     }
 
     fn deed(&mut self, kind: Kind, node: usize) -> Deed {
         let dice = &mut self.dice;
         match kind {
+            Kind::Members => Deed::Members(self.change()),
             Kind::Kill => Deed::Kill,
             Kind::Pause => Deed::Pause,
             Kind::FailedSync => Deed::FailedSync,
@@ -203,25 +275,13 @@ impl Iterator for Plan {
     fn next(&mut self) -> Option<Fault> {
         if self.round.is_empty() {
             self.round.clone_from(&self.kinds);
+            if self.kinds.contains(&Kind::Members) {
+                self.round.extend(vec![Kind::Members; (self.kinds.len() / 2).saturating_sub(1)]);
+            }
             self.round.shuffle(&mut self.dice);
         }
         let kind = self.round.pop()?;
-        let node = self.dice.random_range(0..self.nodes);
-        let deed = self.deed(kind, node);
-        let (shortest, longest) = match (kind, self.hurried) {
-            (_, true) => (1_000, 3_000),
-            // Some restarts are quicker than anybody notices.
-            (Kind::Kill, _) => (0, 12_000),
-            (Kind::Pause, _) => (500, 15_000),
-            (Kind::Cut | Kind::Part | Kind::FullDisk, _) => (3_000, 25_000),
-            (Kind::Clock, _) => (10_000, 25_000),
-            (Kind::FailedSync | Kind::Rot, _) => (0, 5_000),
-            (Kind::LostDisk | Kind::OldDisk, _) => (2_000, 12_000),
-        };
-        let length = Duration::from_millis(self.dice.random_range(shortest..=longest));
-        let pauses = if self.hurried { 500..=2_000 } else { 2_000..=10_000 };
-        let pause = Duration::from_millis(self.dice.random_range(pauses));
-        Some(Fault { kind, node, deed, length, pause })
+        Some(self.fault(kind))
     }
 }
 
@@ -237,12 +297,12 @@ mod tests {
     }
 
     #[test]
-    fn each_round_has_each_kind_once_and_victims_are_nodes() {
+    fn each_round_has_each_kind_and_victims_are_nodes() {
         let plan: Vec<Fault> = Plan::new(1, Kind::ALL.to_vec(), 5, false).take(90).collect();
-        for round in plan.chunks(Kind::ALL.len()) {
+        for round in plan.chunks(15) {
             let mut kinds: Vec<Kind> = round.iter().map(|fault| fault.kind).collect();
             kinds.sort();
-            assert_eq!(kinds, Kind::ALL);
+            assert_eq!((&kinds[..11], &kinds[10..]), (&Kind::ALL[..], &[Kind::Members; 5][..]));
         }
         for fault in plan {
             assert!(fault.node < 5);
@@ -258,7 +318,7 @@ mod tests {
     #[test]
     fn what_the_machine_lacks_the_right_to_is_left_out() {
         let none = possible(&[], &Rights::default());
-        assert_eq!(none, [Kind::Kill, Kind::Pause, Kind::LostDisk, Kind::OldDisk, Kind::Rot]);
+        assert_eq!(none, [Kind::Kill, Kind::Pause, Kind::LostDisk, Kind::OldDisk, Kind::Rot, Kind::Members]);
         let all = Rights { cut: true, fill: true, trace: true, clock: Some("x".into()), missing: Vec::new() };
         assert_eq!(possible(&[], &all), Kind::ALL);
         assert_eq!(possible(&[Kind::Cut, Kind::Cut], &all), [Kind::Cut]);

@@ -8,7 +8,7 @@
 use super::{CLOCKS_APART_US_MAX, inflict::Log};
 use crate::{
     check::{Kind, Rules, causal::Graph, lww},
-    cluster::{Cluster, network},
+    cluster::{Cluster, Standing, network},
     history::{Act, Clock, History, KeyHistory, Micros, Outcome, Saw, Write, locked},
     load::{self, keyspaces::Space},
 };
@@ -89,6 +89,11 @@ impl Refill {
         }
     }
 
+    /// Whether nothing is being refilled.
+    pub(crate) fn is_idle(&self) -> bool {
+        locked(&self.loss).is_none()
+    }
+
     /// Waits until nothing is being refilled. False if it never will be, or it is enough.
     pub(crate) async fn wait(&self, stop: &AtomicBool) -> bool {
         while !stop.load(Ordering::Relaxed) {
@@ -131,7 +136,8 @@ impl Refill {
                 due = self.missing(&client, loss.node, due, back).await;
             }
             let now = self.clock.now();
-            if due.is_empty() {
+            // A member that has left has handed its keys on.
+            if due.is_empty() || self.cluster.standing(loss.node) == Standing::Outside {
                 self.log.refilled(loss.entry, now);
                 locked(&self.stale).push(loss.since..now);
                 *locked(&self.loss) = None;

@@ -6,7 +6,7 @@
 
 use super::{Look, Shared, keyspaces::CANARY, look, outcome};
 use crate::{
-    cluster::{Cluster, network},
+    cluster::{Cluster, Standing, network},
     history::{Act, Holds, Micros, Saw, Write, value},
     measure::{Op, Stale},
 };
@@ -40,11 +40,24 @@ pub(crate) async fn run(shared: Arc<Shared>, client: Client, cluster: Arc<Cluste
         while watchers.try_join_next().is_some() {}
         let key = number.to_string();
         let Some((id, acked)) = write(&shared, &client, &key).await else { continue };
-        for (node, client) in nodes.iter().enumerate() {
-            watchers.spawn(watch(Arc::clone(&shared), client.clone(), node, key.clone(), id, acked));
+        for node in cluster.members() {
+            let watching = watch(Arc::clone(&shared), nodes[node].clone(), node, key.clone(), id, acked);
+            let cluster = Arc::clone(&cluster);
+            watchers.spawn(async move {
+                tokio::select! {
+                    () = watching => {}
+                    () = has_left(&cluster, node) => {}
+                }
+            });
         }
     }
     Ok(())
+}
+
+async fn has_left(cluster: &Cluster, node: usize) {
+    while cluster.standing(node) != Standing::Outside {
+        sleep(Duration::from_millis(500)).await;
+    }
 }
 
 /// Returns its id and when it was acknowledged.

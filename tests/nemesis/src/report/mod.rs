@@ -79,7 +79,13 @@ fn command(options: &Options, seed: u64) -> String {
             }
         }
     }
-    words.push(format!("--nodes {} --rate {} --seed {seed}", options.nodes, options.rate));
+    let sizes: Vec<String> = options.sizes.iter().map(u8::to_string).collect();
+    words.push(if sizes.is_empty() {
+        format!("--nodes {}", options.nodes)
+    } else {
+        format!("--sizes {}", sizes.join(","))
+    });
+    words.push(format!("--rate {} --seed {seed}", options.rate));
     words.extend(options.settings.iter().map(|setting| format!("--set {setting}")));
     if options.no_network {
         words.push("--no-network".into());

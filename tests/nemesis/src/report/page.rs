@@ -88,7 +88,7 @@ fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
         ("what ran", escaped(&format!("{}, driven by nemesis {}", run.merganser, run.nemesis))),
         ("seed", run.seed.to_string()),
         ("began", escaped(&run.began)),
-        ("cluster", format!("{} nodes, N=3 R=2 W=2, data on {}", run.nodes.len(), escaped(run.disks))),
+        ("cluster", format!("{} machines, N=3 R=2 W=2, data on {}", run.nodes.len(), escaped(run.disks))),
         ("load", format!("{} requests/s asked for, for {} s", run.rate, run.duration_s)),
         ("answered", answered.join(", ")),
         ("errors", errors),
