@@ -64,6 +64,12 @@ pub enum Error {
         /// Whose it is.
         reason: NotThisNodes,
     },
+    /// The directory is that of a former member; nothing was changed.
+    #[error("the node of {} has left its cluster, and the members need nothing of it", dir.display())]
+    Left {
+        /// `storage.dir`.
+        dir: PathBuf,
+    },
     /// The cluster was finalized for a protocol that this node does not speak; nothing was changed.
     #[error(
         "this cluster was finalized for protocol {finalized}, and this node speaks none later than {speaks}; start a later release, \
@@ -126,6 +132,9 @@ impl Error {
     pub fn advice(&self) -> &'static str {
         match self {
             Error::Path { source, .. } => of_the_system(source),
+            Error::Left { .. } => {
+                "delete the directory; `merganser cluster invite` brings the machine back as a new member"
+            }
             Error::Storage(error) => match error {
                 Storage::Locked { .. } => "stop that process, or give this node a `storage.dir` of its own",
                 Storage::Io { source, .. } => of_the_system(source),

@@ -55,6 +55,7 @@ pub use doctor::{Finding, Verdict, examine};
 pub use error::Error;
 pub use invitations::{InviteToken, NotRedeemed};
 pub use metrics::figures::{Alarm, FIGURES, Figure};
+pub use owner::has_left;
 pub use resolve::COMPILE_COMMAND;
 pub use run::{Running, run_within, serve, start};
 pub use set_aside::NotSetAside;

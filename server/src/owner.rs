@@ -7,7 +7,7 @@
 //! To open storage is to recover it, which writes. So that a directory at another node's or another cluster's place is refused
 //! with not one byte changed, the file `OWNER` beside the data says in two lines what the identity record says. The record is
 //! what counts: a directory without the file is judged by it. In: the configuration. Out: go on, or whose the
-//! directory is. Absent: who a node is after a start, which core's `boot` says.
+//! directory is. The empty file `LEFT` says that the owner has left the cluster (E49). Absent: who a node is after a start, which core's `boot` says.
 
 use crate::config::Config;
 use crate::error::Error;
@@ -21,6 +21,8 @@ use std::path::Path;
 pub(crate) const FILE: &str = "OWNER";
 /// Written whole and synced, then renamed.
 pub(crate) const TEMPORARY: &str = "OWNER.tmp";
+/// Lies beside it once the node has left the cluster.
+const LEFT: &str = "LEFT";
 
 /// Whom the configuration describes.
 pub(crate) fn of(config: &Config) -> Owner {
@@ -37,8 +39,11 @@ pub(crate) fn refused(config: &Config, reason: &NotThisNodes) -> Error {
     }
 }
 
-/// Refuses a directory whose file names somebody else.
+/// Refuses a directory whose file names somebody else, and that of a node that has left.
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
+    if has_left(&config.storage.dir) {
+        return Err(Error::Left { dir: config.storage.dir.clone() });
+    }
     let path = config.storage.dir.join(FILE);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
@@ -69,6 +74,17 @@ pub(crate) fn note(config: &Config) -> Result<(), Error> {
         sync_dir(dir)
     };
     write().map_err(Error::at(&path))
+}
+
+/// Whether this is the `storage.dir` of a node that has left its cluster.
+pub fn has_left(dir: &Path) -> bool {
+    dir.join(LEFT).exists()
+}
+
+/// The node has left. Where that cannot be written, the members tell it again at its next start.
+pub(crate) fn note_leave(dir: &Path) -> io::Result<()> {
+    File::create(dir.join(LEFT))?;
+    sync_dir(dir)
 }
 
 fn text(owner: &Owner) -> String {
@@ -113,6 +129,17 @@ mod tests {
         }
         fs::write(dir.path().join(FILE), "cluster sh").expect("torn");
         check(&mine).expect("the record judges");
+    }
+
+    #[test]
+    fn the_directory_of_a_node_that_has_left_is_refused_with_the_way_back() {
+        let dir = tempfile::tempdir().expect("a directory");
+        note_leave(dir.path()).expect("noted");
+        let error = check(&config(dir.path(), "shop", "a")).expect_err("it has left");
+        assert!(
+            error.to_string().contains("has left") && error.advice().contains("cluster invite"),
+            "{error}"
+        );
     }
 
     /// D8: "Permission denied", and of what?

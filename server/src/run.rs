@@ -367,6 +367,9 @@ impl<N: Network> Parts<N> {
                     advice = "this node is no member any more; its directory may be deleted",
                     "left"
                 );
+                if let Err(error) = owner::note_leave(db.dir()) {
+                    tracing::warn!(%error, "leave_not_noted");
+                }
                 Ok(db.close()?)
             }
             Stopped::Failed(error) => Err(error.into()),

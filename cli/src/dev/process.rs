@@ -163,11 +163,6 @@ impl Process {
         lines[lines.len().saturating_sub(LAST_WORDS_LINES)..].iter().map(|line| (*line).to_owned()).collect()
     }
 
-    /// Whether it has ended because it is no member any more.
-    pub(super) fn has_left(&self) -> bool {
-        self.last_words().iter().any(|line| line.contains(": left advice="))
-    }
-
     /// Where it writes what it says.
     pub(super) fn log(&self) -> PathBuf {
         self.home.join("log")

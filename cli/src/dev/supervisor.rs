@@ -16,6 +16,7 @@ use super::{
 };
 use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
+use merganser_server::has_left;
 use std::{
     collections::BTreeSet, io::BufRead as _, ops::ControlFlow, path::PathBuf, process::ExitStatus,
     task::Poll, time::Duration,
@@ -126,7 +127,7 @@ impl Supervisor {
                         return;
                     }
                 }
-                (index, how) = next_exit(&mut self.nodes) => match self.nodes[index].1.has_left() {
+                (index, how) = next_exit(&mut self.nodes) => match has_left(&self.directory.data_of(&self.nodes[index].0.name)) {
                     true => self.tell_leave(index).await,
                     false => self.tell_death(index, how),
                 },
