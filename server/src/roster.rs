@@ -85,6 +85,11 @@ impl Roster {
         self.entry(id).map(|entry| &entry.member.name).or(self.departed.get(&id)).map(String::as_str)
     }
 
+    /// The members that were invited after this node, and have come.
+    pub(crate) fn later_members(&self) -> impl Iterator<Item = &Member> {
+        self.entries().filter(|(_, entry)| entry.since > self.since).map(|(_, entry)| &entry.member)
+    }
+
     /// The member, if this node is to dial it. Of each pair one dials, so that there is one link and no race: the later member, which
     /// alone knows the other for certain; of two founders, the one with the lower id. A node that has left dials all.
     pub(crate) fn dialled(&self, id: NodeId) -> Option<&Member> {

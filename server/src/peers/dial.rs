@@ -27,6 +27,8 @@ use tonic::transport::Endpoint;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// A node that has had no link for so long after its start dials the later members, too.
+const UNHEARD: Duration = Duration::from_secs(5);
 
 /// Starts a dialler for each peer that this node is to dial, as they come. All end with the runtime.
 pub(crate) async fn dial_all<N: Network>(
@@ -34,6 +36,7 @@ pub(crate) async fn dial_all<N: Network>(
     peers: Peers,
     mut rosters: watch::Receiver<Arc<Roster>>,
 ) {
+    tokio::spawn(ask_later_members(network.clone(), Arc::clone(&peers.0), rosters.clone()));
     let mut started = BTreeSet::new();
     loop {
         let roster = Arc::clone(&rosters.borrow_and_update());
@@ -44,6 +47,26 @@ pub(crate) async fn dial_all<N: Network>(
         }
         if rosters.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Nobody dials a node that was given up while it was away, and all members that it would dial may have left. Such a node would serve
+/// its old keys for ever. So a node without any link since its start dials the other way, too, and hears of its leave.
+async fn ask_later_members<N: Network>(
+    network: N,
+    shared: Arc<Shared>,
+    rosters: watch::Receiver<Arc<Roster>>,
+) {
+    loop {
+        tokio::time::sleep(UNHEARD).await;
+        let roster = Arc::clone(&rosters.borrow());
+        for member in roster.later_members() {
+            if shared.metrics.links_up.get() > 0 {
+                return;
+            }
+            // A member that is away is no news here: the detector tells of it.
+            let _ = dial(&network, &shared, member).await;
         }
     }
 }
