@@ -335,7 +335,12 @@ fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: O
     let dot = written.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
     let is_unsynced = written.durability.is_some_and(|said| said != proto::Durability::Sync);
     let unsynced = if is_unsynced { "; not synced yet" } else { "" };
-    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy}){unsynced}"));
+    let thin = written
+        .acks
+        .thin
+        .map(|thin| format!("; thin: {} of {}", thin.copies, thin.wanted))
+        .unwrap_or_default();
+    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy}){unsynced}{thin}"));
     if !written.unvalidated.is_empty() {
         output.note(format!(
             "the plugin did not look at the value: {}; it is stored unvalidated",
@@ -488,7 +493,13 @@ fn durability_name(durability: proto::Durability) -> String {
 }
 
 fn acks_json(acks: &proto::Acks) -> Value {
-    json!({ "replicas": acks.replicas, "needed": acks.needed, "sloppy": acks.sloppy, "stand_ins": acks.stand_ins })
+    json!({
+        "replicas": acks.replicas,
+        "needed": acks.needed,
+        "sloppy": acks.sloppy,
+        "stand_ins": acks.stand_ins,
+        "thin": acks.thin.map(|thin| json!({ "copies": thin.copies, "wanted": thin.wanted })),
+    })
 }
 
 fn state_name(state: State) -> &'static str {

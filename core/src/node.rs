@@ -133,7 +133,7 @@ impl Node {
         match event {
             Event::Client { ticket, request } => {
                 self.desk.client_work.note(now);
-                let origin = Origin::Client { ticket, cost: None };
+                let origin = Origin::Client { ticket, cost: None, thin: None };
                 self.enter_coordinator(now, effects, |room, turn, sight| {
                     room.begin(turn, sight, origin, request)
                 })

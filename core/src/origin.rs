@@ -5,15 +5,15 @@
 use crate::event::Effect;
 use crate::id::{ClientTicket, NodeId, OpId};
 use crate::message::Message;
-use crate::request::{Outcome, Problem};
+use crate::request::{Outcome, Problem, Thin};
 use crate::sight::Sight;
 use crate::turn::Turn;
 
 /// Where an outcome goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A client of this node; what its request costs, once it was taken on.
-    Client { ticket: ClientTicket, cost: Option<u32> },
+    /// A client of this node; what its request costs, once it was taken on; and whether its key has too few copies.
+    Client { ticket: ClientTicket, cost: Option<u32>, thin: Option<Thin> },
     /// A peer that forwarded its client's request, perhaps by an earlier plan.
     Peer { node: NodeId, op: OpId, is_behind: bool, cost: Option<u32> },
     /// This node's own write-back (R3).
@@ -29,10 +29,18 @@ impl Origin {
     pub(crate) fn costing(self, cost: u32) -> Origin {
         let cost = Some(cost);
         match self {
-            Origin::Client { ticket, .. } => Origin::Client { ticket, cost },
+            Origin::Client { ticket, thin, .. } => Origin::Client { ticket, cost, thin },
             Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
             Origin::Owner | Origin::Collection | Origin::Scan { .. } => self,
         }
+    }
+
+    /// The request's key has so many primaries, and its keyspace wants `n`.
+    pub(crate) fn with_copies(mut self, copies: usize, n: usize) -> Origin {
+        if let Origin::Client { thin, .. } = &mut self {
+            *thin = (copies < n).then_some(Thin { copies: copies as u8, wanted: n as u8 });
+        }
+        self
     }
 
     /// Tells whoever asked. Only the coordinator can tell a page of a scan.
@@ -40,7 +48,8 @@ impl Origin {
         debug_assert!(!matches!(self, Origin::Scan { .. }), "the outcome of a scan's get goes to its page");
         turn.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
         let cost = match self {
-            Origin::Client { ticket, cost } => {
+            Origin::Client { ticket, cost, thin } => {
+                outcome.acks_mut().into_iter().for_each(|acks| acks.thin = thin);
                 turn.effects.push(Effect::Reply { ticket, outcome });
                 cost
             }

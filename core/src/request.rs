@@ -244,6 +244,18 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Of a request of one key: which replicas answered.
+    pub(crate) fn acks_mut(&mut self) -> Option<&mut Acks> {
+        match self {
+            Outcome::Got(GetReply { acks, .. })
+            | Outcome::Wrote(WriteReply { acks, .. })
+            | Outcome::Queried(QueryReply { acks, .. })
+            | Outcome::LookedUp(OutcomeReply { acks, .. })
+            | Outcome::Failed(Problem::Uncertain { acks, .. }) => Some(acks),
+            Outcome::Scanned(_) | Outcome::Failed(_) => None,
+        }
+    }
+
     /// About how many bytes it takes.
     pub fn size_bytes(&self) -> usize {
         512 + match self {
@@ -265,6 +277,17 @@ pub struct Acks {
     pub needed: u32,
     /// Those of them that stand in for others, or are being refilled: with any of them R + W > N proves nothing.
     pub stand_ins: Vec<NodeId>,
+    /// Said by the node that the client has asked; no message between nodes carries it.
+    pub thin: Option<Thin>,
+}
+
+/// A key has fewer copies than its keyspace wants, because so few members hold keys (E35).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Thin {
+    /// Its primaries.
+    pub copies: u8,
+    /// N of its keyspace.
+    pub wanted: u8,
 }
 
 impl Acks {

@@ -105,6 +105,7 @@ impl Coordinator {
         }
         let target = Target::new(entry, &request.key);
         let primaries = sight.primaries(&target).clone();
+        let origin = origin.with_copies(primaries.len(), target.n());
         let sloppy = match request.sloppiness {
             Sloppiness::Keyspace => target.entry.settings.sloppy,
             Sloppiness::Strict => false,

@@ -251,7 +251,7 @@ fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
     };
     let stand_ins =
         replicas.iter().enumerate().filter(|(place, _)| stands_in(*place)).map(|(_, node)| *node).collect();
-    Ok(Acks { replicas, needed, stand_ins })
+    Ok(Acks { replicas, needed, stand_ins, thin: None })
 }
 
 fn put_presence(b: &mut BytesMut, presence: Presence) {

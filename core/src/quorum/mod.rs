@@ -192,6 +192,7 @@ impl Tally {
             needed: self.needed,
             replicas: self.counted().map(|ack| ack.node).collect(),
             stand_ins: stand_ins.map(|ack| ack.node).collect(),
+            thin: None,
         };
         debug_assert!(self.sloppy || !acks.is_sloppy(), "no stand-in counts for a strict request");
         acks

@@ -234,6 +234,7 @@ pub(crate) fn acks(acks: &Acks, directory: &Directory) -> v1::Acks {
         needed: acks.needed,
         sloppy: acks.is_sloppy(),
         stand_ins: directory.names(&acks.stand_ins),
+        thin: acks.thin.map(|thin| v1::Thin { copies: thin.copies.into(), wanted: thin.wanted.into() }),
     }
 }
 
