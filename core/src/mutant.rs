@@ -165,8 +165,8 @@ impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`, `OldStampCounted` and `SettleBeforeHolders` by stories of members that change.
-    pub const ALL: [Mutant; 65] = [
+    /// `anti_entropy/door_test`, `OldStampCounted`, `SettleBeforeHolders`, `PassFromAnyReplica` and `DropKeepsActor` by stories of members that change.
+    pub const ALL: [Mutant; 63] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -227,9 +227,7 @@ impl Mutant {
         Mutant::RefusalCostsActor,
         Mutant::JoinWritesOldSetOnly,
         Mutant::SwitchBeforePasses,
-        Mutant::PassFromAnyReplica,
         Mutant::DropBeforeProven,
-        Mutant::DropKeepsActor,
         Mutant::HintDiesWithLeaver,
         Mutant::CollectsWhileMoving,
     ];

@@ -24,7 +24,7 @@ sim: the cluster in one thread, from one seed
   --seeds N        run seeds 1..=N (default 3000), kept ones first
   --from S         begin at seed S instead of 1
   --ops N          client requests of each run (default 200)
-  --profile NAME   with --seeds: only runs of one sort: windows (stand-ins coordinate many operations of shipped types),
+  --profile NAME   with --seeds or --seed: only runs of one sort: windows (stand-ins coordinate many operations of shipped types),
                    pipelines (clients send several requests at a time), repeats (of what was acknowledged),
                    crashes (again and again, of replicas of lattices), operators (many changes amid long faults),
                    moves (members come, go and change their weights)
@@ -143,10 +143,14 @@ fn cost(count: u32) -> anyhow::Result<bool> {
     Ok(true)
 }
 
+fn draw(arguments: &Arguments, seed: u64, ops: u64) -> Options {
+    arguments.profile.map_or_else(|| Options::from_seed(seed, ops), |profile| profile.options(seed, ops))
+}
+
 fn single(arguments: &Arguments, ops: u64) -> anyhow::Result<Option<Options>> {
     let options = match (&arguments.options, arguments.seed) {
         (Some(line), _) => Options::parse(line)?,
-        (None, Some(seed)) => Options::from_seed(seed, ops),
+        (None, Some(seed)) => draw(arguments, seed, ops),
         (None, None) => return Ok(None),
     };
     Ok(Some(Options { bug: arguments.bug.or(options.bug), ..options }))
@@ -205,11 +209,7 @@ fn many(arguments: &Arguments, ops: u64, threads: usize) -> anyhow::Result<bool>
             let _flushed = std::io::stdout().flush();
         }
     };
-    let draw = |seed| match arguments.profile {
-        Some(profile) => profile.options(seed, ops),
-        None => Options::from_seed(seed, ops),
-    };
-    let make = |index| Options { bug: arguments.bug, ..draw(from + index) };
+    let make = |index| Options { bug: arguments.bug, ..draw(arguments, from + index, ops) };
     let new = seeds::sweep(count, threads, failures, make, show);
     println!();
     tell_summary(&new, begun, ops, threads);

@@ -163,9 +163,7 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(
         Mutant::JoinWritesOldSetOnly
         | Mutant::SwitchBeforePasses
-        | Mutant::PassFromAnyReplica
         | Mutant::DropBeforeProven
-        | Mutant::DropKeepsActor
         | Mutant::HintDiesWithLeaver
         | Mutant::CollectsWhileMoving,
     ) = bug
