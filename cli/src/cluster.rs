@@ -74,8 +74,12 @@ enum Action {
     Pause,
     /// Go on with a change that was paused.
     Resume,
-    /// Lead the change under way back to where it began.
-    Abort,
+    /// Lead the change under way back to where it began, and begin none that waits.
+    Abort {
+        /// Only the changes that wait; the one under way goes on.
+        #[arg(long)]
+        queued: bool,
+    },
     /// After an upgrade of all nodes: none will go back, and what the new release brings may be used.
     Finalize,
     /// Seal the contexts that clients hold with a new key.
@@ -127,7 +131,10 @@ pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> R
         Action::Commit(args) => moves::commit(args, global, output).await,
         Action::Pause => moves::steer(Steer::Pause, &global.admin().await?, output).await,
         Action::Resume => moves::steer(Steer::Resume, &global.admin().await?, output).await,
-        Action::Abort => moves::steer(Steer::Abort, &global.admin().await?, output).await,
+        Action::Abort { queued } => {
+            let steer = if *queued { Steer::ClearQueue } else { Steer::Abort };
+            moves::steer(steer, &global.admin().await?, output).await
+        }
         Action::Finalize => basics::finalize(global, output).await,
         Action::RenewContextKey { forget_former } => {
             basics::renew_context_key(*forget_former, global, output).await

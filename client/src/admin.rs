@@ -323,7 +323,15 @@ impl Admin {
 
     /// What these edits of the members would do; without any, what adding all candidates would. Nothing is changed.
     pub async fn preview(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
-        let request = v1::PreviewRequest { edits };
+        self.ask_preview(v1::PreviewRequest { edits, queue: false }).await
+    }
+
+    /// As [`Admin::preview`], on the members as they will be after the changes that are under way or wait.
+    pub async fn preview_queued(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
+        self.ask_preview(v1::PreviewRequest { edits, queue: true }).await
+    }
+
+    async fn ask_preview(&self, request: v1::PreviewRequest) -> Result<v1::PreviewReply, Error> {
         self.ask_long(
             Repeat::Never,
             request,
@@ -334,7 +342,15 @@ impl Admin {
 
     /// Begins the change that a preview has named `plan`. The change goes on by itself; [`Admin::status`] tells how far it is.
     pub async fn commit(&self, edits: Vec<v1::Edit>, plan: String) -> Result<v1::Members, Error> {
-        let request = v1::CommitRequest { edits, plan };
+        self.ask_commit(v1::CommitRequest { edits, plan, queue: false }).await
+    }
+
+    /// As [`Admin::commit`], for a plan of [`Admin::preview_queued`]. The change begins at its turn, or ends with a refusal then.
+    pub async fn commit_queued(&self, edits: Vec<v1::Edit>, plan: String) -> Result<v1::Members, Error> {
+        self.ask_commit(v1::CommitRequest { edits, plan, queue: true }).await
+    }
+
+    async fn ask_commit(&self, request: v1::CommitRequest) -> Result<v1::Members, Error> {
         let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
             cluster(&link).commit(request).await
         });

@@ -104,13 +104,15 @@ pub enum AdminRequest {
     /// One more member, which holds nothing until a change adds it.
     Invite(Invitation),
     /// What these edits would do; without any, what adding all candidates would. Nothing is changed.
-    Preview(Vec<Edit>),
+    Preview(Vec<Edit>, When),
     /// Begins the change that was previewed, if the members are still as they were.
     Commit {
         /// As they were previewed.
         edits: Vec<Edit>,
         /// As the preview has named them.
         digest: PlanDigest,
+        /// As it was previewed.
+        when: When,
     },
     /// Steers the change under way.
     Steer(Steer),
@@ -129,6 +131,15 @@ pub struct Invitation {
     pub peer_address: String,
 }
 
+/// When a change of members is to begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum When {
+    /// At once, or not at all.
+    Now,
+    /// After the changes that are pending; at once if there is none (E34).
+    InTurn,
+}
+
 /// What an operator wants of a change under way (E32).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Steer {
@@ -136,8 +147,10 @@ pub enum Steer {
     Pause,
     /// It goes on.
     Resume,
-    /// It leads back to where it began.
+    /// It leads back to where it began, and no change that waits begins.
     Abort,
+    /// It goes on, and no change that waits begins.
+    ClearQueue,
 }
 
 /// What some edits would do (E46).
@@ -147,6 +160,8 @@ pub struct Preview {
     pub digest: PlanDigest,
     /// All of them, spelled out.
     pub edits: Vec<Edit>,
+    /// The changes that come first, in words. All that follows is as of their end.
+    pub behind: Vec<String>,
     /// The layout in which the change has begun.
     pub layout: Layout,
     /// For the keyspaces with the most copies.

@@ -111,11 +111,20 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
         ensure_keyspace(&client.admin(), "kept", "siblings").await?;
         Ok(client)
     });
-    let (kept, mut nodes) = (client.await.keyspace("kept"), Vec::new());
+    let client = client.await;
+    let (kept, mut nodes) = (client.keyspace("kept"), Vec::new());
     let count = written_beside(&kept, async {
         nodes.extend([operator.join("b").await, operator.join("c").await]);
-        let ended = operator.run(&format!("{} --wait", operator.preview("").await)).await;
-        assert!(ended.contains("(add b, add c) has ended"), "{ended}");
+        operator.run(&operator.preview("").await).await;
+        // The second change waits for the first one, unless that has ended by now.
+        let ended = eventually("the second change ends", async || {
+            let commit = format!("{} --wait", operator.preview("--queue --weight c=2").await);
+            let output = operator.command(&commit).output().await?;
+            ensure!(output.status.success(), "{output:?}");
+            Ok(text(&output))
+        })
+        .await;
+        assert!(ended.contains("(weight c=2) has ended"), "{ended}");
 
         nodes[0].kill().await.unwrap();
         nodes.push(operator.join("d").await);
@@ -126,9 +135,31 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     // The replaced node comes back, hears that it is no member, and ends.
     let returned = operator.command("serve --name b").output().await.unwrap();
     assert!(returned.status.success(), "{}", String::from_utf8_lossy(&returned.stderr));
+    // From then on its directory says so, and no member is needed for that.
+    let again = operator.command("serve --name b").output().await.unwrap();
+    assert!(
+        !again.status.success() && String::from_utf8_lossy(&again.stderr).contains("has left"),
+        "{again:?}"
+    );
     // Two nodes that the founder's configuration has never named have everything.
     founder.kill().await.unwrap();
     check(&kept, count).await;
+
+    // The founder is given up. It dials nobody and nobody dials it, and still it hears of that.
+    let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
+        .map(|change| Edit { node: "a".into(), change: Some(change) });
+    let admin = client.admin();
+    let plan =
+        eventually("the founder is down", async || Ok(admin.preview(edits.to_vec()).await?.plan)).await;
+    eventually("the change ends", async || {
+        let members = admin.commit(edits.to_vec(), plan.clone()).await?;
+        ensure!(members.ended.iter().any(|ended| ended.plan == plan));
+        Ok(())
+    })
+    .await;
+    let ended =
+        tokio::time::timeout(std::time::Duration::from_secs(60), operator.serve("--name a").wait()).await;
+    assert!(ended.expect("it ends by itself").unwrap().success());
 }
 
 #[tokio::test]

@@ -13,6 +13,7 @@ mod small_model;
 
 use merganser_tests::sim::bug::Bug;
 use merganser_tests::sim::faults::FaultKind;
+use merganser_tests::sim::options::Profile;
 use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::{Options, Report, run};
 
@@ -109,6 +110,13 @@ fn all_properties_hold_under_faults() {
     assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
     assert_eq!(sum.runs, SEEDS);
     assert_covered(&sum);
+}
+
+#[test]
+fn all_properties_hold_where_changes_of_members_wait_for_one_another() {
+    let sum = seeds::sweep(200, threads(), 3, |index| Profile::Moves.options(index + 1, OPS), |_, _| {});
+    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.coverage.get("queued move began").is_some_and(|times| *times > 50), "{:?}", sum.coverage);
 }
 
 #[test]

@@ -39,6 +39,9 @@ pub(super) struct Edits {
     /// These are stopped, and their disks never come back: nobody waits for them. What they alone held is given up.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     lose: Vec<String>,
+    /// After the changes that are under way or wait, if there are any.
+    #[arg(long)]
+    queue: bool,
 }
 
 #[derive(Debug, Args)]
@@ -109,12 +112,16 @@ impl Estimate {
 
     fn command(&self) -> String {
         let flags: Vec<String> = self.reply.edits.iter().map(|edit| flag(edit)).collect();
-        format!("merganser cluster commit --plan {} {}", self.reply.plan, flags.join(" "))
+        let queue = if self.reply.behind.is_empty() { "" } else { " --queue" };
+        format!("merganser cluster commit --plan {}{queue} {}", self.reply.plan, flags.join(" "))
     }
 
     fn text(&self) -> String {
         let reply = &self.reply;
         let mut lines = vec![format!("plan {}: {}", reply.plan, reply.edits.join(", "))];
+        if !reply.behind.is_empty() {
+            lines.push(format!("as of the end of: {}", reply.behind.join("; ")));
+        }
         let percent = |share: f64| format!("{:.1} %", share * 100.0);
         if !reply.awaited.is_empty() {
             let rows = reply.shares.iter().map(|share| {
@@ -174,6 +181,7 @@ impl Estimate {
         json!({
             "plan": reply.plan,
             "edits": reply.edits,
+            "behind": reply.behind,
             "copies": reply.copies,
             "shares": shares.collect::<Vec<_>>(),
             "flows": flows.collect::<Vec<_>>(),
@@ -192,7 +200,10 @@ impl Estimate {
 
 pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let mut reply = admin.preview(edits.wire()).await?;
+    let mut reply = match edits.queue {
+        true => admin.preview_queued(edits.wire()).await?,
+        false => admin.preview(edits.wire()).await?,
+    };
     reply.shares.sort_by(|a, b| a.node.cmp(&b.node));
     [&mut reply.voters, &mut reply.awaited, &mut reply.away].into_iter().for_each(|names| names.sort());
     let mut sources = crate::members::all(&admin).await?;
@@ -211,9 +222,12 @@ pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -
     let admin = global.admin().await?;
     // Before the commit: the node that is asked may be one that leaves.
     let nodes = if args.wait { crate::members::all(&admin).await? } else { Vec::new() };
-    let members = admin.commit(args.edits.wire(), args.plan.clone()).await?;
-    let is_under_way = members.moving.as_ref().is_some_and(|moving| moving.plan == args.plan);
-    if !(args.wait && is_under_way) {
+    let members = match args.edits.queue {
+        true => admin.commit_queued(args.edits.wire(), args.plan.clone()).await?,
+        false => admin.commit(args.edits.wire(), args.plan.clone()).await?,
+    };
+    let is_pending = members.moving.iter().chain(&members.queued).any(|change| change.plan == args.plan);
+    if !(args.wait && is_pending) {
         return tell(&members, output);
     }
     let (ended, members) =
@@ -228,7 +242,10 @@ pub(super) async fn steer(steer: Steer, admin: &Admin, output: Output) -> Result
 
 fn tell(members: &Members, output: Output) -> Result<Exit> {
     let text = || match &members.moving {
-        Some(moving) => format!("{}\nnext: merganser cluster status --watch", progress::of_move(moving)),
+        Some(moving) => {
+            let (moving, queue) = (progress::of_move(moving), progress::of_queue(members));
+            format!("{moving}{queue}\nnext: merganser cluster status --watch")
+        }
         None => format!("Committed.{}", progress::of_members(members)),
     };
     output.result(text, || progress::members_json(members))?;

@@ -15,6 +15,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A member that has not got on for so long holds the change up.
 const STALLED_MS: u64 = 60_000;
+/// Later changes do not hide a refusal for so long.
+const REFUSAL_SHOWN_MS: u64 = 86_400_000;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Whoever waits is told again after so long, also where the phase is the same.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -30,6 +32,7 @@ fn phase_name(phase: Phase) -> &'static str {
         Phase::Back => "back",
         Phase::Settled => "settled",
         Phase::Ended => "ended",
+        Phase::Queued => "queued",
     }
 }
 
@@ -42,6 +45,10 @@ fn ms_since(wall_ms: u64) -> u64 {
 pub(crate) fn of_move(change: &Move) -> String {
     let Move { plan, summary, .. } = change;
     let what = match change.phase() {
+        Phase::Ended if !change.refusal.is_empty() => {
+            return format!("change {plan} ({summary}) never began: {}", change.refusal);
+        }
+        Phase::Queued => "waits for the changes before it",
         Phase::Ended => {
             let how = if change.aborted { "was aborted" } else { "has ended" };
             let took = age(change.since_ms.saturating_sub(change.began_ms));
@@ -56,6 +63,11 @@ pub(crate) fn of_move(change: &Move) -> String {
         Phase::Back | Phase::Unspecified => "in a phase that this program does not know",
     };
     format!("change {plan} ({summary}), for {}: {what}", age(ms_since(change.since_ms)))
+}
+
+/// A line for each change that waits, each after a line end.
+pub(super) fn of_queue(members: &Members) -> String {
+    members.queued.iter().map(|queued| format!("\n{}", of_move(queued))).collect()
 }
 
 /// A line for each kind of member that needs an operator, each after a line end.
@@ -135,7 +147,7 @@ impl<'a> Progress<'a> {
         let mut text = of_members(self.members);
         let Some(moving) = &self.members.moving else {
             text.extend(self.members.ended.first().map(|ended| format!("\nlast {}", of_move(ended))));
-            return text;
+            return text + &self.refusals(1) + &of_queue(self.members);
         };
         let rows = self.members.involved.iter().map(|node| {
             let figures = self.transfer(node).map(|own| {
@@ -154,7 +166,20 @@ impl<'a> Progress<'a> {
                 stalled.join(", ")
             );
         }
-        text
+        text + &self.refusals(0) + &of_queue(self.members)
+    }
+
+    /// A line for each change that was refused within the last day, but for the `told` latest changes.
+    fn refusals(&self, told: usize) -> String {
+        let is_shown =
+            |ended: &&Move| !ended.refusal.is_empty() && ms_since(ended.since_ms) < REFUSAL_SHOWN_MS;
+        self.members
+            .ended
+            .iter()
+            .skip(told)
+            .filter(is_shown)
+            .map(|ended| format!("\n{}", of_move(ended)))
+            .collect()
     }
 
     pub(super) fn json(&self) -> Value {
@@ -172,6 +197,7 @@ pub(super) fn members_json(members: &Members) -> Value {
             "phase": phase_name(change.phase()),
             "paused": change.paused,
             "aborted": change.aborted,
+            "refusal": Some(&change.refusal).filter(|refusal| !refusal.is_empty()),
             "began_ms": change.began_ms,
             "since_ms": change.since_ms,
         })
@@ -181,6 +207,7 @@ pub(super) fn members_json(members: &Members) -> Value {
         "candidates": members.candidates,
         "lost": members.lost,
         "moving": members.moving.as_ref().map(of),
+        "queued": members.queued.iter().map(of).collect::<Vec<_>>(),
         "ended": members.ended.iter().map(of).collect::<Vec<_>>(),
     })
 }

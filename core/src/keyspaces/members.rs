@@ -5,7 +5,7 @@
 
 use super::Keyspaces;
 use super::wish::{Plan, within};
-use crate::admin::{AdminProblem, Invitation, Preview, Steer};
+use crate::admin::{AdminProblem, Invitation, Preview, Steer, When};
 use crate::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::config::Config;
 use crate::id::{Millis, NodeId};
@@ -17,6 +17,17 @@ use crate::membership::Membership;
 
 /// The copies for which a cluster without keyspaces is previewed.
 const COPIES_DEFAULT: u32 = 3;
+
+/// Edits that can be made.
+struct Draft {
+    /// All of them, spelled out.
+    edits: Vec<Edit>,
+    digest: PlanDigest,
+    /// The layout in which they have begun.
+    begun: Layout,
+    /// The layout in which they wait for that; None: they need not.
+    queued: Option<Layout>,
+}
 
 impl Keyspaces {
     /// The plan for a layout with other members. Only a finalized cluster has one; a cluster without settings is finalized by it.
@@ -76,24 +87,28 @@ impl Keyspaces {
         self.plan_members(config, membership, layout, revision)
     }
 
-    /// The layout in which these edits are committed, if they can be.
-    fn edited(&self, membership: &Membership, edits: &[Edit], at: Millis) -> Result<Layout, AdminProblem> {
+    /// What these edits make of `base` when they begin, if they can.
+    fn edited(
+        &self,
+        membership: &Membership,
+        base: &Layout,
+        edits: &[Edit],
+        at: Millis,
+    ) -> Result<Layout, String> {
         let disk_of = |node| membership.life_of(node).map(|life| life.disk);
-        let layout =
-            self.next_layout(membership).edited(edits, at, disk_of).map_err(AdminProblem::Refused)?;
+        let layout = base.edited(edits, at, disk_of)?;
         let heard = self.names(self.losses(edits).filter(|node| !membership.is_down(*node)));
         if !heard.is_empty() {
-            let reason = format!(
+            return Err(format!(
                 "{heard} is not lost: it was heard a moment ago; stop it, or let it leave with its keys"
-            );
-            return Err(AdminProblem::Refused(reason));
+            ));
         }
         match self.catalog().undecided().next().filter(|_| layout.moving.is_some()) {
-            Some(dropped) => Err(AdminProblem::Refused(format!(
+            Some(dropped) => Err(format!(
                 "the dropped keyspace {0:?} can still be restored, and its keys would not move; restore it, or \
                  `merganser keyspace drop {0} --keep 0`",
                 dropped.entry.name
-            ))),
+            )),
             None => Ok(layout),
         }
     }
@@ -105,10 +120,34 @@ impl Keyspaces {
         })
     }
 
-    /// What these edits would do. Without any, all candidates are added.
-    pub(super) fn preview(&self, membership: &Membership, edits: Vec<Edit>) -> Result<Preview, AdminProblem> {
-        let edits = if edits.is_empty() { self.layout().obvious_edits() } else { edits };
-        let layout = self.edited(membership, &edits, Millis(0))?;
+    /// What these edits come to, if they can be made. Without any, all candidates are added.
+    fn draft(
+        &self,
+        membership: &Membership,
+        edits: &[Edit],
+        when: When,
+        at: Millis,
+    ) -> Result<Draft, String> {
+        let present = self.next_layout(membership);
+        let waits = when == When::InTurn && present.pending().next().is_some();
+        let base = if waits { &present.projected() } else { &present };
+        let edits = if edits.is_empty() { base.obvious_edits() } else { edits.to_vec() };
+        let queued = waits.then(|| present.with_queued(&edits, at)).transpose()?;
+        let begun = self.edited(membership, base, &edits, at)?;
+        let digest = if waits { present.digest_behind(&edits) } else { self.layout().digest_of(&edits) };
+        Ok(Draft { edits, digest, begun, queued })
+    }
+
+    /// What these edits would do.
+    pub(super) fn preview(
+        &self,
+        membership: &Membership,
+        edits: Vec<Edit>,
+        when: When,
+    ) -> Result<Preview, AdminProblem> {
+        let Draft { edits, digest, begun: layout, queued } =
+            self.draft(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
+        let behind = self.layout().pending().filter(|_| queued.is_some());
         let copies = || self.catalog().keyspaces.values().map(|entry| entry.settings.n);
         let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
         let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
@@ -119,7 +158,8 @@ impl Keyspaces {
             Some(fewest) => layout.forecast(fewest).lost_share,
         };
         Ok(Preview {
-            digest: self.layout().digest_of(&edits),
+            digest,
+            behind: behind.map(|record| record.summary.clone()).collect(),
             thin: thin.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
             lost_share,
             away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
@@ -129,44 +169,68 @@ impl Keyspaces {
         })
     }
 
-    /// Whether the change of this digest is under way, or has ended lately. Then the same commit again does nothing (E6).
+    /// Whether the change of this digest is pending, or has ended lately. Then the same commit again does nothing (E6).
     fn was_committed(&self, digest: PlanDigest) -> bool {
         let layout = self.layout();
-        layout
-            .moving
-            .iter()
-            .map(|moving| &moving.record)
-            .chain(&layout.ended)
-            .any(|record| record.digest == digest)
+        layout.pending().chain(&layout.ended).any(|record| record.digest == digest)
     }
 
     pub(super) fn plan_commit(
         &self,
         config: &Config,
         membership: &Membership,
-        (edits, digest): (&[Edit], PlanDigest),
+        (edits, digest, when): (&[Edit], PlanDigest, When),
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         if self.was_committed(digest) {
             return Ok(Plan::new(Catalog::default()));
         }
-        let edits = if edits.is_empty() { self.layout().obvious_edits() } else { edits.to_vec() };
-        let layout = self.edited(membership, &edits, Millis(revision.stamp.millis))?;
-        if self.layout().digest_of(&edits) != digest {
+        let draft = self
+            .draft(membership, edits, when, Millis(revision.stamp.millis))
+            .map_err(AdminProblem::Refused)?;
+        if draft.digest != digest {
             let reason = format!(
                 "{digest} is not the plan of these edits on the members as they are now; preview again"
             );
             return Err(AdminProblem::Refused(reason));
         }
-        let terms = Terms { away: self.losses(&edits).next(), ..Terms::default() };
+        let terms = Terms { away: self.losses(&draft.edits).next(), ..Terms::default() };
+        let layout = draft.queued.unwrap_or(draft.begun);
         Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
+    }
+
+    /// The change of this digest has waited: it begins on the members as they are now, or is refused.
+    pub(super) fn plan_queued(
+        &self,
+        membership: &Membership,
+        digest: PlanDigest,
+        at: Millis,
+    ) -> Result<Plan, AdminProblem> {
+        let mut layout = self.next_layout(membership);
+        if layout.moving.is_some() || layout.pending().next().is_none_or(|next| next.digest != digest) {
+            return Err(AdminProblem::Refused("the change waits no more".to_owned()));
+        }
+        layout.begin_queued(at, |base, edits| self.edited(membership, base, edits, at));
+        Ok(Plan::of_layout(layout, Terms::default()))
     }
 
     pub(super) fn plan_steering(&self, steer: Steer, at: Millis) -> Result<Plan, AdminProblem> {
         let refused = |reason: &str| Err(AdminProblem::Refused(reason.to_owned()));
         let mut layout = self.layout().clone();
-        let Some(moving) = &mut layout.moving else { return refused("no change of members is under way") };
+        let clears = matches!(steer, Steer::Abort | Steer::ClearQueue) && !layout.queued.is_empty();
+        if clears {
+            layout.clear_queue(at);
+        }
+        let Some(moving) = &mut layout.moving else {
+            return if clears {
+                Ok(Plan::of_layout(layout, Terms::default()))
+            } else {
+                refused("no change of members is under way")
+            };
+        };
         match (steer, moving.phase) {
+            (Steer::ClearQueue, _) if clears => {}
+            (Steer::ClearQueue, _) => return refused("no change waits"),
             (Steer::Resume, _) => moving.is_paused = false,
             (Steer::Pause, Phase::Copy) => moving.is_paused = true,
             (Steer::Pause, Phase::Join) => {
@@ -177,7 +241,7 @@ impl Keyspaces {
             (Steer::Abort, _) => {
                 if !layout.abort(at) {
                     return refused(
-                        "the keys have moved already; wait for the end, then commit the way back",
+                        "the keys have moved already; wait for the end, then commit the way back; --queued aborts only what waits",
                     );
                 }
             }

@@ -133,11 +133,11 @@ impl Keyspaces {
             AdminRequest::Invite(invitation) => {
                 return self.propose(turn, membership, Some(ticket), Wish::Invite(invitation));
             }
-            AdminRequest::Preview(edits) => self
-                .preview(membership, edits)
+            AdminRequest::Preview(edits, when) => self
+                .preview(membership, edits, when)
                 .map_or_else(AdminReply::Failed, |preview| AdminReply::Preview(Box::new(preview))),
-            AdminRequest::Commit { edits, digest } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Commit { edits, digest });
+            AdminRequest::Commit { edits, digest, when } => {
+                return self.propose(turn, membership, Some(ticket), Wish::Commit { edits, digest, when });
             }
             AdminRequest::Steer(steer) => {
                 return self.propose(turn, membership, Some(ticket), Wish::Steer(steer));

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   each involved member, each period ─ Reached{plan} ─▶ voters ─ all have ─▶ the first voter proposes; the others a little later
+//!   no change is under way, and one waits ─▶ the same voters begin it
 //!   in Join a member is down ─▶ back to Copy, where no write needs that member
 //!   a member that has left ─ waits until most voters have stored that ─▶ Effect::Left
 //! ```
@@ -88,25 +89,32 @@ impl Keyspaces {
         members
     }
 
-    /// The wish for another phase, if it is this node's turn to have one.
+    /// The wish for another phase or for the next change, if it is this node's turn to have one.
     pub(super) fn stewardship(&mut self, config: &Config, membership: &Membership) -> Option<Wish> {
         let layout = &self.ledger.document().layout;
-        let moving = layout.moving.as_ref().filter(|moving| !moving.is_paused && self.forked.is_empty())?;
+        let next = layout.pending().next().filter(|_| self.forked.is_empty())?.digest;
+        if layout.moving.as_ref().is_some_and(|moving| moving.is_paused) {
+            return None;
+        }
         let mut voters =
             layout.voters.iter().filter(|voter| !membership.is_down(**voter) && !layout.is_absent(**voter));
         let rank = voters.position(|voter| *voter == config.node)? as u64;
         let away = layout.involved().into_iter().find(|node| membership.is_down(*node));
-        if let Some(away) = away.filter(|_| moving.phase == Phase::Join && rank == 0) {
+        if let Some(away) = away.filter(|_| layout.phase() == Some(Phase::Join) && rank == 0) {
             return Some(Wish::FallBack { plan: layout.plan, away });
         }
-        let is_hasty = moving.phase == Phase::Switch && config.has(Mutant::SettleBeforeHolders);
+        let is_hasty = layout.phase() == Some(Phase::Switch) && config.has(Mutant::SettleBeforeHolders);
         if !self.unreached(config, membership).is_empty() && !is_hasty {
             self.steward.complete_ms = None;
             return None;
         }
         let since_ms = *self.steward.complete_ms.get_or_insert(membership.running_ms());
         let is_due = membership.running_ms() >= since_ms + rank * RANK_PERIODS * config.gossip_period_ms;
-        is_due.then_some(Wish::Advance { plan: layout.plan })
+        is_due.then_some(if layout.moving.is_some() {
+            Wish::Advance { plan: layout.plan }
+        } else {
+            Wish::BeginQueued(next)
+        })
     }
 
     /// The phase after that of `plan`; or Copy again, while a member is `away`.

@@ -5,7 +5,7 @@
 //! another. Absent: whether the members agree (`proposal`).
 
 use super::Keyspaces;
-use crate::admin::{AdminProblem, Invitation, PrincipalChange, Steer};
+use crate::admin::{AdminProblem, Invitation, PrincipalChange, Steer, When};
 use crate::catalog::{
     CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
     PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
@@ -75,12 +75,15 @@ pub(super) enum Wish {
     Commit {
         edits: Vec<Edit>,
         digest: PlanDigest,
+        when: When,
     },
     Steer(Steer),
     /// The node's own: every involved member has done its part under this plan.
     Advance {
         plan: PlanVersion,
     },
+    /// The node's own: no change is under way, and this one waits.
+    BeginQueued(PlanDigest),
     /// The node's own: Join would hold writes up while this member is away.
     FallBack {
         plan: PlanVersion,
@@ -148,12 +151,13 @@ impl Keyspaces {
             Wish::Decide(_) => Ok(Plan::new(Catalog::default())),
             Wish::Recover { lost } => self.plan_recovery(config, membership, lost),
             Wish::Invite(invitation) => self.plan_invitation(config, membership, invitation, revision),
-            Wish::Commit { edits, digest } => {
-                self.plan_commit(config, membership, (edits, *digest), revision)
+            Wish::Commit { edits, digest, when } => {
+                self.plan_commit(config, membership, (edits, *digest, *when), revision)
             }
             Wish::Steer(steer) => self.plan_steering(*steer, now),
             Wish::Advance { plan } => self.plan_phase(membership, *plan, None, now),
             Wish::FallBack { plan, away } => self.plan_phase(membership, *plan, Some(*away), now),
+            Wish::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
             Wish::Forget => self.plan_forgetting(config, membership),
             Wish::Admit => Ok(self.plan_admission(config, membership)),
             Wish::Expire { at } => Ok(self.plan_expiry(*at, revision)),

@@ -18,6 +18,8 @@ use std::sync::Arc;
 pub(super) const DOCUMENT_FORMAT: u8 = 5;
 /// Beside the token function: the members have changed, and more follows them (`moving_codec`).
 const HAS_CHANGED: u8 = 0x80;
+/// Beside that: changes wait, and follow at the end.
+const HAS_QUEUE: u8 = 0x40;
 
 pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
@@ -53,7 +55,12 @@ impl Head {
 impl Layout {
     pub(super) fn put(&self, b: &mut BytesMut) {
         let has_changed = self.plan != PlanVersion::FIRST;
-        b.put_u8(self.tokens as u8 | if has_changed { HAS_CHANGED } else { 0 });
+        let has_queue = !self.queued.is_empty();
+        b.put_u8(
+            self.tokens as u8
+                | if has_changed { HAS_CHANGED } else { 0 }
+                | if has_queue { HAS_QUEUE } else { 0 },
+        );
         b.varint(self.members.len() as u64);
         for Member { name, ring } in &self.members {
             b.bytes(name.as_bytes());
@@ -69,11 +76,14 @@ impl Layout {
         if has_changed {
             self.put_changes(b);
         }
+        if has_queue {
+            self.put_queue(b);
+        }
     }
 
     fn read(r: &mut Reader) -> Result<Layout, Malformed> {
         let first = r.u8("token function")?;
-        let tokens = match first & !HAS_CHANGED {
+        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE) {
             1 => TokenFunction::EqualParts,
             2 => TokenFunction::Nested,
             _ => return Err(Malformed("token function")),
@@ -95,6 +105,9 @@ impl Layout {
         let mut layout = Layout { members, voters, disks, lost, ..Layout::first(&[], tokens) };
         if first & HAS_CHANGED != 0 {
             layout.read_changes(r)?;
+        }
+        if first & HAS_QUEUE != 0 {
+            layout.read_queue(r)?;
         }
         Ok(layout)
     }

@@ -50,6 +50,31 @@ impl fmt::Display for Edit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanDigest(pub u32);
 
+impl PlanDigest {
+    pub(super) fn of(words: &str) -> PlanDigest {
+        let hash = blake3::hash(words.as_bytes());
+        PlanDigest(u32::from_be_bytes(std::array::from_fn(|index| hash.as_bytes()[index])))
+    }
+}
+
+impl MoveRecord {
+    /// Of edits that are committed `at` that time.
+    pub(super) fn new(digest: PlanDigest, edits: &[Edit], at: Millis) -> MoveRecord {
+        let summary = edits.iter().map(Edit::to_string).collect::<Vec<_>>().join(", ");
+        let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
+        MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
+    }
+
+    /// Of a change that has waited, and will not begin for this reason.
+    pub(super) fn refused(self, reason: &str) -> MoveRecord {
+        MoveRecord {
+            is_aborted: true,
+            refusal: Some(reason.chars().take(SUMMARY_CHARS_MAX).collect()),
+            ..self
+        }
+    }
+}
+
 impl fmt::Display for PlanDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:08x}", self.0)
@@ -85,9 +110,7 @@ impl Layout {
 
     /// Names these edits on this layout.
     pub fn digest_of(&self, edits: &[Edit]) -> PlanDigest {
-        let words = format!("{} {:?} {edits:?}", self.plan.0, self.lost);
-        let hash = blake3::hash(words.as_bytes());
-        PlanDigest(u32::from_be_bytes(std::array::from_fn(|index| hash.as_bytes()[index])))
+        PlanDigest::of(&format!("{} {:?} {edits:?}", self.plan.0, self.lost))
     }
 
     /// The layout after these edits were committed `at` that time. `disk_of`: the disk that a member was last heard with.
@@ -112,10 +135,9 @@ impl Layout {
         if !edits.is_empty() && edits.iter().all(|edit| matches!(edit, Edit::Lose(_))) {
             return Ok(next);
         }
-        if let Some(Move { record, .. }) = &self.moving {
-            let summary = &record.summary;
+        if let Some(MoveRecord { summary, .. }) = self.pending().next() {
             return Err(format!(
-                "another change is under way ({summary}); wait for its end, or `merganser cluster abort`"
+                "another change is under way ({summary}); wait for its end, say --queue, or `merganser cluster abort`"
             ));
         }
         let mut draft = Draft {
@@ -127,10 +149,7 @@ impl Layout {
         edits.iter().try_for_each(|edit| draft.apply(edit))?;
         draft.check()?;
         let Draft { roles, joiners, leavers, .. } = draft;
-        let summary = edits.iter().map(Edit::to_string).collect::<Vec<_>>().join(", ");
-        let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
-        let record =
-            MoveRecord { digest: self.digest_of(edits), summary, is_aborted: false, began: at, since: at };
+        let record = MoveRecord::new(self.digest_of(edits), edits, at);
         next.moving = Some(Move { phase: Phase::Copy, roles, joiners, leavers, is_paused: false, record });
         Ok(next)
     }

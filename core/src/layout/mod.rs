@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Read in this order: this file (members and voters), `document` (versions and decrees), `chain` (how one decree is chosen), `ledger`
-//! (what a node keeps of both); then `members`, `edits` and `moving` (how members change). All of it is pure. Absent: time, messages and wishes, which are `keyspaces`'.
+//! (what a node keeps of both); then `members`, `edits`, `moving` and `queue` (how members change). All of it is pure. Absent: time, messages and wishes, which are `keyspaces`'.
 
 mod chain;
 mod codec;
@@ -18,6 +18,7 @@ mod members;
 mod moving;
 mod moving_codec;
 mod preview;
+mod queue;
 
 pub use chain::{Ballot, Electorate, Offer, Progress, Proposer, Question, Terms, Vote};
 pub use document::{ChangeId, Decree, Document, HISTORY_MAX, Head, NoChangeId, Relation};
@@ -26,6 +27,7 @@ pub use ledger::Ledger;
 pub use members::{Admission, Departed, MEMBERS_MAX, Newcomer};
 pub use moving::{Move, MoveRecord, Phase};
 pub use preview::Forecast;
+pub use queue::Queued;
 
 use crate::config::Member;
 use crate::id::{DiskId, NodeId};
@@ -56,6 +58,8 @@ pub struct Layout {
     pub newcomers: BTreeMap<NodeId, Newcomer>,
     /// The change under way.
     pub moving: Option<Move>,
+    /// Changes that wait for it, the next one first.
+    pub queued: Vec<Queued>,
     /// Members that have left, the last one first.
     pub departed: Vec<Departed>,
     /// Changes that have ended, the last one first.
@@ -68,9 +72,22 @@ impl Layout {
         let mut members = members.to_vec();
         members.sort_by(|a, b| a.name.cmp(&b.name));
         let voters = choose_voters(members.iter().collect());
-        let (disks, lost, newcomers, moving, departed, ended) = Default::default();
+        let (disks, lost, newcomers, moving, queued, departed, ended) = Default::default();
         let (plan, placed) = (PlanVersion::FIRST, PlanVersion::FIRST);
-        Layout { tokens, members, voters, disks, lost, plan, placed, newcomers, moving, departed, ended }
+        Layout {
+            tokens,
+            members,
+            voters,
+            disks,
+            lost,
+            plan,
+            placed,
+            newcomers,
+            moving,
+            queued,
+            departed,
+            ended,
+        }
     }
 
     /// The ids of the members.

@@ -63,7 +63,9 @@ pub struct MoveRecord {
     pub summary: String,
     /// The change leads back to where it began.
     pub is_aborted: bool,
-    /// When it was committed.
+    /// Why a change that has waited never began. Such a change counts as aborted.
+    pub refusal: Option<String>,
+    /// When it was committed; of one that has waited, when it began.
     pub began: Millis,
     /// When its phase began; of a change that has ended, when it did.
     pub since: Millis,
@@ -175,7 +177,12 @@ impl Layout {
             // Every member that stays has lost its disk. The chain waits for a recovery.
             self.voters.extend(self.members.first().map(|member| member.ring.id));
         }
-        self.ended.insert(0, MoveRecord { since: at, ..record });
+        self.remember(MoveRecord { since: at, ..record });
+    }
+
+    /// A change has ended.
+    pub(super) fn remember(&mut self, record: MoveRecord) {
+        self.ended.insert(0, record);
         self.ended.truncate(ENDED_MAX);
     }
 

@@ -6,13 +6,17 @@
 use super::codec::{put_option, read_number, read_option};
 use super::members::{DEPARTED_ACTORS_MAX, DEPARTED_MAX};
 use super::moving::ENDED_MAX;
-use super::{Admission, Departed, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest};
+use super::queue::{QUEUED_EDITS_MAX, QUEUED_MAX};
+use super::{Admission, Departed, Edit, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest, Queued};
 use crate::boot::words;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
 use crate::ring::{PlanVersion, RingNode};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// In place of a record's flag of an abort: a refusal follows.
+const REFUSED: u8 = 2;
 
 impl Layout {
     pub(super) fn put_changes(&self, b: &mut BytesMut) {
@@ -57,6 +61,30 @@ impl Layout {
         if is_sound && self.plan > PlanVersion::FIRST { Ok(()) } else { Err(Malformed("change of members")) }
     }
 
+    pub(super) fn put_queue(&self, b: &mut BytesMut) {
+        b.varint(self.queued.len() as u64);
+        for Queued { edits, record } in &self.queued {
+            record.put(b);
+            b.varint(edits.len() as u64);
+            edits.iter().for_each(|edit| edit.put(b));
+        }
+    }
+
+    /// Reads on behind the changes.
+    pub(super) fn read_queue(&mut self, r: &mut Reader) -> Result<(), Malformed> {
+        self.queued = read_list(r, QUEUED_MAX, |r| {
+            let (record, count) = (MoveRecord::read(r)?, r.count(2, "edits")?);
+            let edits =
+                (0..count.min(QUEUED_EDITS_MAX)).map(|_| Edit::read(r)).collect::<Result<Vec<_>, _>>()?;
+            if edits.len() == count { Ok(Queued { edits, record }) } else { Err(Malformed("edits")) }
+        })?;
+        if self.queued.is_empty() || self.plan == PlanVersion::FIRST {
+            Err(Malformed("queue"))
+        } else {
+            Ok(())
+        }
+    }
+
     fn read_move(&self, r: &mut Reader) -> Result<Move, Malformed> {
         let phases = [Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
         let byte = r.u8("phase")?;
@@ -91,6 +119,38 @@ fn put_role(role: &RingNode, b: &mut BytesMut) {
 fn read_role(r: &mut Reader, id: NodeId) -> Result<RingNode, Malformed> {
     let (seed, zone) = (r.u64("seed")?, r.string("zone")?);
     Ok(RingNode { id, seed, zone, weight: f64::from_bits(r.u64("weight")?), vnodes: r.varint_u32("vnodes")? })
+}
+
+impl Edit {
+    fn put(&self, b: &mut BytesMut) {
+        let (kind, name) = match self {
+            Edit::Add(name) => (1, name),
+            Edit::Leave(name) => (2, name),
+            Edit::Weight(name, _) => (3, name),
+            Edit::Zone(name, _) => (4, name),
+            Edit::Replace(name, _) => (5, name),
+            Edit::Lose(name) => (6, name),
+        };
+        b.put_u8(kind);
+        b.bytes(name.as_bytes());
+        match self {
+            Edit::Weight(_, weight) => b.put_f64(*weight),
+            Edit::Zone(_, word) | Edit::Replace(_, word) => b.bytes(word.as_bytes()),
+            Edit::Add(_) | Edit::Leave(_) | Edit::Lose(_) => {}
+        }
+    }
+
+    /// A loss never waits.
+    fn read(r: &mut Reader) -> Result<Edit, Malformed> {
+        match (r.u8("edit")?, r.string("member")?) {
+            (1, name) => Ok(Edit::Add(name)),
+            (2, name) => Ok(Edit::Leave(name)),
+            (3, name) => Ok(Edit::Weight(name, f64::from_bits(r.u64("weight")?))),
+            (4, name) => Ok(Edit::Zone(name, r.string("zone")?)),
+            (5, name) => Ok(Edit::Replace(name, r.string("member")?)),
+            _ => Err(Malformed("edit")),
+        }
+    }
 }
 
 impl Newcomer {
@@ -138,16 +198,21 @@ impl MoveRecord {
     fn put(&self, b: &mut BytesMut) {
         b.put_u32(self.digest.0);
         b.bytes(self.summary.as_bytes());
-        b.put_u8(u8::from(self.is_aborted));
+        b.put_u8(if self.refusal.is_some() { REFUSED } else { u8::from(self.is_aborted) });
+        self.refusal.iter().for_each(|refusal| b.bytes(refusal.as_bytes()));
         b.varint(self.began.0);
         b.varint(self.since.0);
     }
 
     fn read(r: &mut Reader) -> Result<MoveRecord, Malformed> {
+        let digest = PlanDigest(u32::from_be_bytes(r.array("digest of a change")?));
+        let summary = r.string("summary")?;
+        let fate = Some(r.u8("abort")?).filter(|fate| *fate <= REFUSED).ok_or(Malformed("abort"))?;
         Ok(MoveRecord {
-            digest: PlanDigest(u32::from_be_bytes(r.array("digest of a change")?)),
-            summary: r.string("summary")?,
-            is_aborted: r.flag("abort")?,
+            digest,
+            summary,
+            is_aborted: fate != 0,
+            refusal: (fate == REFUSED).then(|| r.string("refusal")).transpose()?,
             began: Millis(r.varint("time")?),
             since: Millis(r.varint("time")?),
         })

@@ -120,6 +120,13 @@ fn a_layout_in_any_phase_is_read_as_it_was_written_and_never_in_part() {
     let mut layout =
         edited(&layout(&["a", "b", "c"], &["d", "e"]), "replace b=d, add e, weight e=0.5, zone a=east")
             .unwrap();
+    let edits = [Edit::Add("f".into()), Edit::Leave("a".into()), Edit::Weight("c".into(), 2.0)];
+    layout = layout.with_queued(&edits, AT).unwrap();
+    layout.clear_queue(AT);
+    layout = layout.with_queued(&edits, AT).unwrap();
+    layout = layout
+        .with_queued(&[Edit::Zone("a".into(), "z".into()), Edit::Replace("a".into(), "b".into())], AT)
+        .unwrap();
     for version in 3..8 {
         let before = layout.clone();
         layout.advance(AT, |node| vec![crate::id::ActorId(node.0)]);
@@ -130,6 +137,19 @@ fn a_layout_in_any_phase_is_read_as_it_was_written_and_never_in_part() {
             (0..bytes.len()).all(|length| Document::read(&mut Reader::new(bytes.slice(..length))).is_err())
         );
     }
+}
+
+#[test]
+fn the_queue_is_bounded_takes_no_loss_and_lets_no_change_pass_it() {
+    let mut layout = edited(&layout(&["a", "b", "c"], &["d"]), "add d").unwrap();
+    let weight = |weight| Edit::Weight("d".into(), f64::from(weight));
+    assert!(layout.with_queued(&[Edit::Lose("a".into())], AT).unwrap_err().contains("without --queue"));
+    assert!(layout.with_queued(&vec![weight(2); 129], AT).unwrap_err().contains("divide"));
+    (2..10).for_each(|new| layout = layout.with_queued(&[weight(new)], AT).unwrap());
+    assert!(layout.with_queued(&[weight(1)], AT).unwrap_err().contains("8 changes wait"));
+    assert_eq!(layout.projected().member("d").unwrap().ring.weight, 9.0);
+    finish(&mut layout);
+    assert!(edited(&layout, "weight a=2").unwrap_err().contains("--queue"));
 }
 
 /// E36. The least possible is what the members gain in all.

@@ -1,13 +1,13 @@
 //! Stories of members that come and go, told through the door. Faults by chance are the simulator's (`--profile moves`).
 
 use super::Transfer;
-use crate::admin::{AdminProblem, AdminReply, AdminRequest, Steer};
+use crate::admin::{AdminProblem, AdminReply, AdminRequest, Steer, When};
 use crate::catalog::Policy;
 use crate::event::Record;
 use crate::id::{KeyspaceId, OpId};
 use crate::layout::{Edit, Layout, Phase};
 use crate::message::Message;
-use crate::request::{Basis, Level};
+use crate::request::{Basis, Level, Thin};
 use crate::ring::PlanVersion;
 use crate::storage_key;
 use crate::story::{Cluster, values};
@@ -30,10 +30,14 @@ fn filled(nodes: usize) -> Cluster {
 }
 
 fn commit(cluster: &mut Cluster, edits: Vec<Edit>) -> AdminRequest {
-    let AdminReply::Preview(preview) = cluster.operate(0, AdminRequest::Preview(edits)) else {
+    commit_when(cluster, edits, When::Now)
+}
+
+fn commit_when(cluster: &mut Cluster, edits: Vec<Edit>, when: When) -> AdminRequest {
+    let AdminReply::Preview(preview) = cluster.operate(0, AdminRequest::Preview(edits, when)) else {
         panic!("no preview")
     };
-    let request = AdminRequest::Commit { edits: preview.edits, digest: preview.digest };
+    let request = AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when };
     let reply = cluster.operate(0, request.clone());
     assert!(matches!(reply, AdminReply::Layout(_)), "{reply:?}");
     request
@@ -70,8 +74,12 @@ fn one_node_grows_to_three_and_each_key_gets_the_copies_that_its_keyspace_wants(
     let mut cluster = filled(1);
     let joiners = [cluster.invite(0), cluster.invite(0)];
     assert_eq!(joiners.map(|node| stored(&cluster, node)), [0, 0]);
+    // A candidate forwards its requests.
+    let thin = |cluster: &mut Cluster| [0, 1].map(|node| cluster.get(node, Level::Quorum).acks.thin);
+    assert_eq!(thin(&mut cluster), [Some(Thin { copies: 1, wanted: 3 }); 2]);
     commit(&mut cluster, Vec::new());
     until(&mut cluster, None);
+    assert_eq!(thin(&mut cluster), [None; 2]);
     assert_eq!([0, 1, 2].map(|node| stored(&cluster, node)), [KEYS; 3]);
     assert_eq!(layout(&cluster).voters.len(), 3);
     cluster.crash(0, true);
@@ -99,7 +107,7 @@ fn after_a_change_each_key_is_on_its_primaries_and_nowhere_else() {
 fn a_change_waits_for_a_member_that_is_down_until_an_operator_gives_its_disk_up() {
     let mut cluster = filled(3);
     let joiner = cluster.invite(0);
-    let alive = cluster.operate(0, AdminRequest::Preview(vec![Edit::Lose(name(2))]));
+    let alive = cluster.operate(0, AdminRequest::Preview(vec![Edit::Lose(name(2))], When::Now));
     assert!(matches!(alive, AdminReply::Failed(AdminProblem::Refused(_))), "{alive:?}");
     cluster.crash(2, true);
     commit(&mut cluster, vec![Edit::Replace(name(2), name(joiner))]);
@@ -161,7 +169,7 @@ fn a_preview_of_members_that_have_changed_since_is_not_committed() {
     let edits = vec![Edit::Weight(name(1), 2.0)];
     let digest = layout(&cluster).digest_of(&edits);
     cluster.invite(1);
-    let reply = cluster.operate(0, AdminRequest::Commit { edits, digest });
+    let reply = cluster.operate(0, AdminRequest::Commit { edits, digest, when: When::Now });
     assert!(
         matches!(&reply, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("preview again")),
         "{reply:?}"
@@ -191,6 +199,7 @@ fn a_message_is_read_as_it_was_written_and_never_in_part() {
 #[cfg(feature = "mutants")]
 mod known_bugs {
     use super::*;
+    use crate::catalog::Settings;
     use crate::event::{Effect, Event};
     use crate::mutant::Mutant;
 
@@ -214,6 +223,46 @@ mod known_bugs {
         }
     }
 
+    /// CASSANDRA-2434.
+    #[test]
+    fn a_joiner_is_given_what_its_leaver_acknowledged_though_another_replica_missed_it() {
+        for mutant in [None, Some(Mutant::PassFromAnyReplica)] {
+            let mut cluster = filled(3);
+            let joiner = cluster.invite(0);
+            cluster.nodes.iter_mut().for_each(|node| node.desk.config.mutant = mutant);
+            cluster.disks[2].retain(|key, _| storage_key::parse_object(key).is_none());
+            commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+            until(&mut cluster, Some(Phase::Switch));
+            assert_eq!(stored(&cluster, joiner) == KEYS, mutant.is_none());
+        }
+    }
+
+    #[test]
+    fn a_stand_in_that_becomes_the_primary_does_not_claim_its_write_that_is_still_a_hint() {
+        for mutant in [None, Some(Mutant::DropKeepsActor)] {
+            let mut cluster = Cluster::new(2);
+            cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+            let holder = cluster.get(0, Level::One).acks.replicas[0];
+            let (primary, other) = (cluster.index(holder), 1 - cluster.index(holder));
+            cluster.nodes[other].desk.config.mutant = mutant;
+            cluster.crash(primary, true);
+            cluster.wrote(other, Level::One, "one", Basis::Blind);
+            // The hint is slow to go home.
+            let (from, to) = storage_key::hints_all();
+            let hints: Vec<_> = cluster.disks[other].extract_if(from..to, |_, _| true).collect();
+            cluster.boot(primary);
+            cluster.live(10_000);
+            commit(&mut cluster, vec![Edit::Weight(name(primary), 0.0)]);
+            until(&mut cluster, None);
+            cluster.wrote(other, Level::One, "two", Basis::Blind);
+            cluster.disks[other].extend(hints);
+            cluster.boot(other);
+            cluster.live(60_000);
+            let is_kept = values(&cluster.get(other, Level::One)).contains(&"one".to_owned());
+            assert_eq!(is_kept, mutant.is_none());
+        }
+    }
+
     #[test]
     fn a_read_by_an_earlier_plan_is_not_answered() {
         for mutant in [None, Some(Mutant::OldStampCounted)] {
@@ -232,5 +281,59 @@ mod known_bugs {
             cluster.nodes[0].handle(cluster.now, event, &mut effects);
             assert_eq!(effects.iter().any(|effect| matches!(effect, Effect::Read { .. })), mutant.is_some());
         }
+    }
+}
+
+/// Time passes until no change is pending. Answers what became of the last ones, the first one first.
+fn until_rest(cluster: &mut Cluster) -> Vec<(String, Option<String>)> {
+    for _ in 0..2_000 {
+        if layout(cluster).pending().next().is_none() {
+            let ended = layout(cluster).ended.iter().rev();
+            return ended.map(|record| (record.summary.clone(), record.refusal.clone())).collect();
+        }
+        cluster.pass(50);
+    }
+    panic!("{:?} last", layout(cluster).pending().collect::<Vec<_>>());
+}
+
+#[test]
+fn changes_that_wait_begin_in_their_order_and_each_once() {
+    let mut cluster = filled(3);
+    let joiner = cluster.invite(0);
+    commit_when(&mut cluster, Vec::new(), When::InTurn);
+    assert_eq!((layout(&cluster).phase(), layout(&cluster).queued.len()), (Some(Phase::Copy), 0));
+    // The joiner is a member only by the change before.
+    let again = commit_when(&mut cluster, vec![Edit::Weight(name(joiner), 2.0)], When::InTurn);
+    commit_when(&mut cluster, vec![Edit::Leave(name(1))], When::InTurn);
+    let twice = cluster.operate(0, AdminRequest::Preview(vec![Edit::Leave(name(1))], When::InTurn));
+    assert!(matches!(twice, AdminReply::Failed(AdminProblem::Refused(why)) if why.contains("no member")));
+    cluster.operate(2, again.clone());
+    let ended = until_rest(&mut cluster);
+    assert_eq!(ended, ["add n3", "weight n3=2", "leave n1"].map(|summary| (summary.to_owned(), None)));
+    cluster.operate(2, again);
+    assert_eq!(until_rest(&mut cluster), ended);
+    reads_all(&mut cluster, joiner, Level::All);
+}
+
+#[test]
+fn a_change_that_cannot_be_any_more_is_shown_as_refused_and_an_abort_begins_none() {
+    for steer in [None, Some(Steer::Abort), Some(Steer::ClearQueue)] {
+        let mut cluster = filled(4);
+        commit(&mut cluster, vec![Edit::Weight(name(0), 2.0)]);
+        cluster.operate(0, AdminRequest::Steer(Steer::Pause));
+        commit_when(&mut cluster, vec![Edit::Weight(name(1), 3.0)], When::InTurn);
+        if let Some(steer) = steer {
+            cluster.operate(0, AdminRequest::Steer(steer));
+        } else {
+            cluster.crash(3, true);
+            cluster.live(30_000);
+            commit(&mut cluster, vec![Edit::Lose(name(3))]);
+        }
+        cluster.operate(0, AdminRequest::Steer(Steer::Resume));
+        let ended = until_rest(&mut cluster);
+        let refusal = ended.into_iter().find(|(summary, _)| summary == "weight n1=3").unwrap().1.unwrap();
+        assert!(refusal.contains(if steer.is_none() { "n3 is lost" } else { "aborted" }), "{refusal}");
+        let weights = [0, 1].map(|node| layout(&cluster).member(&name(node)).unwrap().ring.weight);
+        assert_eq!(weights, [if steer == Some(Steer::Abort) { 1.0 } else { 2.0 }, 1.0]);
     }
 }

@@ -193,18 +193,21 @@ impl Cluster for ClusterService {
 
     async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {
         let asker = Asker::of(&call)?;
-        let request = AdminRequest::Preview(members::edits(call.into_inner().edits)?);
+        let PreviewRequest { edits, queue } = call.into_inner();
+        let request = AdminRequest::Preview(members::edits(edits)?, members::when(queue));
         let pick = |reply| if let AdminReply::Preview(preview) = reply { Some(preview) } else { None };
         Ok(Response::new(members::preview(*self.ask(&asker, request, pick).await?, &self.0.directory)))
     }
 
     async fn commit(&self, call: Request<CommitRequest>) -> Result<Response<CommitReply>, Status> {
         let asker = Asker::of(&call)?;
-        let CommitRequest { edits, plan } = call.into_inner();
+        let CommitRequest { edits, plan, queue } = call.into_inner();
         let digest = plan.parse().map_err(|why: &str| problem::invalid("plan", why.to_owned()))?;
         let edits = members::edits(edits)?;
-        let what = json!({ "plan": plan, "edits": edits.iter().map(Edit::to_string).collect::<Vec<_>>() });
-        let layout = self.change_members(&asker, what, AdminRequest::Commit { edits, digest }).await?;
+        let what = json!({ "plan": plan, "queue": queue, "edits": edits.iter().map(Edit::to_string).collect::<Vec<_>>() });
+        let layout = self
+            .change_members(&asker, what, AdminRequest::Commit { edits, digest, when: members::when(queue) })
+            .await?;
         Ok(Response::new(CommitReply { members: Some(members::members(&layout)) }))
     }
 
@@ -213,6 +216,7 @@ impl Cluster for ClusterService {
             steer_request::Steer::Pause => Steer::Pause,
             steer_request::Steer::Resume => Steer::Resume,
             steer_request::Steer::Abort => Steer::Abort,
+            steer_request::Steer::ClearQueue => Steer::ClearQueue,
             steer_request::Steer::Unspecified => {
                 return Err(problem::invalid("steer", "must be given".to_owned()));
             }

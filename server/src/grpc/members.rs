@@ -5,7 +5,7 @@
 use super::directory::Directory;
 use super::problem;
 use crate::driver::Snapshot;
-use merganser_core::admin::Preview;
+use merganser_core::admin::{Preview, When};
 use merganser_core::id::NodeId;
 use merganser_core::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
 use merganser_proto::v1::{self, edit};
@@ -30,8 +30,12 @@ pub(super) fn edits(given: Vec<v1::Edit>) -> Result<Vec<Edit>, Status> {
     given.into_iter().map(edit).collect()
 }
 
+pub(super) fn when(queue: bool) -> When {
+    if queue { When::InTurn } else { When::Now }
+}
+
 pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
-    let Preview { digest, edits, layout, forecast, thin, lost_share, away } = preview;
+    let Preview { digest, edits, behind, layout, forecast, thin, lost_share, away } = preview;
     let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
         node: directory.name(node),
         before,
@@ -50,6 +54,7 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         thin: thin.into_iter().collect(),
         copies_in_one_zone: forecast.copies_in_one_zone.map(|copies| copies as u32),
         lost_share,
+        behind,
     }
 }
 
@@ -78,6 +83,11 @@ pub(super) fn members(layout: &Layout) -> v1::Members {
         involved: names(&|node| involved.contains(&node)),
         moving,
         ended: layout.ended.iter().map(ended).collect(),
+        queued: layout
+            .queued
+            .iter()
+            .map(|queued| v1::Move { phase: v1::Phase::Queued.into(), ..ended(&queued.record) })
+            .collect(),
     }
 }
 
@@ -88,6 +98,7 @@ fn ended(record: &MoveRecord) -> v1::Move {
         phase: v1::Phase::Ended.into(),
         paused: false,
         aborted: record.is_aborted,
+        refusal: record.refusal.clone().unwrap_or_default(),
         began_ms: record.began.0,
         since_ms: record.since.0,
     }

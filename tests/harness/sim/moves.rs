@@ -10,7 +10,7 @@ use super::machine::Machine;
 use super::world::{Due, World};
 use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves};
-use merganser_core::admin::{AdminReply, AdminRequest, Invitation, Steer};
+use merganser_core::admin::{AdminReply, AdminRequest, Invitation, Steer, When};
 use merganser_core::catalog::CatalogDigest;
 use merganser_core::event::Event;
 use merganser_core::id::{ClientTicket, NodeId};
@@ -50,6 +50,12 @@ impl Moves {
     }
 }
 
+/// The names of the members that have come so far.
+fn names(layout: &Layout, admission: Admission) -> Vec<String> {
+    let members = layout.members.iter().filter(|member| layout.admission(member.ring.id) == admission);
+    members.map(|member| member.name.clone()).collect()
+}
+
 impl World {
     /// The operator's next step.
     pub(super) fn move_members(&mut self) -> Check {
@@ -61,6 +67,11 @@ impl World {
         let request = match (self.moves.dead, &self.moves.layout.moving) {
             (Some(dead), _) => Some(self.give_up_machine(dead)),
             (None, Some(moving)) if moving.is_paused => Some(AdminRequest::Steer(Steer::Resume)),
+            (None, Some(_))
+                if self.options.queue_permille > 0 && self.moves.dice.chance(self.options.queue_permille) =>
+            {
+                self.queueing()
+            }
             (None, Some(_)) => match self.moves.dice.below(1_500_000) / self.options.move_period_us {
                 0 if self.moves.dice.chance(500) => Some(AdminRequest::Steer(Steer::Abort)),
                 0 if self.moves.dice.chance(400) => Some(AdminRequest::Steer(Steer::Pause)),
@@ -70,7 +81,7 @@ impl World {
             },
             (None, None) if self.moves.dice.chance(30) => return self.kill_for_good(),
             (None, None) if self.moves.dice.chance(600) && self.invitation().is_some() => self.invitation(),
-            (None, None) => self.some_edits().map(|edits| self.commit(edits)),
+            (None, None) => self.some_edits(&self.moves.layout.clone()).map(|edits| self.commit(edits)),
         };
         request.map_or(Ok(()), |request| self.ask_any_member(request))
     }
@@ -92,7 +103,23 @@ impl World {
     }
 
     fn commit(&self, edits: Vec<Edit>) -> AdminRequest {
-        AdminRequest::Commit { digest: self.moves.layout.digest_of(&edits), edits }
+        AdminRequest::Commit { digest: self.moves.layout.digest_of(&edits), edits, when: When::Now }
+    }
+
+    /// A change behind the pending ones, or none of those any more. A change that waits may be refused, so only the first takes a holder away.
+    fn queueing(&mut self) -> Option<AdminRequest> {
+        if self.moves.dice.chance(100) {
+            return Some(AdminRequest::Steer(Steer::ClearQueue));
+        }
+        let mut edits = self.some_edits(&self.moves.layout.projected())?;
+        if !self.moves.layout.queued.is_empty() {
+            edits.retain(|edit| !matches!(edit, Edit::Leave(_) | Edit::Weight(_, 0.0)));
+        }
+        Some(AdminRequest::Commit {
+            digest: self.moves.layout.digest_behind(&edits),
+            edits,
+            when: When::InTurn,
+        })
     }
 
     /// For the first machine that is no member.
@@ -106,17 +133,15 @@ impl World {
         Some(AdminRequest::Invite(Invitation { name: name.clone(), zone, client_address, peer_address }))
     }
 
-    /// The names of the members that have come so far.
     fn names(&self, admission: Admission) -> Vec<String> {
-        let layout = &self.moves.layout;
-        let members = layout.members.iter().filter(|member| layout.admission(member.ring.id) == admission);
-        members.map(|member| member.name.clone()).collect()
+        names(&self.moves.layout, admission)
     }
 
     /// One to three edits that leave as many members with keys as the faults of this run need.
-    fn some_edits(&mut self) -> Option<Vec<Edit>> {
-        let (mut members, mut candidates) = (self.names(Admission::Member), self.names(Admission::Candidate));
-        let Moves { layout, dice, .. } = &mut self.moves;
+    fn some_edits(&mut self, layout: &Layout) -> Option<Vec<Edit>> {
+        let (mut members, mut candidates) =
+            (names(layout, Admission::Member), names(layout, Admission::Candidate));
+        let dice = &mut self.moves.dice;
         let weighs =
             |name: &str| u64::from(layout.member(name).is_some_and(|member| member.ring.weight > 0.0));
         let (mut holders, mut edits) = (members.iter().map(|name| weighs(name)).sum::<u64>(), Vec::new());
@@ -185,6 +210,10 @@ impl World {
             return;
         }
         let layout = &document.layout;
+        let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
+        if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
+            self.count("queued move began");
+        }
         if layout.plan != self.moves.layout.plan {
             self.count(&match (layout.phase(), layout.ended.first()) {
                 (Some(Phase::Copy), _) if self.moves.layout.phase() == Some(Phase::Join) => {
@@ -308,6 +337,7 @@ impl World {
                 }
                 Some(moving) => (moving.is_paused || (look - since.1) % STUCK_LOOKS == 5)
                     .then_some(AdminRequest::Steer(Steer::Resume)),
+                None if !layout.queued.is_empty() => None,
                 None if self.invitation().is_some() => self.invitation(),
                 None if !self.names(Admission::Invited).is_empty() => None,
                 None if !edits.is_empty() => Some(self.commit(edits)),

@@ -146,6 +146,8 @@ options! {
     move_period_us,
     /// Where members change: so many of the nodes begin the cluster.
     founders,
+    /// Of the operator's steps during a change: another change is queued.
+    queue_permille,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -191,7 +193,10 @@ impl Profile {
             Profile::Pipelines => options.pipeline_permille = dice.between(100, 700),
             Profile::Repeats => options.repeat_permille = dice.between(50, 400),
             Profile::Crashes => options.becomes_crashes(dice),
-            Profile::Moves => options.becomes_moves(dice),
+            Profile::Moves => {
+                options.becomes_moves(dice);
+                options.queue_permille = dice.between(0, 300);
+            }
             Profile::Operators => {
                 (options.keyspaces, options.clients, options.think_us_max) = (1, 2, 400_000);
                 (options.list_period_us, options.gossip_period_ms) = (0, 250);

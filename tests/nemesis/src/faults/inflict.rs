@@ -131,6 +131,8 @@ impl Nemesis {
     /// Inflicts the plan until told to stop; the fault that is under way is taken back first.
     pub(crate) async fn run(&self, plan: Plan) {
         self.quiet(Duration::from_secs(3)).await;
+        // After a change that has failed, this program does not know the members for sure, and begins no other.
+        let mut knows_members = true;
         for fault in plan {
             if fault.kind.loses_data() && !self.may_lose_data().await {
                 // What was lost before is not back, or members are few: one more loss would be no bug of the cluster.
@@ -145,7 +147,8 @@ impl Nemesis {
             }
             let fault = fault.among(&self.cluster.members());
             if let Deed::Members(change) = &fault.deed {
-                if let Err(error) = self.change_members(change, fault.length).await {
+                if knows_members && let Err(error) = self.change_members(change, fault.length).await {
+                    knows_members = false;
                     self.log.violate("C32", "a change of members", format!("{error:#}"));
                 }
             } else if let Err(error) = self.one(&fault).await {

@@ -44,6 +44,8 @@ pub(super) enum Trouble {
     Abort(Phase),
     /// A member is cut off, and another change is committed there at the same time.
     Rival,
+    /// Another change is queued behind it.
+    Queue,
     /// A member dies for good and is replaced. Its disk comes back afterwards.
     Death,
 }
@@ -258,6 +260,15 @@ impl Nemesis {
                 let again = operator.preview(&edits.list).await?.plan;
                 operator.commit(&edits.list, &again).await?;
                 ensure!(!operator.ended(&again).await?.aborted, "a change was aborted by nobody");
+                Ok(())
+            }
+            Trouble::Queue => {
+                let stays = |node: &usize| !edits.leavers.contains(node);
+                let weighed = self.cluster.members().into_iter().rfind(stays).context("a member stays")?;
+                let queued = operator.queue(&Edits::weigh(weighed, dice).list).await?;
+                let ended = operator.ended(&queued).await?;
+                ensure!(!ended.aborted, "a change that has waited never began: {}", ended.refusal);
+                self.log.note(entry, format!("queued behind it: {}", ended.summary));
                 Ok(())
             }
             Trouble::None | Trouble::Rival | Trouble::Death => Ok(()),

@@ -193,11 +193,12 @@ impl Plan {
     fn change(&mut self) -> Change {
         let turned = self.sizes.len().min(1);
         self.sizes.rotate_left(turned);
-        let trouble = match self.dice.random_range(0..10) {
+        let trouble = match self.dice.random_range(0..11) {
             0 => Trouble::None,
             1 => Trouble::Abort(PHASES[self.dice.random_range(0..PHASES.len())]),
             2 => Trouble::Rival,
             3 => Trouble::Death,
+            4 => Trouble::Queue,
             _ => {
                 if self.targets.is_empty() {
                     self.targets =

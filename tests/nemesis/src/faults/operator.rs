@@ -87,6 +87,17 @@ impl Operator<'_> {
         self.admin(node).await?.commit(edits.to_vec(), plan.to_owned()).await.map(drop)
     }
 
+    /// Commits edits behind whatever is pending, and answers their plan. A change may end between the preview and the commit.
+    pub(super) async fn queue(&self, edits: &[Edit]) -> anyhow::Result<String> {
+        let queue = |member| async move {
+            let admin = self.admin(member).await?;
+            let plan = admin.preview_queued(edits.to_vec()).await?.plan;
+            admin.commit_queued(edits.to_vec(), plan.clone()).await?;
+            Ok(plan)
+        };
+        self.insist("queued commit", queue).await
+    }
+
     /// Asks one member, once.
     pub(super) async fn abort(&self) -> Result<(), Error> {
         self.admin(self.cluster.members()[0]).await?.steer(Steer::Abort).await.map(drop)
