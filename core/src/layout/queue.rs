@@ -47,7 +47,9 @@ impl Layout {
     /// Names these edits behind the pending changes. The name outlasts their phases, which [`Layout::digest_of`] does not.
     pub fn digest_behind(&self, edits: &[Edit]) -> PlanDigest {
         let before: Vec<_> = self.pending().map(|record| (record.digest, record.is_aborted)).collect();
-        PlanDigest::of(&format!("{before:?} {:?} {edits:?}", self.lost))
+        // Edits that were aborted and are queued again are another change, and no repeat of the first commit.
+        let last = self.ended.first().map(|record| record.digest);
+        PlanDigest::of(&format!("{last:?} {before:?} {:?} {edits:?}", self.lost))
     }
 
     /// The layout in which these edits wait. Requires that they can be made on the projected members.

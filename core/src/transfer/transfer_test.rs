@@ -337,3 +337,15 @@ fn a_change_that_cannot_be_any_more_is_shown_as_refused_and_an_abort_begins_none
         assert_eq!(weights, [if steer == Some(Steer::Abort) { 1.0 } else { 2.0 }, 1.0]);
     }
 }
+
+#[test]
+fn edits_that_were_aborted_while_they_waited_can_be_queued_again() {
+    let mut cluster = filled(3);
+    commit(&mut cluster, vec![Edit::Weight(name(0), 2.0)]);
+    cluster.operate(0, AdminRequest::Steer(Steer::Pause));
+    for _ in 0..3 {
+        commit_when(&mut cluster, vec![Edit::Weight(name(1), 3.0)], When::InTurn);
+        assert_eq!(layout(&cluster).queued.len(), 1);
+        cluster.operate(0, AdminRequest::Steer(Steer::ClearQueue));
+    }
+}
