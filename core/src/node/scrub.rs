@@ -91,7 +91,7 @@ impl Node {
             }
         }
         if self.scrub.is_waiting() {
-            self.enter_scrub(now, effects, Scrub::go_on);
+            self.enter_scrub(now, effects, |scrub, turn, _| scrub.go_on(turn));
         }
     }
 

@@ -70,7 +70,7 @@ fn a_damaged_range_is_given_up_once_it_is_written_anew_and_its_leaves_are_doubte
     alone.turn(|turn, _| {
         scrub.write_begun(turn);
     });
-    alone.turn(|turn, place| scrub.go_on(turn, place));
+    alone.turn(|turn, _| scrub.go_on(turn));
     alone.now = alone.now.after(1_000);
     alone.turn(|turn, place| scrub.woken(turn, place, true));
     assert!(scrub.asks().is_empty(), "what is written is not durable yet");

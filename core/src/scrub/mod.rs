@@ -48,6 +48,8 @@ use std::collections::{BTreeMap, VecDeque};
 const FIRST_PASS_MS: u64 = 60_000;
 /// How long after something that did not work it is tried again, at latest.
 const RETRY_MS: u64 = 30_000;
+/// The same for a damaged range: its reads fail meanwhile, and a change of members waits.
+const DAMAGE_RETRY_MS: u64 = 1_000;
 /// Pages of peers that are read at a time; beyond, they are told that it cannot be done now.
 const SERVED_MAX: usize = 8;
 
@@ -74,7 +76,8 @@ pub(crate) struct Scrub {
     /// What it waits for from storage.
     tasks: Tasks<Task>,
     asks: Vec<Ask>,
-    then: Option<Then>,
+    /// Other rooms may have been asked something for the refill: [`Scrub::go_on`] follows.
+    is_waiting: bool,
 }
 
 /// What an answer of storage is for.
@@ -113,14 +116,6 @@ pub(crate) enum Ask {
     DoubtLeaves { keyspace: KeyspaceId, first: Slot, last: Slot },
     /// A range is written anew: let the disk give it up. Dots of this node's actor may be lost with it: then it `renews` itself.
     Excise { from: Bytes, to: Bytes, seen: u64, renews: bool },
-}
-
-/// What follows once other rooms have done what they were asked for a refill.
-enum Then {
-    /// The refill is waited for.
-    Wait,
-    /// The same; or the walk goes on, if the refill is over.
-    Walk,
 }
 
 /// A walk over all keys of this node.
@@ -248,7 +243,7 @@ impl Scrub {
         self.timer = None;
         self.forget_wanted(turn.now);
         if !place.members.is_serving {
-            let delay = look_ms(turn);
+            let delay = self.look_ms(turn);
             return self.wake_in(turn, delay);
         }
         if !self.refill_due(turn, place, leaves_are_known) {
@@ -256,17 +251,21 @@ impl Scrub {
         }
     }
 
-    /// What is to follow what other rooms were asked to do, if they were.
+    /// Whether something is to follow what other rooms were asked to do.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.then.is_some()
+        self.is_waiting
     }
 
-    /// Other rooms have done what they were asked for the refill.
-    pub(crate) fn go_on(&mut self, turn: &mut Turn, place: &Placement) {
-        match self.then.take() {
-            Some(Then::Walk) if self.refill.is_none() => self.walk_on(turn, place),
-            _ => self.await_refill(turn),
-        }
+    /// Other rooms have done what they were asked for the refill. One that is over has set the next turn itself.
+    pub(crate) fn go_on(&mut self, turn: &mut Turn) {
+        self.is_waiting = false;
+        self.await_refill(turn);
+    }
+
+    /// How often it looks whether something has to be done between passes.
+    fn look_ms(&self, turn: &Turn) -> u64 {
+        let most = if self.damaged.len() > 0 { DAMAGE_RETRY_MS } else { RETRY_MS };
+        turn.config.scrub_period_ms.clamp(1, most)
     }
 
     /// The next page of the walk.
@@ -284,7 +283,7 @@ impl Scrub {
         let period = turn.config.scrub_period_ms.max(1);
         let begins = self.pass_started.map_or(turn.now, |at| at.after(period));
         if turn.now < begins {
-            let delay = (begins.0 - turn.now.0).min(look_ms(turn));
+            let delay = (begins.0 - turn.now.0).min(self.look_ms(turn));
             self.wake_in(turn, delay);
             return false;
         }
@@ -324,9 +323,4 @@ impl Scrub {
 fn pace_ms(turn: &Turn, bytes: usize) -> u64 {
     let rate = turn.config.scrub_bytes_per_s.max(1);
     (bytes as u64).saturating_mul(1_000) / rate
-}
-
-/// How often it looks whether something has to be done between passes.
-fn look_ms(turn: &Turn) -> u64 {
-    turn.config.scrub_period_ms.clamp(1, RETRY_MS)
 }

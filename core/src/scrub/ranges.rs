@@ -47,14 +47,14 @@ impl Ranges {
         self.0.retain(|(from, to), _| !(range.0 <= *from && *to <= range.1));
     }
 
-    /// Takes out the first one that is due, of those whose first key is able to be repaired now.
+    /// Takes out the one that has been due longest, of those whose first key is able to be repaired now.
     pub(super) fn take_due(
         &mut self,
         now: Millis,
         is_able: impl Fn(&Bytes) -> bool,
     ) -> Option<((Bytes, Bytes), Option<Refill>)> {
-        let due = self.0.iter().find(|((from, _), waiting)| waiting.at <= now && is_able(from));
-        let range = due.map(|(range, _)| range.clone())?;
+        let due = self.0.iter().filter(|((from, _), waiting)| waiting.at <= now && is_able(from));
+        let range = due.min_by_key(|(_, waiting)| waiting.at).map(|(range, _)| range.clone())?;
         self.0.remove(&range).map(|waiting| (range, waiting.begun))
     }
 }

@@ -28,7 +28,7 @@ use super::evidence::Loss;
 use super::progress::{Refill, Section};
 use super::ranges::Ranges;
 use super::replace::fetch_range;
-use super::{Ask, Scrub, Task, Then, look_ms};
+use super::{Ask, DAMAGE_RETRY_MS, RETRY_MS, Scrub, Task};
 use crate::budget::KEY_COST_BYTES;
 use crate::event::{Effect, Notice, Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
@@ -84,7 +84,7 @@ impl Scrub {
             } else if refill.is_ready() && refill.ready_at <= turn.now {
                 refill.until = turn.now.after(timeout);
                 self.refill_next(turn, place);
-                self.then = Some(Then::Walk);
+                self.is_waiting = true;
                 return true;
             } else {
                 self.await_refill(turn);
@@ -102,7 +102,7 @@ impl Scrub {
             !section.peers.is_empty() && section.peers.iter().all(|peer| place.is_reachable(*peer))
         };
         if !sections.iter().all(is_able) {
-            let at = turn.now.after(look_ms(turn));
+            let at = turn.now.after(DAMAGE_RETRY_MS);
             self.damaged.add(range, at, begun);
             return false;
         }
@@ -141,7 +141,7 @@ impl Scrub {
             Ok(page) => {
                 refill.seen = Some(page.damage_seen);
                 self.refill_next(turn, place);
-                self.then = Some(Then::Wait);
+                self.is_waiting = true;
             }
             Err(_) => self.give_up_refill(turn),
         }
@@ -229,7 +229,7 @@ impl Scrub {
             refill.ready_at = turn.now.after(if is_held_up { pace_ms.max(BUSY_KEY_MS) } else { pace_ms });
             refill.peer_told();
         }
-        self.then = Some(Then::Wait);
+        self.is_waiting = true;
     }
 
     /// What is given up is part of what leaves stand for: before it goes they are doubted, durably, some at a time. A leaf that still
@@ -331,7 +331,10 @@ impl Scrub {
     /// It is tried again later: somebody who is needed cannot help now.
     fn give_up_refill(&mut self, turn: &mut Turn) {
         if let Some(refill) = self.refill.take() {
-            let at = turn.now.after(look_ms(turn));
+            // A disk that takes no writes would be sent the same pages again and again.
+            let rest_ms =
+                if refill.failed { turn.config.scrub_period_ms.clamp(1, RETRY_MS) } else { DAMAGE_RETRY_MS };
+            let at = turn.now.after(rest_ms);
             let range = (refill.from.clone(), refill.to.clone());
             // What was written anew stays so, but for a write that failed.
             let begun = (refill.seen.is_some() && !refill.failed).then_some(Refill { op: None, ..refill });

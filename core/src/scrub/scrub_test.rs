@@ -1,7 +1,7 @@
 //! The scrub, told as short stories of three nodes and their disks.
 
 use super::{Evidence, Loss};
-use crate::catalog::Policy;
+use crate::catalog::{Policy, Settings};
 use crate::event::{Event, Notice, Record};
 use crate::id::NodeId;
 use crate::request::{Basis, Level};
@@ -194,6 +194,50 @@ fn a_range_that_the_disk_cannot_read_is_written_anew_from_all_primaries_and_give
         assert!(cluster.nodes[1].scrub().repaired >= 1);
         assert_eq!(values(&cluster.get(1, Level::One)), ["the value"]);
     }
+}
+
+/// The scrub has its usual period, and rests. Then the second node cannot read any of five keyspaces.
+fn five_keyspaces_rot(mut cluster: Cluster) -> Cluster {
+    for name in ["k", "l", "m", "n", "o"] {
+        cluster.keyspace(name, Policy::Siblings);
+    }
+    cluster.wrote(0, Level::All, "the value", Basis::Blind);
+    cluster.live(70_000);
+    let keyspaces = cluster.nodes[1].catalog().keyspaces.values();
+    let ranges: Vec<_> = keyspaces.map(|entry| storage_key::objects(entry.id)).collect();
+    cluster.damage[1] = ranges.clone();
+    cluster.queue.push_back((1, Event::Damaged { ranges }));
+    cluster
+}
+
+#[test]
+fn damaged_keyspaces_are_repaired_one_after_the_other_without_a_rest() {
+    let mut cluster = five_keyspaces_rot(Cluster::new(3));
+    cluster.live(3_000);
+    assert_eq!(cluster.damage[1], []);
+}
+
+#[test]
+fn a_repair_begins_soon_after_a_primary_is_back() {
+    let mut cluster = five_keyspaces_rot(Cluster::new(3));
+    cluster.isolate(2);
+    cluster.link(1, 2, false);
+    cluster.live(2_000);
+    assert_eq!(cluster.damage[1].len(), 5);
+    cluster.cut.clear();
+    cluster.link(1, 2, true);
+    cluster.live(15_000);
+    assert_eq!(cluster.damage[1], []);
+}
+
+#[test]
+fn a_range_that_nobody_else_holds_does_not_hold_up_the_others() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("alone", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+    let mut cluster = five_keyspaces_rot(cluster);
+    cluster.live(10_000);
+    let alone = cluster.nodes[1].catalog().keyspaces["alone"].id;
+    assert_eq!(cluster.damage[1], [storage_key::objects(alone)]);
 }
 
 #[test]
