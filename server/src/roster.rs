@@ -85,9 +85,11 @@ impl Roster {
         self.entry(id).map(|entry| &entry.member.name).or(self.departed.get(&id)).map(String::as_str)
     }
 
-    /// The members that were invited after this node, and have come.
+    /// The members that have come, and are to dial this node. Founders refuse a link the wrong way round until members have changed.
     pub(crate) fn later_members(&self) -> impl Iterator<Item = &Member> {
-        self.entries().filter(|(_, entry)| entry.since > self.since).map(|(_, entry)| &entry.member)
+        let others = self.entries().filter(|(id, _)| *id != self.this && self.dialled(*id).is_none());
+        let willing = others.filter(|(_, entry)| entry.since > 0 || self.changed_at.is_some());
+        willing.map(|(_, entry)| &entry.member)
     }
 
     /// The member, if this node is to dial it. Of each pair one dials, so that there is one link and no race: the later member, which
@@ -153,6 +155,15 @@ pub(crate) mod tests {
                 assert!(later.1.is_none() || dials(*later, earlier.0), "{earlier:?} {later:?}");
             }
         }
+    }
+
+    #[test]
+    fn once_members_have_changed_a_founder_may_ask_the_founder_that_dials_it() {
+        let asked = |changed_at| -> usize {
+            let roster = |name| Roster { changed_at, ..configured(&config(name, None, &["a", "b"])) };
+            ["a", "b"].map(|name| roster(name).later_members().count()).iter().sum()
+        };
+        assert_eq!((asked(None), asked(Some(5))), (0, 1));
     }
 
     #[test]

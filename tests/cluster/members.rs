@@ -1,6 +1,6 @@
 //! Members come and go while a client writes: by the commands of a newcomer, and in `merganser dev`.
 
-use crate::{eventually, executable, text};
+use crate::{direct, eventually, executable, text};
 use anyhow::ensure;
 use merganser_client::proto::{Edit, edit::Change, edit::Plain};
 use merganser_client::{Client, Keyspace};
@@ -196,5 +196,37 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     })
     .await;
     assert_eq!(cluster.say("status").await.unwrap()["nodes"].as_array().map(Vec::len), Some(2));
+    cluster.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_founder_that_was_given_up_behind_a_cut_hears_of_it_once_the_cut_is_healed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = LocalCluster::start_in(executable(), dir.path(), 1).await.unwrap();
+    cluster.say("grow 3").await.unwrap();
+    let status = cluster.say("status").await.unwrap();
+    let admin = direct(&cluster, status["nodes"][1]["client"].as_str().unwrap()).await.admin();
+
+    cluster.say("cut a | b c").await.unwrap();
+    let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
+        .map(|change| Edit { node: "a".into(), change: Some(change) });
+    let plan =
+        eventually("the founder is down", async || Ok(admin.preview(edits.to_vec()).await?.plan)).await;
+    eventually("the change ends", async || {
+        let members = admin.commit(edits.to_vec(), plan.clone()).await?;
+        ensure!(members.ended.iter().any(|ended| ended.plan == plan));
+        Ok(())
+    })
+    .await;
+    // That nothing happens takes time to see: by then the founder has dialled the later members.
+    tokio::time::sleep(std::time::Duration::from_secs(12)).await;
+    assert!(dir.path().join("a").exists(), "it has got around the cut");
+
+    cluster.say("heal").await.unwrap();
+    eventually("its files go", async || {
+        ensure!(!dir.path().join("a").exists());
+        Ok(())
+    })
+    .await;
     cluster.stop().await.unwrap();
 }

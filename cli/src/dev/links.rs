@@ -22,6 +22,8 @@ use tokio::{
 };
 
 const BUFFER_BYTES: usize = 64 << 10;
+/// Whoever dials a node at the address of its invitation. No node has this name, so it is on no side of a cut.
+const ANYBODY: &str = "";
 
 /// What happens to bytes on a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +49,16 @@ struct Link {
     task: AbortHandle,
 }
 
+impl Link {
+    async fn open(target: SocketAddr) -> io::Result<Link> {
+        let listener = TcpListener::bind((target.ip(), 0)).await?;
+        let address = listener.local_addr()?;
+        let (traffic, seen) = watch::channel(Traffic::Flows);
+        let task = tokio::spawn(accept(listener, target, seen)).abort_handle();
+        Ok(Link { address, traffic, task })
+    }
+}
+
 impl Links {
     /// Opens a link for each directed pair of `nodes` (name, peer address).
     pub(super) async fn open(nodes: &[(String, SocketAddr)]) -> io::Result<Links> {
@@ -57,21 +69,27 @@ impl Links {
 
     /// The nodes are these from now on. Links between those that stay are not touched.
     pub(super) async fn follow(&mut self, nodes: &[(String, SocketAddr)]) -> io::Result<()> {
-        let stays = |name: &String| nodes.iter().any(|(node, _)| node == name);
+        let stays = |name: &String| name == ANYBODY || nodes.iter().any(|(node, _)| node == name);
         self.links
             .extract_if(.., |(from, to), _| !stays(from) || !stays(to))
             .for_each(|(_, link)| link.task.abort());
         for (from, _) in nodes {
             for (to, target) in nodes.iter().filter(|(to, _)| to != from) {
                 let Entry::Vacant(pair) = self.links.entry((from.clone(), to.clone())) else { continue };
-                let listener = TcpListener::bind((target.ip(), 0)).await?;
-                let address = listener.local_addr()?;
-                let (traffic, seen) = watch::channel(Traffic::Flows);
-                let task = tokio::spawn(accept(listener, *target, seen)).abort_handle();
-                pair.insert(Link { address, traffic, task });
+                pair.insert(Link::open(*target).await?);
             }
         }
         Ok(())
+    }
+
+    /// The address for a node's invitation. All earlier members dial it when they have no link, so every cut cuts it.
+    pub(super) async fn invite(&mut self, name: &str, target: SocketAddr) -> io::Result<SocketAddr> {
+        let link = Link::open(target).await?;
+        let address = link.address;
+        if let Some(older) = self.links.insert((ANYBODY.to_owned(), name.to_owned()), link) {
+            older.task.abort();
+        }
+        Ok(address)
     }
 
     /// Where `from` dials to reach `to`.

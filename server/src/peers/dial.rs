@@ -27,7 +27,7 @@ use tonic::transport::Endpoint;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A node that has had no link for so long after its start dials the later members, too.
+/// A node that has had no link for so long dials the later members, too.
 const UNHEARD: Duration = Duration::from_secs(5);
 
 /// Starts a dialler for each peer that this node is to dial, as they come. All end with the runtime.
@@ -52,18 +52,22 @@ pub(crate) async fn dial_all<N: Network>(
 }
 
 /// Nobody dials a node that was given up while it was away, and all members that it would dial may have left. Such a node would serve
-/// its old keys for ever. So a node without any link since its start dials the other way, too, and hears of its leave.
+/// its old keys for ever. So a node without any link dials the other way, too, and hears of its leave.
+///
+/// Where both of a pair dial at once, each keeps the link that it saw last, and both links may end. Then [`keep_up`] alone dials again.
 async fn ask_later_members<N: Network>(
     network: N,
     shared: Arc<Shared>,
     rosters: watch::Receiver<Arc<Roster>>,
 ) {
     loop {
+        let ended = shared.metrics.links_down.get();
         tokio::time::sleep(UNHEARD).await;
         let roster = Arc::clone(&rosters.borrow());
         for member in roster.later_members() {
-            if shared.metrics.links_up.get() > 0 {
-                return;
+            // A link was up before the sleep, or has come up since.
+            if shared.metrics.links_up.get() > ended {
+                break;
             }
             // A member that is away is no news here: the detector tells of it.
             let _ = dial(&network, &shared, member).await;

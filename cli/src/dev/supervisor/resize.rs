@@ -18,7 +18,8 @@ impl Supervisor {
         let mut names = Vec::new();
         while self.nodes.len() < count {
             let place = self.directory.next_place()?;
-            let (client_address, peer_address) = (place.client().to_string(), place.peer().to_string());
+            let link = self.links.invite(&place.name, place.peer()).await.context("failed to open a link")?;
+            let (client_address, peer_address) = (place.client().to_string(), link.to_string());
             let request = InviteRequest {
                 name: place.name.clone(),
                 zone: CLUSTER.into(),
