@@ -69,6 +69,9 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     if kinds.is_empty() {
         bail!("none of these faults is possible here: {}", cluster.rights.skipped().join("; "));
     }
+    if options.faults.iter().any(|named| !kinds.contains(named)) && !options.smoke {
+        bail!("not all of these faults are possible here: {}", cluster.rights.skipped().join("; "));
+    }
     for skipped in cluster.rights.skipped() {
         eprintln!("skipped: {skipped}");
     }

@@ -18,14 +18,12 @@ pub(super) fn judge_set(findings: &mut Findings, at: &str, history: &KeyHistory,
             _ => None,
         })
         .collect();
+    // An hour has tens of thousands of additions and of reads to a key, and few additions stay.
+    let staying: Vec<&Write> =
+        adds.values().copied().filter(|add| add.outcome.acked() && !removed.contains(&add.id)).collect();
     let missing = |before: Micros, strict_only: bool, has: &HashSet<u64>| -> Vec<&Write> {
-        let due = |add: &&&Write| {
-            add.outcome.acked()
-                && add.end < before
-                && !(strict_only && add.sloppy)
-                && !removed.contains(&add.id)
-        };
-        adds.values().filter(due).filter(|add| !has.contains(&add.id)).copied().collect()
+        let is_due = |add: &&Write| add.end < before && !(strict_only && add.sloppy);
+        staying.iter().copied().filter(is_due).filter(|add| !has.contains(&add.id)).collect()
     };
     for read in &history.reads {
         let Saw::Elements(elements) = &read.saw else { continue };
@@ -70,15 +68,10 @@ pub(super) fn judge_counter(
     end: &Saw,
     rules: &Rules,
 ) {
-    let sum = |counts: &dyn Fn(&Write) -> bool| -> u64 {
-        let amount = |write: &Write| match write.act {
-            Act::Increment(by) if counts(write) => by,
-            _ => 0,
-        };
-        history.writes.iter().map(amount).sum()
-    };
     // What was sent twice, and applied on both sides of a cut, counts once (docs/decisions/operations-once.md).
-    let possible = |until: Micros| sum(&|write| write.outcome != Outcome::Refused && write.begin < until);
+    let possible = sums(history, |write| (write.outcome != Outcome::Refused).then_some(write.begin));
+    let strict = sums(history, |write| (write.outcome.acked() && !write.sloppy).then_some(write.end));
+    let acknowledged = sums(history, |write| write.outcome.acked().then_some(write.end));
     for read in &history.reads {
         let Saw::Count(count) = read.saw else { continue };
         let most = possible(read.end);
@@ -90,7 +83,7 @@ pub(super) fn judge_counter(
             continue;
         }
         findings.looked.reads_fresh += 1;
-        let least = sum(&|write| write.outcome.acked() && !write.sloppy && write.end < read.begin);
+        let least = strict(read.begin);
         if count < least {
             let what = format!("{count} at {}, and {least} were acknowledged before", seconds(read.begin));
             findings.broken("C8", at, what);
@@ -99,13 +92,25 @@ pub(super) fn judge_counter(
     let Saw::Count(end) = *end else {
         return findings.broken("C9", at, "the end shows no number".into());
     };
-    let (least, most) = (sum(&|write| write.outcome.acked()), possible(Micros::MAX));
+    let (least, most) = (acknowledged(Micros::MAX), possible(Micros::MAX));
     if end < least {
         findings.broken("C1", at, format!("{end} at the end, and {least} were acknowledged"));
     }
     if end > most {
         findings.broken("C9", at, format!("{end} at the end, and at most {most} were counted"));
     }
+}
+
+/// The sum of the increments that count from a moment before a given one. `counts_from` says that moment, if there is one.
+fn sums(history: &KeyHistory, counts_from: fn(&Write) -> Option<Micros>) -> impl Fn(Micros) -> u64 {
+    let step = |write: &Write| match write.act {
+        Act::Increment(by) => Some((counts_from(write)?, by)),
+        _ => None,
+    };
+    let mut steps: Vec<(Micros, u64)> = history.writes.iter().filter_map(step).collect();
+    steps.sort_unstable();
+    (1..steps.len()).for_each(|at| steps[at].1 += steps[at - 1].1);
+    move |before| steps[..steps.partition_point(|(at, _)| *at < before)].last().map_or(0, |(_, sum)| *sum)
 }
 
 fn of(history: &KeyHistory, wanted: impl Fn(&Act) -> bool) -> impl Iterator<Item = &Write> {
