@@ -40,6 +40,7 @@ use merganser_storage::{Db, Write};
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 use stop::Stopping;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -162,7 +163,16 @@ impl Driver {
 
     /// Lets the tasks that are ready run first, and takes what they bring: more to a turn.
     async fn gather(&self, batch: &mut Vec<Input>, inputs: &mut mpsc::UnboundedReceiver<Input>) {
-        tokio::task::yield_now().await;
+        // `yield_now` would also ask the kernel for events, in every turn and mostly in vain.
+        let mut has_yielded = false;
+        std::future::poll_fn(|context| {
+            if std::mem::replace(&mut has_yielded, true) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
         while batch.len() < INPUTS_PER_TURN {
             match inputs.try_recv() {
                 Ok(input) => batch.push(input),
