@@ -114,11 +114,15 @@ impl Estimate {
         let flags: Vec<String> = self.reply.edits.iter().map(|edit| flag(edit)).collect();
         let queue = if self.reply.behind.is_empty() { "" } else { " --queue" };
         format!("merganser cluster commit --plan {}{queue} {}", self.reply.plan, flags.join(" "))
+            .trim_end()
+            .to_owned()
     }
 
     fn text(&self) -> String {
         let reply = &self.reply;
-        let mut lines = vec![format!("plan {}: {}", reply.plan, reply.edits.join(", "))];
+        let edits =
+            if reply.edits.is_empty() { "even the shares".to_owned() } else { reply.edits.join(", ") };
+        let mut lines = vec![format!("plan {}: {edits}", reply.plan)];
         if !reply.behind.is_empty() {
             lines.push(format!("as of the end of: {}", reply.behind.join("; ")));
         }

@@ -19,7 +19,7 @@ use crate::membership::Membership;
 const COPIES_DEFAULT: u32 = 3;
 
 /// Edits that can be made.
-struct Draft {
+struct Feasible {
     /// All of them, spelled out.
     edits: Vec<Edit>,
     digest: PlanDigest,
@@ -127,7 +127,7 @@ impl Keyspaces {
         edits: &[Edit],
         when: When,
         at: Millis,
-    ) -> Result<Draft, String> {
+    ) -> Result<Feasible, String> {
         let present = self.next_layout(membership);
         let waits = when == When::InTurn && present.pending().next().is_some();
         let base = if waits { &present.projected() } else { &present };
@@ -135,7 +135,7 @@ impl Keyspaces {
         let queued = waits.then(|| present.with_queued(&edits, at)).transpose()?;
         let begun = self.edited(membership, base, &edits, at)?;
         let digest = if waits { present.digest_behind(&edits) } else { self.layout().digest_of(&edits) };
-        Ok(Draft { edits, digest, begun, queued })
+        Ok(Feasible { edits, digest, begun, queued })
     }
 
     /// What these edits would do.
@@ -145,7 +145,7 @@ impl Keyspaces {
         edits: Vec<Edit>,
         when: When,
     ) -> Result<Preview, AdminProblem> {
-        let Draft { edits, digest, begun: layout, queued } =
+        let Feasible { edits, digest, begun: layout, queued } =
             self.draft(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
         let behind = self.layout().pending().filter(|_| queued.is_some());
         let copies = || self.catalog().keyspaces.values().map(|entry| entry.settings.n);

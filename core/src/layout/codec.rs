@@ -8,7 +8,7 @@ use super::{Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question
 use crate::catalog::{COUNTER_MAX, Catalog, CatalogDigest, Protocol};
 use crate::config::Member;
 use crate::id::{DiskId, Millis, NodeId};
-use crate::ring::{PlanVersion, RingNode, TokenFunction};
+use crate::ring::{PlanVersion, RingNode, TokenFunction, Trim};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,8 @@ pub(super) const DOCUMENT_FORMAT: u8 = 5;
 const HAS_CHANGED: u8 = 0x80;
 /// Beside that: changes wait, and follow at the end.
 const HAS_QUEUE: u8 = 0x40;
+/// Beside that: some role is trimmed, and the trims of all follow the queue.
+const HAS_TRIMS: u8 = 0x20;
 
 pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
@@ -56,10 +58,10 @@ impl Layout {
     pub(super) fn put(&self, b: &mut BytesMut) {
         let has_changed = self.plan != PlanVersion::FIRST;
         let has_queue = !self.queued.is_empty();
+        let has_trims = self.trims().any(|trim| trim != Trim::NONE);
+        let bits = [(has_changed, HAS_CHANGED), (has_queue, HAS_QUEUE), (has_trims, HAS_TRIMS)];
         b.put_u8(
-            self.tokens as u8
-                | if has_changed { HAS_CHANGED } else { 0 }
-                | if has_queue { HAS_QUEUE } else { 0 },
+            bits.iter().filter(|(is_set, _)| *is_set).fold(self.tokens as u8, |byte, (_, bit)| byte | bit),
         );
         b.varint(self.members.len() as u64);
         for Member { name, ring } in &self.members {
@@ -79,11 +81,14 @@ impl Layout {
         if has_queue {
             self.put_queue(b);
         }
+        if has_trims {
+            self.trims().for_each(|trim| b.put_u16(trim.permille()));
+        }
     }
 
     fn read(r: &mut Reader) -> Result<Layout, Malformed> {
         let first = r.u8("token function")?;
-        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE) {
+        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE | HAS_TRIMS) {
             1 => TokenFunction::EqualParts,
             2 => TokenFunction::Nested,
             _ => return Err(Malformed("token function")),
@@ -108,6 +113,9 @@ impl Layout {
         }
         if first & HAS_QUEUE != 0 {
             layout.read_queue(r)?;
+        }
+        if first & HAS_TRIMS != 0 {
+            layout.read_trims(r)?;
         }
         Ok(layout)
     }

@@ -6,7 +6,7 @@
 use super::members::Admission;
 use super::{Layout, Move, MoveRecord, Phase};
 use crate::id::{DiskId, Millis, NodeId};
-use crate::ring::{RingNode, WEIGHT_MAX};
+use crate::ring::{self, RingNode, TokenFunction, WEIGHT_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -61,6 +61,7 @@ impl MoveRecord {
     /// Of edits that are committed `at` that time.
     pub(super) fn new(digest: PlanDigest, edits: &[Edit], at: Millis) -> MoveRecord {
         let summary = edits.iter().map(Edit::to_string).collect::<Vec<_>>().join(", ");
+        let summary = if edits.is_empty() { "even the shares" } else { &summary };
         let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
         MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
     }
@@ -147,6 +148,14 @@ impl Layout {
             leavers: BTreeSet::new(),
         };
         edits.iter().try_for_each(|edit| draft.apply(edit))?;
+        // A replacement moves no other keys, and neither does an edit of a member without any.
+        let has_keys = |role: &RingNode| role.weight > 0.0;
+        let moves_keys = draft.roles.values().any(has_keys)
+            || next.members.iter().any(|it| has_keys(&it.ring) && draft.roles.contains_key(&it.ring.id));
+        let only_replaces = edits.iter().all(|edit| matches!(edit, Edit::Replace(..) | Edit::Lose(_)));
+        if edits.is_empty() || (moves_keys && !only_replaces) {
+            draft.balance();
+        }
         draft.check()?;
         let Draft { roles, joiners, leavers, .. } = draft;
         let record = MoveRecord::new(self.digest_of(edits), edits, at);
@@ -222,6 +231,16 @@ impl Draft<'_> {
             Err(format!("{name} cannot come and leave at once"))
         } else {
             Ok(())
+        }
+    }
+
+    /// Members whose shares would be uneven are trimmed. Where another weight moves every token, nobody is.
+    fn balance(&mut self) {
+        if self.layout.tokens == TokenFunction::Nested {
+            let present = self.layout.members.iter().map(|member| &member.ring);
+            let mut roles = present.map(|role| self.roles.get(&role.id).unwrap_or(role).clone()).collect();
+            ring::balance(&mut roles);
+            self.roles = roles.into_iter().map(|role| (role.id, role)).collect();
         }
     }
 

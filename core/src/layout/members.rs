@@ -97,7 +97,7 @@ impl Layout {
             seed = seed.wrapping_add(1);
         }
         let vnodes = self.members.first().map_or(1, |member| member.ring.vnodes);
-        let ring = RingNode { id, seed, zone: zone.to_owned(), weight: 0.0, vnodes };
+        let ring = RingNode { seed, ..RingNode::new(id, zone, 0.0, vnodes) };
         let place = self.members.partition_point(|member| member.name.as_str() < name);
         self.members.insert(place, Member { name: name.to_owned(), ring });
         self.newcomers.insert(id, newcomer);

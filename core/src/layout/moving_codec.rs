@@ -10,7 +10,7 @@ use super::queue::{QUEUED_EDITS_MAX, QUEUED_MAX};
 use super::{Admission, Departed, Edit, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest, Queued};
 use crate::boot::words;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
-use crate::ring::{PlanVersion, RingNode};
+use crate::ring::{PlanVersion, RingNode, Trim};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,16 +73,29 @@ impl Layout {
     /// Reads on behind the changes.
     pub(super) fn read_queue(&mut self, r: &mut Reader) -> Result<(), Malformed> {
         self.queued = read_list(r, QUEUED_MAX, |r| {
-            let (record, count) = (MoveRecord::read(r)?, r.count(2, "edits")?);
-            let edits =
-                (0..count.min(QUEUED_EDITS_MAX)).map(|_| Edit::read(r)).collect::<Result<Vec<_>, _>>()?;
-            if edits.len() == count { Ok(Queued { edits, record }) } else { Err(Malformed("edits")) }
+            Ok(Queued { record: MoveRecord::read(r)?, edits: read_list(r, QUEUED_EDITS_MAX, Edit::read)? })
         })?;
         if self.queued.is_empty() || self.plan == PlanVersion::FIRST {
             Err(Malformed("queue"))
         } else {
             Ok(())
         }
+    }
+
+    /// Of the members, then of their other roles.
+    pub(super) fn trims(&self) -> impl Iterator<Item = Trim> {
+        let others = self.moving.iter().flat_map(|moving| moving.roles.values());
+        self.members.iter().map(|member| &member.ring).chain(others).map(|role| role.trim)
+    }
+
+    /// Reads on behind the queue.
+    pub(super) fn read_trims(&mut self, r: &mut Reader) -> Result<(), Malformed> {
+        let others = self.moving.iter_mut().flat_map(|moving| moving.roles.values_mut());
+        for role in self.members.iter_mut().map(|member| &mut member.ring).chain(others) {
+            role.trim = Trim::of_permille(u16::from_be_bytes(r.array("trim")?)).ok_or(Malformed("trim"))?;
+        }
+        let is_needed = self.plan > PlanVersion::FIRST && self.trims().any(|trim| trim != Trim::NONE);
+        if is_needed { Ok(()) } else { Err(Malformed("trim")) }
     }
 
     fn read_move(&self, r: &mut Reader) -> Result<Move, Malformed> {
@@ -105,7 +118,7 @@ fn read_list<T>(
     most: usize,
     read: fn(&mut Reader) -> Result<T, Malformed>,
 ) -> Result<Vec<T>, Malformed> {
-    let count = Some(r.count(8, "history of members")?).filter(|count| *count <= most);
+    let count = Some(r.count(2, "history of members")?).filter(|count| *count <= most);
     (0..count.ok_or(Malformed("history of members"))?).map(|_| read(r)).collect()
 }
 
@@ -118,7 +131,14 @@ fn put_role(role: &RingNode, b: &mut BytesMut) {
 
 fn read_role(r: &mut Reader, id: NodeId) -> Result<RingNode, Malformed> {
     let (seed, zone) = (r.u64("seed")?, r.string("zone")?);
-    Ok(RingNode { id, seed, zone, weight: f64::from_bits(r.u64("weight")?), vnodes: r.varint_u32("vnodes")? })
+    Ok(RingNode {
+        id,
+        seed,
+        zone,
+        weight: f64::from_bits(r.u64("weight")?),
+        vnodes: r.varint_u32("vnodes")?,
+        trim: Trim::NONE,
+    })
 }
 
 impl Edit {

@@ -158,11 +158,33 @@ fn a_member_that_comes_or_goes_moves_little_more_than_its_own_share() {
     for cluster in 0..40 {
         let names: Vec<String> = (0..5 + cluster % 9).map(|node| format!("c{cluster}n{node}")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let layout = layout(&names[1..], &names[..1]);
+        let founded = layout(&names[1..], &names[..1]);
+        let mut layout = founded.edited(&[], AT, |_| None).unwrap_or(founded);
+        finish(&mut layout);
         for edits in [format!("add {}", names[0]), format!("leave {}", names[1])] {
             let Forecast { shares, flows, .. } = edited(&layout, &edits).unwrap().forecast(3);
             let least: f64 = shares.values().map(|(before, after)| (after - before).max(0.0)).sum();
             assert!(flows.values().sum::<f64>() <= 1.15 * least, "{names:?}: {edits}");
         }
     }
+}
+
+#[test]
+fn a_change_without_edits_evens_the_shares_of_founders_once_and_a_replacement_trims_nobody() {
+    let names: Vec<String> = (0..16).map(|node| format!("n{node}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let is_even = |layout: &Layout| layout.ring().loads().iter().all(|load| (load - 1.0).abs() <= 0.05);
+    let founded = layout(&names, &["x"]);
+    assert!(!is_even(&founded));
+    assert_eq!(edited(&founded, "replace n0=x").unwrap().forecast(3).flows.len(), 1);
+
+    assert_eq!(edited(&founded, "leave x").unwrap().forecast(3).flows.len(), 0);
+
+    let mut layout = founded.edited(&[], AT, |_| None).unwrap();
+    layout.number(&founded, 3);
+    let bytes = Document::first(layout.clone(), Catalog::default()).encode();
+    assert_eq!(Document::read(&mut Reader::new(bytes)).unwrap().layout, layout);
+    finish(&mut layout);
+    assert!(is_even(&layout) && layout.members.iter().all(|it| it.ring.weight == 1.0 || it.name == "x"));
+    assert!(layout.edited(&[], AT, |_| None).unwrap_err().contains("nothing would change"));
 }

@@ -12,12 +12,14 @@
 //! from the node's seed alone, so a layout is as small as its list of members. While members change there are two rings (`overlap`).
 //! Absent: who is up, and how a layout changes.
 
+mod balance;
 mod overlap;
 mod preference;
 
+pub use balance::{Trim, balance};
 pub use overlap::{Duty, Overlap};
 use preference::Territories;
-pub use preference::{Primaries, STAND_INS_MAX, Territory};
+pub use preference::{Primaries, STAND_INS_MAX, Scope, Territory};
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::key;
@@ -98,17 +100,24 @@ pub struct RingNode {
     pub weight: f64,
     /// Virtual nodes for each unit of weight.
     pub vnodes: u32,
+    /// Makes up for the luck of its tokens.
+    pub trim: Trim,
 }
 
 impl RingNode {
     /// A node whose tokens follow from its id.
     pub fn new(id: NodeId, zone: &str, weight: f64, vnodes: u32) -> RingNode {
-        RingNode { id, seed: id.0, zone: zone.to_owned(), weight, vnodes }
+        RingNode { id, seed: id.0, zone: zone.to_owned(), weight, vnodes, trim: Trim::NONE }
+    }
+
+    /// The weight from which its tokens follow.
+    pub fn trimmed_weight(&self) -> f64 {
+        (self.weight * self.trim.factor()).clamp(0.0, WEIGHT_MAX)
     }
 
     /// How many virtual nodes it has.
     fn points(&self) -> u32 {
-        let points = (self.weight.clamp(0.0, WEIGHT_MAX) * f64::from(self.vnodes)).round() as u32;
+        let points = (self.trimmed_weight() * f64::from(self.vnodes)).round() as u32;
         if self.weight > 0.0 { points.max(1) } else { 0 }
     }
 }
@@ -127,7 +136,7 @@ impl TokenFunction {
     pub fn apply(self, node: &RingNode) -> RingNode {
         match self {
             TokenFunction::EqualParts if node.weight > 0.0 => {
-                RingNode { weight: 1.0, vnodes: node.points(), ..node.clone() }
+                RingNode { weight: 1.0, vnodes: node.points(), trim: Trim::NONE, ..node.clone() }
             }
             _ => node.clone(),
         }
@@ -144,6 +153,8 @@ pub struct Ring {
     by_copies: Vec<OnceLock<Territories>>,
     /// How many nodes have virtual nodes.
     holders: usize,
+    /// How many stand-ins a key has at most.
+    stand_ins_max: usize,
     other: Option<Box<(Ring, Duty)>>,
     version: PlanVersion,
 }
@@ -162,7 +173,13 @@ impl Ring {
         points.dedup_by_key(|(token, _)| *token);
         let by_copies = vec![OnceLock::new(); nodes.len() + 1];
         let holders = nodes.iter().filter(|node| node.points() > 0).count();
-        Ring { nodes, points, by_copies, holders, other: None, version: PlanVersion::FIRST }
+        let (stand_ins_max, version) = (STAND_INS_MAX, PlanVersion::FIRST);
+        Ring { nodes, points, by_copies, holders, stand_ins_max, other: None, version }
+    }
+
+    /// The same ring, in which a key has at most so many stand-ins, and never more than [`STAND_INS_MAX`].
+    pub fn with_stand_ins(self, stand_ins_max: usize) -> Ring {
+        Ring { stand_ins_max, ..self }
     }
 
     /// The same ring, as that of a later plan.

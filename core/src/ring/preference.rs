@@ -12,6 +12,9 @@ use std::sync::Arc;
 /// The nodes that are to hold a key, in the order of the walk. Cloning one copies a pointer.
 pub type Primaries = Arc<[NodeId]>;
 
+/// The primaries and stand-ins of a slot, by id. While no members change, no other node stores or sends a state of the slot (E14).
+pub type Scope = Vec<NodeId>;
+
 /// Slots that follow one another and have the same primaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Territory {
@@ -26,39 +29,64 @@ pub struct Territory {
 /// A key has so many stand-ins at most: no other node ever keeps a copy of it (P2).
 pub const STAND_INS_MAX: usize = 8;
 
+/// Slots that have one entry in the index of territories.
+const SECTOR_SLOTS: usize = 64;
+
 /// The placement of all slots for one number of copies.
 #[derive(Clone, Debug)]
 pub(super) struct Territories {
     by_primaries: Vec<Territory>,
+    /// The place of the territory in which each sector begins, and then that of the last one: a request looks at two or three.
+    by_sector: Box<[u16]>,
     /// The last slot of each run of slots that have the same stand-ins, and those.
     stand_ins: Vec<(Slot, Box<[NodeId]>)>,
 }
 
 impl Ring {
-    /// The first `count` nodes of the walk from the slot of `token`, fewer if the ring has fewer. Of them,
-    /// the first `n` are spread over zones; stand-ins follow in plain walk order.
+    /// Shows each stretch of slots, from the last one to the first, with the nodes that a walk from there meets, as indices. Of those the
+    /// first `n` are spread over zones; stand-ins follow in plain walk order.
+    ///
+    /// The walk from a point is the walk from the next point with the point's own node put first. So no weights make this quadratic.
+    pub(super) fn walk_back(&self, n: usize, mut visit: impl FnMut(Slot, Slot, &[u32])) {
+        let mut is_met = vec![false; self.nodes.len()];
+        let nodes = self.points.iter().map(|(_, index)| *index);
+        let mut walk: Vec<u32> =
+            nodes.filter(|index| !std::mem::replace(&mut is_met[*index as usize], true)).collect();
+        let (has_zones, mut spread) =
+            (self.nodes.iter().any(|node| node.zone != self.nodes[0].zone), Vec::new());
+        let mut show = |first: Slot, last: Slot, walk: &Vec<u32>| {
+            spread.clone_from(walk);
+            self.spread(&mut spread, if has_zones { n } else { 0 });
+            visit(first, last, &spread);
+        };
+        let mut last = Slot(u16::MAX);
+        for (token, index) in self.points.iter().rev() {
+            // By slot, so that a slot has one list.
+            let slot = Token(*token).slot();
+            if slot < last {
+                show(Slot(slot.0 + 1), last, &walk);
+                last = slot;
+            }
+            let place = walk.iter().position(|met| met == index).expect("the first walk has met every point");
+            walk[..=place].rotate_right(1);
+        }
+        show(Slot(0), last, &walk);
+    }
+
+    /// The first `count` nodes of the walk from the slot of `token`, found the plain way.
+    #[cfg(test)]
     pub(crate) fn preference(&self, token: Token, n: usize, count: usize) -> Vec<NodeId> {
-        let count = count.min(self.holders);
-        let mut walk: Vec<u32> = Vec::with_capacity(count);
-        let zoned = self.nodes.iter().any(|node| !node.zone.is_empty());
-        let wanted = if zoned { self.holders } else { count };
-        // By slot, so that a slot has one list.
-        let from = token.slot().first_token().0;
-        let start = self.points.partition_point(|(point, _)| *point < from);
-        for step in 0..self.points.len() {
-            if walk.len() == wanted {
+        let start = self.points.partition_point(|(point, _)| *point < token.slot().first_token().0);
+        let mut walk = Vec::new();
+        for (_, index) in self.points[start..].iter().chain(&self.points[..start]) {
+            if walk.len() == self.holders {
                 break;
-            }
-            let (_, index) = self.points[(start + step) % self.points.len()];
-            if !walk.contains(&index) {
-                walk.push(index);
+            } else if !walk.contains(index) {
+                walk.push(*index);
             }
         }
-        if zoned {
-            self.spread(&mut walk, n);
-        }
-        walk.truncate(count);
-        walk.into_iter().map(|index| self.nodes[index as usize].id).collect()
+        self.spread(&mut walk, n);
+        walk.into_iter().take(count).map(|index| self.nodes[index as usize].id).collect()
     }
 
     /// The primaries of `token`: as many as there are to be copies, or all nodes.
@@ -68,8 +96,10 @@ impl Ring {
 
     /// The territory of `slot`, and those behind it. The list is never empty, since the last territory ends with the last slot.
     pub(crate) fn territories_from(&self, slot: Slot, n: usize) -> &[Territory] {
-        let territories = self.territories(n);
-        &territories[territories.partition_point(|territory| territory.last < slot)..]
+        let Territories { by_primaries, by_sector, .. } = self.walked(n);
+        let sector = usize::from(slot.0) / SECTOR_SLOTS;
+        let (first, last) = (usize::from(by_sector[sector]), usize::from(by_sector[sector + 1]));
+        &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)..]
     }
 
     /// All slots, in order, in territories that have the same primaries where there are `n` copies of a key.
@@ -80,7 +110,20 @@ impl Ring {
     /// The nodes that stand in for the primaries of `token`, nearest first.
     pub fn stand_ins(&self, token: Token, n: usize) -> &[NodeId] {
         let runs = &self.walked(n).stand_ins;
-        &runs[runs.partition_point(|(last, _)| *last < token.slot())].1
+        let nodes = &runs[runs.partition_point(|(last, _)| *last < token.slot())].1;
+        &nodes[..nodes.len().min(self.stand_ins_max)]
+    }
+
+    /// The scope of `token` by the ring that is read.
+    pub fn scope(&self, token: Token, n: usize) -> Scope {
+        let mut scope = [self.primaries(token, n), self.stand_ins(token, n)].concat();
+        scope.sort_unstable();
+        scope
+    }
+
+    /// Whether `node` holds `token` by either ring, or may stand in for those who do.
+    pub fn is_in_scope(&self, node: NodeId, token: Token, n: usize) -> bool {
+        self.holds(node, token, n) || self.stand_ins(token, n).contains(&node)
     }
 
     fn walked(&self, n: usize) -> &Territories {
@@ -90,25 +133,24 @@ impl Ring {
     fn walk_all(&self, n: usize) -> Territories {
         let mut stand_ins: Vec<(Slot, Box<[NodeId]>)> = Vec::new();
         let mut territories: Vec<Territory> = Vec::new();
-        let mut next = Some(Slot(0));
-        while let Some(first) = next {
-            let from = first.first_token().0;
-            // Slots up to that of the first point not before them begin their walk at it.
-            let point = self.points.get(self.points.partition_point(|(point, _)| *point < from));
-            let last = point.map_or(Slot(u16::MAX), |(point, _)| Token(*point).slot());
-            let mut primaries = self.preference(first.first_token(), n, n + STAND_INS_MAX);
-            let further = primaries.split_off(n.min(primaries.len()));
-            match stand_ins.last_mut() {
-                Some((end, nodes)) if nodes[..] == further => *end = last,
-                _ => stand_ins.push((last, further.into())),
+        self.walk_back(n, |first, last, walk| {
+            let ids = walk.iter().map(|index| self.nodes[*index as usize].id);
+            let (primaries, further) = (ids.clone().take(n), ids.skip(n).take(STAND_INS_MAX));
+            if stand_ins.last().is_none_or(|(_, nodes)| !further.clone().eq(nodes.iter().copied())) {
+                stand_ins.push((last, further.collect()));
             }
             match territories.last_mut() {
-                Some(territory) if territory.primaries[..] == primaries => territory.last = last,
-                _ => territories.push(Territory { first, last, primaries: primaries.into() }),
+                Some(behind) if primaries.clone().eq(behind.primaries.iter().copied()) => {
+                    behind.first = first
+                }
+                _ => territories.push(Territory { first, last, primaries: primaries.collect() }),
             }
-            next = last.0.checked_add(1).map(Slot);
-        }
-        Territories { by_primaries: territories, stand_ins }
+        });
+        territories.reverse();
+        stand_ins.reverse();
+        let place = |slot: Slot| territories.partition_point(|territory| territory.last < slot) as u16;
+        let by_sector = Slot::all().step_by(SECTOR_SLOTS).chain([Slot(u16::MAX)]).map(place).collect();
+        Territories { by_primaries: territories, by_sector, stand_ins }
     }
 
     /// Moves nodes of zones not yet present to the front, among the first `n`, keeping the walk

@@ -158,3 +158,10 @@ fn a_cluster_from_before_nested_tokens_keeps_one_token_in_each_equal_part() {
     let ring = Ring::new(vec![TokenFunction::EqualParts.apply(&node("a", "", 1.5))]);
     assert!(ring.points.iter().map(|(token, _)| token / (u64::MAX / 384)).eq(0..384));
 }
+
+#[test]
+fn the_greatest_weights_beside_the_least_are_placed_and_trimmed_like_any() {
+    let mut nodes = vec![node("a", "x", WEIGHT_MAX), node("b", "y", WEIGHT_MAX), node("c", "z", 0.001)];
+    balance(&mut nodes);
+    assert!(Ring::new(nodes).territories(3).iter().all(|territory| territory.primaries.len() == 3));
+}

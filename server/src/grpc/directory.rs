@@ -88,7 +88,7 @@ impl Directory {
                 name: member.name.clone(),
                 client_address: member.client_address.clone(),
                 zone: placed.zone.clone(),
-                weight: placed.weight,
+                weight: placed.trimmed_weight(),
                 vnodes: placed.vnodes,
                 seed: (placed.seed != placed.id.0).then_some(placed.seed),
                 up: placed.id == self.this || linked(placed.id),

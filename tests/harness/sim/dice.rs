@@ -6,16 +6,16 @@
 
 /// A generator.
 #[derive(Clone, Debug)]
-pub(super) struct Dice(u64);
+pub struct Dice(u64);
 
 impl Dice {
     /// With this seed.
-    pub(super) fn new(seed: u64) -> Dice {
+    pub fn new(seed: u64) -> Dice {
         Dice(seed ^ 0x6d65_7267_616e_7365)
     }
 
     /// Dice of their own for a concern.
-    pub(super) fn fork(&mut self, label: u64) -> Dice {
+    pub fn fork(&mut self, label: u64) -> Dice {
         Dice(self.next() ^ label.wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
@@ -26,17 +26,17 @@ impl Dice {
     }
 
     /// 0 to `bound`, exclusive; 0 for a bound of 0.
-    pub(super) fn below(&mut self, bound: u64) -> u64 {
+    pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
     /// `low` to `high`, both inclusive.
-    pub(super) fn between(&mut self, low: u64, high: u64) -> u64 {
+    pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
     /// True `permille` times in a thousand.
-    pub(super) fn chance(&mut self, permille: u64) -> bool {
+    pub fn chance(&mut self, permille: u64) -> bool {
         self.below(1000) < permille
     }
 

@@ -18,7 +18,7 @@ pub mod bug;
 mod chain;
 mod clients;
 mod clocks;
-mod dice;
+pub mod dice;
 mod effects;
 pub mod faults;
 mod judging;
