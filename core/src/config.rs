@@ -6,7 +6,7 @@
 use crate::catalog::{PluginEntry, Protocol};
 use crate::id::NodeId;
 use crate::mutant::Mutant;
-use crate::ring::RingNode;
+use crate::ring::{RingNode, STAND_INS_MAX};
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +63,8 @@ pub struct Config {
     /// After so long without an answer a write's stand-ins are asked; sooner where the request has
     /// less patience.
     pub stand_in_after_ms: u64,
+    /// Stand-ins of a key, the same at every member. A simulation takes fewer, so that a few nodes have scopes that differ.
+    pub stand_ins_max: usize,
     /// Hints kept for one node in bytes; beyond, repair takes over.
     pub hint_bytes_max: u64,
     /// Hints older than this are given to the target's fellow primaries, and up to repair.
@@ -125,6 +127,7 @@ impl Config {
             join_patience_ms: 2_000,
             forget_ms: 7 * 24 * 3_600 * 1_000,
             stand_in_after_ms: 200,
+            stand_ins_max: STAND_INS_MAX,
             hint_bytes_max: 256 << 20,
             hint_age_ms_max: 3 * 3_600_000,
             hint_rate_bytes_per_s: 32 << 20,

@@ -97,7 +97,7 @@ impl Keyspaces {
     pub(crate) fn new(ledger: Ledger, config: &Config) -> Keyspaces {
         let Document { head, layout, catalog, .. } = ledger.document();
         let mut keyspaces = Keyspaces {
-            ring: layout.ring(),
+            ring: layout.ring().with_stand_ins(config.stand_ins_max),
             placed: (head.generation, layout.placed),
             replanning: None,
             steward: steward::Steward::default(),

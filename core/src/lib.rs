@@ -61,6 +61,8 @@ mod rooms_test;
 pub mod scan;
 pub mod scrub;
 mod sight;
+#[cfg(test)]
+mod sizes_test;
 pub mod storage_key;
 #[cfg(test)]
 mod story;

@@ -159,6 +159,14 @@ pub enum Mutant {
     HintDiesWithLeaver,
     /// Tombstones are collected while members that are no primaries hold copies.
     CollectsWhileMoving,
+    /// A change ends while a member keeps a hint of a key whose scope it has left.
+    HintOutlivesScope,
+    /// A round of collection asks a key's primaries, and none of its stand-ins.
+    StrayNotAsked,
+    /// The tour of Copy counts as the proof of Join.
+    PassBeforeJoin,
+    /// In Copy a joiner's copy counts for a write's quorum, though no read asks the joiner.
+    CopyCountsAsAck,
 }
 
 impl Mutant {
@@ -166,7 +174,7 @@ impl Mutant {
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
     /// `anti_entropy/door_test`, `OldStampCounted`, `SettleBeforeHolders`, `PassFromAnyReplica` and `DropKeepsActor` by stories of members that change.
-    pub const ALL: [Mutant; 63] = [
+    pub const ALL: [Mutant; 67] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -230,5 +238,9 @@ impl Mutant {
         Mutant::DropBeforeProven,
         Mutant::HintDiesWithLeaver,
         Mutant::CollectsWhileMoving,
+        Mutant::HintOutlivesScope,
+        Mutant::StrayNotAsked,
+        Mutant::PassBeforeJoin,
+        Mutant::CopyCountsAsAck,
     ];
 }

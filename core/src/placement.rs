@@ -5,7 +5,7 @@
 
 use crate::id::NodeId;
 use crate::keyspaces::Keyspaces;
-use crate::ring::Ring;
+use crate::ring::{Ring, Token};
 use crate::storage_key;
 use crate::version::KeyState;
 use bytes::Bytes;
@@ -50,9 +50,18 @@ impl Placement<'_> {
 
     /// Whether this node keeps the key at a storage key as its own. A key of no keyspace is nobody's concern.
     pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
-        let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key));
-        let key = entry.zip(storage_key::token_of(storage_key));
-        key.is_none_or(|(entry, token)| self.ring.holds(self.own, token, entry.settings.n as usize))
+        self.position(storage_key).is_none_or(|(token, n)| self.ring.holds(self.own, token, n))
+    }
+
+    /// Whether this node may keep anything of the key at a storage key: its own copy, or hints.
+    pub(crate) fn is_in_scope(&self, storage_key: &Bytes) -> bool {
+        self.position(storage_key).is_none_or(|(token, n)| self.ring.is_in_scope(self.own, token, n))
+    }
+
+    /// The token of the key at a storage key, and the copies of its keyspace.
+    fn position(&self, storage_key: &Bytes) -> Option<(Token, usize)> {
+        let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key))?;
+        Some((storage_key::token_of(storage_key)?, entry.settings.n as usize))
     }
 
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {

@@ -35,6 +35,9 @@ pub(crate) enum Says {
     Nothing,
 }
 
+/// Is shown each effect, with the node that has it.
+pub(crate) type Watcher = Box<dyn FnMut(usize, &Effect)>;
+
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) disks: Vec<BTreeMap<Bytes, Record>>,
@@ -79,6 +82,7 @@ pub(crate) struct Cluster {
     pub(crate) exchanges: Vec<Exchange>,
     /// Messages of the scrub, as they were sent.
     pub(crate) checks: Vec<Check>,
+    pub(crate) watcher: Watcher,
     /// What modules say of themselves once they are compiled; None: a test says when they are.
     pub(crate) module_says: Option<PluginFacts>,
     /// The modules that shells were told to compile, in order.
@@ -134,6 +138,7 @@ impl Cluster {
             heads_read: BTreeMap::new(),
             exchanges: Vec::new(),
             checks: Vec::new(),
+            watcher: Box::new(|_, _| {}),
             module_says: None,
             compiled: Vec::new(),
             kept_plugins: BTreeMap::new(),
@@ -357,6 +362,7 @@ impl Cluster {
     }
 
     pub(crate) fn perform(&mut self, at: usize, effect: Effect) {
+        (self.watcher)(at, &effect);
         match effect {
             Effect::Reply { ticket, outcome } => assert!(self.outcomes.insert(ticket, outcome).is_none()),
             Effect::AdminReply { reply, .. } => self.admin.push(reply),

@@ -86,27 +86,17 @@ impl PageSize {
 
     /// The question for the first page of a range: from, inclusive, and to, exclusive.
     pub(crate) fn of(self, ticket: Ticket, (from, to): (Bytes, Bytes)) -> Effect {
-        let PageSize { records_max, bytes_max, heads_only, above_damage } = self;
-        let (backwards, is_awaited) = (false, false);
-        let page =
-            PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited };
-        Effect::Scan { ticket, page }
+        Effect::Scan { ticket, page: self.wanted(Range { from, to, backwards: false }, false) }
     }
 
     /// The question for a page that a client waits for.
-    fn awaited(self, ticket: Ticket, Range { from, to, backwards }: Range) -> Effect {
+    fn awaited(self, ticket: Ticket, range: Range) -> Effect {
+        Effect::Scan { ticket, page: self.wanted(range, true) }
+    }
+
+    fn wanted(self, Range { from, to, backwards }: Range, is_awaited: bool) -> PageWanted {
         let PageSize { records_max, bytes_max, heads_only, above_damage } = self;
-        let page = PageWanted {
-            from,
-            to,
-            records_max,
-            bytes_max,
-            heads_only,
-            backwards,
-            above_damage,
-            is_awaited: true,
-        };
-        Effect::Scan { ticket, page }
+        PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited }
     }
 }
 

@@ -9,6 +9,7 @@ mod balance;
 mod chain_model;
 mod pages;
 mod scenarios;
+mod scope_model;
 mod small_model;
 
 use merganser_tests::sim::bug::Bug;
@@ -117,6 +118,15 @@ fn all_properties_hold_where_changes_of_members_wait_for_one_another() {
     let sum = seeds::sweep(200, threads(), 3, |index| Profile::Moves.options(index + 1, OPS), |_, _| {});
     assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
     assert!(sum.coverage.get("queued move began").is_some_and(|times| *times > 50), "{:?}", sum.coverage);
+}
+
+#[test]
+fn all_properties_hold_where_a_collection_asks_only_some_members() {
+    let sum = seeds::sweep(300, threads(), 3, |index| Profile::Scopes.options(index + 1, OPS), |_, _| {});
+    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    for what in ["a replica let go of a key", "hint kept", "a former replica dropped a key"] {
+        assert!(sum.coverage.get(what).is_some_and(|times| *times > 100), "{what}: {:?}", sum.coverage);
+    }
 }
 
 #[test]

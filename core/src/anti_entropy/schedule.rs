@@ -1,6 +1,6 @@
 //! When a round begins and with whom; how fast states go; what is known to be equal.
 //!
-//! A round begins every period, jittered, with the peer that was asked longest ago, unless one is under way: a round goes on for as
+//! A round begins every period, jittered and more often among many partners, with the peer that was asked longest ago, unless one is under way: a round goes on for as
 //! long as it finds much to repair. In: time, links. Out: rounds, paced messages, the view of operators. Absent: what a round does.
 
 use super::round::{RepairRound, send};
@@ -17,6 +17,8 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// A node meets all its partners in so many periods, however many they are (E69).
+const PERIODS_FOR_ALL: u64 = 6;
 /// Messages that wait for the budget.
 const OUTBOX_MAX: usize = 256;
 /// Between two rounds of a node whose disk is being refilled, or whose operator waits.
@@ -183,7 +185,10 @@ impl AntiEntropy {
 
     /// The period is over.
     pub(crate) fn begin_round(&mut self, turn: &mut Turn, place: &Placement) {
-        let period = turn.config.anti_entropy_period_ms.max(4);
+        let period = turn.config.anti_entropy_period_ms;
+        let period = (period.saturating_mul(PERIODS_FOR_ALL) / self.shared.partners().max(1) as u64)
+            .min(period)
+            .max(4);
         let jitter = turn.random_below(period / 2);
         let at = turn.now.after(period * 3 / 4 + jitter);
         self.begin_round_at(turn.timers(), at);
@@ -201,7 +206,8 @@ impl AntiEntropy {
         }
         let asked = &self.asked;
         let reachable = keyspaces.into_iter().filter(|(peer, _)| place.is_reachable(*peer));
-        let longest_ago = reachable.min_by_key(|(peer, _)| asked.get(peer).copied());
+        // Each node begins behind its own id, or all would ask the same partner at once.
+        let longest_ago = reachable.min_by_key(|(peer, _)| (asked.get(peer).copied(), *peer < place.own));
         let Some((peer, keyspaces)) = longest_ago else {
             // A disk that shares no key with anybody has nobody to wait for. One that knows no keyspace yet cannot say.
             if place.keyspaces.all().next().is_some() {

@@ -71,6 +71,11 @@ impl Shared {
         self.0.entry(n).or_insert_with(|| sets(ring, own, n)).get(&peer).cloned()
     }
 
+    /// With how many peers slots are shared, as far as that has been worked out.
+    pub(crate) fn partners(&self) -> usize {
+        self.0.values().map(BTreeMap::len).max().unwrap_or(0)
+    }
+
     /// The peers with which any slot is shared where there are `n` replicas.
     pub(crate) fn peers(&mut self, ring: &Ring, own: NodeId, n: usize) -> Vec<NodeId> {
         self.0.entry(n).or_insert_with(|| sets(ring, own, n)).keys().copied().collect()

@@ -308,9 +308,9 @@ fn a_primary_that_could_not_shorten_a_context_says_so_and_is_told_again() {
     for node in 0..3 {
         let outline = codec::record(&whole.outline());
         let fate = super::Fate::Retire(actors.clone());
-        let mut grave = super::grave::Grave::new(OpId(1), whole.outline(), outline, fate, None, 1_000_000);
+        let mut grave = super::grave::Grave::new(OpId(1), whole.outline(), outline, fate, None);
         grave.closed = true;
-        cluster.nodes[node].fence.graves.dig(target.storage_key.clone(), grave);
+        cluster.nodes[node].fence.graves.dig(target.storage_key.clone(), grave, Vec::new(), 1_000_000);
         let record = codec::record(if node == late { &whole } else { &short });
         cluster.disks[node].insert(target.storage_key.clone(), record);
     }

@@ -34,8 +34,6 @@ pub(crate) struct Grave {
     pub(super) closed: bool,
     /// Something was written under the key since.
     pub(super) touched: bool,
-    /// By the clock of `graves`.
-    pub(super) dies_at: u64,
 }
 
 /// What left a key's context by a round.
@@ -77,7 +75,6 @@ impl Grave {
         outline: Record,
         fate: Fate,
         older: Option<&Grave>,
-        dies_at: u64,
     ) -> Grave {
         let digest = state.digest();
         let retirement = Retirement::new(&state, &outline, &fate, false);
@@ -97,7 +94,7 @@ impl Grave {
         }
         earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
         let (closed, touched) = (false, false);
-        Grave { round, covers, spent, digest, outline, fate, retirement, earlier, closed, touched, dies_at }
+        Grave { round, covers, spent, digest, outline, fate, retirement, earlier, closed, touched }
     }
 
     /// The bug of dead actors that leave a claim which nothing holds together (see `Mutant::RetireAtOnce`).

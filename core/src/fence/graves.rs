@@ -2,16 +2,18 @@
 //! them could still be on its way.
 //!
 //! They grow old by the time that this node has *lived*, never faster than its own periods pass: a node that
-//! was stopped for an hour comes back with the graves that it had. They do not grow old while a
-//! member is down, for its messages may be on their way for as long as that.
+//! was stopped for an hour comes back with the graves that it had. A grave does not grow old while a
+//! member of its key's scope is down, for that member's messages may be on their way for as long as that.
 //!
 //! In: confirmed keys, periods. Out: the grave of a key. Absent: what it means (`grave`).
 
 use super::grave::Grave;
-use crate::id::OpId;
+use crate::id::{NodeId, OpId};
+use crate::ring::Scope;
 use crate::version::DotSet;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// More keys are not confirmed while so many are remembered: about 100 MB.
 const GRAVES_MAX: usize = 250_000;
@@ -19,14 +21,28 @@ const GRAVES_MAX: usize = 250_000;
 /// By storage key.
 #[derive(Default)]
 pub(crate) struct Graves {
-    graves: BTreeMap<Bytes, Grave>,
-    by_death: BTreeSet<(u64, Bytes)>,
+    graves: BTreeMap<Bytes, Dug>,
+    cohorts: BTreeMap<Arc<[NodeId]>, Cohort>,
     asked: BTreeMap<Bytes, Asked>,
-    age_ms: u64,
     /// States that came in although they had been collected.
     pub(super) refused: u64,
     /// The bugs of collecting with nothing that remembers it (see `Mutant::NoGrave`).
     pub(super) is_mute: bool,
+}
+
+/// A grave, and when it is forgotten.
+struct Dug {
+    grave: Grave,
+    scope: Arc<[NodeId]>,
+    /// By the age of the scope's cohort.
+    dies_at_ms: u64,
+}
+
+/// The graves of one scope: they grow old together.
+#[derive(Default)]
+struct Cohort {
+    age_ms: u64,
+    by_death: BTreeSet<(u64, Bytes)>,
 }
 
 /// A key that this node was asked about and has not answered for.
@@ -51,7 +67,7 @@ impl Graves {
     }
 
     pub(crate) fn get(&self, storage_key: &Bytes) -> Option<&Grave> {
-        self.graves.get(storage_key)
+        self.graves.get(storage_key).map(|dug| &dug.grave)
     }
 
     /// The grave of a key, where it is asked what comes in and what leaves.
@@ -72,15 +88,15 @@ impl Graves {
         if let Some(asked) = self.asked.get_mut(storage_key) {
             asked.touched = true;
         }
-        if let Some(grave) = self.graves.get_mut(storage_key) {
-            grave.touched = true;
+        if let Some(dug) = self.graves.get_mut(storage_key) {
+            dug.grave.touched = true;
         }
     }
 
     /// Whatever was written under a key since its grave was dug is done, or has failed: a read from now on finds it.
     pub(super) fn settle(&mut self, storage_key: &Bytes) {
-        if let Some(grave) = self.graves.get_mut(storage_key) {
-            grave.touched = false;
+        if let Some(dug) = self.graves.get_mut(storage_key) {
+            dug.grave.touched = false;
         }
     }
 
@@ -101,41 +117,75 @@ impl Graves {
         }
     }
 
-    /// When a grave dug now is forgotten, by the clock of graves.
-    pub(super) fn dies_at(&self, lasts_ms: u64) -> u64 {
-        self.age_ms.saturating_add(lasts_ms)
+    /// Digs a grave, in place of the one that was there. It is forgotten once all of `scope` were there for `lasts_ms`.
+    pub(super) fn dig(&mut self, storage_key: Bytes, grave: Grave, scope: Scope, lasts_ms: u64) {
+        self.forget(&storage_key);
+        let cohort = self.cohorts.entry(scope.into());
+        let scope = cohort.key().clone();
+        let cohort = cohort.or_default();
+        let dies_at_ms = cohort.age_ms.saturating_add(lasts_ms);
+        cohort.by_death.insert((dies_at_ms, storage_key.clone()));
+        self.graves.insert(storage_key, Dug { grave, scope, dies_at_ms });
     }
 
-    /// Digs a grave, in place of the one that was there.
-    pub(super) fn dig(&mut self, storage_key: Bytes, grave: Grave) {
-        self.by_death.insert((grave.dies_at, storage_key.clone()));
-        if let Some(older) = self.graves.insert(storage_key.clone(), grave.clone())
-            && older.dies_at != grave.dies_at
+    fn forget(&mut self, storage_key: &Bytes) {
+        if let Some(Dug { scope, dies_at_ms, .. }) = self.graves.remove(storage_key)
+            && let Some(cohort) = self.cohorts.get_mut(&scope)
         {
-            self.by_death.remove(&(older.dies_at, storage_key));
+            cohort.by_death.remove(&(dies_at_ms, storage_key.clone()));
         }
     }
 
-    /// Only graves stay of which all members have said that they hold them.
+    /// Only graves stay of which their whole scope has said that it holds them.
     pub(super) fn forget_unclosed(&mut self) {
-        self.graves.retain(|_, grave| grave.closed);
-        self.by_death.retain(|(_, storage_key)| self.graves.contains_key(storage_key));
+        let unclosed = self.graves.iter().filter(|(_, dug)| !dug.grave.closed).map(|(key, _)| key.clone());
+        unclosed.collect::<Vec<_>>().iter().for_each(|storage_key| self.forget(storage_key));
     }
 
     /// Whether a key has the grave of `round`.
     pub(super) fn holds(&self, storage_key: &Bytes, round: OpId) -> bool {
-        self.graves.get(storage_key).is_some_and(|grave| grave.round == round)
+        self.get(storage_key).is_some_and(|grave| grave.round == round)
     }
 
-    /// So much of this node's life has passed.
-    pub(super) fn grow_old(&mut self, by_ms: u64) {
-        self.age_ms = self.age_ms.saturating_add(by_ms);
-        while let Some((dies_at, _)) = self.by_death.first()
-            && *dies_at <= self.age_ms
-        {
-            if let Some((_, storage_key)) = self.by_death.pop_first() {
+    /// So much of this node's life has passed, while these members were away.
+    pub(super) fn grow_old(&mut self, by_ms: u64, away: &[NodeId]) {
+        self.cohorts.retain(|scope, cohort| {
+            if !away.iter().any(|node| scope.contains(node)) {
+                cohort.age_ms = cohort.age_ms.saturating_add(by_ms);
+            }
+            while cohort.by_death.first().is_some_and(|(dies_at_ms, _)| *dies_at_ms <= cohort.age_ms)
+                && let Some((_, storage_key)) = cohort.by_death.pop_first()
+            {
                 self.graves.remove(&storage_key);
             }
+            !cohort.by_death.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::fence::Fate;
+    use crate::version::{KeyState, Kind, codec};
+
+    #[test]
+    fn a_grave_grows_old_only_while_its_own_scope_is_there() {
+        let (mut graves, state) = (Graves::default(), KeyState::empty(Kind::Causal));
+        let grave = Grave::new(OpId(1), state.clone(), codec::record(&state), Fate::Reap, None);
+        for (key, scope) in [("near", [1, 2]), ("far", [1, 3])] {
+            graves.dig(key.into(), grave.clone(), scope.map(NodeId).to_vec(), 100);
         }
+        let rows: [(u64, &[NodeId], _); 4] = [
+            (60, &[], [true, true]),
+            (1_000, &[NodeId(2)], [true, false]),
+            (39, &[], [true, false]),
+            (1, &[], [false; 2]),
+        ];
+        for (by_ms, away, left) in rows {
+            graves.grow_old(by_ms, away);
+            assert_eq!(["near", "far"].map(|key| graves.get(&key.into()).is_some()), left, "{by_ms}");
+        }
+        assert!(graves.cohorts.is_empty());
     }
 }

@@ -143,6 +143,12 @@ impl Index {
         self.notes.range_mut::<Bytes, _>(from..to).for_each(|(_, noted)| noted.due = noted.due.max(until));
     }
 
+    /// The same, and the next look goes on behind the range.
+    pub(super) fn pass_over(&mut self, place: &Place, until: Millis) {
+        self.rest(place, until);
+        self.cursor = place.1.clone();
+    }
+
     /// The keys of a keyspace are gone.
     pub(super) fn forget(&mut self, (from, to): (Bytes, Bytes)) {
         self.notes.extract_if(from..to, |_, _| true).for_each(drop);

@@ -3,13 +3,16 @@
 //! In: ranges that are due, pages of heads. Out: a batch of keys for a round, and what is left in the
 //! ranges that were looked at. Absent: values; they are never read for this.
 
+use super::batch::Batch;
 use super::index::{Noted, Place};
 use super::owner::Stage;
 use super::{Fence, Sight, Task, to_retire};
 use crate::catalog::KeyspaceEntry;
 use crate::event::{ScanPage, StorageFailure};
-use crate::id::{KeyspaceId, Millis};
+use crate::id::{KeyspaceId, Millis, NodeId};
 use crate::message::fence::{Fate, KEYS_MAX, Subject};
+use crate::mutant::Mutant;
+use crate::ring::Scope;
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::{PageSize, Turn};
@@ -22,6 +25,10 @@ const PAGE_RECORDS_MAX: usize = 512;
 const PAGE_BYTES_MAX: usize = 128 << 10;
 /// Pages looked at for one batch.
 const PAGES_MAX: usize = 128;
+/// Members of a round, unless one scope alone has more: each costs two syncs, and each can hold the round up.
+const MEMBERS_MAX: usize = 32;
+/// Ranges that are passed over at once, since a member of their scope is away.
+const PASSED_MAX: usize = 256;
 /// Bytes of a batch.
 const BATCH_BYTES_MAX: usize = 48 << 10;
 /// What a key that still has a value weighs in a batch: every replica reads it once.
@@ -31,8 +38,11 @@ const REST_PERIODS: u64 = 5;
 
 /// A batch being gathered, all of one keyspace.
 pub(super) struct Looking {
-    keyspace: Option<KeyspaceId>,
-    subjects: Vec<Subject>,
+    batch: Option<Batch>,
+    /// Those of the batch.
+    members: BTreeSet<NodeId>,
+    /// Ranges that were passed over.
+    passed: usize,
     bytes: usize,
     /// What each of its pages has covered.
     places: BTreeSet<Place>,
@@ -43,33 +53,57 @@ pub(super) struct Looking {
 
 impl Looking {
     pub(super) fn new(until: Millis) -> Looking {
-        Looking { keyspace: None, subjects: Vec::new(), bytes: 0, places: BTreeSet::new(), look: None, until }
+        let (batch, members, places, look) = Default::default();
+        Looking { batch, members, passed: 0, bytes: 0, places, look, until }
     }
 
     fn is_full(&self) -> bool {
-        self.subjects.len() >= KEYS_MAX || self.bytes >= BATCH_BYTES_MAX
+        self.batch.as_ref().is_some_and(|batch| batch.len() >= KEYS_MAX) || self.bytes >= BATCH_BYTES_MAX
     }
 
     /// Whether the keys of a range may join the batch: no key is in a batch twice.
     fn takes(&self, (from, to): &Place) -> bool {
-        let has_room = !self.is_full() && self.places.len() < PAGES_MAX;
+        let has_room = !self.is_full() && self.places.len() < PAGES_MAX && self.passed < PASSED_MAX;
         has_room
-            && self.keyspace.is_none_or(|own| own == storage_key::keyspace_of(from))
+            && self.batch.as_ref().is_none_or(|batch| batch.keyspace == storage_key::keyspace_of(from))
             && self.places.iter().all(|(first, end)| end <= from || to <= first)
+    }
+
+    fn has_room_for(&self, scope: &Scope) -> bool {
+        let further = scope.iter().filter(|node| !self.members.contains(node)).count();
+        self.members.is_empty() || further == 0 || self.members.len() + further <= MEMBERS_MAX
+    }
+
+    fn add(&mut self, keyspace: KeyspaceId, subject: Subject, scope: Scope) {
+        self.members.extend(&scope);
+        self.batch.get_or_insert_with(|| Batch::new(keyspace)).add(subject, scope);
     }
 }
 
 impl Fence {
     /// Looks at the next range that is due, or begins a round with what was found.
     pub(super) fn look_on(&mut self, turn: &mut Turn, sight: &Sight) {
+        let again = self.rested(turn);
         let Stage::Looking(looking) = &mut self.owner.stage else { return };
         while let Some(place) =
             self.index.next(turn.now, PAGE_RECORDS_MAX).filter(|place| looking.takes(place))
         {
             let keyspace = storage_key::keyspace_of(&place.0);
-            if sight.place.keyspaces.by_id(keyspace).is_none() {
+            let Some(entry) = sight.place.keyspaces.by_id(keyspace) else {
                 self.index.forget(storage_key::objects(keyspace));
                 continue;
+            };
+            let scope = sight.scope(storage_key::slot_at(&place.0).first_token(), entry.settings.n as usize);
+            let away: Vec<NodeId> =
+                scope.iter().copied().filter(|node| !sight.place.is_reachable(*node)).collect();
+            if !away.is_empty() && !turn.mutant(Mutant::ReapByTime) {
+                self.owner.held_up_by.extend(away);
+                self.index.pass_over(&place, again);
+                looking.passed += 1;
+                continue;
+            }
+            if !looking.has_room_for(&scope) {
+                break;
             }
             let look = self.index.begin_look(&place, |from, to| sight.writes.any_within(from, to));
             looking.look = Some(look);
@@ -82,9 +116,12 @@ impl Fence {
     /// The batch is as large as it gets.
     fn looked(&mut self, turn: &mut Turn, sight: &Sight) {
         let Stage::Looking(looking) = std::mem::take(&mut self.owner.stage) else { return };
-        match looking.keyspace {
-            Some(keyspace) => self.begin_fence_round(turn, sight, keyspace, looking.subjects, looking.places),
-            None => self.owner.waiting_for.clear(),
+        match looking.batch {
+            Some(batch) => self.begin_fence_round(turn, sight, batch, looking.places),
+            None => {
+                self.owner.counts.blocked += u64::from(looking.passed > 0);
+                self.owner.silent.clear();
+            }
         }
     }
 
@@ -155,13 +192,13 @@ impl Fence {
                 }
             }
         };
-        looking.keyspace = Some(entry.id);
         let outline = codec::record(&state);
         looking.bytes += target.key.len() + outline.head.len();
         if state.has_values() {
             looking.bytes += VALUE_WEIGHT_BYTES;
         }
-        looking.subjects.push(Subject { key: target.key, outline, fate });
+        let scope = sight.scope(target.token, target.n());
+        looking.add(entry.id, Subject { key: target.key, outline, fate }, scope);
         Some(noted)
     }
 

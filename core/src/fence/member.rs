@@ -1,8 +1,9 @@
 //! A member's part: it confirms what it can vouch for, holds to it, and lets go.
 //!
 //! A member confirms nothing to a node that does not own the key, so that one node collects, and folds. One that holds a key
-//! confirms it if what it holds *durably* is exactly what the owner holds, and every member confirms that it keeps no hint of it
-//! and coordinates no write of it. What it confirms it buries: see `gate`. The question itself makes everything before it durable
+//! confirms it if what it holds *durably* is exactly what the owner holds, and each of the key's scope confirms that it keeps no
+//! hint of it and coordinates no write of it. What it confirms it buries: see `gate`.
+//! The question itself makes everything before it durable
 //! here: a tick of this node's life is stored, in order behind all writes submitted earlier, before anything is looked at. So a
 //! disk that is put back to before the answer is told by its tick (`membership`).
 //!
@@ -82,15 +83,14 @@ impl Fence {
     pub(crate) fn message(&mut self, turn: &mut Turn, sight: &Sight, from: NodeId, message: FenceMessage) {
         match message {
             FenceMessage::Confirm { round, members, keyspace, subjects } => {
-                let agreed = members == sight.members_needed() && sight.may_collect();
-                let keyspace = sight.place.keyspaces.by_id(keyspace).filter(|_| agreed);
-                self.asked_to_confirm(sight, (from, round), keyspace, subjects);
+                let keyspace = sight.place.keyspaces.by_id(keyspace).filter(|_| sight.may_collect());
+                self.asked_to_confirm(sight, (from, round), &members, keyspace, subjects);
             }
             FenceMessage::Hold { round, keyspace, keys, ticks } => {
                 self.asked_to_hold(turn, sight, (from, round), keyspace, keys, &ticks);
             }
             FenceMessage::Close { round, keyspace, subjects } => {
-                self.close(turn, sight, (from, round), keyspace, subjects);
+                self.close(sight, (from, round), keyspace, subjects);
             }
             FenceMessage::Confirmed { round, confirmed, tick } => {
                 self.confirmed(turn, sight, from, round, &confirmed, tick);
@@ -106,6 +106,7 @@ impl Fence {
         &mut self,
         sight: &Sight,
         of: RoundOf,
+        members: &[NodeId],
         keyspace: Option<Arc<KeyspaceEntry>>,
         subjects: Vec<Subject>,
     ) {
@@ -134,7 +135,9 @@ impl Fence {
         for (index, subject) in subjects.into_iter().enumerate() {
             let target = Target::new(entry.clone(), &subject.key);
             let outline = codec::outline(&subject.outline.head).ok().filter(|state| state.kind() == kind);
-            confirmed[index] = outline.is_some() && sight.collector(&target) == Some(owner);
+            // The owner may have forgotten a member that this node has not.
+            let asks_scope = sight.scope(target.token, target.n()).iter().all(|node| members.contains(node));
+            confirmed[index] = outline.is_some() && asks_scope && sight.collector(&target) == Some(owner);
             self.graves.ask(target.storage_key.clone(), round);
             known.push((target, outline.unwrap_or_else(|| KeyState::empty(kind)), subject));
         }
@@ -197,7 +200,7 @@ impl Fence {
             let ticket = self.tasks.ticket(turn, Task::Check(of, index));
             turn.effects.push(Effect::Read { ticket, key });
         }
-        self.answer_if_complete(turn, of);
+        self.answer_if_complete(sight, of);
     }
 
     /// Whether nothing of a key has begun at this node since it was asked, and nothing of it is kept for
@@ -229,10 +232,10 @@ impl Fence {
         question.confirmed[index] &= agrees && self.vouches(turn, sight, target, of.1);
         question.unread = question.unread.map(|unread| unread.saturating_sub(1));
         self.member.asked.insert(of, question);
-        self.answer_if_complete(turn, of);
+        self.answer_if_complete(sight, of);
     }
 
-    fn answer_if_complete(&mut self, turn: &mut Turn, of: RoundOf) {
+    fn answer_if_complete(&mut self, sight: &Sight, of: RoundOf) {
         if self.member.asked.get(&of).is_none_or(|question| question.unread != Some(0)) {
             return;
         }
@@ -241,7 +244,7 @@ impl Fence {
         let (confirmed, tick) = (question.confirmed, question.tick);
         for ((target, outline, subject), yes) in question.subjects.into_iter().zip(&confirmed) {
             if *yes && subject.fate != Fate::Agree {
-                self.bury(turn, round, &target.storage_key, outline, subject, false);
+                self.bury(sight, round, &target, outline, subject, false);
             }
         }
         self.member.answered.insert(owner, (round, confirmed.clone(), tick));
@@ -251,27 +254,25 @@ impl Fence {
     /// Whether the key had a grave of the same state already.
     fn bury(
         &mut self,
-        turn: &Turn,
+        sight: &Sight,
         round: OpId,
-        storage_key: &Bytes,
+        target: &Target,
         outline: KeyState,
         subject: Subject,
         closed: bool,
     ) -> bool {
-        let lasts_ms = Fence::grave_ms(turn);
-        let at_once = turn.mutant(Mutant::RetireAtOnce).then(|| outline.clone());
-        let graves = &mut self.graves;
-        let dies_at = graves.dies_at(lasts_ms);
-        let older = graves.get(storage_key);
+        let at_once = sight.config.has(Mutant::RetireAtOnce).then(|| outline.clone());
+        let older = self.graves.get(&target.storage_key);
         let same = older.filter(|older| closed && older.is_of(&outline));
         let (was_there, touched) = (same.is_some(), same.is_some_and(|older| older.touched));
         let Subject { outline: record, fate, .. } = subject;
-        let mut grave = Grave::new(round, outline, record, fate, older, dies_at);
+        let mut grave = Grave::new(round, outline, record, fate, older);
         if let Some(outline) = at_once {
             grave.retires_at_once(&outline);
         }
         (grave.closed, grave.touched) = (closed, touched);
-        graves.dig(storage_key.clone(), grave);
+        let scope = sight.place.ring.scope(target.token, target.n());
+        self.graves.dig(target.storage_key.clone(), grave, scope, Fence::grave_ms(sight.config));
         was_there
     }
 
@@ -314,14 +315,7 @@ impl Fence {
     }
 
     /// All members have confirmed, and held: what is held of these keys goes.
-    fn close(
-        &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
-        of: RoundOf,
-        keyspace: KeyspaceId,
-        subjects: Vec<Subject>,
-    ) {
+    fn close(&mut self, sight: &Sight, of: RoundOf, keyspace: KeyspaceId, subjects: Vec<Subject>) {
         let Some(entry) = sight.place.keyspaces.by_id(keyspace) else { return };
         let kind = entry.settings.policy.kind();
         let (mut targets, mut behind) = (Vec::new(), Vec::new());
@@ -334,7 +328,7 @@ impl Fence {
             let Some(outline) = outline.filter(|_| is_to_end) else { continue };
             let target = Target::new(entry.clone(), &subject.key);
             // A node that was started again meanwhile has no grave: it digs one now, before it lets go.
-            let was_there = self.bury(turn, of.1, &target.storage_key, outline, subject, true);
+            let was_there = self.bury(sight, of.1, &target, outline, subject, true);
             if !under_way.contains(&target.storage_key) {
                 self.graves.settle(&target.storage_key);
             }

@@ -4,9 +4,9 @@
 //! ```text
 //!   write path, walk ─▶ ranges with something to collect                     index, walk
 //!   first primary    ─▶ looks at a range, heads only ─▶ a batch of keys       look
-//!                    ─▶ Confirm ─▶ Hold ─▶ Close, with every member            owner
+//!                    ─▶ Confirm ─▶ Hold ─▶ Close, with the keys' scopes        owner
 //!                    ─▶ a lattice's value is sealed before dead actors leave   seals
-//!   every member     ─▶ nothing under way, nothing older: a grave             member, graves
+//!   each of a scope  ─▶ nothing under way, nothing older: a grave             member, graves
 //!                    ─▶ what a grave covers comes in nowhere, leaves nowhere   grave, gate
 //! ```
 //!
@@ -14,6 +14,7 @@
 //! Out: keys that are no more, contexts that are short again. Absent: expiry as readers see it
 //! (`version::expiry`), who is a member and who is dead (`membership`).
 
+mod batch;
 mod gate;
 mod grave;
 mod graves;
@@ -36,7 +37,7 @@ use crate::id::{ActorId, KeyspaceId, Millis, NodeId, Ticket};
 use crate::membership::{Membership, RunningIdentity};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
-use crate::ring::Ring;
+use crate::ring::{Ring, Scope, Token};
 use crate::target::Target;
 use crate::turn::{self, Owner as RoomOf, Tasks, Timer, Turn};
 use crate::version::{DotSet, KeyState};
@@ -150,10 +151,20 @@ impl Sight<'_> {
         self.config.members.iter().map(|member| member.ring.id)
     }
 
-    /// Those whose word is needed. One that was invited and has not come has never held a key.
+    /// Those whose word may be needed. One that was invited and has not come has never held a key.
     fn members_needed(&self) -> Vec<NodeId> {
         let layout = self.place.keyspaces.layout();
         self.members().filter(|node| !self.place.is_forgotten(*node) && !layout.is_invited(*node)).collect()
+    }
+
+    /// Those whose word is needed of a key: its scope, without those that were forgotten (E29).
+    fn scope(&self, token: Token, n: usize) -> Scope {
+        let mut scope = self.place.ring.scope(token, n);
+        scope.retain(|node| !self.place.is_forgotten(*node));
+        if self.config.has(Mutant::StrayNotAsked) {
+            scope.retain(|node| self.place.ring.holds(*node, token, n));
+        }
+        scope
     }
 
     /// Whether a key of which this node is no primary is certainly not on its disk, and will not come there.
@@ -229,9 +240,9 @@ impl Fence {
         if !sight.place.members.is_serving {
             return false;
         }
-        if sight.members_away().is_empty() {
-            self.graves.grow_old(passed_ms);
-        }
+        let away = sight.members_away();
+        self.graves.grow_old(passed_ms, &away);
+        self.owner.held_up_by.retain(|node| away.contains(node));
         let forgotten: Vec<NodeId> = sight.members().filter(|node| sight.place.is_forgotten(*node)).collect();
         if forgotten != self.forgotten {
             // Slots may have another first primary now.
@@ -295,9 +306,8 @@ impl Fence {
     }
 
     /// How long a grave lasts.
-    fn grave_ms(turn: &Turn) -> u64 {
-        let short = turn.mutant(Mutant::ReapWithoutHintCheck);
-        if short { MUTANT_GRAVE_MS } else { turn.config.grave_ms }
+    fn grave_ms(config: &Config) -> u64 {
+        if config.has(Mutant::ReapWithoutHintCheck) { MUTANT_GRAVE_MS } else { config.grave_ms }
     }
 
     /// A key's state is about to be written: is there, or will there be, something to collect? `collects`: whether this node would.

@@ -1,20 +1,22 @@
 //! An owner's part: rounds, one at a time, for the keys of which this node is the first primary.
 //!
 //! ```text
-//!   idle ─▶ looking ─▶ Confirm, all members ─▶ Hold, all members ─▶ Close, all members, until they have
+//!   idle ─▶ looking ─▶ Confirm ───────────────────────────▶ Hold ─▶ Close, until all have
 //!                        some keys not confirmed: left out    └ one has not held: nothing happens
 //! ```
 //!
+//! The members of a round are the scopes of its keys (`batch`).
 //! That every member says twice that it refuses what the keys cover, and the second time after all have
 //! said it once, makes all of them refuse it at one moment: whoever sent something older did so before,
 //! and it met a grave or died with the process that it was sent to. In: batches, answers. Out: rounds,
 //! and what they are waiting for. Absent: how a batch is found (`look`).
 
+use super::batch::Batch;
 use super::index::Place;
 use super::look::Looking;
-use super::{Fence, Sight};
-use crate::id::{KeyspaceId, Millis, NodeId, OpId};
-use crate::message::fence::{Fate, FenceMessage, Subject};
+use super::{Ask, Fence, Sight};
+use crate::id::{Millis, NodeId, OpId};
+use crate::message::fence::{Fate, FenceMessage};
 use crate::mutant::Mutant;
 use crate::target::Target;
 use crate::turn::Turn;
@@ -39,8 +41,10 @@ pub(super) struct Owner {
     /// Rounds in a row of which nothing came: a hint that waits, a key that is always written. Each costs every
     /// member a sync, so the next ones come later and later.
     fruitless: u32,
-    /// Who had not answered when a round was last given up, or was away when one was to begin.
-    pub(super) waiting_for: Vec<NodeId>,
+    /// Who had not answered when a round was last given up.
+    pub(super) silent: BTreeSet<NodeId>,
+    /// Who is away, and in the scope of something that is due.
+    pub(super) held_up_by: BTreeSet<NodeId>,
     pub(super) last_round: Option<Millis>,
 }
 
@@ -65,10 +69,10 @@ pub(super) enum Stage {
 /// A batch of keys on its way through the fence.
 pub(super) struct Round {
     id: OpId,
-    keyspace: KeyspaceId,
-    subjects: Vec<Subject>,
+    batch: Batch,
     places: BTreeSet<Place>,
-    members: Vec<NodeId>,
+    /// Those of the batch.
+    members: BTreeSet<NodeId>,
     /// Of the members, as they confirmed.
     ticks: Vec<(NodeId, u64)>,
     until: Millis,
@@ -76,10 +80,20 @@ pub(super) struct Round {
 
 /// A round that all members held.
 struct Ending {
-    keyspace: KeyspaceId,
-    subjects: Vec<Subject>,
+    batch: Batch,
     waiting: BTreeSet<NodeId>,
     times: u32,
+}
+
+impl Ending {
+    /// For each member that has not let go.
+    fn closes(&self, round: OpId) -> Vec<Ask> {
+        let close = |to: &NodeId| {
+            let (keyspace, subjects) = (self.batch.keyspace, self.batch.part_of(*to).cloned().collect());
+            Ask::Tell(*to, FenceMessage::Close { round, keyspace, subjects })
+        };
+        self.waiting.iter().map(close).collect()
+    }
 }
 
 impl Fence {
@@ -100,12 +114,6 @@ impl Fence {
         if !self.index.any_due(turn.now) || !sight.may_collect() {
             return;
         }
-        let away = sight.members_away();
-        if !away.is_empty() && !turn.mutant(Mutant::ReapByTime) {
-            self.owner.counts.blocked += 1;
-            self.owner.waiting_for = away;
-            return;
-        }
         let until = self.round_patience(turn);
         self.owner.stage = Stage::Looking(Looking::new(until));
         self.look_on(turn, sight);
@@ -115,40 +123,36 @@ impl Fence {
         turn.now.after((PATIENCE_PERIODS * turn.config.collect_period_ms).max(PATIENCE_MS_MIN))
     }
 
-    /// A batch has been found: all members are asked.
+    /// A batch has been found: its members are asked.
     pub(super) fn begin_fence_round(
         &mut self,
         turn: &mut Turn,
         sight: &Sight,
-        keyspace: KeyspaceId,
-        subjects: Vec<Subject>,
+        batch: Batch,
         places: BTreeSet<Place>,
     ) {
         self.owner.counts.rounds += 1;
-        let id = turn.op();
-        let members = sight.members_needed();
-        let until = self.round_patience(turn);
-        let round = Round { id, keyspace, subjects, places, members, ticks: Vec::new(), until };
+        let (id, members, until) = (turn.op(), batch.members(), self.round_patience(turn));
+        let round = Round { id, batch, places, members, ticks: Vec::new(), until };
         if turn.mutant(Mutant::ReapByTime) {
             return self.end_fence_round(turn, sight, round);
         }
         if turn.mutant(Mutant::RetireUnagreed) {
             return self.retire_unagreed(turn, sight, round);
         }
-        let (members, subjects) = (round.members.clone(), round.subjects.clone());
-        let message = FenceMessage::Confirm { round: id, members: members.clone(), keyspace, subjects };
-        self.owner.stage = Stage::Asking(round, BTreeMap::new());
-        for to in members {
-            self.tell(to, message.clone());
+        let (members, keyspace) = (Vec::from_iter(round.members.iter().copied()), round.batch.keyspace);
+        for &to in &members {
+            let subjects = round.batch.part_of(to).cloned().collect();
+            self.tell(to, FenceMessage::Confirm { round: id, members: members.clone(), keyspace, subjects });
         }
+        self.owner.stage = Stage::Asking(round, BTreeMap::new());
     }
 
     /// The bug of retiring dead actors with nobody asked (see `Mutant::RetireUnagreed`).
     fn retire_unagreed(&mut self, turn: &mut Turn, sight: &Sight, mut round: Round) {
-        let agreed: Vec<Subject> =
-            round.subjects.extract_if(.., |subject| subject.fate == Fate::Agree).collect();
-        agreed.iter().for_each(|subject| self.seal_key(turn, sight, round.keyspace, subject));
-        round.subjects.retain(|subject| subject.fate != Fate::Reap);
+        let agreed = round.batch.take(&Fate::Agree);
+        agreed.iter().for_each(|subject| self.seal_key(turn, sight, round.batch.keyspace, subject));
+        round.batch.take(&Fate::Reap);
         self.end_fence_round(turn, sight, round);
     }
 
@@ -163,7 +167,9 @@ impl Fence {
         tick: u64,
     ) {
         let Stage::Asking(round, answers) = &mut self.owner.stage else { return };
-        let fits = round.id == id && round.members.contains(&from) && confirmed.len() == round.subjects.len();
+        let fits = round.id == id
+            && round.members.contains(&from)
+            && confirmed.len() == round.batch.part_of(from).count();
         if !fits {
             return;
         }
@@ -172,19 +178,17 @@ impl Fence {
             return;
         }
         let Stage::Asking(mut round, answers) = std::mem::take(&mut self.owner.stage) else { return };
-        round.ticks = answers.iter().map(|(node, (_, tick))| (*node, *tick)).collect();
-        let all = |index: usize| answers.values().all(|(answer, _)| answer[index]);
-        let mut all = (0..round.subjects.len()).map(all);
-        round.subjects.retain(|_| all.next().unwrap_or(false));
-        let agreed: Vec<Subject> =
-            round.subjects.extract_if(.., |subject| subject.fate == Fate::Agree).collect();
-        agreed.iter().for_each(|subject| self.seal_key(turn, sight, round.keyspace, subject));
-        match (round.subjects.is_empty(), agreed.is_empty()) {
+        round.batch.keep_confirmed(answers.iter().map(|(node, (answer, _))| (*node, &answer[..])));
+        let agreed = round.batch.take(&Fate::Agree);
+        agreed.iter().for_each(|subject| self.seal_key(turn, sight, round.batch.keyspace, subject));
+        round.members = round.batch.members();
+        match (round.members.is_empty(), agreed.is_empty()) {
             (true, true) => return self.rest_longer(turn, &round.places),
             (true, false) => return self.rest_places(turn, &round.places),
             (false, _) => {}
         }
-        self.owner.counts.confirmed += round.subjects.len() as u64;
+        round.ticks = round.members.iter().map(|node| (*node, answers[node].1)).collect();
+        self.owner.counts.confirmed += round.batch.len() as u64;
         self.owner.stage = Stage::Holding(round, BTreeSet::new());
         self.ask_to_hold();
     }
@@ -192,13 +196,10 @@ impl Fence {
     /// Those that have not said that they held are asked, until they know what they need to.
     fn ask_to_hold(&mut self) {
         let Stage::Holding(round, answers) = &self.owner.stage else { return };
-        let keys = round.subjects.iter().map(|subject| subject.key.clone()).collect();
-        let (id, keyspace, ticks) = (round.id, round.keyspace, round.ticks.clone());
-        let message = FenceMessage::Hold { round: id, keyspace, keys, ticks };
-        let silent = round.members.iter().copied().filter(|node| !answers.contains(node));
-        let silent: Vec<NodeId> = silent.collect();
-        for to in silent {
-            self.tell(to, message.clone());
+        for &to in round.members.difference(answers) {
+            let keys = round.batch.part_of(to).map(|subject| subject.key.clone()).collect();
+            let (keyspace, ticks) = (round.batch.keyspace, round.ticks.clone());
+            self.asks.push(Ask::Tell(to, FenceMessage::Hold { round: round.id, keyspace, keys, ticks }));
         }
     }
 
@@ -222,27 +223,23 @@ impl Fence {
 
     /// All members have held: it happens.
     fn end_fence_round(&mut self, turn: &mut Turn, sight: &Sight, round: Round) {
-        let Round { id, keyspace, subjects, places, members, .. } = round;
-        if let Some(entry) = sight.place.keyspaces.by_id(keyspace) {
-            let ended = subjects.iter().map(|subject| Target::new(entry.clone(), &subject.key));
+        let Round { id, batch, places, members, .. } = round;
+        if let Some(entry) = sight.place.keyspaces.by_id(batch.keyspace) {
+            let ended = batch.subjects().map(|subject| Target::new(entry.clone(), &subject.key));
             ended.for_each(|target| self.seals.forget(&target.storage_key));
         }
         self.owner.stage = Stage::Idle;
         self.owner.fruitless = 0;
         self.owner.last_round = Some(turn.now);
-        self.owner.waiting_for.clear();
+        self.owner.silent.clear();
         while self.owner.closing.len() >= CLOSING_MAX {
             self.owner.closing.pop_first();
         }
-        let waiting = members.iter().copied().collect();
-        let ending = Ending { keyspace, subjects: subjects.clone(), waiting, times: 0 };
+        let ending = Ending { batch, waiting: members, times: 0 };
+        self.asks.extend(ending.closes(id));
         self.owner.closing.insert(id, ending);
         // What is left in these ranges is looked at once more, soon: then they are known to be clean.
         self.rest_places(turn, &places);
-        let message = FenceMessage::Close { round: id, keyspace, subjects };
-        for to in members {
-            self.tell(to, message.clone());
-        }
     }
 
     /// A member has let go.
@@ -256,24 +253,14 @@ impl Fence {
 
     /// Those that have not said that they let go are told again.
     pub(crate) fn close_again(&mut self) {
-        let endings: Vec<OpId> = self.owner.closing.keys().copied().collect();
-        for id in endings {
-            let Some(ending) = self.owner.closing.get_mut(&id) else { continue };
+        self.owner.closing.retain(|id, ending| {
             ending.times += 1;
-            if ending.times > CLOSES_MAX {
-                self.owner.closing.remove(&id);
-                continue;
-            }
             // Not at once: most are on their way.
             if ending.times.is_power_of_two() && ending.times > 1 {
-                let waiting: Vec<NodeId> = ending.waiting.iter().copied().collect();
-                let (keyspace, subjects) = (ending.keyspace, ending.subjects.clone());
-                let message = FenceMessage::Close { round: id, keyspace, subjects };
-                for to in waiting {
-                    self.tell(to, message.clone());
-                }
+                self.asks.extend(ending.closes(*id));
             }
-        }
+            ending.times < CLOSES_MAX
+        });
     }
 
     pub(super) fn give_up(&mut self, turn: &mut Turn) {
@@ -283,7 +270,7 @@ impl Fence {
             Stage::Looking(_) | Stage::Idle => return,
         };
         self.owner.counts.blocked += 1;
-        self.owner.waiting_for = round.members.iter().copied().filter(|node| !heard.contains(node)).collect();
+        self.owner.silent = &round.members - &heard;
         self.rest_longer(turn, &round.places);
     }
 

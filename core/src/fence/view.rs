@@ -21,7 +21,7 @@ pub struct CollectionView {
     pub rounds: u64,
     /// Rounds given up, and periods in which none could begin.
     pub blocked: u64,
-    /// Keys that all members confirmed, in this node's rounds.
+    /// Keys that their whole scope confirmed, in this node's rounds.
     pub confirmed: u64,
     /// Keys of this node's disk that were collected, in anybody's rounds.
     pub reaped: u64,
@@ -79,7 +79,7 @@ impl Fence {
         CollectionView {
             tombstones_known,
             oldest_ms: oldest.map(|oldest| now.since(oldest)),
-            waiting_for: owner.waiting_for.clone(),
+            waiting_for: owner.silent.union(&owner.held_up_by).copied().collect(),
             rounds: owner.counts.rounds,
             blocked: owner.counts.blocked,
             confirmed: owner.counts.confirmed,

@@ -8,9 +8,9 @@
 //!
 //! A hint that is too old goes to all other primaries instead, one after the other, and then they are the
 //! ones to repair the target: a state may be one of few copies of an acknowledged write, so it is never just
-//! dropped. A hint for a node that holds the key no more goes to all present primaries at once (E23). In:
-//! time, pages, acknowledgements. Out: states as ordinary replication, removals. Absent: how a
-//! target takes a state in; that a target is up.
+//! dropped. A hint for a node that holds the key no more goes to all present primaries at once (E23), and so does a
+//! hint of a key whose scope this node has left, if its target is away. In: time, pages, acknowledgements.
+//! Out: states as ordinary replication, removals. Absent: how a target takes a state in; that a target is up.
 
 use super::record::{self, Hint};
 use super::shelf::HintId;
@@ -18,6 +18,7 @@ use super::{Ask, Hints, Task, report_damaged};
 use crate::budget::KEY_COST_BYTES;
 use crate::event::{Durability, Effect, Notice, Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::{Millis, NodeId, OpId};
+use crate::layout::Phase;
 use crate::message::{Message, Refusal};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
@@ -177,7 +178,9 @@ impl Hints {
         }
         // It went away: what is on its way stays, and so does the rest of the page.
         self.end_pass(target);
-        let drains = place.members.is_draining || !holds_keys;
+        // The last phase of a change waits for hints of keys whose scope this node has left.
+        let is_settling = place.keyspaces.layout().phase() == Some(Phase::Settled);
+        let drains = place.members.is_draining || !holds_keys || is_settling;
         let Some(shelf) = self.shelves.get_mut(&target) else { return };
         let is_old =
             shelf.oldest().is_some_and(|oldest| turn.now.since(oldest) > turn.config.hint_age_ms_max);
@@ -358,7 +361,9 @@ impl Hints {
             }
             _ if !gives_up && holds(target) => vec![target],
             // A drained node gives away what it keeps for others. What it holds as a primary, and a marker stands for, stays here.
-            Some(_) if is_old || place.members.is_draining || !holds(target) => {
+            Some(_)
+                if is_old || place.members.is_draining || !holds(target) || !place.is_in_scope(&object) =>
+            {
                 other_primaries(place, &of, target)
             }
             _ => Vec::new(),
@@ -533,6 +538,9 @@ impl Hints {
 /// The primaries of a key besides `target` whose disks are not lost. None unless all of them can be reached.
 fn other_primaries(place: &Placement, of: &Target, target: NodeId) -> Vec<NodeId> {
     let mut primaries = place.ring.primaries(of.token, of.n()).to_vec();
-    primaries.retain(|node| *node != target && !place.is_forgotten(*node));
+    let is_lost = |node: NodeId| {
+        place.is_forgotten(node) || (place.keyspaces.layout().is_absent(node) && !place.is_reachable(node))
+    };
+    primaries.retain(|node| *node != target && !is_lost(*node));
     if primaries.iter().all(|node| place.is_reachable(*node)) { primaries } else { Vec::new() }
 }

@@ -126,20 +126,21 @@ impl Keyspaces {
         }
         if has_other_tokens {
             // An empty disk has derived the layout of a new cluster, and has met an old cluster.
-            self.ring = self.layout().ring();
+            self.ring = self.layout().ring().with_stand_ins(turn.config.stand_ins_max);
         }
         self.index_all();
         self.document_changed(turn, membership, had_keyspaces);
     }
 
     /// The ring follows the plan. A new generation may have given one number to another plan.
-    fn follow_layout(&mut self) {
+    fn follow_layout(&mut self, config: &Config) {
         let Document { head, layout, .. } = self.ledger.document();
         let placed = (head.generation, layout.placed);
         let has_other_holders =
             placed != self.placed && (placed.1, self.placed.1) != (PlanVersion::FIRST, PlanVersion::FIRST);
         if has_other_holders || layout.plan != self.ring.version() {
-            (self.ring, self.steward) = (layout.ring(), Steward::default());
+            self.ring = layout.ring().with_stand_ins(config.stand_ins_max);
+            self.steward = Steward::default();
             self.replanning = Some(has_other_holders || self.replanning == Some(true));
             self.forked.retain(|node, _| layout.has(*node));
         }
@@ -147,7 +148,7 @@ impl Keyspaces {
     }
 
     fn document_changed(&mut self, turn: &mut Turn, membership: &mut Membership, had_keyspaces: bool) {
-        self.follow_layout();
+        self.follow_layout(turn.config);
         membership.follow(turn, self.document());
         if !had_keyspaces && !self.by_id.is_empty() {
             membership.learns_first_keyspaces(turn);

@@ -14,7 +14,7 @@ use super::Keyspaces;
 use super::wish::{Plan, Wish};
 use crate::admin::AdminProblem;
 use crate::config::Config;
-use crate::id::{ActorId, Millis, NodeId};
+use crate::id::{ActorId, DiskId, Millis, NodeId};
 use crate::layout::{Head, Phase, Relation, Terms};
 use crate::membership::Membership;
 use crate::message::{Agreement, Message};
@@ -84,7 +84,14 @@ impl Keyspaces {
     pub(crate) fn unreached(&self, config: &Config, membership: &Membership) -> Vec<NodeId> {
         let is_fresh =
             |at_ms: &u64| membership.running_ms() <= at_ms + REPORT_PERIODS * config.gossip_period_ms;
-        let mut members = self.layout().involved();
+        let (layout, mut members) = (self.layout(), self.layout().involved());
+        // A lost member's next disk is sent keys before it is listed. No collection asks that member of keys beyond its new scopes.
+        let is_back = |(node, lost): &(&NodeId, &DiskId)| {
+            layout.is_absent(**node) && !layout.is_leaving(**node) && membership.has_replaced(**node, **lost)
+        };
+        if layout.phase() == Some(Phase::Settled) {
+            members.extend(layout.lost.iter().filter(is_back).map(|(node, _)| *node));
+        }
         members.retain(|node| !self.steward.reached.get(node).is_some_and(is_fresh));
         members
     }

@@ -216,6 +216,11 @@ impl Membership {
                 want.push(theirs.node);
             }
         }
+        // Where many members change all the time, the same ones must not be left out in every round.
+        for nodes in [&mut news, &mut want].into_iter().filter(|nodes| nodes.len() > NEWS_MAX) {
+            let first = turn.random_below(nodes.len() as u64);
+            nodes.rotate_left(first as usize);
+        }
         let knows_you = self.entry(from).is_some();
         if joining && knows_you {
             // First, so that it is among those that fit.

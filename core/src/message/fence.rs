@@ -1,11 +1,11 @@
 //! What members say of a collection, and its bytes.
 //!
 //! ```text
-//!   owner ─ Confirm ─▶ all members      here is what I hold; do you, and nothing else?
+//!   owner ─ Confirm ─▶ the scope        here is what I hold; do you, and nothing else?
 //!         ◀─ Confirmed ─                these keys, yes: from here on I refuse what they cover
-//!         ─ Hold ─▶ all members         do you still?
+//!         ─ Hold ─▶ the scope           do you still?
 //!         ◀─ Held ─
-//!         ─ Close ─▶ all members        all do: drop it
+//!         ─ Close ─▶ the scope          all do: drop it
 //!         ◀─ Closed ─                   (a key that is only agreed upon ends with Confirmed)
 //!   caller ─ RollCall ─▶ all members    which of my former actors do contexts name?
 //!          ◀─ Rolled ─
@@ -57,7 +57,7 @@ pub enum FenceMessage {
         members: Vec<NodeId>,
         /// Of all keys.
         keyspace: KeyspaceId,
-        /// At most [`KEYS_MAX`].
+        /// Those in whose scope the receiver is; at most [`KEYS_MAX`].
         subjects: Vec<Subject>,
     },
     /// For these, in the order of the Confirm: yes.

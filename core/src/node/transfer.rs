@@ -5,11 +5,14 @@
 use super::Node;
 use crate::event::{Effects, WriteOp};
 use crate::id::Millis;
+use crate::layout::Phase;
 use crate::leaf::Share;
+use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::replica::{Completion, Replica};
 use crate::transfer::{Ask, TransferView, Transfers};
 use crate::turn::Turn;
+use bytes::Bytes;
 
 impl Node {
     /// Lets the transfers do something, then carries out what they ask.
@@ -58,19 +61,50 @@ impl Node {
         if is_leaving {
             self.obey(now, crate::maintenance::Order::Drain);
         }
+        self.seek_strays(now, effects);
         let is_done = self.enter_transfers(now, effects, |room, turn, place, replica| {
             room.period(turn, place, || replica.own_keys().all(|storage_key| place.holds(storage_key)));
             room.is_done(place)
         });
-        if is_moving && is_done && (!is_leaving || self.is_empty_handed()) {
+        if is_moving && is_done && (!is_leaving || self.is_empty_handed()) && self.tell_tick(now, effects) {
             self.keyspaces.report(&mut self.desk.turn(now, effects), &self.membership);
         }
     }
 
+    /// In Settled the members hear of a tick behind all removals, so that they refuse an image of this disk from before: no round of
+    /// collection raises the tick of a node that has left the key's scope. False: that tick is not durable yet.
+    fn tell_tick(&mut self, now: Millis, effects: &mut Effects) -> bool {
+        let layout = self.keyspaces.layout();
+        if layout.phase() != Some(Phase::Settled) {
+            return true;
+        }
+        let (turn, membership) = (&mut self.desk.turn(now, effects), &mut self.membership);
+        let tick = *self.transfers.settled_tick.get_or_insert_with(|| membership.bump_tick(turn));
+        let is_durable = membership.identity().durable().tick >= tick;
+        let voters = layout.voters.iter().filter(|voter| is_durable && membership.is_linked(**voter));
+        voters.for_each(|voter| membership.tell_own(turn, *voter));
+        is_durable
+    }
+
+    /// In Settled: whether anything is here of a key whose scope this node has left.
+    fn seek_strays(&mut self, now: Millis, effects: &mut Effects) {
+        if self.keyspaces.layout().phase() != Some(Phase::Settled) {
+            return;
+        }
+        let written: Vec<Bytes> = self.replica.keys().chain(self.writes.keys()).cloned().collect();
+        let is_blind =
+            [Mutant::HintOutlivesScope, Mutant::HintDiesWithLeaver].map(|bug| self.desk.config.has(bug));
+        let keeps_hints = self.hints.keeps_any() && !is_blind.contains(&true);
+        self.enter_transfers(now, effects, |room, turn, place, _| {
+            if written.iter().all(|storage_key| place.is_in_scope(storage_key)) {
+                room.seek_stray_hints(turn, place, keeps_hints);
+            }
+        });
+    }
+
     /// Whether nothing is here that another node may need: no hint, and no request (E23).
     fn is_empty_handed(&self) -> bool {
-        let keeps_hints =
-            self.hints.keeps_any() && !self.desk.config.has(crate::mutant::Mutant::HintDiesWithLeaver);
+        let keeps_hints = self.hints.keeps_any() && !self.desk.config.has(Mutant::HintDiesWithLeaver);
         !keeps_hints && self.in_flight() == 0 && self.replica.under_way() == 0
     }
 

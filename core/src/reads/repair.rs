@@ -47,7 +47,9 @@ impl Reads {
     ) {
         let Some(read) = self.reads.get(&op) else { return };
         debug_assert!(!others.contains(&turn.config.node), "the own copy comes first, and once");
-        for &to in others {
+        // A read may outlast a change of members. No collection asks a node that has left the key's scope (E29).
+        let is_in_scope = sight.ring.is_in_scope(turn.config.node, read.target.token, read.target.n());
+        for &to in others.iter().filter(|_| is_in_scope) {
             note_repair(turn, to);
             let (keyspace, key, record) = (read.target.entry.id, read.target.key.clone(), record.clone());
             turn.send(to, Message::Replicate { plan: turn.plan, op: None, keyspace, key, record });

@@ -4,6 +4,7 @@
 //!   Copy      a tour over the keys that others gain ─▶ offer, give                     the bytes travel here
 //!   Join      the same tour, begun after Join is durable here                          the proof: heads, and what came meanwhile
 //!   Settled   a tour over the keys that this node holds no more ─▶ offer to all their primaries, give ─▶ remove
+//!             a search for hints of keys for which this node stands in no more          strays
 //! ```
 //!
 //! One mechanism serves all three, and nothing of it is stored: after a restart a tour begins again, and finds by the digests that most
@@ -13,6 +14,7 @@
 mod parcel;
 mod receive;
 mod routes;
+mod strays;
 mod tour;
 #[cfg(test)]
 mod transfer_test;
@@ -34,6 +36,7 @@ use crate::version::KeyState;
 use bytes::Bytes;
 use receive::{Comparison, Intake};
 use std::collections::BTreeMap;
+use strays::StrayHints;
 use tour::Tour;
 
 /// See the head of this file.
@@ -44,6 +47,11 @@ pub(crate) struct Transfers {
     has_toured: bool,
     /// This disk holds no key of which this node is no primary.
     is_swept: bool,
+    stray_hints: StrayHints,
+    /// The target of the last such hint that was found.
+    stray_hint_for: Option<NodeId>,
+    /// The tick that was taken when nothing was left to do in Settled.
+    pub(crate) settled_tick: Option<u64>,
     /// Removals that storage has not finished, and the plan under which the last one was decided.
     removals: Option<(usize, PlanVersion)>,
     /// States of peers that are being stored.
@@ -66,6 +74,10 @@ enum Task {
     States(OpId),
     /// Keys that this tour has given away.
     Removed(OpId, Vec<TreeWrite>),
+    /// All writes before this search for stray hints are done.
+    HintsStored(OpId),
+    /// Heads for this search.
+    Hints(OpId),
     /// Own heads for a peer's offer.
     Compare(Comparison),
     /// All writes before this answer are durable.
@@ -114,7 +126,8 @@ impl Transfers {
 
     /// The plan is another: what was begun under the former one counts no more.
     pub(crate) fn replan(&mut self, has_other_holders: bool) {
-        (self.tour, self.has_toured) = (None, false);
+        (self.tour, self.has_toured, self.stray_hints) = (None, false, StrayHints::Possible);
+        (self.stray_hint_for, self.settled_tick) = (None, None);
         self.is_swept &= !has_other_holders;
     }
 
@@ -134,15 +147,17 @@ impl Transfers {
         match layout.phase() {
             Some(Phase::Copy | Phase::Join) => self.has_toured,
             Some(Phase::Switch | Phase::Back) => true,
-            Some(Phase::Settled) | None => self.is_swept(layout.plan),
+            Some(Phase::Settled) => self.is_swept(layout.plan) && self.stray_hints == StrayHints::Gone,
+            None => self.is_swept(layout.plan),
         }
     }
 
     /// How far this node is. The counts of keys and bytes are the node's.
     pub(crate) fn view(&self, now: Millis, place: &Placement) -> TransferView {
         let is_done = self.is_done(place);
-        let idle =
-            TransferView { is_done, progress: f64::from(u8::from(is_done)), ..TransferView::default() };
+        let waits_for = self.stray_hint_for.into_iter().filter(|_| !is_done).collect();
+        let progress = f64::from(u8::from(is_done || self.stray_hint_for.is_some()));
+        let idle = TransferView { is_done, progress, waits_for, ..TransferView::default() };
         self.tour.as_ref().map_or(idle, |tour| tour.view(now, place))
     }
 
@@ -170,7 +185,8 @@ impl Transfers {
             Some(Task::Heads(tour)) => self.heads_read(turn, place, tour, result),
             Some(Task::States(parcel)) => self.states_read(turn, place, parcel, result),
             Some(Task::Compare(comparison)) => self.compared(turn, comparison, result),
-            Some(Task::Begun(_) | Task::Removed(..) | Task::Answer(..)) | None => {}
+            Some(Task::Hints(search)) => self.hints_read(turn, place, search, result),
+            Some(Task::Begun(_) | Task::HintsStored(_) | Task::Removed(..) | Task::Answer(..)) | None => {}
         }
     }
 
@@ -185,7 +201,10 @@ impl Transfers {
             Some(Task::Answer(to, op, answer)) => {
                 parcel::send(turn, to, if is_ok { answer } else { Transfer::Unable { op } })
             }
-            Some(Task::Heads(_) | Task::States(_) | Task::Compare(_)) | None => {}
+            Some(Task::HintsStored(search)) => {
+                self.seek_from(turn, search, is_ok.then(|| storage_key::hints_all().0))
+            }
+            Some(Task::Heads(_) | Task::Hints(_) | Task::States(_) | Task::Compare(_)) | None => {}
         }
     }
 

@@ -114,8 +114,9 @@ impl Transfers {
             Some(Phase::Copy | Phase::Join) if turn.mutant(Mutant::SwitchBeforePasses) => {
                 return self.has_toured = true;
             }
+            Some(Phase::Join) if turn.mutant(Mutant::PassBeforeJoin) => return self.has_toured = true,
             Some(Phase::Copy | Phase::Join) if !place.members.is_refilling => Purpose::Hand,
-            Some(Phase::Settled) | None if is_quiet() => Purpose::Sweep,
+            Some(Phase::Settled) | None if !self.is_swept(turn.plan) && is_quiet() => Purpose::Sweep,
             _ => return,
         };
         let (id, cursor) = (turn.op(), storage_key::objects_all().0);

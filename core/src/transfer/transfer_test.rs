@@ -349,3 +349,19 @@ fn edits_that_were_aborted_while_they_waited_can_be_queued_again() {
         cluster.operate(0, AdminRequest::Steer(Steer::ClearQueue));
     }
 }
+
+#[test]
+fn an_image_from_before_a_member_gave_its_keys_away_is_refused() {
+    let mut cluster = filled(4);
+    cluster.live(15_000);
+    commit(&mut cluster, vec![Edit::Weight(name(3), 0.0)]);
+    until(&mut cluster, Some(Phase::Switch));
+    let image = cluster.disks[3].clone();
+    until(&mut cluster, None);
+    cluster.live(2_000);
+    assert_eq!(stored(&cluster, 3), 0);
+    cluster.disks[3] = image;
+    cluster.boot(3);
+    cluster.live(2_000);
+    assert_eq!(cluster.empty, [(3, crate::membership::RejoinReason::OldDisk)]);
+}

@@ -86,10 +86,11 @@ impl Writes {
         let mut places = Cow::Borrowed(&first[..]);
         let further =
             other.iter().flat_map(|(nodes, _)| nodes.iter().copied()).filter(|node| !first.contains(node));
-        if second.is_some() {
+        let counts_further = second.is_some() || turn.mutant(Mutant::CopyCountsAsAck);
+        if counts_further {
             places.to_mut().extend(further.clone());
         }
-        let uncounted = further.filter(|_| second.is_none()).map(|node| (node, None));
+        let uncounted = further.filter(|_| !counts_further).map(|node| (node, None));
         for (to, op) in places.iter().map(|node| (*node, Some(op))).chain(uncounted) {
             if (to != own || to_self) && sight.is_reachable(to) {
                 let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());

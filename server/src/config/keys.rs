@@ -151,7 +151,11 @@ pub const KEYS: &[Key] = &[
         "Input of plugin calls that wait; beyond that they fail, and siblings are served.",
     ),
     key("limits.drain_ms", "5000", "How long a stop waits for requests in flight."),
-    key("repair.period_ms", "10000", "How often a node compares its data with that of another."),
+    key(
+        "repair.period_ms",
+        "10000",
+        "How often a node compares its data with that of another; more often if it has more than six partners.",
+    ),
     key(
         "repair.mb_per_s",
         "32",

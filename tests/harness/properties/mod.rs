@@ -1,7 +1,7 @@
 //! What must hold, one file each, apart from whatever makes it hold.
 //!
 //! ```text
-//!   on_state   every state that a node writes or sends, once each     c3 c4 c5 c9 c11 c19
+//!   on_state   every state that a node writes or sends, once each     c3 c4 c5 c9 c11 c19 c24
 //!   on_reply   the instant at which a client is told OK               c2 c5 c8 c9 c10 c13 c20 c29 c30
 //!   on_call    every question to a plugin                             c11 c15
 //!   on_told    every message that arrives                             c27
@@ -34,6 +34,7 @@ pub mod c19_checked;
 pub mod c1_no_lost_ack;
 pub mod c20_clocks;
 pub mod c21_one_owner;
+pub mod c24_scope;
 pub mod c25_one_kind;
 pub mod c27_releases;
 pub mod c28_listings;

@@ -47,6 +47,9 @@ impl World {
         }
         self.chain.on_document(&name, &document)?;
         self.follow_members(node, &document);
+        if self.options.stand_ins > 0 {
+            self.judge_scope_of_disk(node)?;
+        }
         if self.chain.is_forked { Ok(()) } else { self.kinds.on_catalog(&name, &document.catalog) }
     }
 }

@@ -5,7 +5,7 @@
 use super::trace::hash_bytes;
 use super::world::World;
 use crate::history::KeyIndex;
-use crate::properties::{self, Check, broken, c4_no_resurrection, c21_one_owner};
+use crate::properties::{self, Check, broken, c4_no_resurrection, c21_one_owner, c24_scope};
 use bytes::Bytes;
 use merganser_core::event::{Record, WriteOp};
 use merganser_core::id::Dot;
@@ -141,8 +141,27 @@ impl World {
         }
     }
 
+    fn judge_scope(&self, node: usize, key: KeyIndex) -> Check {
+        let machine = &self.machines[node];
+        let Some(process) = &machine.process else { return Ok(()) };
+        c24_scope::on_state(&self.history, (&machine.name, machine.id), &process.node, key)
+    }
+
+    /// All that a member keeps. A disk that was given up may keep anything: nobody listens to it.
+    pub(super) fn judge_scope_of_disk(&self, node: usize) -> Check {
+        let machine = &self.machines[node];
+        if machine.was_given_up || self.moves.layout.lost.contains_key(&machine.id) {
+            return Ok(());
+        }
+        let object = |key: Bytes| storage_key::parse_hint(&key).map_or(key, |(_, object)| object);
+        let mut keys =
+            machine.keys_on_disk().into_iter().filter_map(|key| self.key_of_storage.get(&object(key)));
+        keys.try_for_each(|key| self.judge_scope(node, *key))
+    }
+
     /// The head has the digests of the values in it: equal heads, equal states.
     fn judge(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+        self.judge_scope(node, key)?;
         if !self.judged.insert((key, hash_bytes(&record.head))) {
             return Ok(());
         }

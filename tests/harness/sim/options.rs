@@ -8,6 +8,7 @@
 use super::bug::Bug;
 use super::dice::Dice;
 use super::faults::FaultKind;
+use merganser_core::ring::STAND_INS_MAX;
 
 macro_rules! options {
     ($($(#[$doc:meta])* $field:ident,)*) => {
@@ -148,6 +149,8 @@ options! {
     founders,
     /// Of the operator's steps during a change: another change is queued.
     queue_permille,
+    /// Stand-ins of a key; 0: as in production, more than there are nodes.
+    stand_ins,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -165,17 +168,20 @@ pub enum Profile {
     Operators,
     /// Members come and go.
     Moves,
+    /// More members than a key has primaries and stand-ins; deletes are collected, and in most runs members come and go.
+    Scopes,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 6] = [
+    pub const ALL: [Profile; 7] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
         Profile::Crashes,
         Profile::Operators,
         Profile::Moves,
+        Profile::Scopes,
     ];
 
     /// The sort that prints as `name`, in lower case.
@@ -196,6 +202,12 @@ impl Profile {
             Profile::Moves => {
                 options.becomes_moves(dice);
                 options.queue_permille = dice.between(0, 300);
+            }
+            Profile::Scopes => {
+                options.becomes_scopes(dice);
+                if dice.chance(600) {
+                    options.becomes_moves(dice);
+                }
             }
             Profile::Operators => {
                 (options.keyspaces, options.clients, options.think_us_max) = (1, 2, 400_000);
@@ -372,6 +384,17 @@ impl Options {
         self.think_us_max = [10_000, 40_000][dice.below(2) as usize];
     }
 
+    /// One or two nodes at least are outside of each key's scope.
+    pub(super) fn becomes_scopes(&mut self, dice: &mut Dice) {
+        if self.replicas > 3 {
+            (self.replicas, self.read_quorum, self.write_quorum) = (3, 2, 2);
+        }
+        self.stand_ins = dice.between(1, 2);
+        self.nodes = self.replicas + self.stand_ins + dice.between(1, 2);
+        self.collect_period_ms = dice.between(5, 50);
+        self.keys = self.keys.max(dice.between(1, 3));
+    }
+
     /// Members change while clients work. Each phase takes some periods of gossip, so those are short, and clients take their time.
     pub(super) fn becomes_moves(&mut self, dice: &mut Dice) {
         // Copies of a disk fork the chain, and members change only in a finalized cluster.
@@ -433,6 +456,11 @@ impl Options {
         }
         options.bug = bug;
         Ok(options)
+    }
+
+    /// The stand-ins of a key at most.
+    pub(super) fn stand_ins_max(&self) -> usize {
+        if self.stand_ins == 0 { STAND_INS_MAX } else { self.stand_ins as usize }
     }
 
     /// Whether a kind of fault may happen.

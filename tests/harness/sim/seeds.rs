@@ -163,6 +163,8 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
     if let Bug::Core(
         Mutant::JoinWritesOldSetOnly
         | Mutant::SwitchBeforePasses
+        | Mutant::PassBeforeJoin
+        | Mutant::CopyCountsAsAck
         | Mutant::DropBeforeProven
         | Mutant::HintDiesWithLeaver
         | Mutant::CollectsWhileMoving,
@@ -171,9 +173,21 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         // Members change all the time, among few replicas that miss writes.
         options.becomes_moves(&mut Dice::new(options.seed).fork(9));
         options.loss_permille = options.loss_permille.max(50);
+        if let Bug::Core(Mutant::PassBeforeJoin | Mutant::CopyCountsAsAck) = bug {
+            // Strict reads of many keys, which repair leaves alone.
+            (options.keyspaces, options.keys, options.sloppy_permille, options.faults) = (1, 6, 1, 0);
+            (options.loss_permille, options.anti_entropy_period_ms) = (200, 2_000);
+        }
         if bug == Bug::Core(Mutant::CollectsWhileMoving) {
             options.collect_period_ms = 20;
         }
+    }
+    if bug == Bug::Core(Mutant::HintOutlivesScope) {
+        // Hints are slow to go home, while members change.
+        let dice = &mut Dice::new(options.seed).fork(9);
+        options.becomes_scopes(dice);
+        options.becomes_moves(dice);
+        (options.hint_period_ms, options.loss_permille, options.sloppy_permille) = (1_000, 100, 1_000);
     }
     if bug == Bug::Core(Mutant::SessionIgnored) {
         options.session_permille = 900;
@@ -195,7 +209,11 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         // A pause is to be long beside the period of gossip.
         options.gossip_period_ms = 25;
     }
-    if bug == Bug::Core(Mutant::ReapWithoutHintCheck) {
+    if bug == Bug::Core(Mutant::StrayNotAsked) {
+        // A hint outlasts the graves of the primaries, which are lost at their restarts.
+        (options.hint_period_ms, options.sloppy_permille) = (1_000, 1_000);
+    }
+    if let Bug::Core(Mutant::ReapWithoutHintCheck | Mutant::StrayNotAsked) = bug {
         let faults = [FaultKind::SilentOneWay, FaultKind::Kill, FaultKind::Clog, FaultKind::FalseLinkDown];
         options.faults = faults.into_iter().fold(0, |mask, kind| mask | kind.bit());
         options.nodes = options.nodes.max(4);

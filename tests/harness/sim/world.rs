@@ -400,7 +400,7 @@ impl World {
         if self.options.forget_ms > 0 {
             config.forget_ms = self.options.forget_ms;
         }
-        config.stand_in_after_ms = 30;
+        (config.stand_in_after_ms, config.stand_ins_max) = (30, self.options.stand_ins_max());
         config.hint_period_ms =
             if self.options.hint_period_ms == 0 { 100 } else { self.options.hint_period_ms };
         config.anti_entropy_period_ms = self.options.anti_entropy_period_ms;

@@ -18,7 +18,7 @@ fn version(millis: u64, value: Option<&'static str>) -> Version {
 
 fn grave(state: KeyState, fate: Fate) -> Grave {
     let outline = codec::record(&state.outline());
-    let mut grave = Grave::new(OpId(1), state.outline(), outline, fate, None, 0);
+    let mut grave = Grave::new(OpId(1), state.outline(), outline, fate, None);
     grave.closed = true;
     grave
 }
@@ -161,7 +161,7 @@ fn a_reaped_lattice_refuses_what_an_older_grave_of_the_key_had_seen() {
     state.delete(&seen, dot(3, 2), 1, stamp, false);
     let state = KeyState::Lattice(state);
     let record = codec::record(&state.outline());
-    let mut grave = Grave::new(OpId(2), state.outline(), record, Fate::Reap, Some(&older), 0);
+    let mut grave = Grave::new(OpId(2), state.outline(), record, Fate::Reap, Some(&older));
     grave.closed = true;
     assert_eq!(grave.sift(&KeyState::Lattice(old)), Sifted::Covered);
 }
@@ -183,7 +183,7 @@ fn a_reap_that_comes_late_takes_nothing_from_a_value_that_was_written_since() {
         let short = newer.shortened(&whole).expect("dead actors leave");
         for closed in [false, true] {
             let record = codec::record(&reaped);
-            let mut late = Grave::new(OpId(0), reaped.clone(), record, Fate::Reap, Some(&newer), 0);
+            let mut late = Grave::new(OpId(0), reaped.clone(), record, Fate::Reap, Some(&newer));
             late.closed = closed;
             assert_eq!(rest(late.take(&whole)), short);
             assert!(!late.is_gone(&short));
@@ -260,7 +260,7 @@ fn a_context_that_was_retired_does_not_come_back_while_the_next_round_is_under_w
     let first = grave(whole.clone(), Fate::Retire(vec![ActorId(1)]));
     let short = first.shortened(&whole).expect("a value is left");
     let outline = codec::record(&short.outline());
-    let mut second = Grave::new(OpId(2), short.outline(), outline, Fate::Reap, Some(&first), 0);
+    let mut second = Grave::new(OpId(2), short.outline(), outline, Fate::Reap, Some(&first));
     assert_eq!(rest(second.take(&whole)), short);
     // Should it be there all the same, it goes with what it is a longer form of.
     second.closed = true;
@@ -298,7 +298,7 @@ fn a_second_grave_of_a_key_takes_nothing_from_what_lives_in_both() {
         let mut first = grave(whole.clone(), fate());
         first.closed = closed;
         let outline = codec::record(&whole.outline());
-        let second = Grave::new(OpId(2), whole.outline(), outline, fate(), Some(&first), 0);
+        let second = Grave::new(OpId(2), whole.outline(), outline, fate(), Some(&first));
         let mut news = state.clone();
         news.write(&DotSet::new(), dot(3, 1), 0, version(2, Some("new")));
         assert_eq!(second.sift(&KeyState::Causal(news)), Sifted::News);
@@ -312,8 +312,7 @@ fn a_second_grave_of_a_key_covers_what_the_first_did() {
     let mut again = Siblings::default();
     again.write(&DotSet::new(), dot(3, 1), 0, version(3, None));
     let outline = codec::record(&KeyState::Causal(again.clone()));
-    let mut second =
-        Grave::new(OpId(2), KeyState::Causal(again.clone()), outline, Fate::Reap, Some(&first), 0);
+    let mut second = Grave::new(OpId(2), KeyState::Causal(again.clone()), outline, Fate::Reap, Some(&first));
     second.closed = true;
     assert!(second.is_of(&KeyState::Causal(again)));
     assert_eq!(second.sift(&KeyState::Causal(before)), Sifted::Covered);

@@ -1,0 +1,245 @@
+//! Every order in which one delete, its collection, one change of members and its abort can meet: the value never comes back.
+//!
+//! ```text
+//!              primaries   stand-in   outside
+//!   before       0 1          2          3
+//!   after        3 0          1          2
+//! ```
+//!
+//! The model is of the rules in `docs/decisions/tombstone-fence.md`, not of the code: the simulator runs that (`--profile scopes`). Each
+//! node goes by its own document. Copy, Join and Switch are one phase here, since collection rests in all of them. One message may be
+//! late, and one node may crash. Absent: that no write is lost, which the phases are for; disks that are lost.
+
+use std::collections::HashSet;
+
+const NODES: usize = 4;
+
+/// The rules, or the rules with one of them left out.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Rules {
+    All,
+    StrayNotAsked,
+    HintOutlivesScope,
+    CollectsWhileMoving,
+    EndsBeforeDrops,
+}
+
+/// A later one replaces an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum State {
+    #[default]
+    Nothing,
+    Value,
+    Tombstone,
+}
+
+/// The documents of the chain, in their order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+enum Plan {
+    #[default]
+    Before,
+    Moving,
+    Settled,
+    Ended,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Node {
+    plan: Plan,
+    copy: State,
+    /// Of the value.
+    has_hint: bool,
+    has_grave: bool,
+}
+
+/// A round under the owner's plan. The lists are bits of nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Round {
+    plan: Plan,
+    confirmed: u8,
+    held: u8,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+struct Model {
+    nodes: [Node; NODES],
+    chosen: Plan,
+    is_aborted: bool,
+    /// The value on its way: from whom, to whom, under which plan.
+    late: Option<(usize, usize, Plan)>,
+    round: Option<Round>,
+    has_deleted: bool,
+    has_crashed: bool,
+    has_collected: bool,
+}
+
+impl Model {
+    /// Who keeps the key as its own under a plan, the owner first; and the stand-in.
+    fn roles(&self, plan: Plan) -> (&'static [usize], usize) {
+        match plan {
+            Plan::Moving => (&[0, 1, 3], 2),
+            Plan::Settled | Plan::Ended if !self.is_aborted => (&[3, 0], 1),
+            _ => (&[0, 1], 2),
+        }
+    }
+
+    fn with(&self, change: impl FnOnce(&mut Model)) -> Model {
+        let mut next = *self;
+        change(&mut next);
+        next
+    }
+
+    /// A state that was sent under `plan` arrives.
+    fn arrives(&mut self, to: usize, plan: Plan, state: State) {
+        let ((holders, stand_in), node) = (self.roles(plan), &mut self.nodes[to]);
+        if node.plan == plan && !(node.has_grave && state == State::Value) {
+            node.copy = if holders.contains(&to) { node.copy.max(state) } else { node.copy };
+            node.has_hint |= to == stand_in && state == State::Value;
+        }
+    }
+
+    /// Replication, repair, hints and tours; deletes, crashes and time.
+    fn steps_of_node(&self, at: usize, next: &mut Vec<Model>) {
+        let node = self.nodes[at];
+        let (holders, stand_in) = self.roles(node.plan);
+        let has_value = (node.copy == State::Value || node.has_hint) && !node.has_grave;
+        for &to in holders.iter().chain([&stand_in]).filter(|to| **to != at) {
+            if has_value {
+                next.push(self.with(|it| it.arrives(to, node.plan, State::Value)));
+                next.extend(self.late.is_none().then(|| self.with(|it| it.late = Some((at, to, node.plan)))));
+            }
+            if node.copy == State::Tombstone {
+                next.push(self.with(|it| it.arrives(to, node.plan, State::Tombstone)));
+            }
+        }
+        let all_have = |state| holders.iter().all(|holder| self.nodes[*holder].copy >= state);
+        if all_have(State::Value) {
+            next.push(self.with(|it| it.nodes[at].has_hint = false));
+        }
+        if node.plan >= Plan::Settled && !holders.contains(&at) && all_have(node.copy) {
+            next.push(self.with(|it| it.nodes[at].copy = State::Nothing));
+        }
+        if !self.has_deleted && holders.contains(&at) && node.copy == State::Value {
+            next.push(self.with(|it| (it.nodes[at].copy, it.has_deleted) = (State::Tombstone, true)));
+        }
+        if node.plan < self.chosen {
+            let has_grave = node.has_grave && self.has_collected;
+            next.push(self.with(|it| it.nodes[at] = Node { plan: self.chosen, has_grave, ..node }));
+        }
+        if !self.has_crashed {
+            let late = self.late.filter(|(from, to, _)| ![*from, *to].contains(&at));
+            next.push(
+                self.with(|it| (it.nodes[at].has_grave, it.late, it.has_crashed) = (false, late, true)),
+            );
+        }
+        // A grave outlasts every message and every round.
+        if self.late.is_none() && self.round.is_none() {
+            next.push(self.with(|it| it.nodes[at].has_grave = false));
+        }
+    }
+
+    fn steps_of_chain(&self, rules: Rules, next: &mut Vec<Model>) {
+        let all_know = self.nodes.iter().all(|node| node.plan == self.chosen);
+        let (holders, stand_in) = self.roles(self.chosen);
+        let is_done = |(at, node): (usize, &Node)| {
+            let has_dropped = node.copy == State::Nothing || rules == Rules::EndsBeforeDrops;
+            let may_hint = !node.has_hint || at == stand_in || rules == Rules::HintOutlivesScope;
+            holders.contains(&at) || (has_dropped && may_hint)
+        };
+        let choose = |plan, is_aborted| self.with(|it| (it.chosen, it.is_aborted) = (plan, is_aborted));
+        match self.chosen {
+            Plan::Before => next.push(choose(Plan::Moving, false)),
+            Plan::Moving => {
+                next.push(choose(Plan::Settled, true));
+                next.extend(all_know.then(|| choose(Plan::Settled, false)));
+            }
+            Plan::Settled if all_know && self.nodes.iter().enumerate().all(is_done) => {
+                next.push(choose(Plan::Ended, self.is_aborted));
+            }
+            Plan::Settled | Plan::Ended => {}
+        }
+    }
+
+    fn steps_of_fence(&self, rules: Rules, next: &mut Vec<Model>) {
+        let Some(round) = self.round else {
+            let may_collect =
+                |plan| matches!(plan, Plan::Before | Plan::Ended) || rules == Rules::CollectsWhileMoving;
+            let owners = (0..NODES).filter(|at| self.roles(self.nodes[*at].plan).0[0] == *at);
+            let plans =
+                owners.map(|at| self.nodes[at].plan).filter(|plan| may_collect(*plan) && !self.has_collected);
+            return next.extend(
+                plans.map(|plan| self.with(|it| it.round = Some(Round { plan, confirmed: 0, held: 0 }))),
+            );
+        };
+        let (holders, stand_in) = self.roles(round.plan);
+        let stand_in = (rules != Rules::StrayNotAsked).then_some(stand_in);
+        let scope = || holders.iter().copied().chain(stand_in);
+        let all: u8 = scope().map(|at| 1 << at).sum();
+        next.push(self.with(|it| it.round = None));
+        for at in scope().filter(|at| self.nodes[*at].plan == round.plan) {
+            let node = self.nodes[at];
+            if round.held == all && node.copy == State::Tombstone {
+                let closed = Node { copy: State::Nothing, has_grave: true, ..node };
+                next.push(self.with(|it| (it.nodes[at], it.has_collected) = (closed, true)));
+            } else if round.confirmed == all && node.has_grave {
+                next.push(self.with(|it| it.round = Some(Round { held: round.held | 1 << at, ..round })));
+            } else if round.confirmed >> at & 1 == 0
+                && !node.has_hint
+                && (node.copy == State::Tombstone || !holders.contains(&at))
+            {
+                let round = Some(Round { confirmed: round.confirmed | 1 << at, ..round });
+                next.push(self.with(|it| (it.round, it.nodes[at].has_grave) = (round, true)));
+            }
+        }
+    }
+
+    /// Whether a node keeps the value as its own after its tombstone was let go of.
+    fn has_resurrected(&self) -> bool {
+        let shows =
+            |(at, node): (usize, &Node)| node.copy == State::Value && self.roles(node.plan).0.contains(&at);
+        self.has_collected && self.nodes.iter().enumerate().any(shows)
+    }
+}
+
+/// All states that can be reached, or one in which the value is back.
+fn search(rules: Rules) -> Result<HashSet<Model>, Model> {
+    let first = Model::default().with(|it| it.nodes[0].copy = State::Value);
+    let (mut known, mut open) = (HashSet::from([first]), vec![first]);
+    while let Some(model) = open.pop() {
+        if model.has_resurrected() {
+            return Err(model);
+        }
+        let mut next = Vec::new();
+        (0..NODES).for_each(|at| model.steps_of_node(at, &mut next));
+        model.steps_of_chain(rules, &mut next);
+        model.steps_of_fence(rules, &mut next);
+        if let Some((_, to, plan)) = model.late {
+            next.extend([
+                model.with(|it| it.arrives(to, plan, State::Value)),
+                model.with(|it| it.late = None),
+            ]);
+        }
+        open.extend(next.into_iter().filter(|model| known.insert(*model)));
+    }
+    Ok(known)
+}
+
+#[test]
+fn no_order_of_a_collection_a_change_of_members_and_an_abort_brings_a_value_back() {
+    let states = search(Rules::All).expect("the value stays deleted");
+    println!("{} states", states.len());
+    for (plan, is_aborted) in [(Plan::Before, false), (Plan::Ended, false), (Plan::Ended, true)] {
+        let is_such =
+            |it: &&Model| it.is_aborted == is_aborted && it.round.is_some_and(|round| round.plan == plan);
+        assert!(states.iter().filter(is_such).any(|it| it.has_collected), "nothing is collected in {plan:?}");
+    }
+}
+
+#[test]
+fn each_rule_of_the_scope_is_needed() {
+    for rules in
+        [Rules::StrayNotAsked, Rules::HintOutlivesScope, Rules::CollectsWhileMoving, Rules::EndsBeforeDrops]
+    {
+        assert!(search(rules).is_err(), "{rules:?}");
+    }
+}
