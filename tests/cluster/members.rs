@@ -3,7 +3,7 @@
 use crate::{direct, eventually, executable, text};
 use anyhow::ensure;
 use merganser_client::proto::{Edit, edit::Change, edit::Plain};
-use merganser_client::{Client, Keyspace};
+use merganser_client::{Admin, Client, Keyspace};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use serde_json::Value;
 use std::cell::Cell;
@@ -101,6 +101,20 @@ fn free() -> String {
     format!("127.0.0.1:{}", ports.find(|port| is_free(*port) && is_free(port + 100)).unwrap())
 }
 
+/// Node a is lost and leaves, as soon as the members take it to be down. Returns when that change has ended.
+async fn give_founder_up(admin: &Admin) {
+    let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
+        .map(|change| Edit { node: "a".into(), change: Some(change) });
+    let plan =
+        eventually("the founder is down", async || Ok(admin.preview(edits.to_vec()).await?.plan)).await;
+    eventually("the change ends", async || {
+        let members = admin.commit(edits.to_vec(), plan.clone()).await?;
+        ensure!(members.ended.iter().any(|ended| ended.plan == plan));
+        Ok(())
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_editing_a_file() {
     let dir = tempfile::tempdir().unwrap();
@@ -146,17 +160,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     check(&kept, count).await;
 
     // The founder is given up. It dials nobody and nobody dials it, and still it hears of that.
-    let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
-        .map(|change| Edit { node: "a".into(), change: Some(change) });
-    let admin = client.admin();
-    let plan =
-        eventually("the founder is down", async || Ok(admin.preview(edits.to_vec()).await?.plan)).await;
-    eventually("the change ends", async || {
-        let members = admin.commit(edits.to_vec(), plan.clone()).await?;
-        ensure!(members.ended.iter().any(|ended| ended.plan == plan));
-        Ok(())
-    })
-    .await;
+    give_founder_up(&client.admin()).await;
     let ended =
         tokio::time::timeout(std::time::Duration::from_secs(60), operator.serve("--name a").wait()).await;
     assert!(ended.expect("it ends by itself").unwrap().success());
@@ -208,16 +212,7 @@ async fn a_founder_that_was_given_up_behind_a_cut_hears_of_it_once_the_cut_is_he
     let admin = direct(&cluster, status["nodes"][1]["client"].as_str().unwrap()).await.admin();
 
     cluster.say("cut a | b c").await.unwrap();
-    let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
-        .map(|change| Edit { node: "a".into(), change: Some(change) });
-    let plan =
-        eventually("the founder is down", async || Ok(admin.preview(edits.to_vec()).await?.plan)).await;
-    eventually("the change ends", async || {
-        let members = admin.commit(edits.to_vec(), plan.clone()).await?;
-        ensure!(members.ended.iter().any(|ended| ended.plan == plan));
-        Ok(())
-    })
-    .await;
+    give_founder_up(&admin).await;
     // That nothing happens takes time to see: by then the founder has dialled the later members.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
     assert!(dir.path().join("a").exists(), "it has got around the cut");
