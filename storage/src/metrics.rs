@@ -12,7 +12,7 @@ pub const SYNC_BOUNDS_MICROS: [u64; 14] = [
     5_000_000,
 ];
 
-/// How long syncs of the log took.
+/// How long syncs of the log took, each with the write before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncTimes {
     /// For each of [`SYNC_BOUNDS_MICROS`] those that took no longer, nor as little as the bound before; last, the others.

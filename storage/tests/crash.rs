@@ -34,6 +34,7 @@ impl Witness {
 
 /// Runs until the end or until the process dies.
 fn run(fs: &SimFs, seed: u64, acts: usize) -> Witness {
+    fs.set_padded_appends(seed % 2 == 1);
     let mut history = History::new(seed, 12);
     let mut witness = Witness { after: vec![Model::default()], durable: 0 };
     let mut opened = open(fs);

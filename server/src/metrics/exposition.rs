@@ -179,7 +179,7 @@ impl Families {
         let ranges = Ranges::of(&SYNC_BOUNDS_MICROS, syncs.counts.iter().copied(), syncs.micros, 1e-6);
         self.histogram(
             "storage_sync_duration_seconds",
-            "Time that syncs of the log took.",
+            "Time that syncs of the log took, each with the write before it.",
             [(vec![], ranges)],
         );
         self.histogram(

@@ -85,15 +85,14 @@ impl Inner {
     /// Commits one group; returns how many writes completed, refused ones included.
     pub(super) fn commit_group(&self) -> usize {
         let mut log = self.log.lock();
-        let group = self.queue.take(self.options.group_bytes_max);
+        let mut group = self.queue.take(self.options.group_bytes_max);
         let count = group.len();
-        let (refused, accepted): (Vec<_>, Vec<_>) =
-            group.into_iter().partition(|write| write.refused.is_some());
-        for write in refused {
-            let error = write.refused.clone().expect("partitioned by it");
-            self.complete([write.waiter], Err(error));
-        }
-        let mut accepted = self.refuse_values_while_full(accepted);
+        group.retain(|write| {
+            let Some(error) = &write.refused else { return true };
+            self.complete([write.waiter.clone()], Err(error.clone()));
+            false
+        });
+        let mut accepted = self.refuse_values_while_full(group);
         let mut result = self.commit_accepted(&mut log, &accepted);
         if matches!(result, Err(Error::NoSpace { .. })) && self.release_ballast() {
             accepted = self.refuse_values_while_full(accepted);
@@ -191,13 +190,15 @@ impl Inner {
 
     fn append_and_apply(&self, log: &mut LogState, staged: Staged, sync: bool) -> Result<(), Error> {
         let sequence_first = log.sequence_next;
-        let frame_bytes = log.writer.append(&staged, sequence_first).map_err(|error| match error {
+        // An append may wait for the device, too; that time counts as the sync's.
+        let began = Instant::now();
+        let frame_bytes = log.writer.append(&staged, sequence_first, sync).map_err(|error| match error {
             // The position did not move: the next group overwrites the half-written frame.
             Error::NoSpace { .. } => error,
             other => self.poison(&other),
         })?;
         if sync {
-            self.sync(log)?;
+            self.sync(log, began)?;
         }
         let writes = u64::from(staged.writes);
         log.sequence_next += writes;
@@ -249,7 +250,7 @@ impl Inner {
         }
         if log.writer.has_unsynced() {
             // The next log's header will vouch for this one's length.
-            self.sync(log)?;
+            self.sync(log, Instant::now())?;
         }
         let writer = self.start_log(&log.writer)?;
         let active = Arc::new(Memtable::new(writer.number(), log.sequence_next));
@@ -271,12 +272,11 @@ impl Inner {
             return Ok(false);
         }
         self.check_poison()?;
-        self.sync(&mut log)?;
+        self.sync(&mut log, Instant::now())?;
         Ok(true)
     }
 
-    fn sync(&self, log: &mut LogState) -> Result<(), Error> {
-        let began = Instant::now();
+    fn sync(&self, log: &mut LogState, began: Instant) -> Result<(), Error> {
         log.writer.sync().map_err(|error| self.poison(&error))?;
         self.counters.synced(began.elapsed());
         Ok(())
@@ -294,7 +294,7 @@ impl Inner {
         self.check_poison()?;
         log.sealed = true;
         let sequence = log.sequence_next;
-        log.writer.append(&Staged::default(), sequence)?;
+        log.writer.append(&Staged::default(), sequence, true)?;
         log.writer.sync().map_err(|error| self.poison(&error))
     }
 

@@ -4,6 +4,7 @@
 //! tears writes, flips bits and fails on request. Deliberately absent: memory maps, file positions, and any
 //! promise that a name is durable before [`Fs::sync_dir`].
 
+mod direct;
 pub mod os;
 pub mod sim;
 
@@ -48,6 +49,9 @@ pub trait File: Send + Sync {
     fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>>;
     /// Writes all slices one after the other. On an error any part may have been written.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
+    /// As `write_at`, at the end of a log that is about to be synced. Nothing before `offset` is ever written again. What lies behind
+    /// the slices may become zeros, and the file may grow by them.
+    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes the file's bytes and length durable. After an error nothing may be assumed.
     fn sync_data(&self) -> io::Result<()>;
     /// Reserves room and extends the length to at least `len`; new bytes read as zeros.

@@ -1,7 +1,7 @@
 //! The real file system.
 //!
-//! In: the seam's calls. Out: Linux system calls through std and rustix. Deliberately absent: direct I/O,
-//! memory maps, and any buffering of our own.
+//! In: the seam's calls. Out: Linux system calls through std and rustix. Appends to a log may go past the page cache
+//! (`direct`). Deliberately absent: memory maps, and any buffering of our own.
 
 use std::fs;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -9,9 +9,11 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, FlockOperation};
 use rustix::io::{Errno, ReadWriteFlags};
 
+use super::direct::Appends;
 use super::{File, Fs, Lock};
 
 /// Linux allows 1024 slices in one vectored write.
@@ -23,6 +25,14 @@ pub struct OsFs;
 
 struct OsFile {
     file: fs::File,
+    /// A log has one writer, so nobody waits for this lock.
+    appends: Mutex<Appends>,
+}
+
+impl OsFile {
+    fn shared(file: fs::File) -> Arc<dyn File> {
+        Arc::new(OsFile { file, appends: Mutex::default() })
+    }
 }
 
 struct OsLock {
@@ -45,16 +55,16 @@ impl Fs for OsFs {
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).create_new(true).open(path)?;
-        Ok(Arc::new(OsFile { file }))
+        Ok(OsFile::shared(file))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Arc::new(OsFile { file }))
+        Ok(OsFile::shared(file))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(OsFile { file: fs::File::open(path)? }))
+        Ok(OsFile::shared(fs::File::open(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -153,6 +163,13 @@ impl File for OsFile {
             IoSlice::advance_slices(&mut rest, written);
         }
         Ok(())
+    }
+
+    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        if self.appends.lock().write(&self.file, slices, offset)? {
+            return Ok(());
+        }
+        self.write_at(slices, offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+use super::direct::BLOCK_BYTES;
 use super::{File, Fs, Lock};
 
 #[path = "sim_disk.rs"]
@@ -96,6 +97,11 @@ impl SimFs {
     /// Limits the bytes of all files together; growing beyond is `StorageFull`.
     pub fn set_capacity_bytes(&self, capacity: Option<u64>) {
         self.disk.lock().capacity_bytes = capacity;
+    }
+
+    /// Whether an append fills its last block with zeros, as one that goes past the page cache does.
+    pub fn set_padded_appends(&self, pads_appends: bool) {
+        self.disk.lock().pads_appends = pads_appends;
     }
 
     /// Every n-th read that must not wait finds its page missing; 0 means none does.
@@ -275,6 +281,15 @@ impl File for SimFile {
             return Err(error);
         }
         disk.write(self.inode, bytes, offset)
+    }
+
+    fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        if !self.disk.lock().pads_appends {
+            return self.write_at(slices, offset);
+        }
+        let end = offset as usize + slices.iter().map(|slice| slice.len()).sum::<usize>();
+        let zeros = &[0; BLOCK_BYTES][..end.next_multiple_of(BLOCK_BYTES) - end];
+        self.write_at(&[slices, &[IoSlice::new(zeros)]].concat(), offset)
     }
 
     fn sync_data(&self) -> io::Result<()> {

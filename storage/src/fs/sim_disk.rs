@@ -150,6 +150,7 @@ pub(super) struct Disk {
     pub(super) kill_at: Option<u64>,
     pub(super) capacity_bytes: Option<u64>,
     pub(super) cold_one_in: u64,
+    pub(super) pads_appends: bool,
     cold_count: u64,
     pub(super) ops: u64,
     pub(super) syncs: u64,

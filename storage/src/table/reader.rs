@@ -106,6 +106,10 @@ impl File for Missing {
         Err(io::ErrorKind::NotFound.into())
     }
 
+    fn append_at(&self, _slices: &[io::IoSlice<'_>], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         Err(io::ErrorKind::NotFound.into())
     }

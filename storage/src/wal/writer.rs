@@ -52,12 +52,17 @@ impl LogWriter {
     }
 
     /// Writes one frame in one vectored write. On an error the position does not move, so that the next
-    /// frame overwrites whatever part got there.
-    pub(crate) fn append(&mut self, staged: &Staged, sequence_first: u64) -> Result<u64, Error> {
+    /// frame overwrites whatever part got there. `will_sync`: a sync follows at once.
+    pub(crate) fn append(
+        &mut self,
+        staged: &Staged,
+        sequence_first: u64,
+        will_sync: bool,
+    ) -> Result<u64, Error> {
         let payload_len = staged.payload_len();
         assert!(payload_len <= super::format::PAYLOAD_BYTES_MAX, "writes are bounded at the door");
         let checksum = payload_checksum(self.salt, staged.parts());
-        self.write_frame(staged.parts(), payload_len, staged.writes, sequence_first, checksum)
+        self.write_frame(staged.parts(), payload_len, staged.writes, sequence_first, checksum, will_sync)
     }
 
     /// Copies a frame's payload from another log.
@@ -68,7 +73,7 @@ impl LogWriter {
         sequence_first: u64,
     ) -> Result<u64, Error> {
         let checksum = payload_checksum(self.salt, [payload].into_iter());
-        self.write_frame([payload].into_iter(), payload.len(), writes, sequence_first, checksum)
+        self.write_frame([payload].into_iter(), payload.len(), writes, sequence_first, checksum, false)
     }
 
     fn write_frame<'a>(
@@ -78,6 +83,7 @@ impl LogWriter {
         writes: u32,
         sequence_first: u64,
         payload_checksum: u64,
+        will_sync: bool,
     ) -> Result<u64, Error> {
         let header = FrameHeader {
             payload_len: payload_len as u32,
@@ -93,7 +99,8 @@ impl LogWriter {
             slices.push(IoSlice::new(part));
         }
         slices.push(IoSlice::new(&[0; ALIGNMENT as usize][..padding]));
-        self.file.write_at(&slices, self.written).map_err(|error| self.refused("write", error))?;
+        let write = if will_sync { File::append_at } else { File::write_at };
+        write(self.file.as_ref(), &slices, self.written).map_err(|error| self.refused("write", error))?;
         self.written += header.frame_len();
         assert_eq!(self.written % ALIGNMENT, 0);
         Ok(header.frame_len())

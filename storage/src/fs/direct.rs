@@ -1,0 +1,174 @@
+//! Appends to a log that go past the page cache.
+//!
+//! Bytes that are synced at once and never read gain nothing from the page cache, and writing them back costs CPU
+//! (`docs/decisions/log-past-the-cache.md`). Direct I/O takes whole blocks: an append repeats the bytes before it in its first block, as a
+//! write-back would, and fills its last block with zeros.
+//!
+//! In: appends. Out: whether an append was written; the caller writes the others through the page cache. Absent: syncs.
+
+use std::fs;
+use std::io::{self, IoSlice};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+
+use rustix::fs::OFlags;
+
+/// Offsets, lengths and addresses of direct writes are multiples of this.
+pub(super) const BLOCK_BYTES: usize = 4096;
+/// A longer append goes through the page cache.
+const APPEND_BYTES_MAX: usize = 1 << 20;
+/// So many appends must follow one another first. Each change between the two ways costs a read of the last block, so a log whose
+/// writes are synced only now and then stays with the page cache.
+const STREAK_MIN: u32 = 16;
+
+/// What one file knows of its appends.
+#[derive(Default)]
+pub(super) struct Appends {
+    /// Where the last append ended.
+    end: u64,
+    /// Appends that began where the one before had ended.
+    streak: u32,
+    way: Way,
+}
+
+#[derive(Default)]
+enum Way {
+    #[default]
+    Untried,
+    Open(Blocks),
+    /// The file system has no direct I/O, or none in blocks of this size.
+    Refused,
+}
+
+/// A second descriptor of the file, and memory that is aligned for it.
+struct Blocks {
+    file: fs::File,
+    memory: Vec<u8>,
+    /// The memory begins with the bytes of the file's block before this offset.
+    holds_up_to: Option<u64>,
+}
+
+impl Appends {
+    /// Whether the slices are written. Requires: nothing before `offset` is ever written again. On an error any part may have been written.
+    pub(super) fn write(&mut self, file: &fs::File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<bool> {
+        let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
+        self.streak =
+            if offset == self.end && bytes <= APPEND_BYTES_MAX { self.streak.saturating_add(1) } else { 0 };
+        self.end = offset + bytes as u64;
+        if self.streak < STREAK_MIN {
+            return Ok(false);
+        }
+        if matches!(self.way, Way::Untried) {
+            self.way = Blocks::open(file).map_or_else(|error| refused(&error), Way::Open);
+        }
+        let Way::Open(blocks) = &mut self.way else { return Ok(false) };
+        match blocks.write(file, slices, offset) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                self.way = refused(&error);
+                Ok(false)
+            }
+            written => written.map(|()| true),
+        }
+    }
+}
+
+fn refused(error: &io::Error) -> Way {
+    tracing::debug!(%error, "this log is written through the page cache");
+    Way::Refused
+}
+
+impl Blocks {
+    fn open(file: &fs::File) -> io::Result<Blocks> {
+        // A log changes its name while it is open.
+        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+        let file =
+            fs::OpenOptions::new().write(true).custom_flags(OFlags::DIRECT.bits() as i32).open(path)?;
+        Ok(Blocks { file, memory: vec![0; APPEND_BYTES_MAX + 2 * BLOCK_BYTES], holds_up_to: None })
+    }
+
+    fn write(&mut self, cached: &fs::File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
+        let address = self.memory.as_ptr().addr();
+        let memory = &mut self.memory[address.next_multiple_of(BLOCK_BYTES) - address..];
+        let mut len = (offset % BLOCK_BYTES as u64) as usize;
+        let start = offset - len as u64;
+        if self.holds_up_to.take() != Some(offset) {
+            cached.read_exact_at(&mut memory[..len], start)?;
+        }
+        for slice in slices {
+            memory[len..len + slice.len()].copy_from_slice(slice);
+            len += slice.len();
+        }
+        let padded = len.next_multiple_of(BLOCK_BYTES);
+        memory[len..padded].fill(0);
+        // A write that ends short within the zeros is whole. Called refused, it could still be found after a crash.
+        let mut written = 0;
+        while written < len {
+            match self.file.write_at(&memory[written..padded], start + written as u64) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(more) => written += more,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        memory.copy_within(len - len % BLOCK_BYTES..len, 0);
+        self.holds_up_to = Some(start + len as u64);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::Fs;
+    use crate::fs::os::OsFs;
+    use rand::rngs::SmallRng;
+    use rand::{Rng, RngCore, SeedableRng};
+
+    #[test]
+    fn a_log_reads_the_same_whichever_way_its_bytes_took() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path().join("log");
+        // A recycled log is full of old bytes; the appends go on beyond its end.
+        fs::write(&path, vec![0xee; 1 << 20]).expect("written");
+        let (file, mut random) = (OsFs.open(&path).expect("there"), SmallRng::seed_from_u64(1));
+        let mut expected = Vec::new();
+        for step in 0..600 {
+            let to_the_edge = BLOCK_BYTES - expected.len() % BLOCK_BYTES;
+            let len = match step {
+                100 => APPEND_BYTES_MAX,
+                200 => APPEND_BYTES_MAX + 1,
+                _ => [0, 1, to_the_edge, to_the_edge + 1, 700, 3 * BLOCK_BYTES][random.random_range(0..6)],
+            };
+            let mut bytes = vec![0; len];
+            random.fill_bytes(&mut bytes);
+            let (first, second) = bytes.split_at(len / 3);
+            let (slices, offset) = ([IoSlice::new(first), IoSlice::new(second)], expected.len() as u64);
+            if step % 50 == 25 {
+                // An append that counts as failed is overwritten by the next one.
+                file.append_at(&[IoSlice::new(&[0xdd; 5_000])], offset).expect("written");
+            }
+            if step % 75 == 60 { file.write_at(&slices, offset) } else { file.append_at(&slices, offset) }
+                .expect("written");
+            expected.extend(bytes);
+            if step % 7 == 0 {
+                assert!(fs::read(&path).expect("read").starts_with(&expected), "after step {step}");
+            }
+        }
+        assert!(fs::read(&path).expect("read").starts_with(&expected));
+    }
+
+    #[test]
+    fn only_appends_that_follow_one_another_go_past_the_cache() {
+        let file = tempfile::NamedTempFile::new().expect("a temporary file");
+        let file = file.as_file();
+        file.set_len(1 << 20).expect("room");
+        let has_direct_io = Blocks::open(file).is_ok();
+        let mut appends = Appends::default();
+        let mut direct = |offsets: &mut dyn Iterator<Item = u64>| {
+            offsets.filter(|at| appends.write(file, &[IoSlice::new(b"x")], *at).expect("written")).count()
+        };
+        assert_eq!(direct(&mut (1..100).step_by(2)), 0);
+        assert_eq!(direct(&mut (200..300)), if has_direct_io { 100 - STREAK_MIN as usize } else { 0 });
+        assert_eq!(direct(&mut (301..305)), 0);
+    }
+}
