@@ -1,14 +1,15 @@
 //! Accepting connections: who comes in, and how little a stranger may cost until then.
 //!
 //! ```text
-//!   accepted ──▶ TLS, if there is any ──▶ HTTP/2 greeting ──▶ (plain peer port: a proof) ──▶ known, one of `connections_max`
+//!   accepted ──▶ TLS, if there is any ──▶ a first greeting ──▶ (plain peer port: a proof) ──▶ known, one of `connections_max`
 //!      └───────────────── a stranger: see `strangers`; 64 KiB at most ─────────────────┘
 //! ```
 //!
-//! A stranger at the peer port may also be a newcomer that fetches its charter (`invitations`); its first byte tells. HTTP/2's keepalive begins once both sides have greeted, so that a silent socket would hold its place for ever. In: a bound
-//! listener. Out: a stream of sockets for tonic, each with its [`Caller`], which every request on it carries in its extensions.
+//! A stranger at the peer port may also be a newcomer that fetches its charter (`invitations`); its first byte tells. A keepalive begins once both sides have greeted, so that a silent socket would hold its place for ever. In: a bound
+//! listener. Out: a stream of sockets for tonic or for links, each with its [`Caller`], which every request on it carries in its extensions.
 //! Absent: what a caller may do.
 
+use crate::cork::Cork;
 use crate::invitations::{Invitations, REDEEM};
 use crate::metrics::Metrics;
 use crate::strangers::{Overdue, PROOF_WITHIN, Stranger, Strangers};
@@ -31,9 +32,9 @@ use tonic::transport::server::Connected;
 
 /// Pause after an accept that failed for want of something, such as file descriptors.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// An HTTP/2 client greets with so many bytes at least (RFC 9113, 3.4): a preface of 24, and a frame of settings.
+/// An HTTP/2 client greets with so many bytes at least (RFC 9113, 3.4): a preface of 24, and a frame of settings. A node's hello is longer.
 const GREETING_BYTES: usize = 24 + 9;
-/// What a stranger may say before he has proven who he is: a greeting and the first two frames of a link have some hundred bytes.
+/// What a stranger may say before he has proven who he is: the first two frames of a link have some hundred bytes.
 const STRANGER_BYTES_MAX: usize = 64 << 10;
 /// How a TLS client begins.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -126,7 +127,7 @@ impl Gate {
         io::Error::new(io::ErrorKind::ConnectionAborted, why.to_string())
     }
 
-    /// What becomes of a stranger before HTTP/2 begins. None: the connection is over.
+    /// What becomes of a stranger before HTTP/2 or a link begins. None: the connection is over.
     async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
         self: Arc<Gate>,
         mut stream: BufReader<S>,
@@ -249,7 +250,7 @@ pub(crate) fn incoming<N: Network>(
 
 /// An accepted connection.
 pub(crate) struct Socket<S> {
-    stream: Either<S, Box<TlsStream<S>>>,
+    stream: Cork<Either<S, Box<TlsStream<S>>>>,
     caller: Caller,
     place: Place,
 }
@@ -303,7 +304,7 @@ impl<S> Socket<S> {
         stranger: Stranger,
     ) -> Socket<S> {
         let place = Place::OnProbation(Box::new(Probation { gate, stranger, bytes: 0 }));
-        Socket { stream, caller, place }
+        Socket { stream: Cork::new(stream), caller, place }
     }
 }
 

@@ -22,6 +22,7 @@ mod admin;
 mod boot;
 mod clock;
 mod config;
+mod cork;
 mod descriptors;
 mod disk_work;
 mod doctor;
