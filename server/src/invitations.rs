@@ -24,7 +24,7 @@ use std::{fmt, str::FromStr};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::Instant;
 
-/// The first byte of a newcomer; neither TLS nor HTTP/2 begins so.
+/// The first byte of a newcomer; neither TLS nor a link's frame begins so.
 pub(crate) const REDEEM: u8 = 0x9a;
 /// How a token begins; the digit is its format.
 const PREFIX: &str = "merganser2";

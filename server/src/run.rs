@@ -439,7 +439,7 @@ impl<N: Network> Parts<N> {
         let gate = Gate::new(Port::Peers, peers::CONNECTIONS_SPARE, tls, Arc::clone(&metrics));
         tokio::spawn(make_room(Arc::clone(&gate), directory.rosters()));
         let incoming = accept::incoming::<N>(self.peers, gate, Some(invitations));
-        tokio::spawn(links.server().add_service(links.service()).serve_with_incoming(incoming));
+        tokio::spawn(links.clone().accept_all(incoming));
         tokio::spawn(peers::dial_all(network, links, directory.rosters()));
 
         let mut driver = tokio::spawn(self.driver.run(self.inputs));

@@ -6,7 +6,7 @@
 //!   run_within ─▶ the caller's, on his runtime and his time ────┘
 //! ```
 //!
-//! In: listeners; endpoints to dial. Out: sockets and channels. Which of them is known when the
+//! In: listeners; addresses to dial. Out: sockets. Which of them is known when the
 //! program is compiled, so that it costs nothing. Absent: time that passes, which is the
 //! runtime's, and plugins' threads, which are the same everywhere.
 
@@ -17,19 +17,18 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::server::{Connected, TcpConnectInfo};
-use tonic::transport::{Channel, Endpoint, Error};
 
 /// How connections come about.
 pub trait Network: Clone + Send + Sync + 'static {
     /// A port that is listened at.
     type Listener: Send + Sync + 'static;
-    /// A connection that was accepted.
+    /// A connection.
     type Socket: AsyncRead + AsyncWrite + Connected<ConnectInfo = TcpConnectInfo> + Unpin + Send + 'static;
 
     /// The next connection.
     fn accept(listener: &Self::Listener) -> impl Future<Output = io::Result<Self::Socket>> + Send;
-    /// A connection to another node, with the endpoint's settings.
-    fn connect(&self, endpoint: &Endpoint) -> impl Future<Output = Result<Channel, Error>> + Send;
+    /// A connection to another node, at `host:port`.
+    fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Socket>> + Send;
 }
 
 /// All that a node stands on. Listeners are bound already.
@@ -68,8 +67,10 @@ impl Network for Tcp {
         }
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        endpoint.connect().await
+    async fn connect(&self, address: &str) -> io::Result<TcpStream> {
+        let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        Ok(stream)
     }
 }
 

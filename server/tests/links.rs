@@ -1,10 +1,11 @@
 //! Nodes that should not be linked are not, and say why; a link that breaks comes back.
 
 use crate::cluster::{Cluster, metric, put};
-use merganser_proto::internal::v1::peer_client::PeerClient;
 use merganser_proto::internal::v1::{Frame, Hello, Layout, Messages, frame};
 use merganser_server::start;
-use tonic::Code;
+use prost::Message as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 
 /// The node that dials and the one that is dialled, of a pair.
 fn dialler(cluster: &Cluster) -> (usize, usize) {
@@ -13,19 +14,22 @@ fn dialler(cluster: &Cluster) -> (usize, usize) {
 }
 
 /// What a stranger with this hello is told at the end, and the hello that he is answered with, if any.
-async fn stranger(cluster: &Cluster, hello: Hello) -> (tonic::Status, Option<Hello>) {
+async fn stranger(cluster: &Cluster, hello: Hello) -> (String, Option<Hello>) {
     let (_, dialled) = dialler(cluster);
-    let address = format!("http://{}", cluster.members[dialled].peer_address);
-    let mut peer = PeerClient::connect(address).await.unwrap();
-    let frames = [frame::Frame::Hello(hello), frame::Frame::Messages(Messages::default())];
-    let frames = frames.map(|frame| Frame { frame: Some(frame) });
-    let mut replies = peer.link(tokio_stream::iter(frames)).await.unwrap().into_inner();
+    let mut peer = TcpStream::connect(&cluster.members[dialled].peer_address).await.unwrap();
+    for frame in [frame::Frame::Hello(hello), frame::Frame::Messages(Messages::default())] {
+        let bytes = Frame { frame: Some(frame) }.encode_to_vec();
+        peer.write_u32(bytes.len() as u32).await.unwrap();
+        peer.write_all(&bytes).await.unwrap();
+    }
     let mut answer = None;
     loop {
-        match replies.message().await {
-            Ok(Some(Frame { frame: Some(frame::Frame::Hello(hello)) })) => answer = Some(hello),
-            Ok(other) => panic!("a stranger was sent {other:?}"),
-            Err(status) => return (status, answer),
+        let mut bytes = vec![0; peer.read_u32().await.unwrap() as usize];
+        peer.read_exact(&mut bytes).await.unwrap();
+        match Frame::decode(&bytes[..]).unwrap().frame {
+            Some(frame::Frame::Hello(hello)) => answer = Some(hello),
+            Some(frame::Frame::Farewell(reason)) => return (reason, answer),
+            other => panic!("a stranger was sent {other:?}"),
         }
     }
 }
@@ -64,9 +68,8 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
     ];
     for (hello, reason, counter) in cases {
         let before = metric(&cluster.status(high).await, counter);
-        let (status, _) = stranger(&cluster, hello).await;
-        assert_eq!(status.code(), Code::PermissionDenied);
-        assert!(status.message().contains(reason), "{:?} does not say {reason:?}", status.message());
+        let (farewell, _) = stranger(&cluster, hello).await;
+        assert!(farewell.contains(reason), "{farewell:?} does not say {reason:?}");
         assert_eq!(metric(&cluster.status(high).await, counter), before + 1.0);
     }
 }

@@ -23,7 +23,7 @@ const FOR_ALL: [&str; 3] = [
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
 ];
 /// What somebody may do who has no right at all.
-const FOR_PRINCIPALS: [&str; 11] = [
+const FOR_PRINCIPALS: [&str; 10] = [
     "merganser.v1.Cluster/Topology",
     "merganser.v1.Keyspaces/Get",
     "merganser.v1.Keyspaces/List",
@@ -35,7 +35,6 @@ const FOR_PRINCIPALS: [&str; 11] = [
     "merganser.v1.Plugins/Get",
     "merganser.v1.Plugins/List",
     "merganser.v1.Principals/WhoAmI",
-    "merganser.internal.v1.Peer/Link",
 ];
 
 fn client(token: &str) -> Builder {
@@ -105,10 +104,8 @@ async fn no_method_of_any_service_is_open_to_strangers_or_to_those_without_the_r
             let code = reply.map_or_else(|status| status.code(), |_| Code::Ok);
             let is_refused = [Code::Unauthenticated, Code::PermissionDenied].contains(&code);
             let may = FOR_ALL.contains(&method.as_str())
-                || (!token.is_empty() && FOR_PRINCIPALS.contains(&method.as_str()))
-                || method.ends_with("Peer/Link");
+                || (!token.is_empty() && FOR_PRINCIPALS.contains(&method.as_str()));
             assert_eq!(is_refused, !may, "{method} {code:?}, token: {}", !token.is_empty());
-            assert!(!method.ends_with("Peer/Link") || code == Code::Unimplemented);
         }
     }
 }

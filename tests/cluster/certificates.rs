@@ -64,6 +64,18 @@ async fn a_cluster_is_made_of_three_commands_and_lets_in_its_own_and_nobody_else
     })
     .await;
 
+    // a comes back without TLS. It dials c, and b dials it: both diallers say what is wrong.
+    nodes[0].kill().await.unwrap();
+    nodes[0] = ours.serve(0, Path::new("none"), &[]);
+    eventually("the diallers say who speaks TLS", async || {
+        for (node, expected) in [(0, "the other side speaks TLS"), (1, "it does not speak TLS")] {
+            let log = ours.log(node);
+            ensure!(log.lines().any(|line| line.contains("link_failed") && line.contains(expected)), "{log}");
+        }
+        Ok(())
+    })
+    .await;
+
     // One that is told another's certificate does not start.
     nodes[2].kill().await.unwrap();
     let mut mistaken = ours.serve(2, &ours.certs("nodes/b"), &[]);

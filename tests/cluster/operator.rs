@@ -52,10 +52,15 @@ impl Operator {
             text = text.replace(&format!("127.0.0.1:{}", 7401 + node), &self.client(node));
             text = text.replace(&format!("127.0.0.1:{}", 7501 + node), &self.peer(node));
         }
+        text = text.replace(&format!("dir = \"certs/nodes/{name}\""), "");
         let config = self.dir.path().join(format!("{name}.toml"));
         std::fs::write(&config, text).unwrap();
         let mut command = Command::new(executable());
-        let tls = format!("tls.dir={}", tls.display());
+        let tls = if tls == Path::new("none") {
+            "tls.insecure=true".into()
+        } else {
+            format!("tls.dir={}", tls.display())
+        };
         command
             .arg("serve")
             .arg("--config")

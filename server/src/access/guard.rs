@@ -48,7 +48,7 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let judged = match table::row(request.uri().path()) {
-            None | Some((_, Needs::Node)) => Err(Status::unimplemented("there is no such call here")),
+            None => Err(Status::unimplemented("there is no such call here")),
             Some((call, needs)) => {
                 let asker = self.access.asker(call, request.headers(), request.extensions().get::<Caller>());
                 judge(&asker, needs).map(|()| asker)
@@ -72,6 +72,6 @@ fn judge(asker: &Asker, needs: Needs) -> Result<(), Status> {
             asker.must(right, "")
         }
         Needs::InKeyspace(rights) => asker.must_be_somebody(rights.first().copied()),
-        Needs::Principal | Needs::Node => asker.must_be_somebody(None),
+        Needs::Principal => asker.must_be_somebody(None),
     }
 }

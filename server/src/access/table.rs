@@ -18,8 +18,6 @@ pub(super) enum Needs {
     Right(Right),
     /// One of these, in each keyspace that the message names.
     InKeyspace(&'static [Right]),
-    /// To be a node: it is not on the client port.
-    Node,
 }
 
 use Needs::{InKeyspace, Nothing, Principal};
@@ -88,7 +86,6 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Operations/ShowConfig", OPERATOR),
     ("merganser.v1.Operations/SetConfig", OPERATOR),
     ("merganser.v1.Operations/Examine", OPERATOR),
-    ("merganser.internal.v1.Peer/Link", Needs::Node),
     ("grpc.health.v1.Health/Check", Nothing),
     ("grpc.health.v1.Health/Watch", Nothing),
     ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Nothing),
@@ -134,7 +131,7 @@ mod tests {
             match needs {
                 Needs::Right(right) => assert!(!right.is_of_keyspaces(), "{call}"),
                 InKeyspace(rights) => assert!(rights.iter().all(|right| right.is_of_keyspaces()), "{call}"),
-                Nothing | Principal | Needs::Node => {}
+                Nothing | Principal => {}
             }
         }
     }

@@ -80,8 +80,12 @@ pub const KEYS: &[Key] = &[
         "A client connection silent for so long is asked whether it is alive.",
     ),
     key("listen.keepalive_timeout_ms", "5000", "And closed if it does not answer within this."),
-    key("listen.peer_keepalive_interval_ms", "1000", "The same for links between nodes."),
-    key("listen.peer_keepalive_timeout_ms", "3000", "The same for links between nodes."),
+    key(
+        "listen.peer_keepalive_interval_ms",
+        "1000",
+        "A link between nodes is looked at so often, and asked for a sign of life if it was silent.",
+    ),
+    key("listen.peer_keepalive_timeout_ms", "3000", "And closed if none comes within this."),
     key(
         "storage.dir",
         "—",

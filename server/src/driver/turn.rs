@@ -19,7 +19,6 @@ use merganser_proto::internal::v1::{Messages, frame};
 use merganser_storage::KeySpan;
 use std::sync::Arc;
 use std::time::Instant;
-use tonic::Status;
 
 /// Above this pressure of storage clients' writes are refused, to leave room for replication.
 const PRESSURE_MAX: f32 = 0.95;
@@ -285,8 +284,8 @@ impl Driver {
                 let peer = self.directory.name(peer);
                 tracing::error!(peer, session, reason, "second_process");
             }
-            link.outbox.push_handshake(frame::Frame::Messages(Messages { messages: vec![told.encode()] }));
-            return link.outbox.close(Some(Status::already_exists(reason)));
+            link.outbox.push_first(frame::Frame::Messages(Messages { messages: vec![told.encode()] }));
+            return link.outbox.close(Some(reason));
         }
         self.directory.refusals.linked(peer);
         if let Some(older) = self.under_way.links.insert(peer, link) {

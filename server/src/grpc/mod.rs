@@ -65,7 +65,7 @@ use tower::layer::util::{Identity, Stack};
 /// Room for a value or two on their way, so that 1 MiB needs no extra round trips.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
-/// What reflection lists: the public services and none between nodes.
+/// What reflection lists.
 pub(crate) const SERVICES: [&str; 7] = [
     "merganser.v1.Kv",
     "merganser.v1.Keyspaces",

@@ -4,25 +4,20 @@
 //! each time up to a cap, with jitter, so that nodes that lost each other do not come back in
 //! step. Absent: what is said on a link.
 
+use super::Peers;
 use super::link::{self, Failure, Shared};
-use super::outbox::{Outbox, Outgoing};
-use super::{FRAME_BYTES_MAX, Peers, STREAM_WINDOW_BYTES};
+use super::wire::Ended;
 use crate::config::Member;
 use crate::roster::Roster;
 use crate::surroundings::Network;
 use crate::tls;
 use merganser_core::id::NodeId;
-use merganser_proto::internal::v1::frame;
-use merganser_proto::internal::v1::peer_client::PeerClient;
 use rand::Rng;
 use std::collections::BTreeSet;
-use std::error::Error;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio_stream::StreamExt;
-use tonic::Status;
-use tonic::transport::Endpoint;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
@@ -105,52 +100,21 @@ async fn keep_up<N: Network>(
     }
 }
 
-async fn dial<N: Network>(network: &N, shared: &Arc<Shared>, member: &Member) -> Result<(), Failure> {
-    let broken = |error: &(dyn Error + 'static)| match tls::explain(error) {
-        Some(reason) => {
-            shared.metrics.links_refused_tls.add(1);
-            shared.refusals.note(shared.credentials.member(&member.name), &reason);
-            Failure::Tls(reason)
-        }
-        None => {
-            let innermost = std::iter::successors(Some(error), |error| (**error).source()).last();
-            let reason = innermost.map_or_else(String::new, ToString::to_string);
-            Failure::Broken(Box::new(Status::unavailable(reason)))
-        }
+async fn dial<N: Network>(network: &N, shared: &Shared, member: &Member) -> Result<(), Failure> {
+    let linked = async {
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, network.connect(&member.peer_address)).await;
+        let socket =
+            connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(Ended::Broken)?;
+        let Some(tls) = &shared.tls else { return link::dialled(shared, &member.name, socket).await };
+        let shaken = async { Ok(tls.dial(member, socket).await.map_err(Ended::Broken)?) };
+        link::dialled(shared, &member.name, link::within(shaken).await?).await
     };
-    let scheme = if shared.tls.is_some() { "https" } else { "http" };
-    let endpoint = Endpoint::from_shared(format!("{scheme}://{}", member.peer_address))
-        .map_err(|error| broken(&error))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
-        .http2_keep_alive_interval(shared.keepalive_interval)
-        .keep_alive_timeout(shared.keepalive_timeout)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(2 * STREAM_WINDOW_BYTES);
-    let endpoint = match &shared.tls {
-        Some(tls) => tls.dial(&member.name, endpoint).map_err(|error| broken(&error))?,
-        None => endpoint,
-    };
-    let channel = network.connect(&endpoint).await.map_err(|error| broken(&error))?;
-    let mut client = PeerClient::new(channel)
-        .max_decoding_message_size(FRAME_BYTES_MAX)
-        .max_encoding_message_size(FRAME_BYTES_MAX);
-
-    let outbox = Outbox::new(shared.queue_bytes_max, Arc::clone(&shared.metrics));
-    let nonce = shared.fresh_nonce();
-    outbox.push_handshake(frame::Frame::Hello(shared.credentials.hello(&nonce)));
-    let outgoing = Outgoing(Arc::clone(&outbox)).map_while(Result::ok);
-    let mut frames = client
-        .link(outgoing)
-        .await
-        .map_err(|status| match status.source() {
-            // The other side looks at this node's certificate last.
-            Some(source) => broken(source),
-            None => Failure::Broken(Box::new(status)),
-        })?
-        .into_inner();
-    let ended = link::dialled(shared, &member.name, &mut frames, &outbox, &nonce).await;
-    outbox.close(None);
-    ended
+    // The other side looks at this node's certificate last, so that its refusal comes with the first read.
+    linked.await.map_err(|failure| {
+        let Failure::Ended(Ended::Broken(error)) = &failure else { return failure };
+        let Some(reason) = tls::explain(error) else { return failure };
+        shared.metrics.links_refused_tls.add(1);
+        shared.refusals.note(shared.credentials.member(&member.name), &reason);
+        Failure::Tls(reason)
+    })
 }

@@ -7,6 +7,7 @@
 use super::handshake::{self, Credentials, NONCE_BYTES, Refusal};
 use super::outbox::Outbox;
 use super::refusals::Refusals;
+use super::wire::{Ended, Keepalive, Wire};
 use crate::accept::Caller;
 use crate::driver::{Door, Input};
 use crate::metrics::Metrics;
@@ -14,15 +15,15 @@ use crate::tls::Tls;
 use crate::traces::{self, Parent};
 use merganser_core::id::NodeId;
 use merganser_core::message::Message;
-use merganser_proto::internal::v1::{Frame, Hello, Messages, Proof, frame};
+use merganser_proto::internal::v1::{Hello, Messages, Proof, frame};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
-use tonic::{Status, Streaming};
 
 /// The whole handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,8 +34,7 @@ const FRAMES_WAITING_MAX: usize = 8;
 pub(super) struct Shared {
     pub(super) credentials: Credentials,
     pub(super) queue_bytes_max: usize,
-    pub(super) keepalive_interval: Duration,
-    pub(super) keepalive_timeout: Duration,
+    pub(super) keepalive: Keepalive,
     /// None: links are plaintext.
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) door: Door,
@@ -47,150 +47,132 @@ impl Shared {
     pub(super) fn fresh_nonce(&self) -> [u8; NONCE_BYTES] {
         self.random.lock().random()
     }
+
+    fn wire<S: Socket>(&self, socket: S) -> Wire<S> {
+        Wire::new(socket, Outbox::new(self.queue_bytes_max, Arc::clone(&self.metrics)))
+    }
 }
+
+/// What a link runs on.
+pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 
 /// Why a link did not come up.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Failure {
     #[error(transparent)]
     Refused(#[from] Refusal),
-    #[error("the connection failed: {}", .0.message())]
-    Broken(Box<Status>),
+    #[error(transparent)]
+    Ended(#[from] Ended),
     #[error("TLS: {0}")]
     Tls(String),
-    #[error("the other side closed the link before it was up")]
-    Closed,
     #[error("the handshake took more than {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Slow,
 }
 
 /// A link that another node opened.
-pub(super) async fn accepted(
-    shared: Arc<Shared>,
-    mut frames: Streaming<Frame>,
-    outbox: Arc<Outbox>,
-    caller: Caller,
-) {
+pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Socket, caller: Caller) {
+    let mut wire = shared.wire(socket);
     let mut who = None;
     let handshake = async {
         let nonce = shared.fresh_nonce();
-        let theirs = next_hello(&mut frames).await?;
+        let theirs = next_hello(&mut wire).await?;
         who = shared.credentials.member(&theirs.node);
         let verdict = shared.credentials.judge(&theirs, None);
         if matches!(verdict, Ok(_) | Err(Refusal::Layout { .. })) {
             // Where the layouts differ the dialler is to find that out, too, and to say so.
-            outbox.push_handshake(frame::Frame::Hello(shared.credentials.hello(&nonce)));
+            wire.outbox().push_first(frame::Frame::Hello(shared.credentials.hello(&nonce)));
         }
         let peer = verdict?;
         shared.credentials.judge_certificate(&theirs, caller.identity.as_deref())?;
-        let proof = next_proof(&mut frames).await?;
+        let proof = next_proof(&mut wire).await?;
         shared.credentials.verify(&proof, &theirs, &nonce)?;
         caller.is_known();
-        outbox.push_handshake(frame::Frame::Proof(shared.credentials.prove(&theirs)));
+        wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
         Ok((peer, theirs))
     };
     match within(handshake).await {
-        Ok((peer, theirs)) => {
-            run(&shared, peer, &theirs, &mut frames, &outbox).await;
-        }
+        Ok((peer, theirs)) => run(&shared, peer, &theirs, wire).await,
         Err(failure) => {
             note(&shared.metrics, &failure);
-            if shared.refusals.note(who, &failure.to_string()) {
+            // A probe of the port says nothing, and the gate logs its own refusals.
+            let is_nobody =
+                who.is_none() && matches!(failure, Failure::Ended(Ended::There | Ended::Broken(_)));
+            if !is_nobody && shared.refusals.note(who, &failure.to_string()) {
                 tracing::warn!(from = ?caller.address, reason = %failure, "link_refused");
             }
-            outbox.close(Some(Status::permission_denied(failure.to_string())));
+            wire.close(Some(failure.to_string())).await;
         }
     }
 }
 
 /// A link that this node opened to `name`; Ok once it was up and has ended.
-pub(super) async fn dialled(
-    shared: &Arc<Shared>,
-    name: &str,
-    frames: &mut Streaming<Frame>,
-    outbox: &Arc<Outbox>,
-    nonce: &[u8; NONCE_BYTES],
-) -> Result<(), Failure> {
+pub(super) async fn dialled(shared: &Shared, name: &str, socket: impl Socket) -> Result<(), Failure> {
+    let (mut wire, nonce) = (shared.wire(socket), shared.fresh_nonce());
+    wire.outbox().push_first(frame::Frame::Hello(shared.credentials.hello(&nonce)));
     let handshake = async {
-        let theirs = next_hello(frames).await?;
+        let theirs = next_hello(&mut wire).await?;
         let peer = shared.credentials.judge(&theirs, Some(name))?;
-        outbox.push_handshake(frame::Frame::Proof(shared.credentials.prove(&theirs)));
-        let proof = next_proof(frames).await?;
-        shared.credentials.verify(&proof, &theirs, nonce)?;
+        wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
+        let proof = next_proof(&mut wire).await?;
+        shared.credentials.verify(&proof, &theirs, &nonce)?;
         Ok((peer, theirs))
     };
     let (peer, theirs) = within(handshake).await.inspect_err(|failure| {
         note(&shared.metrics, failure);
-        if matches!(failure, Failure::Refused(_)) {
+        if matches!(failure, Failure::Refused(_) | Failure::Ended(Ended::Malformed(_))) {
             shared.refusals.note(shared.credentials.member(name), &failure.to_string());
         }
     })?;
-    run(shared, peer, &theirs, frames, outbox).await;
+    run(shared, peer, &theirs, wire).await;
     Ok(())
 }
 
-async fn within<T>(handshake: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(super) async fn within<T>(handshake: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(Failure::Slow))
 }
 
-async fn next_hello(frames: &mut Streaming<Frame>) -> Result<Hello, Failure> {
-    match next(frames).await? {
-        Some(frame::Frame::Hello(hello)) => Ok(hello),
+async fn next_hello(wire: &mut Wire<impl Socket>) -> Result<Hello, Failure> {
+    match wire.next().await? {
+        frame::Frame::Hello(hello) => Ok(hello),
         _ => Err(Refusal::Malformed("the first frame is a hello").into()),
     }
 }
 
-async fn next_proof(frames: &mut Streaming<Frame>) -> Result<Proof, Failure> {
-    match next(frames).await? {
-        Some(frame::Frame::Proof(proof)) => Ok(proof),
+async fn next_proof(wire: &mut Wire<impl Socket>) -> Result<Proof, Failure> {
+    match wire.next().await? {
+        frame::Frame::Proof(proof) => Ok(proof),
         _ => Err(Refusal::Malformed("the second frame is a proof").into()),
     }
 }
 
-async fn next(frames: &mut Streaming<Frame>) -> Result<Option<frame::Frame>, Failure> {
-    match frames.message().await {
-        Ok(Some(frame)) => Ok(frame.frame),
-        Ok(None) => Err(Failure::Closed),
-        Err(status) => Err(Failure::Broken(Box::new(status))),
-    }
-}
-
 /// From up to down. Requires: the peer has proven itself.
-async fn run(
-    shared: &Shared,
-    peer: NodeId,
-    theirs: &Hello,
-    frames: &mut Streaming<Frame>,
-    outbox: &Arc<Outbox>,
-) {
+async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl Socket>) {
+    wire.trust(shared.keepalive);
     let (name, session, protocol) = (&theirs.node, theirs.session, handshake::protocol_of(theirs));
     static LINKS: AtomicU64 = AtomicU64::new(1);
     let link = LINKS.fetch_add(1, Ordering::Relaxed);
     tracing::info!(peer = %name, "link_up");
     shared.metrics.links_up.add(1);
-    shared.door.put(Input::LinkUp { peer, session, protocol, link, outbox: Arc::clone(outbox) });
+    shared.door.put(Input::LinkUp { peer, session, protocol, link, outbox: Arc::clone(wire.outbox()) });
     let room = Arc::new(Semaphore::new(FRAMES_WAITING_MAX));
     let reason = loop {
         let Ok(permit) = Arc::clone(&room).acquire_owned().await else { break "closed".to_owned() };
-        let frame = tokio::select! {
-            biased;
-            () = outbox.closed() => break "closed by this node".to_owned(),
-            frame = frames.message() => frame,
-        };
-        match frame {
-            Ok(Some(Frame { frame: Some(frame::Frame::Messages(messages)) })) => {
+        // The driver shares this thread and waits for no link, so that room has come at once.
+        match wire.next().await {
+            Ok(frame::Frame::Messages(messages)) => {
                 let (messages, parents) = decode(shared, name, messages);
                 shared.door.put(Input::Frame { from: peer, link, messages, parents, room: permit });
             }
-            Ok(Some(_)) => break "a frame of the handshake after it".to_owned(),
-            Ok(None) => break "closed by the other side".to_owned(),
-            Err(status) => break status.message().to_owned(),
+            Ok(_) => break "a frame of the handshake after it".to_owned(),
+            Err(ended) => break ended.to_string(),
         }
     };
-    outbox.close(None);
     tracing::info!(peer = %name, reason, "link_down");
     shared.metrics.links_down.add(1);
     shared.door.put(Input::LinkDown { peer, link });
+    wire.close(None).await;
 }
 
 /// The messages, and by their places those that belong to a trace. What does not decode is left out: the peer may be of another release,
@@ -216,7 +198,11 @@ fn decode(shared: &Shared, name: &str, messages: Messages) -> (Vec<Message>, Vec
 }
 
 fn note(metrics: &Metrics, failure: &Failure) {
-    let Failure::Refused(refusal) = failure else { return };
+    let refusal = match failure {
+        Failure::Refused(refusal) => refusal,
+        Failure::Ended(Ended::Malformed(what)) => &Refusal::Malformed(what),
+        _ => return,
+    };
     let counter = match refusal {
         Refusal::Secret { .. } => &metrics.links_refused_secret,
         Refusal::Cluster { .. } => &metrics.links_refused_cluster,

@@ -1,8 +1,8 @@
-//! Links to the other nodes: one bidirectional stream for each pair, many messages a frame.
+//! Links to the other nodes: one connection for each pair, many messages a frame.
 //!
 //! ```text
-//!   driver ── Outbox::push, once a turn ──▶ outbox ── frames ──▶ stream ──▶ peer
-//!   driver ◀── one input a frame ── link ◀── frames ── stream ◀── peer
+//!   driver ── Outbox::push, once a turn ──▶ outbox ── frames ──▶ wire ──▶ peer
+//!   driver ◀── one input a frame ── link ◀── frames ── wire ◀── peer
 //! ```
 //!
 //! In: messages of core. Out: messages of peers that proved themselves (by certificate where there is TLS), and whether a link is up.
@@ -17,32 +17,34 @@ mod link;
 mod outbox;
 mod refusals;
 mod secret;
+mod wire;
 
 pub(crate) use dial::dial_all;
 pub(crate) use handshake::{Credentials, Finalized};
 pub(crate) use outbox::Outbox;
 pub(crate) use refusals::Refusals;
 
-use crate::accept::Caller;
+use crate::accept::Socket;
 use crate::config::Config;
 use crate::driver::Door;
 use crate::metrics::Metrics;
 use crate::tls::Tls;
 use link::Shared;
-use merganser_proto::internal::v1::Frame;
-use merganser_proto::internal::v1::peer_server::{Peer, PeerServer};
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use std::io;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Request, Response, Status, Streaming};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_stream::{Stream, StreamExt as _};
+use tonic::transport::server::Connected as _;
+use wire::Keepalive;
 
 /// The largest frame that is read: a key's whole state may be so large.
 const FRAME_BYTES_MAX: usize = merganser_core::limits::FRAME_BYTES_MAX;
-/// Room for a link's messages on their way.
-const STREAM_WINDOW_BYTES: u32 = 4 << 20;
 /// Connections to the peer port: each member's, some that are being replaced, some strangers'.
 pub(crate) const CONNECTIONS_SPARE: usize = 16;
 
@@ -63,8 +65,10 @@ impl Peers {
         Peers(Arc::new(Shared {
             credentials,
             queue_bytes_max: (config.limits.peer_queue_mb << 20) as usize,
-            keepalive_interval: Duration::from_millis(config.listen.peer_keepalive_interval_ms),
-            keepalive_timeout: Duration::from_millis(config.listen.peer_keepalive_timeout_ms),
+            keepalive: Keepalive {
+                interval: Duration::from_millis(config.listen.peer_keepalive_interval_ms),
+                timeout: Duration::from_millis(config.listen.peer_keepalive_timeout_ms),
+            },
             tls,
             door,
             metrics,
@@ -78,34 +82,16 @@ impl Peers {
         tokio::spawn(secret::follow(Arc::clone(&self.0), file, config));
     }
 
-    /// The service of the peer port.
-    pub(crate) fn service(&self) -> PeerServer<impl Peer> {
-        PeerServer::new(self.clone())
-            .max_decoding_message_size(FRAME_BYTES_MAX)
-            .max_encoding_message_size(FRAME_BYTES_MAX)
-    }
-
-    /// The server of the peer port, without its service.
-    pub(crate) fn server(&self) -> tonic::transport::Server {
-        tonic::transport::Server::builder()
-            .http2_keepalive_interval(Some(self.0.keepalive_interval))
-            .http2_keepalive_timeout(Some(self.0.keepalive_timeout))
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(2 * STREAM_WINDOW_BYTES)
-            .max_concurrent_streams(4)
-    }
-}
-
-#[tonic::async_trait]
-impl Peer for Peers {
-    type LinkStream = outbox::Outgoing;
-
-    async fn link(&self, request: Request<Streaming<Frame>>) -> Result<Response<Self::LinkStream>, Status> {
-        let outbox = Outbox::new(self.0.queue_bytes_max, Arc::clone(&self.0.metrics));
-        let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
-        let session = link::accepted(Arc::clone(&self.0), request.into_inner(), Arc::clone(&outbox), caller);
-        tokio::spawn(session);
-        Ok(Response::new(outbox::Outgoing(outbox)))
+    /// Serves the peer port, for as long as the node runs.
+    pub(crate) async fn accept_all<S>(self, incoming: impl Stream<Item = io::Result<Socket<S>>>)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let mut incoming = pin!(incoming);
+        while let Some(Ok(socket)) = incoming.next().await {
+            let caller = socket.connect_info();
+            tokio::spawn(link::accepted(Arc::clone(&self.0), socket, caller));
+        }
     }
 }
 

@@ -7,15 +7,12 @@
 
 use crate::metrics::Metrics;
 use bytes::Bytes;
-use merganser_proto::internal::v1::{Frame, Messages, frame};
+use merganser_proto::internal::v1::Messages;
+use merganser_proto::internal::v1::frame::Frame;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use tokio::sync::Notify;
-use tokio_stream::Stream;
-use tonic::Status;
 
 /// A frame is closed once it has so many bytes; a larger message goes alone.
 const FRAME_BYTES: usize = 1 << 20;
@@ -25,29 +22,27 @@ pub(crate) struct Outbox {
     state: Mutex<State>,
     bytes_max: usize,
     metrics: Arc<Metrics>,
-    /// Wakes the link's reader when the box is closed.
-    closed: Notify,
 }
 
 #[derive(Default)]
 struct State {
-    handshake: VecDeque<Frame>,
+    /// Go before any message.
+    first: VecDeque<Frame>,
     messages: VecDeque<Bytes>,
     bytes: usize,
-    /// Some: no more frames; with a status for the other side if there is one to tell.
-    closed: Option<Option<Status>>,
+    is_closed: bool,
     waker: Option<Waker>,
 }
 
 impl Outbox {
     pub(crate) fn new(bytes_max: usize, metrics: Arc<Metrics>) -> Arc<Outbox> {
-        Arc::new(Outbox { state: Mutex::default(), bytes_max, metrics, closed: Notify::new() })
+        Arc::new(Outbox { state: Mutex::default(), bytes_max, metrics })
     }
 
-    /// A frame of the handshake, before any message.
-    pub(crate) fn push_handshake(&self, frame: frame::Frame) {
+    /// A frame that goes before any message, and also when the box is closed next.
+    pub(crate) fn push_first(&self, frame: Frame) {
         let mut state = self.state.lock();
-        state.handshake.push_back(Frame { frame: Some(frame) });
+        state.first.push_back(frame);
         wake(state);
     }
 
@@ -55,8 +50,8 @@ impl Outbox {
     pub(crate) fn push(&self, messages: &mut Vec<Bytes>) {
         let mut state = self.state.lock();
         for message in messages.drain(..) {
-            let closed = state.closed.is_some();
-            if closed || (state.bytes + message.len() > self.bytes_max && !state.messages.is_empty()) {
+            if state.is_closed || (state.bytes + message.len() > self.bytes_max && !state.messages.is_empty())
+            {
                 self.metrics.peer_messages_dropped.add(1);
                 continue;
             }
@@ -66,43 +61,46 @@ impl Outbox {
         wake(state);
     }
 
-    /// Ends the link, telling the other side `status` where it can be told.
-    pub(crate) fn close(&self, status: Option<Status>) {
+    /// Ends the link, with a last word for the other side.
+    pub(crate) fn close(&self, farewell: Option<String>) {
         let mut state = self.state.lock();
-        if state.closed.is_none() {
-            state.closed = Some(status);
+        if !std::mem::replace(&mut state.is_closed, true) {
+            state.first.extend(farewell.map(Frame::Farewell));
             self.metrics.peer_messages_dropped.add(state.messages.len() as u64);
             state.messages.clear();
             state.bytes = 0;
         }
         wake(state);
-        self.closed.notify_one();
     }
 
-    /// Until [`Outbox::close`]; for one waiter.
-    pub(crate) async fn closed(&self) {
-        self.closed.notified().await;
+    /// For the one who takes the frames, while that one has no room for any.
+    pub(super) fn poll_closed(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.state.lock().poll_closed(cx)
     }
 
-    fn poll(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame, Status>>> {
+    /// None: the box is closed, and its last frame is taken.
+    pub(super) fn poll_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Frame>> {
         let mut state = self.state.lock();
-        if let Some(frame) = state.handshake.pop_front() {
-            return Poll::Ready(Some(Ok(frame)));
+        if let Some(frame) = state.first.pop_front() {
+            return Poll::Ready(Some(frame));
         }
         if let Some(messages) = take_frame(&mut state) {
             self.metrics.peer_frames_sent.add(1);
             self.metrics.peer_messages_sent.add(messages.len() as u64);
             self.metrics.peer_bytes_sent.add(messages.iter().map(|message| message.len() as u64).sum());
-            let frame = frame::Frame::Messages(Messages { messages });
-            return Poll::Ready(Some(Ok(Frame { frame: Some(frame) })));
+            return Poll::Ready(Some(Frame::Messages(Messages { messages })));
         }
-        match &mut state.closed {
-            Some(status) => Poll::Ready(status.take().map(Err)),
-            None => {
-                state.waker = Some(cx.waker().clone());
-                Poll::Pending
-            }
+        state.poll_closed(cx).map(|()| None)
+    }
+}
+
+impl State {
+    fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_closed {
+            return Poll::Ready(());
         }
+        self.waker.get_or_insert_with(|| cx.waker().clone()).clone_from(cx.waker());
+        Poll::Pending
     }
 }
 
@@ -131,34 +129,17 @@ fn wake(mut state: parking_lot::MutexGuard<'_, State>) {
     }
 }
 
-/// The box as the connection sees it. Dropping it closes the box.
-pub(crate) struct Outgoing(pub(crate) Arc<Outbox>);
-
-impl Stream for Outgoing {
-    type Item = Result<Frame, Status>;
-
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll(cx)
-    }
-}
-
-impl Drop for Outgoing {
-    fn drop(&mut self) {
-        self.0.close(None);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn next(outgoing: &mut Outgoing) -> Poll<Option<Result<Frame, Status>>> {
-        Pin::new(outgoing).poll_next(&mut Context::from_waker(Waker::noop()))
+    fn next(outbox: &Outbox) -> Poll<Option<Frame>> {
+        outbox.poll_frame(&mut Context::from_waker(Waker::noop()))
     }
 
-    fn lengths(poll: Poll<Option<Result<Frame, Status>>>) -> Vec<usize> {
+    fn lengths(poll: Poll<Option<Frame>>) -> Vec<usize> {
         match poll {
-            Poll::Ready(Some(Ok(Frame { frame: Some(frame::Frame::Messages(messages)) }))) => {
+            Poll::Ready(Some(Frame::Messages(messages))) => {
                 messages.messages.iter().map(Bytes::len).collect()
             }
             other => panic!("not a frame of messages: {other:?}"),
@@ -171,37 +152,37 @@ mod tests {
 
     #[test]
     fn all_that_waits_goes_in_one_frame_up_to_its_size_and_a_large_message_alone() {
-        let mut outgoing = Outgoing(Outbox::new(8 << 20, Arc::default()));
-        push(&outgoing.0, &[10, 20]);
-        push(&outgoing.0, &[30]);
-        assert_eq!(lengths(next(&mut outgoing)), [10, 20, 30]);
-        assert!(next(&mut outgoing).is_pending());
-        push(&outgoing.0, &[600 << 10, 600 << 10, 3 << 20, 5]);
-        assert_eq!(lengths(next(&mut outgoing)), [600 << 10]);
-        assert_eq!(lengths(next(&mut outgoing)), [600 << 10]);
-        assert_eq!(lengths(next(&mut outgoing)), [3 << 20]);
-        assert_eq!(lengths(next(&mut outgoing)), [5]);
+        let outbox = Outbox::new(8 << 20, Arc::default());
+        push(&outbox, &[10, 20]);
+        push(&outbox, &[30]);
+        assert_eq!(lengths(next(&outbox)), [10, 20, 30]);
+        assert!(next(&outbox).is_pending());
+        push(&outbox, &[600 << 10, 600 << 10, 3 << 20, 5]);
+        assert_eq!(lengths(next(&outbox)), [600 << 10]);
+        assert_eq!(lengths(next(&outbox)), [600 << 10]);
+        assert_eq!(lengths(next(&outbox)), [3 << 20]);
+        assert_eq!(lengths(next(&outbox)), [5]);
     }
 
     #[test]
     fn what_does_not_fit_is_dropped_and_counted_but_one_message_always_fits() {
-        let mut outgoing = Outgoing(Outbox::new(100, Arc::default()));
-        push(&outgoing.0, &[90, 20, 10]);
-        assert_eq!(outgoing.0.metrics.peer_messages_dropped.get(), 1);
-        assert_eq!(lengths(next(&mut outgoing)), [90, 10]);
-        push(&outgoing.0, &[500]);
-        assert_eq!(lengths(next(&mut outgoing)), [500]);
+        let outbox = Outbox::new(100, Arc::default());
+        push(&outbox, &[90, 20, 10]);
+        assert_eq!(outbox.metrics.peer_messages_dropped.get(), 1);
+        assert_eq!(lengths(next(&outbox)), [90, 10]);
+        push(&outbox, &[500]);
+        assert_eq!(lengths(next(&outbox)), [500]);
     }
 
     #[test]
-    fn a_closed_box_tells_its_status_once_and_takes_nothing_more() {
-        let mut outgoing = Outgoing(Outbox::new(100, Arc::default()));
-        push(&outgoing.0, &[1]);
-        outgoing.0.close(Some(Status::permission_denied("no")));
-        outgoing.0.close(None);
-        push(&outgoing.0, &[1]);
-        assert!(matches!(next(&mut outgoing), Poll::Ready(Some(Err(status))) if status.message() == "no"));
-        assert!(matches!(next(&mut outgoing), Poll::Ready(None)));
-        assert_eq!(outgoing.0.metrics.peer_messages_dropped.get(), 2);
+    fn a_closed_box_says_its_farewell_once_and_takes_nothing_more() {
+        let outbox = Outbox::new(100, Arc::default());
+        push(&outbox, &[1]);
+        outbox.close(Some("no".into()));
+        outbox.close(None);
+        push(&outbox, &[1]);
+        assert!(matches!(next(&outbox), Poll::Ready(Some(Frame::Farewell(reason))) if reason == "no"));
+        assert!(matches!(next(&outbox), Poll::Ready(None)));
+        assert_eq!(outbox.metrics.peer_messages_dropped.get(), 2);
     }
 }

@@ -19,21 +19,23 @@ mod judge;
 pub use identity::{Holder, Identity};
 pub(crate) use judge::explain;
 
-use crate::config::{Config, ConfigError};
+use crate::config::{Config, ConfigError, Member};
 use files::{BadFile, Files};
 use judge::{Callers, Dialled, Expected};
 use parking_lot::RwLock;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use tokio_rustls::TlsAcceptor;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig, version::TLS13};
-use tonic::transport::{ClientTlsConfig, Endpoint, Identity as TonicIdentity};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// How often the files are looked at.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -100,15 +102,32 @@ impl Tls {
         self.keys.read().peers.clone()
     }
 
-    /// The same endpoint, which speaks TLS with this member and with nobody else.
-    pub(crate) fn dial(&self, member: &str, endpoint: Endpoint) -> Result<Endpoint, tonic::transport::Error> {
+    /// The handshake with this member and with nobody else.
+    pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
+        &self,
+        member: &Member,
+        socket: S,
+    ) -> io::Result<TlsStream<S>> {
         let keys = Arc::clone(&self.keys.read());
-        let holder = Holder::Node(member.to_owned());
+        let holder = Holder::Node(member.name.clone());
         let expected = Expected::Node(Identity { cluster: self.this.cluster.clone(), holder });
         let algorithms = provider().signature_verification_algorithms;
         let judge = Dialled { authorities: Arc::clone(&keys.authorities), algorithms, expected };
-        let own = TonicIdentity::from_pem(&keys.files.certificate, &keys.files.key);
-        endpoint.tls_config_with_verifier(ClientTlsConfig::new().identity(own), Arc::new(judge))
+        let chain = keys.files.chain(&self.dir).map_err(io::Error::other)?;
+        let key = keys.files.private_key(&self.dir).map_err(io::Error::other)?;
+        let config = ClientConfig::builder_with_provider(Arc::new(provider()))
+            .with_protocol_versions(&[&TLS13])
+            .and_then(|builder| {
+                builder
+                    .dangerous()
+                    .with_custom_certificate_verifier(Arc::new(judge))
+                    .with_client_auth_cert(chain, key)
+            })
+            .map_err(io::Error::other)?;
+        // The judge looks at no host name; a proxy on the way may.
+        let host = member.peer_address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        TlsConnector::from(Arc::new(config)).connect(name, socket).await
     }
 
     /// For how many more seconds this node's certificate holds.
@@ -200,20 +219,23 @@ impl Keys {
         let at = UnixTime::since_unix_epoch(now());
         verify_server_cert_signed_by_trust_anchor(&own, &authorities, &chain[1..], at, algorithms)
             .map_err(|error| Unusable::Refused(judge::words(&error)))?;
-        let acceptor = |expected: Expected, anonymous| -> Result<TlsAcceptor, Unusable> {
+        let acceptor = |expected: Expected,
+                        anonymous,
+                        protocols: &[&[u8]]|
+         -> Result<TlsAcceptor, Unusable> {
             let builder =
                 WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), Arc::clone(&provider));
             let builder = if anonymous { builder.allow_unauthenticated() } else { builder };
             let authority = builder.build().map_err(|error| refused(&error))?;
             let callers = Arc::new(Callers { authority, expected });
             let key = files.private_key(dir)?;
-            server_config(&provider, callers, chain.clone(), key)
+            server_config(&provider, callers, chain.clone(), key, protocols)
                 .map(|config| TlsAcceptor::from(Arc::new(config)))
                 .map_err(|error| refused(&error))
         };
         let cluster = this.cluster.clone();
-        let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients)?;
-        let peers = acceptor(Expected::AnyNode { cluster }, false)?;
+        let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients, &[HTTP2])?;
+        let peers = acceptor(Expected::AnyNode { cluster }, false, &[])?;
         Ok(Keys { files, clients, peers, authorities, from, until })
     }
 
@@ -228,12 +250,13 @@ fn server_config(
     callers: Arc<Callers>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
+    protocols: &[&[u8]],
 ) -> Result<ServerConfig, tokio_rustls::rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(callers)
         .with_single_cert(chain, key)?;
-    config.alpn_protocols.push(HTTP2.to_vec());
+    config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     // A session that is taken up again would bring back an identity that no longer holds.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;

@@ -7,24 +7,27 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::transport::Uri;
 use tonic::transport::server::{Connected, TcpConnectInfo};
-use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::Service;
 use turmoil::net::{TcpListener, TcpStream};
+
+/// Turmoil counts segments of any size; a real connection holds some megabytes.
+const SEGMENT_BYTES_MAX: usize = 4 << 10;
 
 #[derive(Clone)]
 pub(super) struct Simulated;
 
 impl Network for Simulated {
     type Listener = TcpListener;
-    type Socket = Accepted;
+    type Socket = Socket;
 
-    async fn accept(listener: &TcpListener) -> io::Result<Accepted> {
-        Ok(Accepted(listener.accept().await?.0))
+    async fn accept(listener: &TcpListener) -> io::Result<Socket> {
+        Ok(Socket(listener.accept().await?.0))
     }
 
-    async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        endpoint.connect_with_connector(connector()).await
+    async fn connect(&self, address: &str) -> io::Result<Socket> {
+        Ok(Socket(TcpStream::connect(address).await?))
     }
 }
 
@@ -40,9 +43,9 @@ pub(super) fn connector()
     })
 }
 
-pub(crate) struct Accepted(TcpStream);
+pub(crate) struct Socket(TcpStream);
 
-impl Connected for Accepted {
+impl Connected for Socket {
     type ConnectInfo = TcpConnectInfo;
 
     fn connect_info(&self) -> TcpConnectInfo {
@@ -50,7 +53,7 @@ impl Connected for Accepted {
     }
 }
 
-impl AsyncRead for Accepted {
+impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -60,9 +63,9 @@ impl AsyncRead for Accepted {
     }
 }
 
-impl AsyncWrite for Accepted {
+impl AsyncWrite for Socket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write(cx, buf)
+        Pin::new(&mut self.0).poll_write(cx, &buf[..buf.len().min(SEGMENT_BYTES_MAX)])
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
