@@ -22,7 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, ReadBuf,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_rustls::server::TlsStream;
 use tokio_stream::Stream;
@@ -165,10 +167,11 @@ impl Gate {
         };
         let shaken = tokio::select! {
             biased;
-            shaken = acceptor.accept(stream) => shaken.map_err(|error| {
-                Refused::Handshake(tls::explain(&error).unwrap_or_else(|| error.to_string()))
-            }),
-            overdue = stranger.overdue() => Err(overdue.into()),
+            shaken = acceptor.accept(stream).into_fallible() => shaken,
+            overdue = stranger.overdue() => {
+                self.refuse(&caller, &overdue.into());
+                return None;
+            }
         };
         match shaken {
             Ok(stream) => {
@@ -177,12 +180,24 @@ impl Gate {
                 caller.is_known();
                 Some(Socket::new(Either::Right(Box::new(stream)), self, caller, stranger))
             }
-            Err(why) => {
-                self.refuse(&caller, &why);
-                None
+            Err((error, stream)) => {
+                let why = tls::explain(&error).unwrap_or_else(|| error.to_string());
+                self.refuse(&caller, &Refused::Handshake(why));
+                tokio::select! {
+                    biased;
+                    _ = hear_out(stream) => None,
+                    _ = stranger.overdue() => None,
+                }
             }
         }
     }
+}
+
+/// Reads what a refused stranger still says, until the stranger hangs up. A socket that is closed with unread bytes is reset; the
+/// stranger's next write would then fail before the stranger has read the reason.
+async fn hear_out(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream.take(STRANGER_BYTES_MAX as u64), &mut tokio::io::sink()).await
 }
 
 /// Hands a newcomer its charter. False: the stranger is no newcomer, and nothing of what it has said is gone.

@@ -1,7 +1,7 @@
 //! Strangers at a plaintext port, in moved time.
 
 use super::*;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::io::DuplexStream;
 
 fn accepted(port: Port, connections_max: usize) -> (DuplexStream, Socket<DuplexStream>, Arc<Gate>) {
     let (client, stream) = tokio::io::duplex(STRANGER_BYTES_MAX + 1);

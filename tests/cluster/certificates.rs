@@ -31,15 +31,9 @@ async fn a_cluster_is_made_of_three_commands_and_lets_in_its_own_and_nobody_else
         (&ours.dir.path().join("nowhere"), "nowhere/ca.crt"),
     ];
     for (tls, expected) in rows {
-        // A connection that is closed before the node's reason was read has none.
-        eventually(expected, async || {
-            let refused = ours.ask(tls, &["get", "carts", "ada"]).await;
-            assert!(!refused.status.success(), "{}", tls.display());
-            let said = String::from_utf8_lossy(&refused.stderr);
-            ensure!(said.contains(expected), "{}: {said}", tls.display());
-            Ok(())
-        })
-        .await;
+        let refused = ours.ask(tls, &["get", "carts", "ada"]).await;
+        let said = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && said.contains(expected), "{}: {said}", tls.display());
     }
     assert!(ours.figure("connections_refused_tls").await.unwrap() >= 2.0);
 

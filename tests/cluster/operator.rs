@@ -43,7 +43,7 @@ impl Operator {
         format!("127.0.0.1:{}", self.ports[2 * node + 1])
     }
 
-    /// Starts a node as `examples/three-nodes` says, at ports of its own, with these certificates and settings.
+    /// Starts a node as `examples/three-nodes` says, at ports of its own, with these certificates, or `none`, and settings.
     pub(crate) fn serve(&self, node: usize, tls: &Path, settings: &[&str]) -> Child {
         let name = NODES[node];
         let example = format!("{}/../examples/three-nodes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
