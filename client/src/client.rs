@@ -228,6 +228,8 @@ impl Client {
         let mut silent = None;
         // That a node misses others says more than that one of those others gave no answer.
         let mut too_few = None;
+        // Why a node was not reached says more than that the deadline ended the last attempt.
+        let mut unreached = None;
         loop {
             let alone = under_way.is_empty();
             let (candidate, began, outcome) = tokio::select! {
@@ -275,6 +277,9 @@ impl Client {
                 candidates: candidates.len(),
                 remaining: deadline.duration_since(Instant::now()),
             };
+            if matches!(error, Error::Unavailable { .. }) && !standing.remaining.is_zero() {
+                unreached = Some(error.clone());
+            }
             let jitter = self.inner.random.lock().random();
             let step = match repeat {
                 Repeat::Never if matches!(error, Error::Unavailable { sent: true, .. }) => {
@@ -290,8 +295,10 @@ impl Client {
                 // The other attempt may yet succeed, unless this one is for certain all that will be.
                 Step::GiveUp if !under_way.is_empty() && retry::is_curable(&error) => next = Next::Nobody,
                 Step::GiveUp => {
-                    let error =
-                        too_few.filter(|_| matches!(error, Error::Unavailable { .. })).unwrap_or(error);
+                    let error = too_few
+                        .or(unreached)
+                        .filter(|_| matches!(error, Error::Unavailable { .. }))
+                        .unwrap_or(error);
                     return Err(if repeat == Repeat::Write { fate.outcome(error) } else { error });
                 }
                 Step::Ask { candidate, after } => {

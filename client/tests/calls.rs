@@ -9,6 +9,7 @@ use merganser_client::{
 };
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::Code;
 
 async fn client(nodes: &[Node]) -> Client {
@@ -338,6 +339,24 @@ async fn nobody_at_the_address_is_an_error_that_says_so() {
     let error = client.unwrap_err();
     assert_eq!(error.code(), "unavailable");
     assert!(error.what().contains(&nowhere), "{error}");
+}
+
+#[tokio::test]
+async fn a_last_attempt_that_the_deadline_cuts_short_hides_no_reason() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    // The first connection is closed; the kernel takes the next one, and nobody speaks.
+    let closes_once = tokio::spawn(async move {
+        drop(listener.accept().await);
+        listener
+    });
+    let hour = Duration::from_secs(3_600);
+    let client =
+        Client::builder().timeout(Duration::from_secs(2)).attempt_timeout(hour).connect_timeout(hour);
+    let error = client.connect([address]).await.unwrap_err();
+    assert_eq!(error.code(), "unavailable");
+    assert!(!error.what().contains("no answer within"), "{error}");
+    drop(closes_once.await);
 }
 
 #[tokio::test]
