@@ -8,6 +8,7 @@ use super::faults::{FaultKind, Undo};
 use super::machine::{Machine, Process};
 use super::world::{Due, World};
 use crate::properties::{Check, c12_disk};
+use merganser_core::id::NodeId;
 use merganser_core::layout::Layout;
 use merganser_core::membership::RejoinReason;
 
@@ -36,6 +37,22 @@ impl World {
             let after = if how == 0 { lasts } else { self.fault_dice.below(lasts / 2) };
             self.schedule(after, Due::Undo(Undo::Restart { node }));
         }
+    }
+
+    /// Whether the cluster has given all of these up, and has moved keys since, and none of them has heard of that. No change waits for such
+    /// a node, so P6 does not hold for what they answer among themselves.
+    pub(super) fn are_given_up_unawares(&self, replicas: &[NodeId]) -> bool {
+        let is_unaware = |machine: &Machine| {
+            machine.process.as_ref().is_some_and(|Process { node, .. }| {
+                let (own, chosen) = (&node.document().layout, &self.moves.layout);
+                let disk = node.life_of(machine.id).map(|life| life.disk);
+                let is_lost = disk.is_some() && chosen.lost.get(&machine.id) == disk.as_ref();
+                (is_lost || machine.was_given_up) && own.plan < chosen.plan
+            })
+        };
+        let is_one =
+            |id: &NodeId| self.machines.iter().any(|machine| machine.id == *id && is_unaware(machine));
+        !replicas.is_empty() && replicas.iter().all(is_one)
     }
 
     /// A decree may give a disk up. Whoever lost one before has another by now: both disks may hold what no other does.

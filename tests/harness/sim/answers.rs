@@ -281,7 +281,7 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.open(key, &reply.context)?;
-        if !reply.acks.is_sloppy() {
+        if !reply.acks.is_sloppy() && !self.are_given_up_unawares(&reply.acks.replicas) {
             c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
         }
         let policy = self.history.keys[key].policy.clone();
@@ -364,7 +364,7 @@ impl World {
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
         let context = self.open(key, &reply.context)?;
-        if !reply.acks.is_sloppy() {
+        if !reply.acks.is_sloppy() && !self.are_given_up_unawares(&reply.acks.replicas) {
             c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
         }
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
