@@ -144,6 +144,12 @@ impl World {
     fn judge_scope(&self, node: usize, key: KeyIndex) -> Check {
         let machine = &self.machines[node];
         let Some(process) = &machine.process else { return Ok(()) };
+        // A node whose disk refused the document that began a change may start again with copies, and without that document. The change
+        // waits for the node's report, and collection rests meanwhile.
+        let chosen = &self.moves.layout;
+        if chosen.moving.is_some() && process.node.document().layout.placed < chosen.placed {
+            return Ok(());
+        }
         c24_scope::on_state(&self.history, (&machine.name, machine.id), &process.node, key)
     }
 
