@@ -162,7 +162,7 @@ pub(crate) struct KeptMember {
     pub(crate) unfilled_ms: u64,
 }
 
-/// What a node keeps of the others over its own boots.
+/// What a node keeps of the others over its own boots, or one record of that.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Remembered {
     /// Each by its id.
@@ -172,6 +172,14 @@ pub(crate) struct Remembered {
 }
 
 impl Remembered {
+    /// Takes from another record what this one lacks.
+    pub(crate) fn fill_from(&mut self, other: Remembered) {
+        for (node, member) in other.members {
+            self.members.entry(node).or_insert(member);
+        }
+        self.stamped_ms = self.stamped_ms.max(other.stamped_ms);
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
         let mut b = BytesMut::new();
         b.put_u8(FORMAT);

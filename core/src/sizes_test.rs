@@ -36,7 +36,7 @@ impl Traffic {
             Effect::Write { ops, .. } => {
                 let of_members = |op: &WriteOp| match op {
                     WriteOp::Put { key, record } if key.starts_with(&storage_key::members()) => {
-                        record.body.len()
+                        key.len() + record.body.len()
                     }
                     _ => 0,
                 };
@@ -122,7 +122,7 @@ fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() 
 
     let traffic = watch(&mut cluster, 20);
     assert_eq!(stored(&cluster), held_up);
-    assert!(traffic.bytes_per_s["fence"] <= 20_000 && traffic.bytes_per_s["members on disk"] <= 200_000);
+    assert!(traffic.bytes_per_s["fence"] <= 20_000 && traffic.bytes_per_s["members on disk"] <= 50_000);
     assert!((11..=32).contains(&traffic.round_members_max), "{}", traffic.round_members_max);
     let views = cluster.nodes[..down].iter().map(|node| node.collection(cluster.now));
     assert_eq!(views.flat_map(|view| view.waiting_for).collect::<BTreeSet<_>>(), [cluster.id(down)].into());

@@ -3,7 +3,8 @@
 //! ```text
 //!   objects   keyspace u32 │ token u64 │ key      big-endian: ranges of tokens are contiguous, and so is a partition (`key`)
 //!   own       0 u32 │ tag u8 │ …
-//!     1 identity   2 document, and 2 1 journal   3 module: hash   4 members
+//!     1 identity   2 document, and 2 1 journal   3 module: hash
+//!     4 all members, or 4 │ node u64 one of them and 4 0 the bound of stamps
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key         8 barrier: never there
 //! ```
@@ -201,9 +202,32 @@ pub fn module_of(storage_key: &[u8]) -> Option<PluginHash> {
     Some(PluginHash(hash.try_into().ok()?))
 }
 
-/// Where what is known of the other members is.
+/// Where what is known of all other members is, until the cluster is finalized.
 pub fn members() -> Bytes {
-    Bytes::from_static(&[0, 0, 0, 0, 4])
+    Bytes::from_static(&[0, 0, 0, 0, MEMBERS])
+}
+
+/// Where what is known of one member is, from then on.
+pub fn member(node: NodeId) -> Bytes {
+    let mut bytes = own(MEMBERS, 8);
+    bytes.put_u64(node.0);
+    bytes.freeze()
+}
+
+/// The member whose record is at this storage key.
+pub fn member_of(storage_key: &[u8]) -> Option<NodeId> {
+    let node = storage_key.strip_prefix(&[0, 0, 0, 0, MEMBERS])?;
+    Some(NodeId(u64::from_be_bytes(node.try_into().ok()?)))
+}
+
+/// Where the bound of stamps is, once each member has a record.
+pub fn stamp_bound() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, MEMBERS, 0])
+}
+
+/// All records of members, and the bound of stamps: from, inclusive, and to, exclusive.
+pub fn members_all() -> (Bytes, Bytes) {
+    (members(), own(MEMBERS + 1, 0).freeze())
 }
 
 /// What is removed where a write is wanted for its sync alone.
@@ -294,6 +318,7 @@ pub fn evidences() -> (Bytes, Bytes) {
 }
 
 const MODULE: u8 = 3;
+const MEMBERS: u8 = 4;
 const LEAF: u8 = 5;
 const HINT: u8 = 6;
 const EVIDENCE: u8 = 7;
@@ -329,6 +354,8 @@ mod tests {
     fn own_keys_come_back_and_lie_in_their_ranges() {
         let object = object(KeyspaceId(7), b"key");
         for target in [NodeId(0), NodeId(5), NodeId(u64::MAX)] {
+            assert_eq!(member_of(&member(target)), Some(target));
+            assert!(stamp_bound() < member(target) && member(target) < members_all().1);
             let key = hint(target, &object);
             assert_eq!(parse_hint(&key), Some((target, object.clone())));
             let (from, to) = hints(target);

@@ -38,6 +38,15 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::document() {
         return "(document)".into();
     }
+    if stored == storage_key::members() {
+        return "(members)".into();
+    }
+    if stored == storage_key::stamp_bound() {
+        return "(bound of stamps)".into();
+    }
+    if let Some(node) = storage_key::member_of(&stored) {
+        return format!("(member {:016x})", node.0);
+    }
     let hash = stored.len().checked_sub(32).and_then(|at| <[u8; 32]>::try_from(&stored[at..]).ok());
     match hash.map(PluginHash) {
         Some(hash) if stored == storage_key::module(hash) => format!("(module {hash})"),
@@ -220,6 +229,8 @@ mod tests {
         assert!(name(&storage_key("carts", b"a\nb")).ends_with("/--key-hex 610a62"));
         assert_eq!(name(&storage_key::identity()), "(identity)");
         assert_eq!(name(&storage_key::document()), "(document)");
+        let member = name(&storage_key::member(merganser_core::id::NodeId(7)));
+        assert_eq!(member, "(member 0000000000000007)");
         let module = name(&storage_key::module(PluginHash([7; 32])));
         assert_eq!(module, format!("(module {})", "07".repeat(32)));
         assert_eq!(name(b"xy"), "(7879)");

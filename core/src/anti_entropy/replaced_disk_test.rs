@@ -90,7 +90,7 @@ fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_b
     cluster.isolate(0);
     (1..3).for_each(|node| cluster.crash(node, true));
     cluster.disks[1].clear();
-    cluster.disks[2].remove(&crate::storage_key::members());
+    cluster.disks[2].retain(|key, _| !key.starts_with(&crate::storage_key::members()));
     (1..3).for_each(|node| cluster.boot(node));
     cluster.live(3_000);
     let outcome = cluster.get_outcome(2, Level::Quorum);

@@ -12,7 +12,7 @@
 use super::grave::Grave;
 use super::{Ask, Behind, Fence, Sight, Task};
 use crate::catalog::KeyspaceEntry;
-use crate::event::{Durability, Effect, Record, StorageFailure};
+use crate::event::{Effect, Record, StorageFailure};
 use crate::id::{ActorId, KeyspaceId, NodeId, OpId};
 use crate::message::fence::{Fate, FenceMessage, KEYS_MAX, Subject};
 use crate::mutant::Mutant;
@@ -295,9 +295,8 @@ impl Fence {
             sight.membership.life_of(*node).is_some_and(|life| life.tick >= *tick)
         };
         if ticks.iter().all(known) {
-            let op = sight.membership.op();
             let ticket = self.tasks.ticket(turn, Task::Kept(of, keyspace, keys));
-            turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
+            self.asks.push(Ask::KeepMembers(ticket));
         }
     }
 

@@ -88,6 +88,8 @@ pub(crate) enum Ask {
     Tell(NodeId, FenceMessage),
     /// The next tick of this node's life is made durable, behind all that was submitted until now.
     Tick(Behind),
+    /// All that is known of the members is made durable, by a write under this ticket.
+    KeepMembers(Ticket),
     /// What is held of a key goes: its grave is closed.
     Close(Target, RoundOf),
     /// What a lattice's dead actors did is stored once more.

@@ -1,17 +1,14 @@
 //! What this node says of itself, and what it keeps of the entries of others.
 //!
-//! In: a durable identity, another catalog, boots of members. Out: the own entry, told to the members; the record of the members.
-//! Absent: which entry is believed (`life`, `exchange`).
+//! In: a durable identity, another catalog, boots of members. Out: the own entry, told to the members; boots that are kept.
+//! Absent: which entry is believed (`life`, `exchange`); what is written (`records`).
 
-use super::{Gossip, Membership, Peer, Task};
+use super::{Gossip, Membership};
 use crate::catalog::CatalogDigest;
-use crate::event::{Durability, Effect, Record, WriteOp};
+use crate::event::Durability;
 use crate::id::{NodeId, PluginHash};
-use crate::life::{KeptMember, Remembered};
 use crate::message::Message;
-use crate::storage_key;
-use crate::turn::Turn;
-use bytes::Bytes;
+use crate::turn::{Owner, Turn};
 
 impl Membership {
     /// What of this node's life is durable is another than it told.
@@ -61,7 +58,7 @@ impl Membership {
     /// Boots that have been heard of are kept at once: should that member come back with an older image of its disk,
     /// and this node have been started again meanwhile, it is still told.
     pub(super) fn keep_boots(&mut self, turn: &mut Turn) {
-        assert!(self.arrival.has_read(), "R16: the record of the members is read before it is replaced");
+        assert!(self.arrival.has_read(), "R16: the records of the members are read before they are replaced");
         let mut boots = Vec::new();
         for (node, peer) in &mut self.peers {
             let session = peer.entry.as_ref().map(|entry| entry.life.session);
@@ -71,9 +68,8 @@ impl Membership {
             }
         }
         if !boots.is_empty() {
-            let op = self.op();
-            let ticket = self.tasks.ticket(turn, Task::Boots(boots));
-            turn.effects.push(Effect::Write { ticket, ops: vec![op], durability: Durability::Sync });
+            let ticket = turn.ticket(Owner::Membership);
+            self.write_records(turn, ticket, boots, Durability::Sync);
         }
     }
 
@@ -89,23 +85,6 @@ impl Membership {
                 peer.kept_session = Some(session);
                 self.tell_that_it_is_kept(turn, node);
             }
-        }
-    }
-
-    /// The write that keeps what is known of the members: for a room that must be sure of it, in its own batch.
-    pub(crate) fn op(&self) -> WriteOp {
-        let record = Record { head: Bytes::new(), body: self.remembered().encode() };
-        WriteOp::Put { key: storage_key::members(), record }
-    }
-
-    fn remembered(&self) -> Remembered {
-        let known = |(node, peer): (&NodeId, &Peer)| {
-            let (entry, down_ms, unfilled_ms) = (peer.entry.clone()?, peer.down_ms, peer.unfilled_ms);
-            Some((*node, KeptMember { entry, down_ms, unfilled_ms }))
-        };
-        Remembered {
-            members: self.peers.iter().filter_map(known).collect(),
-            stamped_ms: self.stamp_bound.until_ms,
         }
     }
 }

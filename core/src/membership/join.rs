@@ -13,12 +13,13 @@
 //! members know of this node. Out: whether this node serves. Absent: what they make of its disk; setting aside.
 
 use super::own_disk::{Judgement, Words};
+use super::records::Found;
 use super::rivals::Rivals;
-use super::{Ask, Membership, Task};
+use super::{Ask, Membership};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::catalog::CatalogDigest;
 use crate::config::Config;
-use crate::event::{Effect, Effects, Event, Notice, Record, StorageFailure};
+use crate::event::{Effect, Effects, Event, Notice};
 use crate::id::NodeId;
 use crate::life::Remembered;
 use crate::message::Message;
@@ -149,10 +150,9 @@ impl Membership {
     }
 
     pub(super) fn read_members(&mut self, turn: &mut Turn) {
-        debug_assert!(self.arrival.read == Recall::Wanted, "the record of the members is read once");
+        debug_assert!(self.arrival.read == Recall::Wanted, "the records of the members are read once");
         self.arrival.read = Recall::UnderWay;
-        let ticket = self.tasks.ticket(turn, Task::Members);
-        turn.effects.push(Effect::Read { ticket, key: storage_key::members() });
+        self.scan_records(turn, storage_key::members(), Found::default());
     }
 
     pub(super) fn read_members_again(&mut self, turn: &mut Turn) {
@@ -161,25 +161,14 @@ impl Membership {
         }
     }
 
+    /// Storage cannot say now what was known of the members: the next period asks again.
+    pub(super) fn members_unread(&mut self) {
+        self.arrival.read = Recall::Wanted;
+    }
+
     /// What was known of the members before this boot has been read.
-    pub(super) fn members_read(&mut self, turn: &mut Turn, result: Result<Option<Record>, StorageFailure>) {
-        debug_assert!(self.arrival.read == Recall::UnderWay, "the record of the members was asked for");
-        let damaged = |reason: String| Notice::CorruptRecord { key: storage_key::members(), reason };
-        let remembered = match result {
-            Ok(None) => Remembered::default(),
-            Ok(Some(record)) => Remembered::decode(record.body).unwrap_or_else(|error| {
-                turn.effects.push(Effect::Notice(damaged(error.to_string())));
-                Remembered::default()
-            }),
-            Err(StorageFailure::Corrupt(reason)) => {
-                turn.effects.push(Effect::Notice(damaged(reason)));
-                Remembered::default()
-            }
-            Err(StorageFailure::Overloaded | StorageFailure::Failed(_)) => {
-                self.arrival.read = Recall::Wanted;
-                return;
-            }
-        };
+    pub(super) fn members_read(&mut self, turn: &mut Turn, remembered: Remembered) {
+        debug_assert!(self.arrival.read == Recall::UnderWay, "the records of the members were asked for");
         self.arrival.read = Recall::Done;
         for (node, known) in remembered.members {
             if let Some(peer) = self.peers.get_mut(&node) {

@@ -46,6 +46,8 @@ impl Membership {
         for node in layout.nodes().filter(|node| *node != own) {
             self.add_peer(turn, node, layout.admission(node));
         }
+        let are_apart = document.catalog.protocol() >= Protocol::NEWEST;
+        self.unkept |= std::mem::replace(&mut self.records.are_apart, are_apart) != are_apart;
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
         self.index_dead_actors();

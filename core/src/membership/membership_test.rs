@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::catalog::Policy;
-use crate::event::{Effect, Effects, Event, Notice, WriteOp};
+use crate::event::{Effect, Effects, Event, Notice, Record, WriteOp};
 use crate::message::Message;
 use crate::request::{Basis, Level, Outcome, Problem};
 use crate::storage_key;

@@ -23,6 +23,7 @@ mod members;
 mod own_disk;
 mod period;
 mod questions;
+mod records;
 mod rivals;
 mod stamps;
 mod view;
@@ -36,7 +37,7 @@ pub use view::MemberView;
 
 use crate::catalog::{CatalogDigest, Protocol};
 use crate::config::Config;
-use crate::event::{Record, StorageFailure};
+use crate::event::{ScanPage, StorageFailure};
 use crate::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
 use crate::layout::Document;
 use crate::life::ADDRESS_BYTES_MAX;
@@ -75,9 +76,9 @@ enum Task {
     /// This node's identity.
     Identity,
     /// What was known of the members before this boot.
-    Members,
-    /// Boots of members that are to outlive this one.
-    Boots(Vec<(NodeId, u64)>),
+    Members(records::Found),
+    /// A batch of the members' records, and the boots of members that wait for it.
+    Kept { batch: u64, boots: Vec<(NodeId, u64)> },
 }
 
 impl turn::Task for Task {
@@ -117,6 +118,7 @@ pub(crate) struct Membership {
     due: Millis,
     /// Something that must outlive a boot is not kept yet.
     unkept: bool,
+    records: records::Records,
     down_kept_ms: u64,
     ticked_ms: u64,
     /// A state was stored since the last tick.
@@ -229,6 +231,7 @@ impl Membership {
             deaths: 0,
             due: Millis(0),
             unkept: false,
+            records: records::Records::default(),
             down_kept_ms: 0,
             ticked_ms: 0,
             stored: false,
@@ -264,24 +267,27 @@ impl Membership {
         std::mem::take(&mut self.asks)
     }
 
-    /// Storage has read a record for this room.
-    pub(crate) fn read(
+    /// Storage has read a page for this room.
+    pub(crate) fn scanned(
         &mut self,
         turn: &mut Turn,
         ticket: Ticket,
-        result: Result<Option<Record>, StorageFailure>,
+        result: Result<ScanPage, StorageFailure>,
     ) {
-        if let Some(Task::Members) = self.tasks.remove(ticket) {
-            self.members_read(turn, result);
+        if let Some(Task::Members(found)) = self.tasks.remove(ticket) {
+            self.records_scanned(turn, found, result);
         }
     }
 
-    /// A write of this room is durable, or has failed.
+    /// A write of this room is done, or has failed.
     pub(crate) fn written(&mut self, turn: &mut Turn, ticket: Ticket, is_ok: bool) {
         match self.tasks.remove(ticket) {
             Some(Task::Identity) => self.identity_written(turn, is_ok),
-            Some(Task::Boots(boots)) => self.boots_kept(turn, boots, is_ok),
-            Some(Task::Members) | None => {}
+            Some(Task::Kept { batch, boots }) => {
+                self.records_written(batch, is_ok);
+                self.boots_kept(turn, boots, is_ok);
+            }
+            Some(Task::Members(_)) | None => {}
         }
     }
 

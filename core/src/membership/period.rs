@@ -12,7 +12,7 @@ use super::{Ask, MemberState, Membership, Peer};
 use crate::event::{Durability, Effect, Notice};
 use crate::id::{Millis, NodeId, PluginHash};
 use crate::mutant::Mutant;
-use crate::turn::{Timer, Turn};
+use crate::turn::{Owner, Timer, Turn};
 
 /// A tick is taken after so long if anything was written meanwhile.
 const TICK_MS: u64 = 10_000;
@@ -72,7 +72,8 @@ impl Membership {
         }
         if self.unkept && self.arrival.has_read() {
             self.unkept = false;
-            turn.write(vec![self.op()], Durability::Interval);
+            let ticket = turn.ticket(Owner::Membership);
+            self.write_records(turn, ticket, Vec::new(), Durability::Interval);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The stamps that this node issues, and the highest stamp of any register on its disk and on those of the members.
 //!
-//! The highest stamp travels with gossip. A bound above that stamp is kept in the record of the members, and outlives a boot. In:
+//! The highest stamp travels with gossip. A bound above that stamp is kept on the disk (`records`), and outlives a boot. In:
 //! stamps of registers that are stored here. Out: new stamps; whether some stamp is far ahead. Absent: what a write does about a
 //! stamp that is far ahead (`writes::look`).
 
@@ -47,7 +47,7 @@ impl Membership {
         }
         bound.until_ms = bound.until_ms.max(stamp.millis.saturating_add(TOLD_AHEAD_MS));
         bound.is_kept = may_write;
-        may_write.then(|| self.op())
+        may_write.then(|| self.stamp_bound_op())
     }
 
     /// A write has failed: it may have been the one that told the disk.

@@ -70,6 +70,9 @@ impl Node {
                     let tick = self.enter_membership(now, effects, |room, turn| room.bump_tick(turn));
                     self.fence.ticked(behind, tick);
                 }
+                Ask::KeepMembers(ticket) => {
+                    self.enter_membership(now, effects, |room, turn| room.keep_members(turn, ticket))
+                }
                 Ask::Close(target, round) => self
                     .enter_replica(now, effects, |room, turn, rooms| room.close(turn, rooms, target, round)),
                 Ask::Seal { target, actors, did } => self.enter_writes(now, effects, |room, turn, sight| {

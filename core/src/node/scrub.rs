@@ -119,10 +119,14 @@ impl Node {
             let ops = self.keyspaces.ledger_ops();
             self.refill_write(now, None, ops, effects);
         }
-        let held = [self.membership.identity().now().op(false)];
+        let (first, end) = storage_key::members_all();
         // Before it has read what it knew of the members, a node would write that it knows nothing.
-        let members = self.membership.has_read().then(|| self.membership.op());
-        let held = held.into_iter().chain(members).chain(self.keyspaces.module_ops());
+        if from < end && first < to && self.membership.has_read() {
+            let ops = self.membership.all_records();
+            self.refill_write(now, None, ops, effects);
+        }
+        let held = [self.membership.identity().now().op(false)];
+        let held = held.into_iter().chain(self.keyspaces.module_ops());
         let lost = |op: &WriteOp| matches!(op, WriteOp::Put { key, .. } if from <= *key && *key < to);
         let puts: Vec<WriteOp> = leaves.chain(held.filter(lost)).collect();
         let (first, end) = storage_key::hints_all();

@@ -68,7 +68,10 @@ impl Node {
             Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
                 room.scanned(turn, place, ticket, result)
             }),
-            Some(Owner::Membership | Owner::Reads | Owner::Writes | Owner::Replica) | None => {}
+            Some(Owner::Membership) => {
+                self.enter_membership(now, effects, |room, turn| room.scanned(turn, ticket, result))
+            }
+            Some(Owner::Reads | Owner::Writes | Owner::Replica) | None => {}
         }
     }
 
@@ -88,9 +91,6 @@ impl Node {
             Some(Owner::Fence) => {
                 self.enter_fence(now, effects, |room, turn, sight| room.read(turn, sight, ticket, result));
             }
-            Some(Owner::Membership) => {
-                self.enter_membership(now, effects, |room, turn| room.read(turn, ticket, result))
-            }
             Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
                 room.read(turn, membership, ticket, result)
             }),
@@ -100,7 +100,14 @@ impl Node {
             Some(Owner::Replica) => {
                 self.enter_replica(now, effects, |room, turn, rooms| room.read(turn, rooms, ticket, result))
             }
-            Some(Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge | Owner::Transfers)
+            Some(
+                Owner::Membership
+                | Owner::Writes
+                | Owner::AntiEntropy
+                | Owner::Scans
+                | Owner::Purge
+                | Owner::Transfers,
+            )
             | None => {}
         }
     }
@@ -113,6 +120,7 @@ impl Node {
                 self.enter_hints(now, effects, |room, turn, _| room.written(turn, ticket, is_ok));
             }
             Some(Owner::Fence) => {
+                self.enter_membership(now, effects, |room, turn| room.written(turn, ticket, is_ok));
                 self.enter_fence(now, effects, |room, _, sight| room.written(sight, ticket, is_ok));
             }
             Some(Owner::Purge) => {

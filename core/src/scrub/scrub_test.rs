@@ -413,7 +413,8 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
 #[test]
 fn who_a_node_is_and_what_it_knows_is_written_anew_from_memory() {
     let (mut cluster, _) = cluster(Policy::Siblings);
-    let keys = [storage_key::identity(), storage_key::document(), storage_key::members()];
+    let [one, other] = [1, 2].map(|node| storage_key::member(cluster.id(node)));
+    let keys = [storage_key::identity(), storage_key::document(), storage_key::stamp_bound(), one, other];
     cluster.pass(20_000);
     let before: Vec<_> = keys.iter().map(|key| cluster.disks[0].get(key).cloned()).collect();
     assert!(before.iter().all(Option::is_some));

@@ -7,7 +7,7 @@ use super::{Desk, Turn};
 use crate::boot::{Identity, Owner};
 use crate::catalog::Catalog;
 use crate::config::{Config, Member};
-use crate::event::{Effect, Effects};
+use crate::event::{Effect, Effects, ScanPage};
 use crate::id::{ActorId, DiskId, Dot, Millis, NodeId, Ticket};
 use crate::keyspaces::Keyspaces;
 use crate::layout::{Document, Layout, Ledger};
@@ -91,7 +91,8 @@ impl Alone {
         let mut membership = Membership::new(&self.desk.config, identity, own);
         let ledger = Alone::ledger(&self.desk.config, Catalog::default());
         let asked = self.turn(|turn, _| membership.start(turn, ledger.document(), Vec::new()));
-        let joined = self.turn(|turn, _| membership.read(turn, Alone::tickets(&asked)[0], Ok(None)));
+        let [Effect::Scan { ticket, .. }] = asked[..] else { panic!("{asked:?}") };
+        let joined = self.turn(|turn, _| membership.scanned(turn, ticket, Ok(ScanPage::default())));
         for ticket in Alone::tickets(&joined) {
             self.turn(|turn, _| membership.written(turn, ticket, true));
         }
