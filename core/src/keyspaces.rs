@@ -88,6 +88,8 @@ pub(crate) struct Keyspaces {
     untidy: bool,
     /// Dropped keyspaces that cannot be restored any more.
     gone: BTreeSet<KeyspaceId>,
+    /// Modules that are kept for some keyspace. Each period of gossip asks, and must not walk all keyspaces.
+    kept: BTreeSet<PluginHash>,
     /// With the keys that the catalog names.
     sealer: Sealer,
     tasks: Tasks<Task>,
@@ -118,6 +120,7 @@ impl Keyspaces {
             forked: BTreeMap::new(),
             untidy: true,
             gone: catalog.gone(),
+            kept: catalog.kept(),
             ledger,
         };
         keyspaces.index_all();

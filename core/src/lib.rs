@@ -38,6 +38,8 @@ pub mod leaf;
 mod life;
 pub mod limits;
 pub mod maintenance;
+#[cfg(test)]
+mod many_keyspaces_test;
 pub mod membership;
 pub mod message;
 pub mod moment;

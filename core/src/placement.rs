@@ -35,6 +35,8 @@ pub(crate) struct Members {
     pub(crate) reachable: Vec<NodeId>,
     /// Those that were away for so long that their disk may not come back.
     pub(crate) forgotten: Vec<NodeId>,
+    /// Of those that are linked, the ones with which this node speaks as the release before this one does.
+    pub(crate) earlier: Vec<NodeId>,
     /// This node serves keys.
     pub(crate) is_serving: bool,
     /// This node's disk came after another one, and was not proven equal to the other replicas since (R17).

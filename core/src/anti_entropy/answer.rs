@@ -50,6 +50,7 @@ impl AntiEntropy {
     pub(crate) fn message(&mut self, turn: &mut Turn, place: &Placement, from: NodeId, exchange: Exchange) {
         let op = exchange.op();
         let able = match exchange {
+            Exchange::All { op, sum } => return self.answer_all(turn, place, from, op, sum),
             Exchange::Roots { op, sums } => return self.answer_roots(turn, place, from, op, sums),
             Exchange::Root { op, keyspace, sum, stale } => {
                 self.answer_root(turn, place, from, op, keyspace, sum, stale)

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   a write ─▶ its leaf, in the same batch                            leaf, tree, upkeep, rescans, lost_leaves
-//!   a period ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, round
+//!   a period ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, groups, roots, round
 //!            ─▶ keys of the slots that differ ─▶ who lacks what       slot_work, compare, twigs
 //!            ─▶ raw states to the side that lacks them, at a pace     take
 //!   a peer's question ─▶ an answer                                    exchange, answer
@@ -16,6 +16,7 @@
 mod answer;
 mod compare;
 mod counting;
+mod groups;
 mod lost_leaves;
 mod rescans;
 mod roots;
@@ -60,6 +61,7 @@ pub(crate) struct AntiEntropy {
     rescans: rescans::Rescans,
     twigs: twigs::Twigs,
     shared: shared::Shared,
+    roots: BTreeMap<KeyspaceId, roots::KnownRoots>,
     /// When the next round is due.
     round_at: Millis,
     /// When an operator asked for all to be compared.

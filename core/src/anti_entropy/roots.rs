@@ -1,4 +1,4 @@
-//! The beginning of a round over many keyspaces: their roots are compared many to a message, and equal keyspaces leave the round.
+//! The keyspaces that `groups` has left in a round: their roots are compared many to a message, and equal keyspaces leave the round.
 //!
 //! In: the keyspaces of a round, a peer's roots. Out: proofs; keyspaces that need a pass. Absent: the pass (`round`).
 
@@ -9,9 +9,18 @@ use crate::leaf::Sum;
 use crate::message::exchange::{Exchange, ROOTS_MAX};
 use crate::placement::Placement;
 use crate::turn::Turn;
+use std::collections::BTreeMap;
 
 /// Fewer keyspaces go to their passes at once: the question would save next to nothing.
 const ROOTS_MIN: usize = 4;
+
+/// The roots of one keyspace that were added up under this plan. They hold while their basis is the same, so no write has to tell them.
+#[derive(Default)]
+pub(super) struct KnownRoots {
+    /// See [`AntiEntropy::basis_of_roots`].
+    of: (u32, Sum),
+    by_peer: BTreeMap<NodeId, Sum>,
+}
 
 impl AntiEntropy {
     /// The next keyspaces of the round are due for a pass, unless the peer says that they are equal.
@@ -52,8 +61,39 @@ impl AntiEntropy {
     }
 
     /// The sum over all that this node shares with a peer of a keyspace; None: not known.
-    fn root(&mut self, place: &Placement, peer: NodeId, keyspace: KeyspaceId) -> Option<Sum> {
-        let shared = self.shared_if_loaded(place, peer, keyspace)?;
-        root_sum(self.trees.get(&keyspace), &shared)
+    pub(super) fn root(&mut self, place: &Placement, peer: NodeId, keyspace: KeyspaceId) -> Option<Sum> {
+        if let Some(root) = self.root_at_hand(place, peer, keyspace) {
+            return Some(root);
+        }
+        let (shared, tree) = (self.shared_if_loaded(place, peer, keyspace)?, self.trees.get(&keyspace));
+        let root = root_sum(tree, &shared)?;
+        if let Some(of) = self.basis_of_roots(place, keyspace) {
+            let known = self.roots.entry(keyspace).or_default();
+            if known.of != of {
+                *known = KnownRoots { of, by_peer: BTreeMap::new() };
+            }
+            known.by_peer.insert(peer, root);
+        }
+        Some(root)
+    }
+
+    /// As [`AntiEntropy::root`], if no leaves have to be added up for it.
+    pub(super) fn root_at_hand(
+        &mut self,
+        place: &Placement,
+        peer: NodeId,
+        keyspace: KeyspaceId,
+    ) -> Option<Sum> {
+        self.shared_if_loaded(place, peer, keyspace)?;
+        if !self.trees.contains_key(&keyspace) {
+            return Some(Sum::default());
+        }
+        let of = self.basis_of_roots(place, keyspace)?;
+        self.roots.get(&keyspace).filter(|known| known.of == of)?.by_peer.get(&peer).copied()
+    }
+
+    /// What the roots of a keyspace follow from, beside the plan: its copies, and the sum over all its slots. None: not known.
+    fn basis_of_roots(&self, place: &Placement, keyspace: KeyspaceId) -> Option<(u32, Sum)> {
+        Some((place.keyspaces.by_id(keyspace)?.settings.n, self.trees.get(&keyspace)?.whole_sum()?))
     }
 }

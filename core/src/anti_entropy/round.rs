@@ -83,6 +83,7 @@ struct Outstanding {
 
 #[derive(Clone, Copy)]
 pub(super) enum About {
+    All,
     Roots,
     Root,
     Branch(u8),
@@ -275,6 +276,8 @@ impl AntiEntropy {
         let Some(round) = self.round.as_mut().filter(|round| round.peer == from) else { return };
         let Some(question) = round.asked.remove(&answer.op()) else { return };
         match (question.about, answer) {
+            (About::All, Exchange::Same { .. }) => self.all_answered(turn),
+            (About::All, Exchange::Branches { sums, .. }) => self.groups_answered(turn, place, &sums),
             (About::Roots, Exchange::Equal { keyspaces, .. }) => self.roots_answered(turn, &keyspaces),
             (About::Root, Exchange::Same { .. }) => self.root_answered(turn, from),
             (About::Root, Exchange::Branches { sums, .. }) => self.branches_answered(turn, sums),
@@ -301,7 +304,7 @@ impl AntiEntropy {
         round.unanswered += 1;
         let Some(pass) = round.pass.as_mut() else { return };
         match about {
-            About::Roots | About::Root => {}
+            About::All | About::Roots | About::Root => {}
             About::Branch(branch) => {
                 pass.under_way.remove(&branch);
             }

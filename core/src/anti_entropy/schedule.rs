@@ -170,7 +170,7 @@ impl AntiEntropy {
 
     /// The plan is another: other slots may be shared, and the round's questions are answered no more.
     pub(crate) fn replan(&mut self) {
-        (self.shared, self.round) = Default::default();
+        (self.shared, self.roots, self.round) = Default::default();
         self.outbox.clear();
         self.proofs
             .values_mut()
@@ -196,19 +196,13 @@ impl AntiEntropy {
         if self.round.is_some() || !self.loaded || !place.members.is_serving {
             return;
         }
-        let mut keyspaces: BTreeMap<NodeId, Vec<KeyspaceId>> = BTreeMap::new();
-        let entries: Vec<_> = place.keyspaces.all().collect();
-        for entry in entries {
-            let n = entry.settings.n as usize;
-            for peer in self.shared.peers(place.ring, place.own, n) {
-                keyspaces.entry(peer).or_default().push(entry.id);
-            }
-        }
-        let asked = &self.asked;
-        let reachable = keyspaces.into_iter().filter(|(peer, _)| place.is_reachable(*peer));
+        let copies: BTreeSet<usize> = place.keyspaces.all().map(|entry| entry.settings.n as usize).collect();
+        let peers: BTreeSet<NodeId> =
+            copies.into_iter().flat_map(|n| self.shared.peers(place.ring, place.own, n)).collect();
+        let reachable = peers.into_iter().filter(|peer| place.is_reachable(*peer));
         // Each node begins behind its own id, or all would ask the same partner at once.
-        let longest_ago = reachable.min_by_key(|(peer, _)| (asked.get(peer).copied(), *peer < place.own));
-        let Some((peer, keyspaces)) = longest_ago else {
+        let longest_ago = reachable.min_by_key(|peer| (self.asked.get(peer).copied(), *peer < place.own));
+        let Some(peer) = longest_ago else {
             // A disk that shares no key with anybody has nobody to wait for. One that knows no keyspace yet cannot say.
             if place.keyspaces.all().next().is_some() {
                 self.end_refill(place);
@@ -216,8 +210,15 @@ impl AntiEntropy {
             return;
         };
         self.asked.insert(peer, turn.now);
-        self.round = Some(RepairRound::new(peer, keyspaces));
+        self.round = Some(RepairRound::new(peer, self.keyspaces_with(place, peer)));
+        self.ask_all(turn, place);
         self.check_round(turn, place);
+    }
+
+    /// The keyspaces of which this node and a peer both hold any slot.
+    pub(super) fn keyspaces_with(&mut self, place: &Placement, peer: NodeId) -> Vec<KeyspaceId> {
+        let mut is_shared = |n: u32| self.shared.with(place.ring, place.own, peer, n as usize).is_some();
+        place.keyspaces.all().filter(|entry| is_shared(entry.settings.n)).map(|entry| entry.id).collect()
     }
 
     /// The slots that this node and a peer both hold of a keyspace.

@@ -22,6 +22,9 @@ const FEW_LEAVES: usize = 4;
 /// One keyspace's tree.
 pub(crate) struct Tree {
     branches: Vec<Option<Box<Branch>>>,
+    /// Of all branches.
+    sum: Sum,
+    stale: usize,
 }
 
 /// Leaves of which there is something to know, what they add up to, and how many of them are stale. The others stand for no
@@ -100,7 +103,7 @@ pub(crate) enum Settled {
 
 impl Tree {
     pub(crate) fn new() -> Tree {
-        Tree { branches: (0..BRANCHES).map(|_| None).collect() }
+        Tree { branches: (0..BRANCHES).map(|_| None).collect(), sum: Sum::default(), stale: 0 }
     }
 
     fn leaf(&self, slot: Slot) -> Option<&Leaf> {
@@ -109,7 +112,7 @@ impl Tree {
         is_known.then(|| &branch.leaves[at])
     }
 
-    /// The leaf, and what its branch knows of all of them, to be kept in step by [`Leaf::set`].
+    /// The leaf, and what its branch and the tree know of all of them, to be kept in step by [`Leaf::set`].
     fn leaf_mut(&mut self, slot: Slot) -> (&mut Leaf, Whole<'_>) {
         let branch = self.branches[usize::from(branch_of(slot))].get_or_insert_default();
         let (is_known, at) = branch.place(slot);
@@ -122,7 +125,7 @@ impl Tree {
             branch.leaves.insert(at, Leaf::default());
         }
         let Branch { leaves, sum, stale, .. } = &mut **branch;
-        (&mut leaves[at], Whole { sum, stale })
+        (&mut leaves[at], Whole([(sum, stale), (&mut self.sum, &mut self.stale)]))
     }
 
     /// What a leaf stands for: all of its keys, once all writes are done. None: stale.
@@ -149,7 +152,12 @@ impl Tree {
 
     /// How many leaves are stale.
     pub(crate) fn stale(&self) -> usize {
-        self.branches.iter().flatten().map(|branch| branch.stale).sum()
+        self.stale
+    }
+
+    /// What all leaves stand for. None: one of them is stale.
+    pub(crate) fn whole_sum(&self) -> Option<Sum> {
+        (self.stale == 0).then_some(self.sum)
     }
 
     /// What the disk says at the start.
@@ -265,17 +273,16 @@ impl Tree {
     }
 }
 
-/// What a branch knows of all of its leaves.
-struct Whole<'a> {
-    sum: &'a mut Sum,
-    stale: &'a mut usize,
-}
+/// What a branch, and the tree, know of all of their leaves: the sum, and how many are stale.
+struct Whole<'a>([(&'a mut Sum, &'a mut usize); 2]);
 
 impl Leaf {
-    /// Changes what it stands for, and what its branch knows.
+    /// Changes what it stands for, and what its branch and the tree know.
     fn set(&mut self, whole: Whole<'_>, sum: Sum, stale: bool) {
-        whole.sum.join(sum.without(self.sum));
-        *whole.stale = *whole.stale + usize::from(stale) - usize::from(self.stale);
+        for (all, stales) in whole.0 {
+            all.join(sum.without(self.sum));
+            *stales = *stales + usize::from(stale) - usize::from(self.stale);
+        }
         (self.sum, self.stale) = (sum, stale);
     }
 }

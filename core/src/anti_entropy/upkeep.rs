@@ -134,6 +134,7 @@ impl AntiEntropy {
     /// A keyspace is gone.
     pub(crate) fn forget(&mut self, keyspace: KeyspaceId) {
         self.trees.remove(&keyspace);
+        self.roots.remove(&keyspace);
         self.twigs.forget(storage_key::objects(keyspace));
     }
 

@@ -20,7 +20,7 @@ const HEAD_BYTES_MAX: usize = 1 << 20;
 impl Keyspaces {
     /// What the catalog needs, and what is built in.
     pub(super) fn named_or_kept(&self) -> BTreeSet<PluginHash> {
-        let mut hashes = self.catalog().kept();
+        let mut hashes = self.kept.clone();
         hashes.extend(self.plugins().map(|plugin| plugin.hash));
         hashes
     }

@@ -153,7 +153,7 @@ impl Keyspaces {
         if !had_keyspaces && !self.by_id.is_empty() {
             membership.learns_first_keyspaces(turn);
         }
-        self.gone = self.catalog().gone();
+        (self.gone, self.kept) = (self.catalog().gone(), self.catalog().kept());
         self.follow_context_keys(turn.config);
         self.forget_modules(turn);
         self.write_ledger(turn, membership);

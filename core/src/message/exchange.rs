@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   asker                                         answerer (keeps nothing between two messages)
+//!     All: one sum over all keyspaces ─▶        ◀─ Same, or Branches: 256 sums, of groups of keyspaces
 //!     Roots of many keyspaces ─▶                ◀─ Equal: these need no comparison
 //!     Root: the sum of all slots that both hold ─▶
 //!                                               ◀─ Same, or Branches: 256 sums
@@ -34,6 +35,13 @@ pub(crate) const BYTES_MAX: usize = 256 << 10;
 /// One message of an exchange.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
+    /// Do we hold the same of all keyspaces? Only the newest protocol knows it.
+    All {
+        /// To match the answer.
+        op: OpId,
+        /// Over the roots of all keyspaces that both hold slots of. None: not known.
+        sum: Option<Sum>,
+    },
     /// Of which of these keyspaces do we hold the same?
     Roots {
         /// To match the answer.
@@ -68,7 +76,7 @@ pub enum Exchange {
     Branches {
         /// Of the question.
         op: OpId,
-        /// Of each branch.
+        /// Of each branch, or of each group of keyspaces.
         sums: Sums,
     },
     /// What are the sums of this branch's leaves?
@@ -203,6 +211,7 @@ impl Exchange {
     pub fn op(&self) -> OpId {
         match self {
             Exchange::Root { op, .. }
+            | Exchange::All { op, .. }
             | Exchange::Roots { op, .. }
             | Exchange::Equal { op, .. }
             | Exchange::Same { op }
@@ -339,6 +348,11 @@ impl Exchange {
                 b.varint(keyspaces.len() as u64);
                 keyspaces.iter().for_each(|keyspace| b.varint(u64::from(keyspace.0)));
             }
+            Exchange::All { op, sum } => {
+                start(15, op);
+                b.put_u8(u8::from(sum.is_some()));
+                sum.iter().for_each(|sum| b.put_u128(sum.0));
+            }
         }
     }
 
@@ -414,6 +428,11 @@ impl Exchange {
                 op,
                 keyspaces: (0..roots(r)?).map(|_| keyspace(r)).collect::<Result<_, _>>()?,
             },
+            15 => match r.u8("sum")? {
+                0 => Exchange::All { op, sum: None },
+                1 => Exchange::All { op, sum: Some(Sum(u128::from_be_bytes(r.array("sum")?))) },
+                _ => return Err(Malformed("sum")),
+            },
             _ => return Err(Malformed("exchange kind")),
         })
     }
@@ -450,6 +469,8 @@ mod tests {
         sums.set(200, Some(Sum(u128::MAX - 5)));
         let digest = Digest([9; 16]);
         let all = [
+            Exchange::All { op, sum: Some(Sum(1 << 100)) },
+            Exchange::All { op, sum: None },
             Exchange::Roots { op, sums: vec![(keyspace, Sum(7)); ROOTS_MAX] },
             Exchange::Equal { op, keyspaces: vec![keyspace; 2] },
             Exchange::Root { op, keyspace, sum: Sum(1 << 100), stale: true },

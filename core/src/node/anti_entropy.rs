@@ -4,8 +4,9 @@
 
 use super::Node;
 use crate::anti_entropy::{AntiEntropy, Ask, RepairView};
+use crate::catalog::Protocol;
 use crate::event::Effects;
-use crate::id::{KeyspaceId, Millis};
+use crate::id::{KeyspaceId, Millis, NodeId};
 use crate::placement::{Members, Placement};
 use crate::replica::{Completion, Neighbours, Replica};
 use crate::ring::Slot;
@@ -15,9 +16,13 @@ impl Node {
     /// The members as this node takes them to be now.
     pub(super) fn members_now(&self) -> Members {
         let all = || self.desk.config.members.iter().map(|member| member.ring.id);
+        let is_earlier = |node: &NodeId| {
+            self.desk.config.protocol.min(self.membership.protocol_of(*node)) < Protocol::NEWEST
+        };
         Members {
             reachable: self.membership.linked().filter(|node| self.is_reachable(*node)).collect(),
             forgotten: all().filter(|node| self.is_forgotten(*node)).collect(),
+            earlier: self.membership.linked().filter(is_earlier).collect(),
             is_serving: self.membership.is_serving(),
             is_refilling: self.membership.is_refilling(),
             is_draining: self.membership.drain.is_on(),

@@ -5,6 +5,7 @@
 //! refuses to start on once they hold such a thing (C12).
 
 use super::{Check, broken};
+use merganser_core::anti_entropy::Exchange;
 use merganser_core::catalog::{Catalog, Protocol};
 use merganser_core::message::{Agreement, Message};
 
@@ -17,6 +18,7 @@ pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
 fn is_new(message: &Message) -> bool {
     match message {
         Message::Pages(..) | Message::Count(..) | Message::Counted(..) => true,
+        Message::Tree(_, Exchange::All { .. }) => true,
         Message::Forward { request, .. } => request.operation.is_new(),
         _ => false,
     }

@@ -1,0 +1,183 @@
+//! Hundreds and thousands of keyspaces, held to the table in `docs/performance.md` (E70).
+//!
+//! Goal: repair costs what differs, and a change of the catalog what changes, however many keyspaces there are. Method: two production
+//! nodes, a key in each keyspace; every message and write is weighed. Absent: time on a CPU, memory.
+
+use crate::anti_entropy::{AntiEntropy, Exchange};
+use crate::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::event::{Effect, Event, WriteOp};
+use crate::message::Message;
+use crate::ring::PlanVersion;
+use crate::storage_key;
+use crate::story::Cluster;
+use crate::turn::Alone;
+use crate::version::codec;
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+/// What both nodes did while they were watched.
+#[derive(Debug, Default)]
+struct Cost {
+    tree_messages: usize,
+    tree_bytes: usize,
+    chain_bytes_sent: usize,
+    chain_bytes_stored: usize,
+}
+
+impl Cost {
+    fn see(&mut self, effect: &Effect) {
+        let of_chain = |op: &WriteOp| match op {
+            WriteOp::Put { key, record } if key.starts_with(&storage_key::document()) => record.body.len(),
+            _ => 0,
+        };
+        match effect {
+            Effect::Send { message: message @ Message::Tree(..), .. } => {
+                self.tree_messages += 1;
+                self.tree_bytes += message.encode().len();
+            }
+            Effect::Send { message: message @ Message::Agreement(_), .. } => {
+                self.chain_bytes_sent += message.encode().len()
+            }
+            Effect::Write { ops, .. } => self.chain_bytes_stored += ops.iter().map(of_chain).sum::<usize>(),
+            _ => {}
+        }
+    }
+}
+
+fn cost_of(cluster: &mut Cluster, story: impl FnOnce(&mut Cluster)) -> Cost {
+    let cost = Rc::new(RefCell::new(Cost::default()));
+    let shared = Rc::clone(&cost);
+    cluster.watcher = Box::new(move |_, effect| shared.borrow_mut().see(effect));
+    story(cluster);
+    cost.take()
+}
+
+/// Two nodes that hold the same, and have compared it.
+fn cluster(keyspaces: usize) -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.keyspace("k", Policy::Siblings);
+    let first = cluster.nodes[0].catalog().keyspaces["k"].clone();
+    let entry = |name: String| KeyspaceEntry { id: KeyspaceEntry::id_of(&name), name, ..first.clone() };
+    let entries = (1..keyspaces).map(|number| (format!("k{number}"), entry(format!("k{number}"))));
+    cluster.decree(0, |decree| decree.entries.keyspaces = entries.collect());
+    cluster.live(1_000);
+    for name in cluster.nodes[1].catalog().keyspaces.keys().cloned().collect::<Vec<_>>() {
+        (0..2).for_each(|node| give(&mut cluster, node, &name, "key"));
+    }
+    round(&mut cluster);
+    cluster
+}
+
+/// One node alone gets a key.
+fn give(cluster: &mut Cluster, node: usize, keyspace: &str, key: &'static str) {
+    let (keyspace, record) = (KeyspaceEntry::id_of(keyspace), codec::record(&Alone::state()));
+    let message =
+        Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key: Bytes::from(key), record };
+    cluster.queue.push_back((node, Event::Message { from: cluster.id(1 - node), message }));
+    cluster.run();
+}
+
+/// A round of the first node.
+fn round(cluster: &mut Cluster) -> Cost {
+    cluster.nodes[0].round_at(cluster.now);
+    cost_of(cluster, |cluster| cluster.pass(1))
+}
+
+/// The keyspaces that a node has found equal just now.
+fn proven(cluster: &mut Cluster, node: usize) -> BTreeSet<String> {
+    let views = cluster.nodes[node].repair_views(cluster.now).into_iter();
+    views.filter(|view| view.proven_equal_ms_ago == Some(0)).map(|view| view.keyspace).collect()
+}
+
+fn holds(cluster: &Cluster, node: usize, keyspace: &str, key: &str) -> bool {
+    cluster.disks[node].contains_key(&storage_key::object(KeyspaceEntry::id_of(keyspace), key.as_bytes()))
+}
+
+#[test]
+fn a_round_costs_what_differs_however_many_keyspaces_there_are() {
+    for keyspaces in [200, 2_000] {
+        let mut cluster = cluster(keyspaces);
+        let idle = round(&mut cluster);
+        assert!(idle.tree_messages == 2 && idle.tree_bytes <= 44, "{idle:?}");
+        assert_eq!([0, 1].map(|node| proven(&mut cluster, node).len()), [keyspaces; 2]);
+        for (node, key) in [(0, "of the asker"), (1, "of the answerer")] {
+            give(&mut cluster, node, "k7", key);
+            let cost = round(&mut cluster);
+            println!("{keyspaces} keyspaces: {idle:?}, with a key {key} {cost:?}");
+            assert!(cost.tree_messages <= 16 && cost.tree_bytes <= 7_500, "{cost:?}");
+            assert!(holds(&cluster, 1 - node, "k7", key));
+            assert_eq!(proven(&mut cluster, 0).len(), keyspaces);
+        }
+    }
+}
+
+#[test]
+fn a_change_of_the_catalog_sends_one_entry_and_stores_a_small_part_of_all() {
+    for keyspaces in [200, 2_000] {
+        let create = |cluster: &mut Cluster| {
+            (0..100).for_each(|number| cluster.keyspace(&format!("new{number}"), Policy::Siblings))
+        };
+        let cost = cost_of(&mut cluster(keyspaces), create);
+        println!("{keyspaces} keyspaces, 100 more: {cost:?}");
+        assert!(cost.chain_bytes_sent <= 100 * 100 && cost.chain_bytes_stored <= 100 * 10_000, "{cost:?}");
+    }
+}
+
+#[test]
+fn more_keyspaces_differ_than_one_turn_adds_up_and_one_round_repairs_all() {
+    let mut cluster = cluster(200);
+    let names: Vec<String> = (1..100).map(|number| format!("k{number}")).collect();
+    names.iter().enumerate().for_each(|(number, name)| give(&mut cluster, number % 2, name, "another"));
+    round(&mut cluster);
+    cluster.live(500);
+    assert!(names.iter().all(|name| (0..2).all(|node| holds(&cluster, node, name, "another"))));
+}
+
+#[test]
+fn one_key_in_two_keyspaces_of_a_group_is_a_difference() {
+    let mut cluster = cluster(200);
+    let group = |name: &String| KeyspaceEntry::id_of(name).0 as u8;
+    let mut names: Vec<String> = cluster.nodes[0].catalog().keyspaces.keys().cloned().collect();
+    names.sort_by_key(group);
+    let pair = names.windows(2).find(|pair| group(&pair[0]) == group(&pair[1])).expect("two of a group");
+    (0..2).for_each(|node| give(&mut cluster, node, &pair[node], "another"));
+    round(&mut cluster);
+    assert!((0..2).all(|node| holds(&cluster, 1 - node, &pair[node], "another")));
+}
+
+/// R17: the peer's disk may hold keys of it.
+#[test]
+fn a_keyspace_that_the_peer_does_not_know_is_not_proven_though_it_is_empty_here() {
+    let mut cluster = cluster(200);
+    let known = cluster.nodes[0].catalog().keyspaces["k"].clone();
+    let entry = KeyspaceEntry { id: KeyspaceEntry::id_of("new"), name: "new".into(), ..known };
+    cluster.isolate(0);
+    cluster.decree(0, |decree| decree.entries.keyspaces = [(entry.name.clone(), entry)].into());
+    cluster.cut.clear();
+    cluster.now = cluster.now.after(1);
+    let mut effects = Vec::new();
+    cluster.nodes[0].enter_anti_entropy(cluster.now, &mut effects, AntiEntropy::begin_round);
+    effects.into_iter().for_each(|effect| cluster.perform(0, effect));
+    cluster.run();
+    let proven = proven(&mut cluster, 0);
+    assert!(proven.len() == 200 && !proven.contains("new"), "{}", proven.len());
+}
+
+#[test]
+fn a_node_of_the_earlier_release_is_asked_for_roots_as_ever() {
+    for is_asker in [true, false] {
+        let mut cluster = cluster(200);
+        if is_asker {
+            cluster.nodes[0].desk.config.protocol = Protocol::OLDEST;
+        } else {
+            let (peer, session) = (cluster.id(1), cluster.nodes[1].membership.session());
+            assert!(cluster.nodes[0].may_link(peer, session, Protocol::OLDEST).is_ok());
+        }
+        cluster.exchanges.clear();
+        round(&mut cluster);
+        assert!(!cluster.exchanges.iter().any(|exchange| matches!(exchange, Exchange::All { .. })));
+        assert_eq!(proven(&mut cluster, 0).len(), 200);
+    }
+}
