@@ -1,4 +1,4 @@
-//! Half-open pieces of the ordered keys, as damage and its repair name them.
+//! Half-open pieces of the ordered keys, as damage, exports and removals name them.
 //!
 //! In: keys and spans. Out: whether one is in the other, and what is left of one without others. Deliberately
 //! absent: the bounds of a walk (`KeyRange`), which may be open at either end.
@@ -52,7 +52,8 @@ impl KeySpan {
     pub(crate) fn without(&self, others: &[KeySpan]) -> Vec<KeySpan> {
         let mut left = Vec::new();
         let mut from = self.from.clone();
-        for other in others.iter().filter_map(|other| self.intersection(other)) {
+        let first = others.partition_point(|other| other.to <= self.from);
+        for other in others[first..].iter().map_while(|other| self.intersection(other)) {
             if from < other.from {
                 left.push(KeySpan { from, to: other.from });
             }

@@ -30,7 +30,8 @@ mod table;
 mod wal;
 
 pub use db::{
-    Db, KeyRange, Page, PageRequest, Recovery, Scan, ScanHeads, Step, VerifyCursor, VerifyProgress,
+    Db, Export, Exported, KeyRange, Page, PageRequest, Recovery, Scan, ScanHeads, StagedTable, Step,
+    VerifyCursor, VerifyProgress,
 };
 pub use error::Error;
 pub use key_span::KeySpan;

@@ -163,7 +163,7 @@ fn a_file_from_the_future_is_named_as_such() {
         fs.files().into_iter().find(|(path, _)| path.to_string_lossy().contains("MANIFEST")).unwrap().0;
     fs.flip_bit(&manifest, 8, 2).unwrap();
     let error = open(&fs).err().unwrap();
-    assert!(matches!(error, Error::UnsupportedVersion { found: 7, supported: 3, .. }), "{error}");
+    assert!(matches!(error, Error::UnsupportedVersion { found: 7, supported: 4, .. }), "{error}");
 }
 
 #[test]

@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 /// A run as the choice sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) bytes: u64,
     /// Being compacted already, or damaged.
@@ -19,6 +19,8 @@ pub(crate) struct Run {
     pub(crate) hidden_bytes: u64,
     /// Bytes of its own that a merge lets go of by now.
     pub(crate) expired_bytes: u64,
+    /// Bytes of its own in spans that were removed, an estimate.
+    pub(crate) removed_bytes: u64,
 }
 
 /// When hidden or expired bytes are worth a merge.
@@ -88,12 +90,21 @@ pub(crate) fn hiding(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
 
 /// The run of which the most has expired, where that is worth it.
 pub(crate) fn expired(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
+    most_wasteful(runs, garbage, |run| run.expired_bytes)
+}
+
+/// The run of which the most was removed by spans, where that is worth it.
+pub(crate) fn removed(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
+    most_wasteful(runs, garbage, |run| run.removed_bytes)
+}
+
+fn most_wasteful(runs: &[Run], garbage: Garbage, waste_bytes: fn(&Run) -> u64) -> Option<Range<usize>> {
     let worth = |at: &usize| {
-        let Run { bytes, expired_bytes, .. } = runs[*at];
-        expired_bytes >= garbage.bytes_min.max(1) && expired_bytes * 100 >= bytes * garbage.percent
+        let waste = waste_bytes(&runs[*at]);
+        waste >= garbage.bytes_min.max(1) && waste * 100 >= runs[*at].bytes * garbage.percent
     };
     let mut candidates: Vec<usize> = (0..runs.len()).filter(worth).collect();
-    candidates.sort_by_key(|at| std::cmp::Reverse(runs[*at].expired_bytes));
+    candidates.sort_by_key(|at| std::cmp::Reverse(waste_bytes(&runs[*at])));
     candidates.into_iter().find_map(|at| alone(runs, at))
 }
 
@@ -153,8 +164,7 @@ mod tests {
             bytes: word.trim_end_matches(['x', 'e']).parse().expect("a size"),
             aside: word.contains('x'),
             excised: word.contains('e'),
-            hidden_bytes: 0,
-            expired_bytes: 0,
+            ..Run::default()
         };
         runs.split_whitespace().map(parse).collect()
     }
@@ -236,14 +246,11 @@ mod tests {
         let mut runs: Vec<Run> = Vec::new();
         let mut rewritten = 0;
         for _ in 0..1000 {
-            runs.insert(0, Run { bytes: 1, aside: false, excised: false, hidden_bytes: 0, expired_bytes: 0 });
+            runs.insert(0, Run { bytes: 1, ..Run::default() });
             while let Some(range) = pick(&runs, Tiers { base_bytes: 1, fanout: 4 }) {
                 let bytes = runs[range.clone()].iter().map(|run| run.bytes).sum();
                 rewritten += bytes;
-                runs.splice(
-                    range,
-                    [Run { bytes, aside: false, excised: false, hidden_bytes: 0, expired_bytes: 0 }],
-                );
+                runs.splice(range, [Run { bytes, ..Run::default() }]);
             }
             assert!(runs.len() <= 3 * 6, "{runs:?}");
         }
@@ -321,7 +328,7 @@ mod tests {
                     aside: below(8) == 0,
                     excised: below(8) == 0,
                     hidden_bytes: below(1_500),
-                    expired_bytes: 0,
+                    ..Run::default()
                 })
                 .collect();
             let rule = Garbage { percent: 20 + below(60), bytes_min: below(300) };
@@ -331,10 +338,7 @@ mod tests {
                 assert!(range.len() >= 2 && runs[range.clone()].iter().all(|run| !run.aside));
                 // The oldest hides nothing, so that what was merged is not merged again for what it hid.
                 let bytes = runs[range.clone()].iter().map(|run| run.bytes).sum();
-                runs.splice(
-                    range,
-                    [Run { bytes, aside: false, excised: false, hidden_bytes: 0, expired_bytes: 0 }],
-                );
+                runs.splice(range, [Run { bytes, ..Run::default() }]);
                 merges += 1;
                 assert!(merges <= 9, "{runs:?}");
             }

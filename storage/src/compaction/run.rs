@@ -7,18 +7,16 @@
 use std::path::PathBuf;
 
 use crate::error::Error;
-use crate::fragment::{Body, Fragment, Value, reduce};
+use crate::fragment::{Body, reduce};
 use crate::fs::Fs;
 use crate::merge::{Found, Merged, Source};
-use crate::record::{Expiry, Fold};
+use crate::record::Fold;
 use crate::table::TableMeta;
 use crate::table::builder::{TableBuilder, TableOptions};
 
 /// So many keys of a table are all asked what they hide; of those beyond, one in `SAMPLED_ONE_IN`.
 const EXACT_KEYS: u64 = 4096;
 const SAMPLED_ONE_IN: u64 = 8;
-/// Smaller bodies take little more than their heads, and are not asked about.
-const EXPIRING_BYTES_MIN: u64 = 128;
 
 /// What to merge and how.
 pub(crate) struct Job<'a> {
@@ -96,29 +94,11 @@ fn merge(job: &Job<'_>, mut merged: Merged, begun: &mut Vec<PathBuf>) -> Result<
         }
         keys += 1;
         let mut fragments = reduced.fragments;
-        fragments.iter_mut().for_each(|part| let_go(job, &key, part, builder));
+        fragments.iter_mut().for_each(|part| builder.note_expiry(job.fold, &key, part, job.now_ms));
         builder.add(&key, &fragments)?;
     }
     if let Some(last) = builder {
         outcome.tables.push(last.finish(job.sequences)?);
     }
     Ok(outcome)
-}
-
-/// Drops a fragment's body if it has expired; if it will, the table is to know when.
-fn let_go(job: &Job<'_>, key: &[u8], part: &mut Fragment, builder: &mut TableBuilder) {
-    let bytes = match &part.value {
-        Value::Held(body) => body.stored.len() as u64,
-        Value::At(_, frame) => u64::from(frame.len),
-    };
-    if bytes < EXPIRING_BYTES_MIN {
-        return;
-    }
-    match job.fold.expiry(key, &part.head) {
-        Some(Expiry { at_ms, head }) if at_ms <= job.now_ms => {
-            (part.head, part.value) = (head, Value::Held(Body::default()));
-        }
-        Some(Expiry { at_ms, .. }) => builder.expires(at_ms, bytes),
-        None => {}
-    }
 }

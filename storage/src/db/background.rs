@@ -5,7 +5,7 @@
 //! through the debt they leave, and are tried again. A table in which a compaction found damage is set aside; the
 //! others go on at once. Deliberately absent: the work itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -29,6 +29,8 @@ pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
 pub(super) struct Work {
     /// Numbers of the tables that are being compacted.
     pub(super) busy: BTreeSet<u64>,
+    /// By its sequence, when each run that ingests have made since the open got its last table.
+    pub(super) ingested: BTreeMap<u64, u64>,
     /// Set after a failure until something changes, so that `step` comes to rest.
     stalled: bool,
     last_error: String,

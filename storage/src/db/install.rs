@@ -14,10 +14,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::Inner;
 use super::background::{LOOK_AGAIN, Work};
 use super::commit::pack;
+use super::remove::Removal;
 use super::shape::Shape;
-use crate::compaction::pick::{Garbage, Run, Tiers, alone, expired, hiding, pick, whole_stretch};
+use crate::compaction::pick::{Garbage, Run, Tiers, alone, expired, hiding, pick, removed, whole_stretch};
 use crate::compaction::run::{Job, run};
 use crate::error::Error;
+use crate::key_span::KeySpan;
 use crate::levels::Levels;
 use crate::levels::edit::Change;
 use crate::levels::manifest::{self, ManifestWriter};
@@ -28,6 +30,9 @@ use crate::names;
 use crate::table::builder::TableOptions;
 use crate::table::sorted_run::RunSource;
 use crate::table::{SortedRun, Table, TableMeta};
+
+/// A table with more removed spans is written anew: the manifest names each of them.
+const REMOVED_SPANS_MAX: usize = 4096;
 
 /// What must change together: the manifest, and what it says.
 pub(super) struct Ledger {
@@ -52,14 +57,16 @@ impl Inner {
         let shape = self.shape();
         let Some(memtable) = shape.frozen.last() else { return Ok(false) };
         let newer = shape.frozen.iter().rev().nth(1).unwrap_or(&shape.active);
-        let sequences = (memtable.sequence_first, newer.sequence_first - 1);
+        // An ingested run has a sequence that no write had.
+        let (first, flushed) = (memtable.sequence_first.max(shape.next_sequence()), newer.sequence_first - 1);
+        let sequences = (first, flushed.max(first));
         let source: Box<dyn Source> =
             Box::new(MemtableSource::new(memtable.clone(), Bound::Unbounded, Bound::Unbounded));
         // A first table will soon be rewritten, whatever lies below it: the fast level.
         let level = self.options.block_zstd_level;
         let run = self.merge_into_run(vec![source], &shape.runs, sequences, level)?;
         let bytes = run.as_ref().map_or(0, SortedRun::bytes);
-        self.install_flush(memtable, newer.log_number, sequences.1, run)?;
+        self.install_flush(memtable, newer.log_number, flushed, run)?;
         Counters::add(&self.counters.flushes, 1);
         Counters::add(&self.counters.flushed_bytes, bytes);
         Ok(true)
@@ -102,8 +109,11 @@ impl Inner {
         added: &[Arc<Table>],
     ) -> Result<(), Error> {
         let mut levels = ledger.levels.clone();
-        levels.apply(changes).expect("our own edits fit our own state");
-        let appended = self.check_poison().and_then(|()| ledger.manifest.append(changes));
+        // After a poisoning the shape may be behind the ledger.
+        let appended = self.check_poison().and_then(|()| {
+            levels.apply(changes).expect("our own edits fit our own state");
+            ledger.manifest.append(changes)
+        });
         match appended {
             Ok(()) => ledger.levels = levels,
             Err(Error::Poisoned { cause }) => return Err(self.poison(&Error::Poisoned { cause })),
@@ -117,7 +127,9 @@ impl Inner {
 
     /// Replaces a manifest that has grown long by a snapshot. That may fail: the old one goes on.
     fn roll_manifest(&self, ledger: &mut Ledger) -> Result<(), Error> {
-        if !ledger.manifest.is_long(self.options.manifest_bytes_max) {
+        if !ledger.manifest.is_long(self.options.manifest_bytes_max)
+            && !ledger.manifest.understates(&ledger.levels)
+        {
             return Ok(());
         }
         let number = self.new_file_number();
@@ -168,16 +180,26 @@ impl Inner {
         let runs = self.runs(&shape, &work);
         let fanout = self.options.tier_fanout.max(2);
         let tiers = Tiers { base_bytes: self.options.memtable_bytes as u64, fanout };
-        let is_frail = |at: &usize| shape.runs[*at].tables().iter().any(|table| table.health().is_frail());
-        let anew = (0..runs.len()).filter(is_frail).find_map(|at| alone(&runs, at));
+        let is_worn = |table: &Arc<Table>| {
+            table.health().is_frail() || table.health().removed().len() > REMOVED_SPANS_MAX
+        };
+        let anew = (0..runs.len())
+            .filter(|at| shape.runs[*at].tables().iter().any(is_worn))
+            .find_map(|at| alone(&runs, at));
         let percent = if self.is_idle(&work) {
             self.options.garbage_percent_idle
         } else {
             self.options.garbage_percent
         };
         let garbage = Garbage { percent, bytes_min: self.options.memtable_bytes as u64 / 4 };
+        let grown = runs
+            .iter()
+            .zip(&shape.runs)
+            .map(|(run, of)| Run { aside: run.aside || self.is_growing(&work, of), ..*run });
+        let grown: Vec<Run> = grown.collect();
         // In this order: what fits is done, though something larger would come first.
-        let choices = [anew, pick(&runs, tiers), hiding(&runs, garbage), expired(&runs, garbage)];
+        let removed = removed(&runs, Garbage { percent: self.options.garbage_percent_idle, ..garbage });
+        let choices = [anew, pick(&grown, tiers), hiding(&runs, garbage), expired(&runs, garbage), removed];
         let with_room = choices.iter().flatten().find(|range| self.has_room_for(&runs[(*range).clone()], 0));
         // What makes room may use the ballast.
         let mut making_room = choices[2..].iter().flatten();
@@ -202,6 +224,7 @@ impl Inner {
                     .iter()
                     .map(|table| table.meta().properties.expiring.expired_bytes(now_ms))
                     .sum(),
+                removed_bytes: tables.iter().map(|table| table.health().removed_bytes()).sum(),
             }
         };
         shape.runs.iter().map(as_run).collect()
@@ -211,7 +234,8 @@ impl Inner {
     /// meanwhile. A merge that finds out at its end has taken that room from the writers, for nothing.
     fn has_room_for(&self, runs: &[Run], besides_bytes: u64) -> bool {
         let bytes: u64 = runs.iter().map(|run| run.bytes).sum();
-        let garbage: u64 = runs.iter().map(|run| run.hidden_bytes + run.expired_bytes).sum();
+        let garbage: u64 =
+            runs.iter().map(|run| run.hidden_bytes + run.expired_bytes + run.removed_bytes).sum();
         let output = bytes.saturating_sub(garbage).max(bytes / 16);
         let available = self.available_bytes().saturating_add(besides_bytes);
         output.saturating_add(self.options.memtable_bytes as u64) <= available
@@ -225,15 +249,19 @@ impl Inner {
     /// Merges neighbours that were claimed, and releases them.
     fn compact(&self, inputs: Vec<SortedRun>) -> Result<(), Error> {
         let result = self.compact_claimed(&inputs);
-        let mut work = self.background.work.lock();
-        numbers(&inputs).for_each(|number| {
-            work.busy.remove(&number);
-        });
-        drop(work);
+        self.release(&inputs);
         if result.is_ok() {
             self.after_install();
         }
         result
+    }
+
+    /// Runs that were claimed may be chosen again.
+    pub(super) fn release(&self, claimed: &[SortedRun]) {
+        let mut work = self.background.work.lock();
+        numbers(claimed).for_each(|number| {
+            work.busy.remove(&number);
+        });
     }
 
     fn compact_claimed(&self, inputs: &[SortedRun]) -> Result<(), Error> {
@@ -245,8 +273,9 @@ impl Inner {
         let source = |run: &SortedRun| -> Box<dyn Source> {
             Box::new(RunSource::new(run, &Bound::Unbounded, &Bound::Unbounded))
         };
-        let sources = inputs.iter().map(source).collect();
         let tables = || inputs.iter().flat_map(SortedRun::tables);
+        let removed_before: Vec<_> = tables().map(|table| table.health().removed()).collect();
+        let sources = inputs.iter().map(source).collect();
         if !bottom && tables().any(|table| table.health().has_excised()) {
             // Given up since the choice: what it hides is only forgotten together with all that is older.
             return Ok(());
@@ -258,7 +287,15 @@ impl Inner {
         changes.extend(added.iter().map(|table| Change::AddTable(Box::new(table.meta().clone()))));
         let bytes = output.as_ref().map_or(0, SortedRun::bytes);
         let mut ledger = self.ledger.lock();
+        // The merge may have copied what was removed since it began.
+        let mut removed_since: Vec<KeySpan> = Vec::new();
+        for (table, before) in tables().zip(removed_before) {
+            removed_since.extend(table.health().removed().iter().flat_map(|span| span.without(&before)));
+        }
+        let removal = Removal::of(added.iter(), &removed_since);
+        changes.extend(removal.changes());
         self.record(&mut ledger, &changes, added)?;
+        removal.apply();
         let mut shape = self.shape.write();
         *shape = Arc::new(shape.compacted(inputs, output));
         drop(shape);
@@ -285,16 +322,7 @@ impl Inner {
                 let number = self.new_file_number();
                 (number, names::table(&self.dir, number))
             },
-            table: TableOptions {
-                block_bytes: options.block_bytes,
-                large_value_bytes: options.large_value_bytes,
-                zstd_level,
-                bloom_bits: options.bloom_bits,
-                hash_seed: self.hash_seed,
-                keys_max: options.table_keys_max,
-                bytes_max: options.table_bytes_max,
-                sync_bytes: options.table_sync_bytes,
-            },
+            table: self.table_options(zstd_level),
             bottom: older.is_empty(),
             older_bytes: &|key| {
                 let hash = xxh3_64_with_seed(key, self.hash_seed);
@@ -315,8 +343,22 @@ impl Inner {
         self.adopt(outcome.tables)
     }
 
+    pub(super) fn table_options(&self, zstd_level: i32) -> TableOptions {
+        let options = &self.options;
+        TableOptions {
+            block_bytes: options.block_bytes,
+            large_value_bytes: options.large_value_bytes,
+            zstd_level,
+            bloom_bits: options.bloom_bits,
+            hash_seed: self.hash_seed,
+            keys_max: options.table_keys_max,
+            bytes_max: options.table_bytes_max,
+            sync_bytes: options.table_sync_bytes,
+        }
+    }
+
     /// Makes the names of finished tables durable and opens them, which reads back what was written.
-    fn adopt(&self, written: Vec<(PathBuf, TableMeta)>) -> Result<Option<SortedRun>, Error> {
+    pub(super) fn adopt(&self, written: Vec<(PathBuf, TableMeta)>) -> Result<Option<SortedRun>, Error> {
         if !written.is_empty() {
             self.fs.sync_dir(&self.dir).map_err(|e| Error::failed_sync(&self.dir, e))?;
         }
@@ -359,8 +401,11 @@ impl Inner {
                 continue;
             }
             let shape = self.shape();
-            let has_removes =
-                |at: usize| shape.runs[at].tables().iter().any(|table| table.meta().properties.removes > 0);
+            let has_removes = |at: usize| {
+                let mut tables = shape.runs[at].tables().iter();
+                tables
+                    .any(|table| table.meta().properties.removes > 0 || !table.health().removed().is_empty())
+            };
             let Some(range) = whole_stretch(&self.runs(&shape, &work), has_removes) else { return Ok(()) };
             let inputs = shape.runs[range].to_vec();
             work.busy.extend(numbers(&inputs));

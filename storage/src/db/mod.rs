@@ -17,11 +17,14 @@ mod background;
 mod backwards;
 mod ballast;
 mod commit;
+mod export;
+mod ingest;
 mod install;
 mod page;
 mod queue;
 mod read;
 mod recovery;
+mod remove;
 mod repair;
 mod replay;
 mod scan;
@@ -45,6 +48,8 @@ use crate::options::{Background, Options};
 use crate::record::{CommitSink, Durability, Fold, Lookup, Op, Record, Write};
 use crate::table::health::{Damage, DamageNumbers};
 
+pub use export::{Export, Exported};
+pub use ingest::StagedTable;
 pub use page::{Page, PageRequest};
 pub use recovery::Recovery;
 pub use repair::{VerifyCursor, VerifyProgress};
@@ -285,6 +290,11 @@ impl Db {
     /// [`Error::NoSpace`] until there is room for it again.
     pub fn is_full(&self) -> bool {
         self.inner.is_full()
+    }
+
+    /// What may still be written on the disk; where nobody can tell, anything.
+    pub fn available_bytes(&self) -> u64 {
+        self.inner.available_bytes()
     }
 
     /// Counters and sizes.

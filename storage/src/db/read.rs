@@ -117,6 +117,9 @@ impl Inner {
                 fragments.push(Fragment::remove());
                 break;
             }
+            if table.health().is_removed(key) {
+                continue;
+            }
             match table.get(key, &self.cache, &self.counters, patience)? {
                 Some(mut found) => fragments.append(&mut found),
                 None => return Ok(None),

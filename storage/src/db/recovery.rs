@@ -92,7 +92,9 @@ pub(super) fn open(
     let open_table = |meta: TableMeta| {
         let path = names::table(dir, meta.number);
         let excised = levels.excised.get(&meta.number).cloned().unwrap_or_default();
-        Table::open(fs.as_ref(), &path, meta, &damage_numbers, excised).map(Arc::new)
+        let table = Table::open(fs.as_ref(), &path, meta, &damage_numbers, excised)?;
+        levels.removed.get(&table.meta().number).into_iter().for_each(|spans| table.remove(spans.to_vec()));
+        Ok(Arc::new(table))
     };
     let mut runs = Vec::with_capacity(newest_first.len());
     for run in newest_first {

@@ -14,9 +14,8 @@ use super::read::{fold_heads_alone, fold_loaded};
 use super::{Inner, KeyRange};
 use crate::error::Error;
 use crate::fragment::Fragments;
-use crate::merge::{Found, MemtableSource, Merged, Source};
+use crate::merge::{Found, Merged};
 use crate::record::Record;
-use crate::table::sorted_run::RunSource;
 
 /// Walks keys with their folded records. After an error with [`Error::hidden_keys`] the walk goes on behind those
 /// keys; keys among them are given too where their state is known all the same. Any other error ends the walk.
@@ -33,17 +32,9 @@ struct Walk {
 
 impl Walk {
     fn new(inner: Arc<Inner>, (from, to): KeyRange) -> Walk {
-        let shape = inner.shape();
-        let mut sources: Vec<Box<dyn Source>> = Vec::new();
-        if !is_empty(&from, &to) {
-            for memtable in shape.memtables() {
-                sources.push(Box::new(MemtableSource::new(memtable.clone(), from.clone(), to.clone())));
-            }
-            for run in &shape.runs {
-                sources.push(Box::new(RunSource::new(run, &from, &to)));
-            }
-        }
-        Walk { inner, merged: Merged::new(sources), over: false }
+        let merged =
+            if is_empty(&from, &to) { Merged::new(Vec::new()) } else { inner.shape().walk(&from, &to) };
+        Walk { inner, merged, over: false }
     }
 
     /// The next key for which `make` gives something.

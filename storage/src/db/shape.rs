@@ -3,9 +3,12 @@
 //! In: the changes that freezing, flushing and compacting make. Out: a new shape; the old one lives as long
 //! as a reader holds it. Deliberately absent: locks and I/O.
 
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::memtable::Memtable;
+use crate::merge::{MemtableSource, Merged, Source};
+use crate::table::sorted_run::RunSource;
 use crate::table::{SortedRun, Table};
 
 /// An immutable list of where data is. Only the active memtable's contents change.
@@ -28,6 +31,29 @@ impl Shape {
 
     pub(super) fn table_bytes(&self) -> u64 {
         self.runs.iter().map(SortedRun::bytes).sum()
+    }
+
+    /// All that is there of a range. Requires: the range is not empty.
+    pub(super) fn walk(&self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Merged {
+        let mut sources: Vec<Box<dyn Source>> = Vec::new();
+        for memtable in self.memtables() {
+            sources.push(Box::new(MemtableSource::new(memtable.clone(), from.clone(), to.clone())));
+        }
+        for run in &self.runs {
+            sources.push(Box::new(RunSource::new(run, from, to)));
+        }
+        Merged::new(sources)
+    }
+
+    /// The least sequence that a newer run than all of these can have.
+    pub(super) fn next_sequence(&self) -> u64 {
+        self.runs.first().map_or(1, |run| run.sequences().1 + 1)
+    }
+
+    /// A run comes above all others, and below the memtables.
+    pub(super) fn with_newest(&self, run: SortedRun) -> Shape {
+        let runs = [run].into_iter().chain(self.runs.iter().cloned()).collect();
+        Shape { active: self.active.clone(), frozen: self.frozen.clone(), runs }
     }
 
     /// The active memtable freezes, `active` takes its place.

@@ -256,6 +256,10 @@ fn in_words(change: &Change) -> String {
             let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
             format!("keys of table {table} from {from} to {to} are given up")
         }
+        Change::RemoveKeys { table, keys } => {
+            let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
+            format!("keys of table {table} from {from} to {to} are removed")
+        }
         Change::SequenceFlushed(sequence) => format!("in tables up to sequence {sequence}"),
     }
 }

@@ -23,6 +23,11 @@ pub(crate) enum Change {
         table: u64,
         keys: KeySpan,
     },
+    /// What a table holds of some keys counts no more, and hides nothing.
+    RemoveKeys {
+        table: u64,
+        keys: KeySpan,
+    },
 }
 
 const TAG_HASH_SEED: u64 = 1;
@@ -31,6 +36,7 @@ const TAG_REMOVE_TABLE: u64 = 3;
 const TAG_LOG_FLOOR: u64 = 4;
 const TAG_SEQUENCE_FLUSHED: u64 = 5;
 const TAG_EXCISE: u64 = 6;
+const TAG_REMOVE_KEYS: u64 = 7;
 
 pub(crate) fn encode(changes: &[Change]) -> Vec<u8> {
     let mut out = Vec::new();
@@ -41,7 +47,8 @@ pub(crate) fn encode(changes: &[Change]) -> Vec<u8> {
             Change::RemoveTable(number) => (TAG_REMOVE_TABLE, number.to_le_bytes().to_vec()),
             Change::LogFloor(number) => (TAG_LOG_FLOOR, number.to_le_bytes().to_vec()),
             Change::SequenceFlushed(sequence) => (TAG_SEQUENCE_FLUSHED, sequence.to_le_bytes().to_vec()),
-            Change::Excise { table, keys } => (TAG_EXCISE, encode_excision(*table, keys)),
+            Change::Excise { table, keys } => (TAG_EXCISE, encode_span(*table, keys)),
+            Change::RemoveKeys { table, keys } => (TAG_REMOVE_KEYS, encode_span(*table, keys)),
         };
         put_varint(&mut out, tag);
         put_slice(&mut out, &value);
@@ -63,7 +70,8 @@ pub(crate) fn decode(bytes: &Bytes) -> Option<Vec<Change>> {
             TAG_REMOVE_TABLE => Change::RemoveTable(number()?),
             TAG_LOG_FLOOR => Change::LogFloor(number()?),
             TAG_SEQUENCE_FLUSHED => Change::SequenceFlushed(number()?),
-            TAG_EXCISE => decode_excision(&value)?,
+            TAG_EXCISE => decode_span(&value).map(|(table, keys)| Change::Excise { table, keys })?,
+            TAG_REMOVE_KEYS => decode_span(&value).map(|(table, keys)| Change::RemoveKeys { table, keys })?,
             _ => return None,
         });
     }
@@ -87,18 +95,18 @@ fn decode_table(value: &Bytes) -> Option<TableMeta> {
     Some(TableMeta { number, file_bytes, digest, properties })
 }
 
-fn encode_excision(table: u64, keys: &KeySpan) -> Vec<u8> {
+fn encode_span(table: u64, keys: &KeySpan) -> Vec<u8> {
     let mut out = table.to_le_bytes().to_vec();
     put_slice(&mut out, &keys.from);
     put_slice(&mut out, &keys.to);
     out
 }
 
-fn decode_excision(value: &Bytes) -> Option<Change> {
+fn decode_span(value: &Bytes) -> Option<(u64, KeySpan)> {
     let mut reader = Reader::new(value);
     let table = reader.u64()?;
     let (from, to) = (value.slice_ref(reader.slice()?), value.slice_ref(reader.slice()?));
-    (reader.remaining() == 0 && from < to).then_some(Change::Excise { table, keys: KeySpan { from, to } })
+    (reader.remaining() == 0 && from < to).then_some((table, KeySpan { from, to }))
 }
 
 #[cfg(test)]
@@ -117,6 +125,7 @@ mod tests {
             Change::LogFloor(5),
             Change::SequenceFlushed(6),
             Change::Excise { table: 4, keys: KeySpan { from: Bytes::from("b"), to: Bytes::from("ba") } },
+            Change::RemoveKeys { table: 4, keys: KeySpan::of_key(b"c") },
         ];
         let mut bytes = encode(&changes);
         assert_eq!(decode(&bytes.clone().into()), Some(changes));

@@ -20,8 +20,8 @@ use crate::fs::{File, Fs, read_exact_at};
 use crate::names;
 
 pub(crate) const MAGIC: [u8; 8] = *b"MRGN-MAN";
-/// Version 2 added excisions, version 3 runs of several tables.
-pub(crate) const VERSION: u32 = 3;
+/// Version 2 added excisions, version 3 runs of several tables, version 4 removed spans.
+pub(crate) const VERSION: u32 = 4;
 pub(crate) const HEADER_BYTES: u64 = 24;
 const FRAME_MAGIC: u32 = 0x4d52_4745;
 const FRAME_HEADER_BYTES: usize = 16;
@@ -31,9 +31,14 @@ const LONG_FACTOR: u64 = 4;
 /// No edit is longer; the longest is the snapshot, some hundred bytes for each table.
 const EDIT_BYTES_MAX: usize = 1 << 30;
 
-fn header(number: u64) -> Vec<u8> {
+/// The least version that holds these levels: the release before reads no later one than 3.
+fn version_of(levels: &Levels) -> u32 {
+    if levels.removed.is_empty() { 3 } else { VERSION }
+}
+
+fn header(version: u32, number: u64) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    out.extend_from_slice(&VERSION.to_le_bytes());
+    out.extend_from_slice(&version.to_le_bytes());
     out.extend_from_slice(&[0; 4]);
     out.extend_from_slice(&number.to_le_bytes());
     out
@@ -88,6 +93,7 @@ pub(crate) struct ManifestWriter {
     file: Arc<dyn File>,
     path: PathBuf,
     number: u64,
+    version: u32,
     written: u64,
     snapshot_bytes: u64,
 }
@@ -118,10 +124,12 @@ impl ManifestWriter {
         levels: &Levels,
         path: &Path,
     ) -> Result<ManifestWriter, Error> {
-        let path = path.to_owned();
+        let (path, version) = (path.to_owned(), version_of(levels));
         let file = fs.create(&path).map_err(|e| Error::io("create", &path, e))?;
-        file.write_at(&[IoSlice::new(&header(number))], 0).map_err(|e| Error::io("write", &path, e))?;
-        let mut writer = ManifestWriter { file, path, number, written: HEADER_BYTES, snapshot_bytes: 0 };
+        file.write_at(&[IoSlice::new(&header(version, number))], 0)
+            .map_err(|e| Error::io("write", &path, e))?;
+        let mut writer =
+            ManifestWriter { file, path, number, version, written: HEADER_BYTES, snapshot_bytes: 0 };
         writer.append(&levels.snapshot())?;
         writer.snapshot_bytes = writer.written;
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
@@ -130,6 +138,11 @@ impl ManifestWriter {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the header promises an earlier program that it can read these levels, and it cannot.
+    pub(crate) fn understates(&self, levels: &Levels) -> bool {
+        self.version < version_of(levels)
     }
 
     /// Whether a snapshot in its place would be worth the writing.

@@ -9,6 +9,7 @@ pub(crate) mod manifest;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::key_span::{self, KeySpan};
 use crate::table::TableMeta;
@@ -26,6 +27,8 @@ pub(crate) struct Levels {
     pub(crate) sequence_flushed: u64,
     /// What was given up, by table; in order and apart.
     pub(crate) excised: BTreeMap<u64, Vec<KeySpan>>,
+    /// What was removed by spans, likewise. Each edit copies the levels, and shares these lists.
+    pub(crate) removed: BTreeMap<u64, Arc<Vec<KeySpan>>>,
 }
 
 impl Levels {
@@ -39,6 +42,9 @@ impl Levels {
         changes.extend(self.tables.values().cloned().map(|meta| Change::AddTable(Box::new(meta))));
         for (table, spans) in &self.excised {
             changes.extend(spans.iter().map(|keys| Change::Excise { table: *table, keys: keys.clone() }));
+        }
+        for (table, spans) in &self.removed {
+            changes.extend(spans.iter().map(|keys| Change::RemoveKeys { table: *table, keys: keys.clone() }));
         }
         changes
     }
@@ -63,12 +69,18 @@ impl Levels {
                         return Err(format!("table {number} is removed but was never added"));
                     }
                     self.excised.remove(number);
+                    self.removed.remove(number);
                 }
-                Change::Excise { table, .. } if !self.tables.contains_key(table) => {
-                    return Err(format!("keys of table {table} are given up but it was never added"));
+                Change::Excise { table, .. } | Change::RemoveKeys { table, .. }
+                    if !self.tables.contains_key(table) =>
+                {
+                    return Err(format!("keys of table {table} go, but it was never added"));
                 }
                 Change::Excise { table, keys } => {
                     key_span::add(self.excised.entry(*table).or_default(), keys.clone());
+                }
+                Change::RemoveKeys { table, keys } => {
+                    key_span::add(Arc::make_mut(self.removed.entry(*table).or_default()), keys.clone());
                 }
             }
         }

@@ -20,8 +20,10 @@ use super::format::{
 };
 use super::index::IndexBuilder;
 use crate::error::Error;
-use crate::fragment::{Fragment, Kind, Value};
+use crate::fragment::{Body, Fragment, Kind, Value};
 use crate::fs::{File, Fs};
+use crate::key_span::{KeySpan, successor};
+use crate::record::{Expiry, Fold};
 
 /// Data blocks are gathered to about this size before they go to the file.
 const RUN_BYTES: usize = 256 << 10;
@@ -31,6 +33,10 @@ const WRITE_BYTES: usize = 256 << 10;
 const INDEX_BYTES_MAX: usize = 32 << 20;
 /// What the index takes for a block beside its separator, from above.
 const INDEX_ENTRY_BYTES: usize = 32;
+/// After so many blocks in a row that did not compress, only one in so many is tried.
+const RAW_BLOCKS_TRIED: u64 = 16;
+/// Smaller bodies take little more than their heads, and are not asked whether they expire.
+const EXPIRING_BYTES_MIN: u64 = 128;
 
 /// How a table is written.
 #[derive(Clone, Copy)]
@@ -57,6 +63,8 @@ pub(crate) struct TableBuilder {
     separator: Vec<u8>,
     run: Vec<(Vec<u8>, EncodedBlock)>,
     run_bytes: usize,
+    /// Data blocks in a row that stayed raw.
+    raw_blocks: u64,
     index: IndexBuilder,
     /// What the index will take, blocks of the run included.
     index_bytes: usize,
@@ -85,6 +93,7 @@ impl TableBuilder {
             separator: Vec::new(),
             run: Vec::new(),
             run_bytes: 0,
+            raw_blocks: 0,
             index: IndexBuilder::default(),
             index_bytes: 0,
             hashes: Vec::new(),
@@ -153,7 +162,9 @@ impl TableBuilder {
             let (len, max) = (raw.len() as u64, BLOCK_RAW_BYTES_MAX as u64);
             return Err(Error::TooLarge { what: "the fragments of a key", len, max });
         }
-        let encoded = EncodedBlock::new(raw, BlockKind::Data, Some(self.options.zstd_level));
+        let is_tried = self.raw_blocks < RAW_BLOCKS_TRIED || self.raw_blocks.is_multiple_of(RAW_BLOCKS_TRIED);
+        let encoded = EncodedBlock::new(raw, BlockKind::Data, is_tried.then_some(self.options.zstd_level));
+        self.raw_blocks = if encoded.is_compressed() { 0 } else { self.raw_blocks + 1 };
         self.run_bytes += encoded.len();
         self.index_bytes += self.separator.len() + INDEX_ENTRY_BYTES;
         self.run.push((std::mem::take(&mut self.separator), encoded));
@@ -175,9 +186,39 @@ impl TableBuilder {
         self.properties.hidden_bytes += bytes;
     }
 
-    /// Takes note of a body that its key can do without from some time on.
-    pub(crate) fn expires(&mut self, at_ms: u64, bytes: u64) {
-        self.properties.expiring.add(at_ms, bytes);
+    /// Drops a fragment's body if it has expired by `now_ms`; if it will, the table is to know when.
+    pub(crate) fn note_expiry(&mut self, fold: &dyn Fold, key: &[u8], part: &mut Fragment, now_ms: u64) {
+        let bytes = match &part.value {
+            Value::Held(body) => body.stored.len() as u64,
+            Value::At(_, frame) => u64::from(frame.len),
+        };
+        if bytes < EXPIRING_BYTES_MIN {
+            return;
+        }
+        match fold.expiry(key, &part.head) {
+            Some(Expiry { at_ms, head }) if at_ms <= now_ms => {
+                (part.head, part.value) = (head, Value::Held(Body::default()));
+            }
+            Some(Expiry { at_ms, .. }) => self.properties.expiring.add(at_ms, bytes),
+            None => {}
+        }
+    }
+
+    /// The key that was added last.
+    pub(crate) fn last_key(&self) -> Option<&Bytes> {
+        (!self.is_empty()).then_some(&self.properties.last_key)
+    }
+
+    /// The keys that the table spans so far.
+    pub(crate) fn keys(&self) -> Option<KeySpan> {
+        Some(KeySpan { from: self.properties.first_key.clone(), to: successor(self.last_key()?) })
+    }
+
+    /// Puts the bodies and the finished blocks on the device.
+    pub(crate) fn sync(&mut self) -> Result<(), Error> {
+        self.put_run()?;
+        self.out.flush()?;
+        self.out.sync()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

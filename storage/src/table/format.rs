@@ -76,6 +76,10 @@ impl EncodedBlock {
         }
     }
 
+    pub(crate) fn is_compressed(&self) -> bool {
+        self.encoding == ENCODING_ZSTD
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.payload.len() + TRAILER_BYTES
     }

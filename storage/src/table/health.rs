@@ -1,4 +1,4 @@
-//! What is known to be wrong with a table, and what of it was given up.
+//! What is known to be wrong with a table, and what of it was given up or removed.
 //!
 //! In: damage, as reads, walks, compactions and the verifier meet it; spans that `Db::excise` gives up. Out: the
 //! damage that is left, numbered in the order in which it was first seen, and whether a key was given up.
@@ -48,6 +48,11 @@ struct State {
     damage: BTreeMap<u64, Damage>,
     /// In order and apart.
     excised: Arc<Vec<KeySpan>>,
+    /// Likewise.
+    removed: Arc<Vec<KeySpan>>,
+    /// Both together: nobody reads those keys, so damage among them is none.
+    skipped: Arc<Vec<KeySpan>>,
+    removed_bytes: u64,
 }
 
 /// The flags save the common read a lock.
@@ -56,26 +61,29 @@ pub(crate) struct Health {
     numbers: Arc<DamageNumbers>,
     damaged: AtomicBool,
     excised: AtomicBool,
+    removed: AtomicBool,
     frail: AtomicBool,
     state: RwLock<State>,
 }
 
 impl Health {
     pub(crate) fn new(table: u64, numbers: Arc<DamageNumbers>, excised: Vec<KeySpan>) -> Health {
+        let excised = Arc::new(excised);
         Health {
             table,
             numbers,
             damaged: AtomicBool::new(false),
             excised: AtomicBool::new(!excised.is_empty()),
+            removed: AtomicBool::new(false),
             frail: AtomicBool::new(false),
-            state: RwLock::new(State { damage: BTreeMap::new(), excised: Arc::new(excised) }),
+            state: RwLock::new(State { skipped: excised.clone(), excised, ..State::default() }),
         }
     }
 
     /// Remembers damage. What was given up is none, and what is known keeps its number.
     pub(crate) fn note(&self, offset: u64, keys: &KeySpan, what: &str) {
         let mut state = self.state.write();
-        let Some(keys) = hull(&keys.without(&state.excised)) else { return };
+        let Some(keys) = hull(&keys.without(&state.skipped)) else { return };
         let (table, what) = (self.table, what.to_owned());
         state.damage.entry(offset).or_insert_with(|| {
             tracing::warn!(table, offset, what, "damage in a table");
@@ -102,7 +110,7 @@ impl Health {
     pub(crate) fn damage(&self) -> Vec<Damage> {
         let state = self.state.read();
         let pieces = state.damage.values().flat_map(|damage| {
-            damage.keys.without(&state.excised).into_iter().map(|keys| Damage { keys, ..damage.clone() })
+            damage.keys.without(&state.skipped).into_iter().map(|keys| Damage { keys, ..damage.clone() })
         });
         pieces.collect()
     }
@@ -117,26 +125,54 @@ impl Health {
     /// Gives spans up. Damage that lies inside is none any more.
     pub(crate) fn excise(&self, spans: Vec<KeySpan>) {
         let mut state = self.state.write();
-        let mut excised = state.excised.as_ref().clone();
-        spans.into_iter().for_each(|span| key_span::add(&mut excised, span));
-        state.damage.retain(|_, damage| match hull(&damage.keys.without(&excised)) {
+        add_all(&mut state.excised, &spans);
+        self.excised.store(true, Ordering::SeqCst);
+        self.skip(&mut state, &spans);
+    }
+
+    /// Removes spans. `bytes_of`: what the table holds of all that is removed then.
+    pub(super) fn remove(&self, spans: Vec<KeySpan>, bytes_of: impl FnOnce(&[KeySpan]) -> u64) {
+        let mut state = self.state.write();
+        add_all(&mut state.removed, &spans);
+        self.removed.store(true, Ordering::SeqCst);
+        self.skip(&mut state, &spans);
+        let removed = state.removed.clone();
+        drop(state);
+        self.state.write().removed_bytes = bytes_of(&removed);
+    }
+
+    fn skip(&self, state: &mut State, spans: &[KeySpan]) {
+        add_all(&mut state.skipped, spans);
+        state.damage.retain(|_, damage| match hull(&damage.keys.without(&state.skipped)) {
             Some(left) => {
                 damage.keys = left;
                 true
             }
             None => false,
         });
-        state.excised = Arc::new(excised);
-        self.excised.store(true, Ordering::SeqCst);
         self.damaged.store(!state.damage.is_empty(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn removed(&self) -> Arc<Vec<KeySpan>> {
+        self.state.read().removed.clone()
+    }
+
+    pub(crate) fn removed_bytes(&self) -> u64 {
+        self.state.read().removed_bytes
+    }
+
+    pub(crate) fn is_removed(&self, key: &[u8]) -> bool {
+        self.removed.load(Ordering::SeqCst) && key_span::any_contains(&self.state.read().removed, key)
+    }
+
+    /// What was given up, and that together with what was removed, at one moment.
+    pub(crate) fn unread(&self) -> (Arc<Vec<KeySpan>>, Arc<Vec<KeySpan>>) {
+        let state = self.state.read();
+        (state.excised.clone(), state.skipped.clone())
     }
 
     pub(crate) fn has_excised(&self) -> bool {
         self.excised.load(Ordering::SeqCst)
-    }
-
-    pub(crate) fn excised(&self) -> Arc<Vec<KeySpan>> {
-        self.state.read().excised.clone()
     }
 
     pub(crate) fn is_excised(&self, key: &[u8]) -> bool {
@@ -153,6 +189,10 @@ impl Health {
     pub(crate) fn is_frail(&self) -> bool {
         self.frail.load(Ordering::SeqCst)
     }
+}
+
+fn add_all(held: &mut Arc<Vec<KeySpan>>, spans: &[KeySpan]) {
+    spans.iter().for_each(|span| key_span::add(Arc::make_mut(held), span.clone()));
 }
 
 /// The smallest span that holds all of some, which are in order.

@@ -137,6 +137,20 @@ impl Index {
         Index { entries: Positions::parse(entries.into()).expect("no entries are in order") }
     }
 
+    /// For each block, about how many bytes of the file belong to the blocks before it. The large values of neighbouring blocks lie
+    /// before those blocks, and count for each of them alike.
+    pub(crate) fn bytes_before_blocks(&self) -> Vec<u64> {
+        let handles: Vec<Handle> = (0..self.len()).map(|at| self.handle(at)).collect();
+        let (mut before, mut begin) = (Vec::with_capacity(handles.len()), 0);
+        for neighbours in handles.chunk_by(|one, next| one.offset + one.len == next.offset) {
+            let (last, count) = (neighbours[neighbours.len() - 1], neighbours.len() as u64);
+            let bytes = (last.offset + last.len).saturating_sub(begin);
+            before.extend((0..count).map(|nth| begin + bytes * nth / count));
+            begin += bytes;
+        }
+        before
+    }
+
     /// The only block that can hold a key; `None` when all keys are above it.
     pub(crate) fn block_for(&self, key: &[u8]) -> Option<usize> {
         let (mut low, mut high) = (0, self.len());

@@ -201,6 +201,18 @@ impl Table {
         &self.health
     }
 
+    /// What the table holds of these spans counts no more.
+    pub(crate) fn remove(&self, spans: Vec<KeySpan>) {
+        self.health.remove(spans, |removed| {
+            let before = self.index.bytes_before_blocks();
+            let place = |key: &Bytes| match *key > self.meta.properties.last_key {
+                true => self.meta.file_bytes,
+                false => self.index.block_for(key).map_or(0, |at| before[at]),
+            };
+            removed.iter().map(|span| place(&span.to).saturating_sub(place(&span.from))).sum()
+        });
+    }
+
     /// The keys that the table spans.
     pub(crate) fn keys(&self) -> KeySpan {
         let properties = &self.meta.properties;

@@ -22,6 +22,14 @@ impl SortedRun {
         (!tables.is_empty()).then(|| SortedRun(tables.into()))
     }
 
+    /// The same run with one more table. Requires: the table is of this piece of history, and apart from the others.
+    pub(crate) fn with(&self, table: Arc<Table>) -> SortedRun {
+        let mut tables = self.0.to_vec();
+        let first_key = &table.meta().properties.first_key;
+        tables.insert(tables.partition_point(|other| other.meta().properties.first_key < *first_key), table);
+        SortedRun(tables.into())
+    }
+
     pub(crate) fn tables(&self) -> &[Arc<Table>] {
         &self.0
     }

@@ -1,7 +1,7 @@
 //! Walks a table in order of keys.
 //!
 //! In: bounds. Out: groups, and the gaps where a block could not be read. Neighbouring blocks are read together,
-//! more of them the longer the walk lasts; values that lie apart are not touched. What was given up is passed
+//! more of them the longer the walk lasts; values that lie apart are not touched. What was given up or removed is passed
 //! over. Deliberately absent: the cache (a walk must not push out what is hot).
 
 use std::collections::VecDeque;
@@ -27,6 +27,8 @@ pub(crate) struct TableSource {
     to: Bound<Vec<u8>>,
     /// What was given up when the walk began.
     excised: Arc<Vec<KeySpan>>,
+    /// That, and what was removed.
+    skipped: Arc<Vec<KeySpan>>,
     /// What could not be read and is yet to be told.
     gaps: VecDeque<Gap>,
     next_block: usize,
@@ -45,8 +47,10 @@ impl TableSource {
             Bound::Included(key) | Bound::Excluded(key) => table.index().block_for(key).unwrap_or(0),
             Bound::Unbounded => 0,
         };
+        let (excised, skipped) = table.health().unread();
         let mut source = TableSource {
-            excised: table.health().excised(),
+            excised,
+            skipped,
             gaps: VecDeque::new(),
             table,
             from,
@@ -71,7 +75,7 @@ impl TableSource {
 
     /// Tells of what cannot be read, as far as the walk comes there and it was not given up.
     fn leave_out(&mut self, keys: KeySpan, error: &Error) {
-        let left = keys.without(&self.excised);
+        let left = keys.without(&self.skipped);
         let inside = left.into_iter().filter_map(|keys| keys.within(&self.from, &self.to));
         self.gaps.extend(inside.map(|keys| Gap { error: error.clone().hiding(keys.clone()), keys }));
     }
@@ -89,7 +93,7 @@ impl TableSource {
             return Ok(false);
         }
         self.next_block += 1;
-        if !self.excised.is_empty() && keys.without(&self.excised).is_empty() {
+        if !self.skipped.is_empty() && keys.without(&self.skipped).is_empty() {
             return Ok(true);
         }
         let block = match self.read(at) {
@@ -186,7 +190,7 @@ impl Source for TableSource {
                 self.end();
                 return Ok(None);
             }
-            if any_contains(&self.excised, &key) {
+            if any_contains(&self.skipped, &key) {
                 continue;
             }
             return Ok(Some(Found::Group((key, fragments))));

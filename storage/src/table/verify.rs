@@ -10,6 +10,7 @@ use super::format::FOOTER_BYTES;
 use super::reader::Table;
 use crate::error::Error;
 use crate::fragment::Value;
+use crate::key_span::any_contains;
 
 impl Table {
     /// Reads footer, properties, index and filter again. What is wrong there hides nothing as long as memory
@@ -38,7 +39,8 @@ impl Table {
     /// where reading is no use at all.
     pub(crate) fn verify_block(self: &Arc<Self>, at: usize) -> Result<(u64, u64), Error> {
         let keys = self.block_keys(at);
-        if keys.without(&self.health().excised()).is_empty() {
+        let (_, skipped) = self.health().unread();
+        if keys.without(&skipped).is_empty() {
             return Ok((0, 0));
         }
         let handle = self.index().handle(at);
@@ -56,7 +58,7 @@ impl Table {
             };
             for fragment in &fragments {
                 let Value::At(_, frame) = &fragment.value else { continue };
-                if self.health().is_excised(&key) {
+                if any_contains(&skipped, &key) {
                     continue;
                 }
                 bytes += u64::from(frame.len);
