@@ -34,7 +34,7 @@ enum Action {
         #[arg(long)]
         changed: bool,
     },
-    /// Change a throttle until the node stops: repair.mb_per_s, repair.scrub_mb_per_s.
+    /// Change a throttle until the node stops: repair.mb_per_s, repair.scrub_mb_per_s, repair.transfer_mb_per_s.
     Set {
         /// Such as repair.mb_per_s=8.
         #[arg(value_name = "KEY=VALUE", value_parser = crate::serve::setting)]

@@ -9,7 +9,7 @@
 use crate::reach::Reach;
 use merganser_core::{
     id::{KeyspaceId, NodeId},
-    ring::{self, Ring, RingNode},
+    ring::{self, Arcs, Passage, Ring, RingNode},
 };
 use merganser_proto::v1;
 use std::{
@@ -45,6 +45,16 @@ pub struct Topology {
     ring: Ring,
 }
 
+fn ring_of(nodes: &[v1::TopologyNode]) -> Ring {
+    // Written so that a weight that is not a number fails it too.
+    let bounded = nodes.iter().filter(|node| node.weight * f64::from(node.vnodes) <= POINTS_MAX);
+    let placed = bounded.map(|node| {
+        let named = RingNode::new(NodeId::from_name(&node.name), &node.zone, node.weight, node.vnodes);
+        RingNode { seed: node.seed.unwrap_or(named.seed), ..named }
+    });
+    Ring::new(placed.collect())
+}
+
 impl Topology {
     /// Before any node answered.
     pub(crate) fn empty() -> Topology {
@@ -57,15 +67,13 @@ impl Topology {
     }
 
     pub(crate) fn from_wire(reply: v1::TopologyReply) -> Topology {
-        let mut ring = Vec::new();
+        let mut ring = ring_of(&reply.nodes);
+        if let Ok(reads_next) = reply.next_sectors[..].try_into().map(Arcs) {
+            ring = ring.beside(ring_of(&reply.next_nodes), Passage { reads_next, ..Passage::default() });
+        }
         let mut members = BTreeMap::new();
         for node in reply.nodes {
             let id = NodeId::from_name(&node.name);
-            // Written so that a weight that is not a number fails it too.
-            if node.weight * f64::from(node.vnodes) <= POINTS_MAX {
-                let named = RingNode::new(id, &node.zone, node.weight, node.vnodes);
-                ring.push(RingNode { seed: node.seed.unwrap_or(named.seed), ..named });
-            }
             let member = Member {
                 name: node.name,
                 address: node.client_address.into(),
@@ -80,7 +88,7 @@ impl Topology {
             .into_iter()
             .map(|keyspace| (keyspace.name, (KeyspaceId(keyspace.id), keyspace.n as usize)))
             .collect();
-        Topology { layout_version: reply.layout_version, members, keyspaces, ring: Ring::new(ring) }
+        Topology { layout_version: reply.layout_version, members, keyspaces, ring }
     }
 
     /// Which layout it describes.

@@ -20,7 +20,26 @@ fn topology(up: [bool; 5]) -> Topology {
         layout_version: 1,
         nodes: names.iter().zip(up).map(|(name, up)| node(name, up)).collect(),
         keyspaces: vec![v1::TopologyKeyspace { name: "k".into(), n: 3, id: 9 }],
+        ..Default::default()
     })
+}
+
+#[test]
+fn while_members_change_a_key_is_asked_of_the_ring_that_its_arc_is_read_from() {
+    let (mut next_sectors, keyspace) = (vec![0; 128], v1::TopologyKeyspace { name: "k".into(), n: 1, id: 9 });
+    next_sectors[64..].fill(u8::MAX);
+    let weightless = |name| v1::TopologyNode { weight: 0.0, ..node(name, true) };
+    let topology = Topology::from_wire(v1::TopologyReply {
+        layout_version: 5,
+        nodes: vec![node("a", true), weightless("b")],
+        keyspaces: vec![keyspace],
+        next_nodes: vec![weightless("a"), node("b", true)],
+        next_sectors: next_sectors.into(),
+    });
+    for key in (0..20).map(|key| key.to_string()) {
+        let has_moved = ring::token(KeyspaceId(9), key.as_bytes()).0 >= 1 << 63;
+        assert_eq!(asked(&topology, &key, &[])[0], if has_moved { "b:1" } else { "a:1" });
+    }
 }
 
 fn asked(topology: &Topology, key: &str, failing: &[&str]) -> Vec<String> {
@@ -85,7 +104,7 @@ fn a_node_with_absurd_numbers_takes_no_memory_and_stays_reachable() {
     absurd[0].vnodes = u32::MAX;
     absurd[1].weight = f64::NAN;
     absurd[2].weight = f64::INFINITY;
-    let reply = v1::TopologyReply { layout_version: 1, nodes: absurd.into(), keyspaces: Vec::new() };
+    let reply = v1::TopologyReply { layout_version: 1, nodes: absurd.into(), ..Default::default() };
     let topology = Topology::from_wire(reply);
     assert_eq!(topology.ring.nodes().len(), 1);
     assert_eq!(topology.candidates(None, &[], |_| Reach::Untried).len(), 4);

@@ -85,7 +85,12 @@ pub(crate) fn topology(nodes: impl Iterator<Item = (&'static str, String)>) -> v
         up: true,
     });
     let keyspace = v1::TopologyKeyspace { name: "carts".into(), n: 1, id: 4 };
-    v1::TopologyReply { layout_version: 3, nodes: nodes.collect(), keyspaces: vec![keyspace] }
+    v1::TopologyReply {
+        layout_version: 3,
+        nodes: nodes.collect(),
+        keyspaces: vec![keyspace],
+        ..Default::default()
+    }
 }
 
 impl Node {

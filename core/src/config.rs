@@ -81,6 +81,8 @@ pub struct Config {
     pub repair_bytes_per_s: u64,
     /// What a node may give each second to members that gain its keys.
     pub transfer_bytes_per_s: u64,
+    /// Members change in arcs of which this node stores about so much at most; at least 1.
+    pub arc_bytes_max: u64,
     /// How often what deletes leave behind is looked for; 0: never.
     pub collect_period_ms: u64,
     /// How long a collected key is remembered: longer than any message or request can be under way.
@@ -135,7 +137,8 @@ impl Config {
             hint_period_ms: 500,
             anti_entropy_period_ms: 10_000,
             repair_bytes_per_s: 32 << 20,
-            transfer_bytes_per_s: 64 << 20,
+            transfer_bytes_per_s: 256 << 20,
+            arc_bytes_max: 4 << 30,
             collect_period_ms: 200,
             grave_ms: 300_000,
             in_flight_max: 20_000,

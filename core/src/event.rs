@@ -12,6 +12,7 @@
 //! simulator may delay, reorder, drop or fail any of them. Absent: anything that waits.
 
 use crate::admin::{AdminReply, AdminRequest};
+use crate::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk};
 use crate::id::{ClientTicket, DiskId, Dot, KeyspaceId, NodeId, PluginHash, Ticket};
 use crate::maintenance::Order;
 use crate::message::Message;
@@ -84,6 +85,15 @@ pub enum Event {
         /// How it went.
         result: Result<(), StorageFailure>,
     },
+    /// A chunk is durable at its receiver, or may not be. Every export ends so.
+    Exported {
+        /// Of the effect.
+        ticket: Ticket,
+        /// How it went.
+        result: Result<ChunkSent, ChunkFailure>,
+    },
+    /// A peer's chunk waits for [`Effect::Import`].
+    ChunkStaged(Box<StagedChunk>),
     /// A plugin call is done.
     PluginDone {
         /// Of the effect.
@@ -205,6 +215,27 @@ pub enum Effect {
         ops: Vec<WriteOp>,
         /// When it counts as done.
         durability: Durability,
+    },
+    /// Remove all keys of some spans, durably; answered by [`Event::WritesDone`]. After a failure or a crash any of the keys may be left.
+    RemoveSpans {
+        /// To find it again.
+        ticket: Ticket,
+        /// Storage keys, each from, inclusive, and to, exclusive. Nothing is written under them meanwhile.
+        spans: Vec<(Bytes, Bytes)>,
+    },
+    /// Send a chunk; answered by [`Event::Exported`].
+    Export {
+        /// To find it again.
+        ticket: Ticket,
+        /// What, to whom, how fast.
+        order: Box<ChunkOrder>,
+    },
+    /// Ingest a staged chunk, which [`Event::WritesDone`] answers; or drop it. Either way its sender is told.
+    Import {
+        /// Which.
+        chunk: ChunkId,
+        /// The ticket of the ingest, or why there is none.
+        verdict: Result<Ticket, ChunkFailure>,
     },
     /// Call a plugin; answered by [`Event::PluginDone`].
     Plugin {

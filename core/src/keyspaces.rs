@@ -90,9 +90,15 @@ pub(crate) struct Keyspaces {
     gone: BTreeSet<KeyspaceId>,
     /// Modules that are kept for some keyspace. Each period of gossip asks, and must not walk all keyspaces.
     kept: BTreeSet<PluginHash>,
+    /// Each number of copies that a keyspace has, for the same reason.
+    copies: BTreeSet<usize>,
     /// With the keys that the catalog names.
     sealer: Sealer,
     tasks: Tasks<Task>,
+}
+
+fn copies_of(catalog: &Catalog) -> BTreeSet<usize> {
+    catalog.keyspaces.values().map(|entry| entry.settings.n as usize).collect()
 }
 
 impl Keyspaces {
@@ -121,6 +127,7 @@ impl Keyspaces {
             untidy: true,
             gone: catalog.gone(),
             kept: catalog.kept(),
+            copies: copies_of(catalog),
             ledger,
         };
         keyspaces.index_all();
@@ -245,6 +252,11 @@ impl Keyspaces {
     /// Who holds which keys, by the document.
     pub(crate) fn ring(&self) -> &Ring {
         &self.ring
+    }
+
+    /// Each number of copies that a keyspace has.
+    pub(crate) fn copies(&self) -> &BTreeSet<usize> {
+        &self.copies
     }
 
     /// Whether the ring is another since this was last called, and then whether keys have other holders.

@@ -21,6 +21,7 @@ pub mod boot;
 mod budget;
 pub mod catalog;
 mod census;
+pub mod chunk;
 pub mod config;
 mod coordinator;
 mod counters;

@@ -537,7 +537,7 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
     u32::try_from(r.varint("keyspace")?).map(KeyspaceId).map_err(|_| Malformed("keyspace"))
 }
 
-mod agreement;
+pub(crate) mod agreement;
 pub(crate) mod census;
 pub(crate) mod exchange;
 pub(crate) mod fence;
@@ -545,6 +545,6 @@ pub(crate) mod gossip;
 pub(crate) mod pages;
 pub(crate) mod scrub;
 pub(crate) mod transfer;
-pub use agreement::Agreement;
+pub use agreement::{Agreement, Copied};
 mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

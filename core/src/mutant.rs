@@ -163,18 +163,28 @@ pub enum Mutant {
     HintOutlivesScope,
     /// A round of collection asks a key's primaries, and none of its stand-ins.
     StrayNotAsked,
-    /// The tour of Copy counts as the proof of Join.
+    /// What was copied counts as the proof of Join.
     PassBeforeJoin,
     /// In Copy a joiner's copy counts for a write's quorum, though no read asks the joiner.
     CopyCountsAsAck,
+    /// A chunk is ingested though its receiver gains the keys no more.
+    ImportAfterAbort,
+    /// A chunk is ingested beneath a key that is loaded.
+    ImportBeneathLoadedKey,
+    /// A joiner's answer counts for a read before Switch.
+    JoinerAnswersReads,
+    /// A voter that has heard every holder report Switch writes the new set alone, before a version says so.
+    SettleByGossip,
+    /// A write needs a majority of the primaries that its coordinator can reach.
+    QuorumOfOwnView,
 }
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`, `OldStampCounted`, `SettleBeforeHolders`, `PassFromAnyReplica` and `DropKeepsActor` by stories of members that change.
-    pub const ALL: [Mutant; 67] = [
+    /// `anti_entropy/door_test`, `ImportBeneathLoadedKey` by `transfer/arcs_test`.
+    pub const ALL: [Mutant; 75] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -242,5 +252,13 @@ impl Mutant {
         Mutant::StrayNotAsked,
         Mutant::PassBeforeJoin,
         Mutant::CopyCountsAsAck,
+        Mutant::ImportAfterAbort,
+        Mutant::JoinerAnswersReads,
+        Mutant::SettleByGossip,
+        Mutant::QuorumOfOwnView,
+        Mutant::OldStampCounted,
+        Mutant::SettleBeforeHolders,
+        Mutant::PassFromAnyReplica,
+        Mutant::DropKeepsActor,
     ];
 }

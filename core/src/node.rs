@@ -164,6 +164,13 @@ impl Node {
                     self.room_stored(now, ticket, result.is_ok(), effects);
                 }
             }
+            Event::Exported { ticket, result } => {
+                self.desk.numbers.take_owner(ticket);
+                self.enter_transfers(now, effects, |room, turn, place, _| {
+                    room.exported(turn, place, ticket, result)
+                })
+            }
+            Event::ChunkStaged(chunk) => self.chunk_staged(now, *chunk, effects),
             Event::PluginDone { ticket, answer } => self.room_answered(now, ticket, answer, effects),
             Event::PluginLoaded { hash, result } => {
                 self.enter_keyspaces(now, effects, |room, turn, membership| {

@@ -16,6 +16,7 @@
 //! write does to a state (`writes`).
 
 mod active;
+mod held_back;
 mod jobs;
 mod join;
 mod neighbours;
@@ -37,8 +38,9 @@ pub(crate) use take::Sent;
 use crate::draft::{Applied, Draft, Home, Phase};
 use crate::fence::LetGo;
 use crate::handoff::{Recipient, stand_in_key};
-use crate::id::{NodeId, OpId};
+use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::placement::Copies;
+use crate::ring::Slot;
 use crate::target::Target;
 use crate::turn::{Asks, Owner, Tasks, Turn};
 use crate::version::{KeyState, Stamp};
@@ -47,6 +49,7 @@ use bytes::Bytes;
 use jobs::Job;
 use rests::Rests;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use store::Batch;
 
 /// What the replica wants of other rooms once it is done. What it needs in the middle of its work is in [`Neighbours`].
@@ -82,6 +85,8 @@ pub(crate) struct Replica {
     /// The active key that waits for each call of a plugin.
     calls: BTreeMap<OpId, Bytes>,
     rests: Rests,
+    /// For each import under way, the slots whose keys are not loaded meanwhile.
+    held_back: BTreeMap<OpId, Arc<[(KeyspaceId, Slot)]>>,
     tasks: Tasks<Task>,
     pub(crate) asks: Asks<Ask>,
 }
@@ -166,6 +171,8 @@ impl Replica {
     fn go_on(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, mut active: Box<ActiveKey>) {
         match active.draft.phase() {
             _ if active.grace == Grace::Running => {}
+            Phase::Unread if active.draft.home == Home::Object && self.is_held_back(&active.draft.target) => {
+            }
             // A read would not show a batch that is under way, and the next batch would replace that one.
             Phase::Unread if active.has_work() && active.batches == 0 => self.load(turn, &mut active),
             Phase::Unread | Phase::Reading => {}

@@ -46,7 +46,7 @@ impl<'a> Sight<'a> {
         stand_ins
             .iter()
             .copied()
-            .filter(|node| self.is_reachable(*node) && !self.holds(*node, target))
+            .filter(|node| self.is_reachable(*node) && self.ring.stands_in(*node, target.token, target.n()))
             .collect()
     }
 

@@ -7,6 +7,7 @@
 //!     4 all members, or 4 │ node u64 one of them and 4 0 the bound of stamps
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key         8 barrier: never there
+//!     16 how far this node is with copying
 //! ```
 
 use crate::id::{KeyspaceId, NodeId, PluginHash};
@@ -37,7 +38,12 @@ pub fn object_at(keyspace: KeyspaceId, token: Token, key: &[u8]) -> Bytes {
 
 /// All objects of a keyspace: from, inclusive, and to, exclusive.
 pub fn objects(keyspace: KeyspaceId) -> (Bytes, Bytes) {
-    (object_range(keyspace, Slot(0)).0, object_range(keyspace, Slot(u16::MAX)).1)
+    slots(keyspace, Slot(0), Slot(u16::MAX))
+}
+
+/// All objects of the slots from one to another, included: from, inclusive, and to, exclusive.
+pub fn slots(keyspace: KeyspaceId, first: Slot, last: Slot) -> (Bytes, Bytes) {
+    (object_range(keyspace, first).0, object_range(keyspace, last).1)
 }
 
 /// All objects of all keyspaces: from, inclusive, and to, exclusive.
@@ -233,6 +239,11 @@ pub fn members_all() -> (Bytes, Bytes) {
 /// What is removed where a write is wanted for its sync alone.
 pub fn barrier() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 8])
+}
+
+/// Where it is noted how far this node is with copying its keys to those who gain them.
+pub fn copy_progress() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, 16])
 }
 
 /// Where a leaf of a keyspace's tree is.

@@ -7,6 +7,7 @@ use crate::admin::{AdminReply, AdminRequest, Invitation};
 use crate::anti_entropy::Exchange;
 use crate::boot;
 use crate::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
+use crate::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use crate::config::{Config, Member};
 use crate::event::{Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
@@ -89,6 +90,17 @@ pub(crate) struct Cluster {
     pub(crate) compiled: Vec<PluginHash>,
     /// What each node's shell was last told to keep.
     pub(crate) kept_plugins: BTreeMap<usize, BTreeSet<PluginHash>>,
+    /// Chunks that wait for their verdict, by the place in this list.
+    staged: Vec<Staged>,
+    /// A chunk ends after so many keys; with 0 every export fails.
+    pub(crate) chunk_keys_max: usize,
+}
+
+/// A chunk at its receiver, and what its donor is told if it is taken.
+struct Staged {
+    donor: (usize, Ticket),
+    records: Vec<(Bytes, Record)>,
+    sent: ChunkSent,
 }
 
 pub(crate) fn plugin(hash: PluginHash, name: &str, world: World) -> PluginEntry {
@@ -142,6 +154,8 @@ impl Cluster {
             module_says: None,
             compiled: Vec::new(),
             kept_plugins: BTreeMap::new(),
+            staged: Vec::new(),
+            chunk_keys_max: 8,
         };
         for node in 0..count {
             let process = cluster.process(node);
@@ -427,17 +441,25 @@ impl Cluster {
                 for op in ops {
                     match op {
                         WriteOp::Put { key, record } => drop(self.disks[at].insert(key, record)),
-                        WriteOp::Merge { key, record } => {
-                            let older = self.disks[at].get(&key).cloned();
-                            let fragments: Vec<Record> =
-                                [Some(record), older].into_iter().flatten().collect();
-                            let folded = crate::fold::fold(&key, &fragments).unwrap();
-                            self.disks[at].insert(key, folded);
-                        }
+                        WriteOp::Merge { key, record } => self.merge(at, key, record),
                         WriteOp::Remove { key } => drop(self.disks[at].remove(&key)),
                     }
                 }
                 self.queue.push_back((at, Event::WritesDone { tickets: vec![ticket], result: Ok(()) }));
+            }
+            Effect::RemoveSpans { ticket, spans } => {
+                self.disks[at].retain(|key, _| !spans.iter().any(|(from, to)| from <= key && key < to));
+                self.queue.push_back((at, Event::WritesDone { tickets: vec![ticket], result: Ok(()) }));
+            }
+            Effect::Export { ticket, order } => self.export(at, ticket, *order),
+            Effect::Import { chunk, verdict } => {
+                let Staged { donor: (donor, ticket), records, sent } = &mut self.staged[chunk.0 as usize];
+                let (records, result) = (std::mem::take(records), verdict.clone().map(|_| sent.clone()));
+                self.queue.push_back((*donor, Event::Exported { ticket: *ticket, result }));
+                if let Ok(ticket) = verdict {
+                    records.into_iter().for_each(|(key, record)| self.merge(at, key, record));
+                    self.queue.push_back((at, Event::WritesDone { tickets: vec![ticket], result: Ok(()) }));
+                }
             }
             Effect::Plugin { ticket, call, .. } => {
                 let answer = match (self.plugin_says)(&call) {
@@ -474,6 +496,42 @@ impl Cluster {
             Effect::KeepPlugins { hashes } => drop(self.kept_plugins.insert(at, hashes)),
             Effect::Notice(notice) => self.notices.push(notice),
         }
+    }
+
+    fn merge(&mut self, at: usize, key: Bytes, record: Record) {
+        let fragments: Vec<Record> =
+            [Some(record), self.disks[at].get(&key).cloned()].into_iter().flatten().collect();
+        let folded = crate::fold::fold(&key, &fragments).unwrap();
+        self.disks[at].insert(key, folded);
+    }
+
+    fn export(&mut self, at: usize, ticket: Ticket, ChunkOrder { to, placed, spans, .. }: ChunkOrder) {
+        let to = self.index(to);
+        if self.chunk_keys_max == 0 || self.stopped.contains(&to) || self.cut.contains(&(at, to)) {
+            let result = Err(ChunkFailure::Failed("no connection".into()));
+            return self.queue.push_back((at, Event::Exported { ticket, result }));
+        }
+        let mut inside = spans.into_iter().flat_map(|(from, to)| self.disks[at].range(from..to));
+        let records: Vec<_> = inside
+            .by_ref()
+            .take(self.chunk_keys_max)
+            .map(|(key, record)| (key.clone(), record.clone()))
+            .collect();
+        let sent = ChunkSent {
+            keys: records.len() as u64,
+            bytes: 0,
+            next: inside.next().map(|(key, _)| key.clone()),
+        };
+        if records.is_empty() {
+            return self.queue.push_back((at, Event::Exported { ticket, result: Ok(sent) }));
+        }
+        let (id, mut survey) = (ChunkId(self.staged.len() as u64), Survey::default());
+        assert!(records.iter().all(|(key, record)| survey.add(key, &record.head)));
+        self.queue.push_back((
+            to,
+            Event::ChunkStaged(Box::new(StagedChunk { id, from: self.id(at), placed, survey })),
+        ));
+        self.staged.push(Staged { donor: (at, ticket), records, sent });
     }
 
     fn hidden(&self, at: usize, key: &Bytes) -> bool {

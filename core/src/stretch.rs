@@ -48,6 +48,6 @@ impl Stretch {
 
     /// The storage keys of its objects: from the first to before the second.
     pub(crate) fn objects(self, keyspace: KeyspaceId) -> (Bytes, Bytes) {
-        (storage_key::object_range(keyspace, self.first).0, storage_key::object_range(keyspace, self.last).1)
+        storage_key::slots(keyspace, self.first, self.last)
     }
 }

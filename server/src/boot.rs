@@ -62,6 +62,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         protocol,
         invited_at: config.node.invited_at,
         transfer_bytes_per_s: config.repair.transfer_mb_per_s << 20,
+        arc_bytes_max: config.repair.arc_mb << 20,
         gossip_period_ms: limits.gossip_period_ms,
         forget_ms: config.repair.forget_h * 3_600_000,
         collect_period_ms: config.repair.collect_period_ms,

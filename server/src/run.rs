@@ -36,6 +36,8 @@ use crate::telemetry;
 use crate::tls::Tls;
 use crate::traces::Traces;
 use crate::verify::Verifier;
+use merganser_core::chunk::ChunkOrder;
+use merganser_core::id::Ticket;
 use merganser_proto::v1::TopologyReply;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Background, Db, Durability};
@@ -251,6 +253,8 @@ struct Parts<N: Network> {
     driver: Driver,
     db: Db,
     disk_work: Option<Arc<DiskWork>>,
+    bulk: peers::Bulk,
+    orders: mpsc::UnboundedReceiver<(Ticket, ChunkOrder)>,
 }
 
 impl<N: Network> Parts<N> {
@@ -296,11 +300,12 @@ impl<N: Network> Parts<N> {
         access.follow(node.catalog());
         directory.finalized.set(node.catalog().protocol());
         let (topology, topology_seen) = watch::channel(Arc::new(TopologyReply::default()));
-        let host = plugins.host();
+        let (host, (exports, orders)) = (plugins.host(), mpsc::unbounded_channel());
         let driver = Driver {
             node,
             db: db.clone(),
             readers,
+            exports,
             verifier,
             plugins,
             directory: Arc::clone(&directory),
@@ -328,6 +333,8 @@ impl<N: Network> Parts<N> {
             topology: topology_seen,
             host,
             driver,
+            bulk: peers::Bulk::new(db.clone(), background),
+            orders,
             db,
             disk_work,
         })
@@ -383,10 +390,9 @@ impl<N: Network> Parts<N> {
         let credentials =
             Credentials::new(&config, session, Arc::clone(&directory.finalized), directory.rosters());
         let counted = Arc::clone(&metrics);
-        let refusals = Arc::clone(&directory.refusals);
         let tls = directory.tls.clone();
         let links =
-            Peers::new(credentials, &config, tls.clone(), door.clone(), counted, refusals, peers_seed);
+            Peers::new(credentials, &config, &directory, door.clone(), counted, self.bulk, peers_seed);
         let live = Arc::new(Mutex::new(config.clone()));
         if let Some(file) = config.cluster.secret_file.clone() {
             links.follow_secret(file, Arc::clone(&live));
@@ -440,7 +446,8 @@ impl<N: Network> Parts<N> {
         tokio::spawn(make_room(Arc::clone(&gate), directory.rosters()));
         let incoming = accept::incoming::<N>(self.peers, gate, Some(invitations));
         tokio::spawn(links.clone().accept_all(incoming));
-        tokio::spawn(peers::dial_all(network, links, directory.rosters()));
+        tokio::spawn(links.clone().export_all(network.clone(), directory.rosters(), self.orders));
+        tokio::spawn(peers::dial_all(network, links.clone(), directory.rosters()));
 
         let mut driver = tokio::spawn(self.driver.run(self.inputs));
         let ended = tokio::select! {
@@ -461,6 +468,7 @@ impl<N: Network> Parts<N> {
                 driver.await
             }
         };
+        links.end_chunks().await;
         let _ = tokio::time::timeout(FLUSH_TIMEOUT, serving).await;
         if let Some(last_spans) = last_spans {
             last_spans.await;

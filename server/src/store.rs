@@ -4,7 +4,7 @@
 //!   driver ── submit ─────────▶ Db ── committed, from the log thread ──▶ one input for the driver
 //!   driver ── try_get, inline ─▶ Db
 //!   driver ── read, if that would wait ─▶ pool of threads ── get ─▶ Db ──▶ an input
-//!   driver ── scan, excise ───▶ one thread ── page ─▶ Db ──▶ an input     and another for pages that clients wait for
+//!   driver ── scan, excise, remove ─▶ one thread ── page ─▶ Db ──▶ an input     and another for pages that clients wait for
 //! ```
 //!
 //! Without threads (tests, on simulated disks) what they would do is done at once instead, and
@@ -130,6 +130,10 @@ pub(crate) fn op(op: event::WriteOp) -> Op {
     }
 }
 
+pub(crate) fn spans(spans: Vec<(Bytes, Bytes)>) -> Vec<KeySpan> {
+    spans.into_iter().map(|(from, to)| KeySpan { from, to }).collect()
+}
+
 fn from_core(record: event::Record) -> Record {
     Record { head: record.head, body: record.body }
 }
@@ -170,6 +174,7 @@ fn read(db: &Db, door: &Door, ticket: Ticket, key: &Bytes) {
 enum ScanJob {
     Page(Ticket, PageRequest),
     Excise(KeySpan, u64),
+    Remove(Ticket, Vec<KeySpan>),
 }
 
 impl ScanJob {
@@ -180,6 +185,10 @@ impl ScanJob {
                 let result = db.page(&request).map(page).map_err(|error| failure(&error));
                 metrics.scans.note_time(began.elapsed());
                 door.put(Input::ScanDone { ticket, result });
+            }
+            ScanJob::Remove(ticket, spans) => {
+                let result = db.remove_spans(&spans).map_err(|error| failure(&error));
+                door.put(Input::Committed { tickets: vec![ticket], result });
             }
             ScanJob::Excise(keys, seen) => match db.excise(&keys, seen) {
                 Ok(pieces) => {
@@ -257,6 +266,12 @@ impl Readers {
             page;
         let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
         self.put(ScanJob::Page(ticket, request), is_awaited)
+    }
+
+    /// False: too many wait already.
+    #[must_use]
+    pub(crate) fn remove(&self, ticket: Ticket, spans: Vec<KeySpan>) -> bool {
+        self.put(ScanJob::Remove(ticket, spans), false)
     }
 
     /// Gives up what is damaged; if too much waits, the damage is found and repaired once more.

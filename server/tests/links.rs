@@ -40,6 +40,7 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
     let (low, high) = dialler(&cluster);
     cluster.start_node(high);
     let good = Hello {
+        chunk: false,
         members_changed_at: 0,
         protocol: 3,
         cluster: "test".into(),

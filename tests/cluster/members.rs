@@ -167,6 +167,41 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
 }
 
 #[tokio::test]
+async fn keys_move_arc_by_arc_as_sorted_runs_and_past_the_log_of_who_gains_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let operator = Operator { dir: dir.path(), node: free() };
+    let _founder = operator.serve(&format!("--address {} --set repair.arc_mb=1", operator.node));
+    let client = eventually("the founder serves", async || {
+        let client = Client::builder().connect([&operator.node]).await?;
+        ensure_keyspace(&client.admin(), "kept", "siblings").await?;
+        Ok(client)
+    });
+    let client = client.await;
+    let values: Vec<Vec<u8>> = (0..60).map(|_| rand::random_iter().take(50_000).collect()).collect();
+    let kept = client.keyspace("kept");
+    for (key, value) in values.iter().enumerate() {
+        kept.put_blind(key.to_string(), value.clone()).await.unwrap();
+    }
+    let _joiner = operator.join("b").await;
+    let commit = format!("{} --wait", operator.preview("--add b --weight a=0").await);
+    let told = operator.command(&commit).output().await.unwrap();
+    assert!(
+        told.status.success() && String::from_utf8_lossy(&told.stderr).contains("in an arc of 1/4"),
+        "{told:?}"
+    );
+
+    let nodes = client.admin().status_of(&operator.node).await.unwrap().nodes;
+    let joiner = &nodes.iter().find(|node| node.name == "b").unwrap().client_address;
+    let metrics = client.admin().status_of(joiner).await.unwrap().metrics;
+    let metric = |name: &str| metrics.iter().find(|metric| metric.name == name).expect(name).value;
+    assert_eq!(metric("chunks_imported"), 4.0);
+    assert!(metric("storage_log_bytes") < 1e6, "{metrics:?}");
+    for (key, value) in values.iter().enumerate() {
+        assert_eq!(kept.get(key.to_string()).await.unwrap().value().unwrap().unwrap()[..], value[..]);
+    }
+}
+
+#[tokio::test]
 async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();

@@ -4,7 +4,7 @@
 //! code, measured in slots. Absent: keys; the phases of a change.
 
 use merganser_core::id::NodeId;
-use merganser_core::ring::{Duty, Overlap, Ring, RingNode, VNODES_DEFAULT, balance};
+use merganser_core::ring::{Overlap, Passage, Ring, RingArc, RingNode, VNODES_DEFAULT, balance};
 use merganser_tests::sim::dice::Dice;
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ type Sort = (u64, u64, &'static [f64]);
 
 /// The slots that each node holds before and after, and those that any node gains.
 fn measure(before: &[RingNode], after: &[RingNode]) -> (BTreeMap<NodeId, (f64, f64)>, f64) {
-    let ring = Ring::new(before.to_vec()).beside(Ring::new(after.to_vec()), Duty::Copy);
+    let ring = Ring::new(before.to_vec()).beside(Ring::new(after.to_vec()), Passage::default());
     let (mut held, mut moved) = (BTreeMap::<NodeId, (f64, f64)>::new(), 0.0);
-    for Overlap { first, last, read, other } in ring.overlaps(COPIES) {
+    for Overlap { first, last, read, other, .. } in ring.overlaps(RingArc::WHOLE, COPIES) {
         let slots = f64::from(last.0 - first.0) + 1.0;
         read.iter().for_each(|node| held.entry(*node).or_default().0 += slots);
         other.iter().for_each(|node| held.entry(*node).or_default().1 += slots);

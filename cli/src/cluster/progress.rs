@@ -55,14 +55,22 @@ pub(crate) fn of_move(change: &Move) -> String {
             return format!("change {plan} ({summary}) {how} after {took}");
         }
         _ if change.paused => "PAUSED; `merganser cluster resume` goes on",
-        Phase::Back | Phase::Settled if change.aborted => "aborted; members remove what they were given",
+        Phase::Settled if change.aborted => "aborted; members remove what they were given",
+        _ if change.aborted => "aborted; keys return to their old holders",
         Phase::Copy => "phase 1 of 4, keys are copied",
         Phase::Join => "phase 2 of 4, writes go to old and new holders",
         Phase::Switch => "phase 3 of 4, reads ask the new holders",
         Phase::Settled => "phase 4 of 4, old holders remove their copies",
         Phase::Back | Phase::Unspecified => "in a phase that this program does not know",
     };
-    format!("change {plan} ({summary}), for {}: {what}", age(ms_since(change.since_ms)))
+    let arcs = match (change.arrived_share, change.arc_share) {
+        (0.0, 0.0 | 1.0) | (1.0, _) => String::new(),
+        (arrived, 0.0) => format!("; {:.0} % of the ring is through", arrived * 100.0),
+        (arrived, arc) => {
+            format!(", in an arc of 1/{:.0}; {:.0} % of the ring is through", 1.0 / arc, arrived * 100.0)
+        }
+    };
+    format!("change {plan} ({summary}), for {}: {what}{arcs}", age(ms_since(change.since_ms)))
 }
 
 /// A line for each change that waits, each after a line end.
@@ -151,15 +159,29 @@ impl<'a> Progress<'a> {
         };
         let rows = self.members.involved.iter().map(|node| {
             let figures = self.transfer(node).map(|own| {
-                [format!("{:.0} %", own.progress * 100.0), own.keys_sent.to_string(), size(own.bytes_sent)]
+                let rate =
+                    Some(own.bytes_per_s).filter(|rate| *rate > 0).map(|rate| format!("{}/s", size(rate)));
+                let [rate, left] =
+                    [rate, own.left_ms.map(age)].map(|known| known.unwrap_or_else(|| "–".into()));
+                [
+                    format!("{:.0} %", own.progress * 100.0),
+                    own.keys_sent.to_string(),
+                    size(own.bytes_sent),
+                    rate,
+                    left,
+                ]
             });
             [vec![node.clone(), self.state(node)], figures.unwrap_or_default().into()].concat()
         });
         text += &format!(
             "\n\n{}\n{}",
             of_move(moving),
-            table(&["NODE", "STATE", "LOOKED THROUGH", "KEYS SENT", "BYTES SENT"], rows)
+            table(&["NODE", "STATE", "LOOKED THROUGH", "KEYS SENT", "BYTES SENT", "RATE", "LEFT"], rows)
         );
+        for node in &self.members.involved {
+            let error = self.transfer(node).map(|own| &own.last_error).filter(|error| !error.is_empty());
+            text.extend(error.map(|error| format!("\nlast error of {node}, {error}")));
+        }
         if let stalled @ [_, ..] = self.stalled().as_slice() {
             text += &format!(
                 "\nSTALLED at {}: start what is down, or `merganser cluster abort`; a disk that never comes back: `merganser cluster preview --lose NAME`",
@@ -195,6 +217,8 @@ pub(super) fn members_json(members: &Members) -> Value {
             "plan": change.plan,
             "summary": change.summary,
             "phase": phase_name(change.phase()),
+            "arrived_share": change.arrived_share,
+            "arc_share": change.arc_share,
             "paused": change.paused,
             "aborted": change.aborted,
             "refusal": Some(&change.refusal).filter(|refusal| !refusal.is_empty()),
@@ -222,6 +246,9 @@ pub(super) fn transfer_json(transfer: &Transfer) -> Value {
         "idle_ms": idle_ms,
         "waits_for": waits_for,
         "stored_bytes": stored_bytes,
+        "bytes_per_s": transfer.bytes_per_s,
+        "left_ms": transfer.left_ms,
+        "last_error": Some(&transfer.last_error).filter(|error| !error.is_empty()),
     })
 }
 
@@ -250,7 +277,8 @@ pub(crate) async fn until_ended(
                 told = Some((moving.phase, heard_at));
                 let of = |node: &str| match progress.transfer(node) {
                     Some(own) if !own.done && own.waits_for.is_empty() => {
-                        format!("; {node} {:.0} %", own.progress * 100.0)
+                        let left = own.left_ms.map(|ms| format!(", {} left", age(ms))).unwrap_or_default();
+                        format!("; {node} {:.0} %{left}", own.progress * 100.0)
                     }
                     _ => format!("; {node}: {}", progress.state(node)),
                 };

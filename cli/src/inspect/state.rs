@@ -32,6 +32,9 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::identity() {
         return "(identity)".into();
     }
+    if stored == storage_key::copy_progress() {
+        return "(progress of copying)".into();
+    }
     if stored == storage_key::journal() {
         return "(journal)".into();
     }

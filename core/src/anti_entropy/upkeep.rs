@@ -65,14 +65,54 @@ impl AntiEntropy {
     }
 
     fn leaf_of_write(&mut self, target: &Target, change: Option<Change>) -> (Option<WriteOp>, TreeWrite) {
-        let (keyspace, slot) = (target.entry.id, target.token.slot());
+        let (op, write) = self.leaf_of_slot(target.entry.id, target.token.slot(), change);
+        (op, TreeWrite { key: Some(target.storage_key.clone()), ..write })
+    }
+
+    /// Any keys of these slots are about to change past the log. Answers what the disk must hold before, and what
+    /// [`AntiEntropy::slots_changed`] is told afterwards.
+    pub(crate) fn change_slots(&mut self, slots: &[(KeyspaceId, Slot)]) -> (Vec<WriteOp>, Vec<TreeWrite>) {
+        let changed = slots.iter().map(|(keyspace, slot)| self.leaf_of_slot(*keyspace, *slot, None));
+        let (ops, writes): (Vec<_>, _) = changed.unzip();
+        (ops.into_iter().flatten().collect(), writes)
+    }
+
+    /// That change is over, or will not be. `are_marked`: the disk holds what it had to.
+    pub(crate) fn slots_changed(
+        &mut self,
+        turn: &Turn,
+        slots: &[(KeyspaceId, Slot)],
+        writes: Vec<TreeWrite>,
+        are_marked: bool,
+    ) {
+        for slots in slots.chunk_by(|one, next| one.0 == next.0) {
+            self.twigs.forget(storage_key::slots(slots[0].0, slots[0].1, slots[slots.len() - 1].1));
+        }
+        writes.into_iter().for_each(|write| self.written(turn.config, write, are_marked));
+    }
+
+    /// These slots have no keys now, and nobody will compare them.
+    pub(crate) fn slots_emptied(&mut self, turn: &mut Turn, slots: &[(KeyspaceId, Slot)]) {
+        for (keyspace, slot) in slots.iter().copied() {
+            let tree = self.trees.get(&keyspace).filter(|_| self.loaded);
+            if let Some(begun) = tree.and_then(|tree| tree.begin_rescan(slot)) {
+                self.settle_leaf(turn, keyspace, slot, begun, Total::default());
+            }
+        }
+    }
+
+    fn leaf_of_slot(
+        &mut self,
+        keyspace: KeyspaceId,
+        slot: Slot,
+        change: Option<Change>,
+    ) -> (Option<WriteOp>, TreeWrite) {
         let tree = self.trees.entry(keyspace).or_insert_with(Tree::new);
         if !self.loaded {
             tree.doubt(slot);
         }
         let (record, write) = tree.change(slot, change);
-        let key = Some(target.storage_key.clone());
-        (record.map(|leaf| self.merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key, write })
+        (record.map(|leaf| self.merge_leaf(keyspace, slot, leaf)), TreeWrite { keyspace, key: None, write })
     }
 
     /// The leaf of a slot turns stale, on the disk, too, though no key of it is written. None: it was so, or stands for

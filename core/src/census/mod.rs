@@ -14,6 +14,7 @@ use crate::message::Message;
 use crate::message::census::{CountWanted, Counted};
 use crate::placement::Placement;
 use crate::request::{Counts, Problem};
+use crate::ring::Slot;
 use crate::scan::{Ended, Wanted};
 use crate::storage_key;
 use crate::turn::{Timer, Turn};
@@ -165,8 +166,8 @@ impl Leg {
         let Some(replica) = self.unasked.pop() else { return false };
         let Wanted { entry, range, .. } = &self.wanted;
         let slot = storage_key::slot_at(&range.from);
-        let ahead = place.ring.territories_from(slot, entry.settings.n as usize);
-        let last = ahead.iter().take_while(|it| it.primaries.contains(&replica)).last();
+        let ahead = place.ring.overlaps_between(slot, Slot(u16::MAX), entry.settings.n as usize);
+        let last = ahead.take_while(|it| it.read.contains(&replica)).last();
         let to = storage_key::object_range(entry.id, last.map_or(slot, |it| it.last)).1.min(range.to.clone());
         self.waiting.push((replica, to.clone()));
         let wanted = CountWanted { op, from: range.from.clone(), to, may_subtract: !self.has_moved };

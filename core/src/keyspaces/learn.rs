@@ -36,6 +36,7 @@ impl Keyspaces {
         match message {
             Agreement::Ask(question, _) if !is_member => self.compare(turn, from, question.base),
             Agreement::Reached(plan) => self.reached(membership, from, plan),
+            Agreement::Copied(plan, copied) => self.has_copied(membership, from, plan, *copied),
             Agreement::Stored(head) => self.stored_at(turn, membership, from, head),
             Agreement::Ask(question, terms) => self.asked(turn, membership, from, &question, terms),
             Agreement::Vote { base, ballot, disk, vote } => {
@@ -139,7 +140,7 @@ impl Keyspaces {
         let has_other_holders =
             placed != self.placed && (placed.1, self.placed.1) != (PlanVersion::FIRST, PlanVersion::FIRST);
         if has_other_holders || layout.plan != self.ring.version() {
-            self.ring = layout.ring().with_stand_ins(config.stand_ins_max);
+            self.ring = layout.ring_after(&self.ring).with_stand_ins(config.stand_ins_max);
             self.steward = Steward::default();
             self.replanning = Some(has_other_holders || self.replanning == Some(true));
             self.forked.retain(|node, _| layout.has(*node));
@@ -154,6 +155,7 @@ impl Keyspaces {
             membership.learns_first_keyspaces(turn);
         }
         (self.gone, self.kept) = (self.catalog().gone(), self.catalog().kept());
+        self.copies = super::copies_of(self.catalog());
         self.follow_context_keys(turn.config);
         self.forget_modules(turn);
         self.write_ledger(turn, membership);

@@ -14,6 +14,7 @@ use crate::layout::{
 };
 use crate::life::ADDRESS_BYTES_MAX;
 use crate::membership::Membership;
+use crate::ring::Arcs;
 
 /// The copies for which a cluster without keyspaces is previewed.
 const COPIES_DEFAULT: u32 = 3;
@@ -237,6 +238,7 @@ impl Keyspaces {
                 moving.is_paused = true;
                 layout.enter(Phase::Copy, at);
             }
+            (Steer::Pause, _) if moving.waiting() != Arcs::NONE => moving.is_paused = true,
             (Steer::Pause, _) => return refused("all keys are copied, and nothing is left to pause"),
             (Steer::Abort, _) => {
                 if !layout.abort(at) {

@@ -16,7 +16,7 @@ use crate::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, Terms};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
 use crate::plugin::{PluginFacts, World};
-use crate::ring::PlanVersion;
+use crate::ring::{PlanVersion, RingArc};
 
 /// Plugins that are named where there is room for no other.
 const UNUSED_NAMED_MAX: usize = 4;
@@ -78,16 +78,17 @@ pub(super) enum Wish {
         when: When,
     },
     Steer(Steer),
-    /// The node's own: every involved member has done its part under this plan.
+    /// The node's own: the members have done their part under this plan. If no arc is under way then, `next` begins.
     Advance {
         plan: PlanVersion,
+        next: Option<RingArc>,
     },
     /// The node's own: no change is under way, and this one waits.
     BeginQueued(PlanDigest),
-    /// The node's own: Join would hold writes up while this member is away.
+    /// The node's own: Join would hold writes up while this member is away, or while a pass stands still.
     FallBack {
         plan: PlanVersion,
-        away: NodeId,
+        away: Option<NodeId>,
     },
     /// The node's own: a member's disk may not come back.
     Forget,
@@ -155,8 +156,8 @@ impl Keyspaces {
                 self.plan_commit(config, membership, (edits, *digest, *when), revision)
             }
             Wish::Steer(steer) => self.plan_steering(*steer, now),
-            Wish::Advance { plan } => self.plan_phase(membership, *plan, None, now),
-            Wish::FallBack { plan, away } => self.plan_phase(membership, *plan, Some(*away), now),
+            Wish::Advance { plan, next } => self.plan_phase(membership, *plan, *next, now),
+            Wish::FallBack { plan, away } => self.plan_fall_back(*plan, *away, now),
             Wish::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
             Wish::Forget => self.plan_forgetting(config, membership),
             Wish::Admit => Ok(self.plan_admission(config, membership)),

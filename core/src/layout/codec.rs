@@ -22,6 +22,8 @@ const HAS_CHANGED: u8 = 0x80;
 const HAS_QUEUE: u8 = 0x40;
 /// Beside that: some role is trimmed, and the trims of all follow the queue.
 const HAS_TRIMS: u8 = 0x20;
+/// Beside that: the change goes by several arcs, which follow the trims.
+const HAS_ARCS: u8 = 0x10;
 
 pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
     Some(r.varint(what)?).filter(|number| *number < COUNTER_MAX).ok_or(Malformed(what))
@@ -59,7 +61,12 @@ impl Layout {
         let has_changed = self.plan != PlanVersion::FIRST;
         let has_queue = !self.queued.is_empty();
         let has_trims = self.trims().any(|trim| trim != Trim::NONE);
-        let bits = [(has_changed, HAS_CHANGED), (has_queue, HAS_QUEUE), (has_trims, HAS_TRIMS)];
+        let bits = [
+            (has_changed, HAS_CHANGED),
+            (has_queue, HAS_QUEUE),
+            (has_trims, HAS_TRIMS),
+            (self.divided().is_some(), HAS_ARCS),
+        ];
         b.put_u8(
             bits.iter().filter(|(is_set, _)| *is_set).fold(self.tokens as u8, |byte, (_, bit)| byte | bit),
         );
@@ -84,11 +91,15 @@ impl Layout {
         if has_trims {
             self.trims().for_each(|trim| b.put_u16(trim.permille()));
         }
+        if let Some(moving) = self.divided() {
+            moving.arc.put(b);
+            moving.moved.put(b);
+        }
     }
 
     fn read(r: &mut Reader) -> Result<Layout, Malformed> {
         let first = r.u8("token function")?;
-        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE | HAS_TRIMS) {
+        let tokens = match first & !(HAS_CHANGED | HAS_QUEUE | HAS_TRIMS | HAS_ARCS) {
             1 => TokenFunction::EqualParts,
             2 => TokenFunction::Nested,
             _ => return Err(Malformed("token function")),
@@ -116,6 +127,9 @@ impl Layout {
         }
         if first & HAS_TRIMS != 0 {
             layout.read_trims(r)?;
+        }
+        if first & HAS_ARCS != 0 {
+            layout.read_arcs(r)?;
         }
         Ok(layout)
     }

@@ -6,7 +6,7 @@
 use super::members::Admission;
 use super::{Layout, Move, MoveRecord, Phase};
 use crate::id::{DiskId, Millis, NodeId};
-use crate::ring::{self, RingNode, TokenFunction, WEIGHT_MAX};
+use crate::ring::{self, Arcs, RingArc, RingNode, TokenFunction, WEIGHT_MAX};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -159,7 +159,8 @@ impl Layout {
         draft.check()?;
         let Draft { roles, joiners, leavers, .. } = draft;
         let record = MoveRecord::new(self.digest_of(edits), edits, at);
-        next.moving = Some(Move { phase: Phase::Copy, roles, joiners, leavers, is_paused: false, record });
+        let (phase, arc, moved) = (Phase::Copy, RingArc::WHOLE, Arcs::NONE);
+        next.moving = Some(Move { phase, arc, moved, roles, joiners, leavers, is_paused: false, record });
         Ok(next)
     }
 

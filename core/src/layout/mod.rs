@@ -50,9 +50,9 @@ pub struct Layout {
     pub disks: BTreeMap<NodeId, DiskId>,
     /// The disk of each member that was given up last. Such a disk may not come back (R16).
     pub lost: BTreeMap<NodeId, DiskId>,
-    /// The version that last changed the members, or the phase of a change.
+    /// The version that last changed the members, or the phase of an arc.
     pub plan: PlanVersion,
-    /// The version that last changed who keeps a key as its own.
+    /// The version that last began, aborted or settled a change: a member may gain keys, or stand in for those that it has lost.
     pub placed: PlanVersion,
     /// The members that are no founders.
     pub newcomers: BTreeMap<NodeId, Newcomer>,

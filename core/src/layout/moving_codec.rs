@@ -10,7 +10,7 @@ use super::queue::{QUEUED_EDITS_MAX, QUEUED_MAX};
 use super::{Admission, Departed, Edit, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest, Queued};
 use crate::boot::words;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
-use crate::ring::{PlanVersion, RingNode, Trim};
+use crate::ring::{Arcs, PlanVersion, RingArc, RingNode, Trim};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
@@ -98,6 +98,19 @@ impl Layout {
         if is_needed { Ok(()) } else { Err(Malformed("trim")) }
     }
 
+    /// The change under way, if it goes by several arcs.
+    pub(super) fn divided(&self) -> Option<&Move> {
+        self.moving.as_ref().filter(|moving| (moving.arc, moving.moved) != (RingArc::WHOLE, Arcs::NONE))
+    }
+
+    /// Reads on behind the trims.
+    pub(super) fn read_arcs(&mut self, r: &mut Reader) -> Result<(), Malformed> {
+        let moving = self.moving.as_mut().ok_or(Malformed("arcs"))?;
+        (moving.arc, moving.moved) = (RingArc::read(r)?, Arcs::read(r)?);
+        let has_work = moving.joint().is_some() || moving.waiting() != Arcs::NONE;
+        if has_work && self.divided().is_some() { Ok(()) } else { Err(Malformed("arcs")) }
+    }
+
     fn read_move(&self, r: &mut Reader) -> Result<Move, Malformed> {
         let phases = [Phase::Copy, Phase::Join, Phase::Switch, Phase::Back, Phase::Settled];
         let byte = r.u8("phase")?;
@@ -109,7 +122,7 @@ impl Layout {
             leavers.extend(r.flag("leaver")?.then_some(id));
             roles.extend(read_option(r, |r| read_role(r, id))?.map(|role| (id, role)));
         }
-        Ok(Move { phase, roles, joiners, leavers, is_paused, record })
+        Ok(Move { phase, arc: RingArc::WHOLE, moved: Arcs::NONE, roles, joiners, leavers, is_paused, record })
     }
 }
 

@@ -5,7 +5,7 @@
 
 use super::{Layout, Phase};
 use crate::id::{Millis, NodeId};
-use crate::ring::{Overlap, SLOT_BITS};
+use crate::ring::{Overlap, RingArc, SLOT_BITS};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// See the head of this file.
@@ -37,14 +37,25 @@ impl Layout {
             return Vec::new();
         }
         let place = leavers.iter().position(|node| *node == source);
+        let is_newcomer = |node: &NodeId| self.moving.as_ref().is_some_and(|it| it.joiners.contains(node));
+        if joiners.iter().any(|node| self.is_absent(*node) && !is_newcomer(node)) {
+            // A lost member that only gains some keys refills if it ever returns. The others have every write meanwhile.
+            return only_in(&self.present_or_all(after), &[source]);
+        }
         let lacks_partner = place.is_some_and(|place| place >= joiners.len());
         if lacks_partner || before.iter().any(|node| self.is_absent(*node)) {
-            // A lost member that stays refills from the others. A lost joiner is waited for.
+            // A lost member that stays refills from the others. A lost newcomer is waited for: the change is there for its sake.
             let needs = |node: &NodeId| *node != source && (joiners.contains(node) || !self.is_absent(*node));
             return after.iter().copied().filter(needs).collect();
         }
         let partner = place.map(|place| joiners[place]);
         partner.into_iter().chain(joiners.iter().copied().skip(leavers.len())).collect()
+    }
+
+    /// Those of a key's primaries that are not lost. The last copy of a key is never given up: if all are lost, they are waited for.
+    pub(crate) fn present_or_all(&self, primaries: &[NodeId]) -> Vec<NodeId> {
+        let present: Vec<NodeId> = primaries.iter().copied().filter(|node| !self.is_absent(*node)).collect();
+        if present.is_empty() { primaries.to_vec() } else { present }
     }
 
     /// What the change that has begun in this layout does to keys of so many copies.
@@ -57,7 +68,7 @@ impl Layout {
         };
         let has_zones = after.members.iter().any(|member| !member.ring.zone.is_empty());
         let mut forecast = Forecast { copies, voters: after.voters.clone(), ..Forecast::default() };
-        for Overlap { first, last, read, other } in self.ring().overlaps(copies) {
+        for Overlap { first, last, read, other, .. } in self.ring().overlaps(RingArc::WHOLE, copies) {
             let share = f64::from(u32::from(last.0 - first.0) + 1) / f64::from(1u32 << SLOT_BITS);
             for node in read.iter() {
                 forecast.shares.entry(*node).or_default().0 += share;

@@ -9,7 +9,7 @@
 
 use crate::id::DiskId;
 use crate::layout::{Ballot, Decree, Document, Head, Question, Terms, Vote};
-use crate::ring::PlanVersion;
+use crate::ring::{Arcs, PlanVersion};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::sync::Arc;
@@ -40,6 +40,17 @@ pub enum Agreement {
     Reached(PlanVersion),
     /// The sender's durable document, said where one of the two takes the other for no member.
     Stored(Head),
+    /// How far the sender is with copying, under this plan.
+    Copied(PlanVersion, Box<Copied>),
+}
+
+/// How far a member is with copying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Copied {
+    /// It has nothing left to send of these.
+    pub arcs: Arcs,
+    /// An arc should have at most so many sectors, by what the member stores.
+    pub arc_sectors: u16,
 }
 
 impl Agreement {
@@ -77,6 +88,12 @@ impl Agreement {
                 b.put_u8(7);
                 head.put(b);
             }
+            Agreement::Copied(plan, copied) => {
+                b.put_u8(8);
+                b.varint(plan.0);
+                copied.arcs.put(b);
+                b.put_u16(copied.arc_sectors);
+            }
         }
     }
 
@@ -92,6 +109,13 @@ impl Agreement {
             5 => Agreement::Document(Box::new(Document::read(r)?)),
             6 => Agreement::Reached(PlanVersion(r.varint("plan")?)),
             7 => Agreement::Stored(Head::read(r)?),
+            8 => {
+                let (plan, arcs) = (PlanVersion(r.varint("plan")?), Arcs::read(r)?);
+                Agreement::Copied(
+                    plan,
+                    Box::new(Copied { arcs, arc_sectors: u16::from_be_bytes(r.array("sectors")?) }),
+                )
+            }
             _ => return Err(Malformed("agreement")),
         })
     }

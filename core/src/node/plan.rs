@@ -36,7 +36,7 @@ impl Node {
         if theirs != own && from != self.desk.config.node && self.desk.mail.is_time_to_tell(now, from) {
             self.tell_head(now, from, effects);
         }
-        if theirs > own || self.transfers.removes_by_other_than(own) {
+        if theirs > own || self.transfers.removes_held_keys() {
             self.desk.mail.park(now, from, message);
             return None;
         }
@@ -48,7 +48,7 @@ impl Node {
 
     /// Messages that this node has sent to itself arrive, and those that have waited for its plan.
     pub(super) fn deliver_mail(&mut self, now: Millis, effects: &mut Effects) {
-        while !self.transfers.removes_by_other_than(self.desk.plan)
+        while !self.transfers.removes_held_keys()
             && let Some((from, message)) = self.desk.mail.next(now, self.desk.plan)
         {
             if self.membership.is_serving() {

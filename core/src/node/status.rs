@@ -134,7 +134,11 @@ impl Node {
                 collection.blocked,
             ),
             ("keys_collected", "keys of this disk that were collected", collection.reaped),
-            ("keys_purged", "records of dropped keyspaces that left this disk", c.keys_purged),
+            (
+                "keyspaces_purged",
+                "removals of all that this disk held of a dropped keyspace",
+                c.keyspaces_purged,
+            ),
             ("contexts_retired", "contexts of this disk that lost their dead actors", collection.retired),
             ("collected_refused", "states refused because they had been collected", collection.refused),
             ("graves", "collected keys that are remembered now", collection.graves),
@@ -168,6 +172,8 @@ impl Node {
             ),
             ("transfer_keys", "states given to members that gain their keys", c.transfer_keys),
             ("transfer_bytes", "bytes given to members that gain their keys", c.transfer_bytes),
+            ("chunks_imported", "sorted runs of other members that became tables here", c.chunks_imported),
+            ("chunks_failed", "sorted runs that their receivers did not take", c.chunks_failed),
             ("keys_swept", "keys removed from this disk because other members hold them now", c.keys_swept),
             (
                 "messages_other_plan",

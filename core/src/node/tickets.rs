@@ -100,14 +100,10 @@ impl Node {
             Some(Owner::Replica) => {
                 self.enter_replica(now, effects, |room, turn, rooms| room.read(turn, rooms, ticket, result))
             }
-            Some(
-                Owner::Membership
-                | Owner::Writes
-                | Owner::AntiEntropy
-                | Owner::Scans
-                | Owner::Purge
-                | Owner::Transfers,
-            )
+            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
+                room.progress_read(turn, place, ticket, result.ok().flatten())
+            }),
+            Some(Owner::Membership | Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge)
             | None => {}
         }
     }

@@ -7,7 +7,6 @@ use crate::anti_entropy::AntiEntropy;
 use crate::event::Effects;
 use crate::handoff::Hints;
 use crate::id::Millis;
-use crate::purge::Purge;
 use crate::turn::Timer;
 
 impl Node {
@@ -61,7 +60,7 @@ impl Node {
                     self.enter_census(now, effects, |room, turn, place| room.woken(turn, place, op))
                 }
                 Timer::Purge => self.purge_due(now, effects),
-                Timer::PurgePage => self.enter_purge(now, effects, Purge::go_on),
+                Timer::Import => self.import_on(now, effects),
                 Timer::Transfer => {
                     self.enter_transfers(now, effects, |room, turn, place, _| room.woken(turn, place))
                 }

@@ -3,10 +3,10 @@
 //! In: events for them, the period. Out: their asks, to whom they concern; this node's report to the voters. Absent: which keys go where.
 
 use super::Node;
-use crate::event::{Effects, WriteOp};
+use crate::chunk::{DiskUse, StagedChunk};
+use crate::event::Effects;
 use crate::id::Millis;
 use crate::layout::Phase;
-use crate::leaf::Share;
 use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::replica::{Completion, Replica};
@@ -33,28 +33,54 @@ impl Node {
                         room.take_in(turn, rooms, target, state, record, vec![Completion::Given { intake }])
                     })
                 }
-                Ask::Remove { tour, keys } => {
-                    let (mut ops, mut leaves) = (Vec::new(), Vec::new());
-                    for (target, share) in keys {
-                        let (leaf_op, leaf) = self.anti_entropy.change(&target, share, Share::NONE);
-                        ops.extend([WriteOp::Remove { key: target.storage_key }].into_iter().chain(leaf_op));
-                        leaves.push(leaf);
-                    }
-                    self.transfers.remove(&mut self.desk.turn(now, effects), tour, ops, leaves);
+                Ask::Doubt { id, slots, stamp } => {
+                    let (mut ops, leaves) = self.anti_entropy.change_slots(&slots);
+                    ops.extend(stamp.and_then(|stamp| self.membership.register_stamped(stamp)));
+                    self.transfers.doubted(&mut self.desk.turn(now, effects), id, ops, leaves);
                 }
-                Ask::LeavesWritten(leaves, is_ok) => leaves
-                    .into_iter()
-                    .for_each(|leaf| self.anti_entropy.written(&self.desk.config, leaf, is_ok)),
+                Ask::HoldBack(id, slots) => {
+                    self.replica.hold_back(id, slots);
+                    self.import_on(now, effects);
+                }
+                Ask::Release { id, slots, leaves, are_marked, is_emptied } => {
+                    let turn = &mut self.desk.turn(now, effects);
+                    self.anti_entropy.slots_changed(turn, &slots, leaves, are_marked);
+                    if is_emptied {
+                        self.anti_entropy.slots_emptied(turn, &slots);
+                    }
+                    self.enter_replica(now, effects, |room, turn, rooms| room.let_through(turn, rooms, id));
+                }
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
             }
         }
         result
     }
 
+    /// Says what this node's disk holds. A change of members goes by the last word.
+    pub fn disk_is(&mut self, disk: DiskUse) {
+        self.transfers.disk = disk;
+    }
+
+    /// A chunk counts as far as a message about keys would.
+    pub(super) fn chunk_staged(&mut self, now: Millis, chunk: StagedChunk, effects: &mut Effects) {
+        let counts =
+            self.membership.may_speak_of_keys(chunk.from) && !self.keyspaces.is_forked_from(chunk.from);
+        self.enter_transfers(now, effects, |room, turn, place, _| {
+            room.chunk_staged(turn, place, chunk, counts)
+        });
+    }
+
+    pub(super) fn import_on(&mut self, now: Millis, effects: &mut Effects) {
+        self.enter_transfers(now, effects, |room, turn, place, replica| {
+            room.import_on(turn, place, |import| replica.is_at_rest(import))
+        });
+    }
+
     /// Once in each period of gossip: this node's part of a change goes on, or is reported.
     pub(super) fn transfer_period(&mut self, now: Millis, effects: &mut Effects) {
         let (layout, own) = (self.keyspaces.layout(), self.desk.config.node);
         let (is_moving, is_leaving) = (layout.moving.is_some(), layout.is_leaving(own));
+        let is_copy = layout.phase() == Some(Phase::Copy);
         if !is_moving && self.transfers.is_swept(layout.plan) {
             return;
         }
@@ -62,24 +88,34 @@ impl Node {
             self.obey(now, crate::maintenance::Order::Drain);
         }
         self.seek_strays(now, effects);
-        let is_done = self.enter_transfers(now, effects, |room, turn, place, replica| {
+        let (is_done, copied) = self.enter_transfers(now, effects, |room, turn, place, replica| {
             room.period(turn, place, || replica.own_keys().all(|storage_key| place.holds(storage_key)));
-            room.is_done(place)
+            (room.is_done(place), room.copied(place))
         });
-        if is_moving && is_done && (!is_leaving || self.is_empty_handed()) && self.tell_tick(now, effects) {
+        if let Some(copied) = copied {
+            self.keyspaces.report_copied(&mut self.desk.turn(now, effects), &self.membership, copied);
+        }
+        if is_moving
+            && !is_copy
+            && is_done
+            && (!is_leaving || self.is_empty_handed())
+            && self.tell_tick(now, effects)
+        {
             self.keyspaces.report(&mut self.desk.turn(now, effects), &self.membership);
         }
     }
 
     /// In Settled the members hear of a tick behind all removals, so that they refuse an image of this disk from before: no round of
-    /// collection raises the tick of a node that has left the key's scope. False: that tick is not durable yet.
+    /// collection raises the tick of a node that has left the key's scope. In Join they hear of one behind all imports (E18). False: that tick is
+    /// not durable yet.
     fn tell_tick(&mut self, now: Millis, effects: &mut Effects) -> bool {
         let layout = self.keyspaces.layout();
-        if layout.phase() != Some(Phase::Settled) {
+        let has_imported = layout.phase() == Some(Phase::Join) && self.desk.counters.chunks_imported > 0;
+        if layout.phase() != Some(Phase::Settled) && !has_imported {
             return true;
         }
         let (turn, membership) = (&mut self.desk.turn(now, effects), &mut self.membership);
-        let tick = *self.transfers.settled_tick.get_or_insert_with(|| membership.bump_tick(turn));
+        let tick = *self.transfers.phase_tick.get_or_insert_with(|| membership.bump_tick(turn));
         let is_durable = membership.identity().durable().tick >= tick;
         let voters = layout.voters.iter().filter(|voter| is_durable && membership.is_linked(**voter));
         voters.for_each(|voter| membership.tell_own(turn, *voter));

@@ -1,13 +1,13 @@
-//! What this node still holds of keyspaces that are gone leaves its disk, a page at a time.
+//! What this node still holds of keyspaces that are gone leaves its disk.
 //!
 //! ```text
-//!   gone ─▶ a while, until nothing of it is on its way ─▶ keys of a page ─▶ removed ─▶ the next ─▶ leaves ─▶ evidence ─▶ looked through once more
+//!   gone ─▶ a while, until nothing of it is on its way ─▶ is any record left? ─▶ keys, leaves and evidence are removed by spans ─▶ asked once more
 //! ```
 //!
-//! Hints of such keyspaces go when it is their turn (`handoff`). In: which keyspaces are gone. Out: removals, at a bounded rate, less while clients are
-//! at work. Absent: when a keyspace is gone (`catalog::dropped`); how the disk gets its space back, which is the engine's.
+//! Hints of such keyspaces go when it is their turn (`handoff`). In: which keyspaces are gone. Out: removals. Absent: when a keyspace is
+//! gone (`catalog::dropped`); how the disk gets its space back, which is the engine's.
 
-use crate::event::{Durability, Effect, ScanPage, StorageFailure, WriteOp};
+use crate::event::{Effect, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, Ticket};
 use crate::storage_key;
 use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
@@ -16,14 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// How often it is asked which keyspaces are gone.
 const PERIOD_MS: u64 = 5_000;
-/// What was under way when a keyspace was dropped is over by then; also how long after removals it is looked for more.
+/// What was under way when a keyspace was dropped is over by then; also how long after a removal it is looked for more.
 const QUIET_MS: u64 = 15_000;
-/// Keys removed at once,
-const PAGE_KEYS: usize = 512;
-/// and what their heads may take.
-const PAGE_BYTES: usize = 1 << 20;
-/// Keys removed in a second where no clients are at work.
-const KEYS_PER_S: u64 = 50_000;
 
 /// Which keyspaces are being removed.
 #[derive(Default)]
@@ -32,23 +26,25 @@ pub(crate) struct Purge {
     due: BTreeMap<KeyspaceId, Millis>,
     /// Nothing is left of these.
     done: BTreeSet<KeyspaceId>,
-    under_way: Option<Sweep>,
+    under_way: Option<KeyspaceId>,
     tasks: Tasks<Task>,
-}
-
-/// A keyspace that is looked through.
-struct Sweep {
-    keyspace: KeyspaceId,
-    /// Ranges that are still to be looked through, the next one last.
-    ranges: Vec<(Bytes, Bytes)>,
-    has_removed: bool,
 }
 
 /// What an answer of storage is for.
 enum Task {
-    Page,
-    /// Of a page; then the rest of the range.
+    /// The first record of the span at this place.
+    First(usize),
     Removal,
+}
+
+/// Where the records of a keyspace are.
+fn spans(keyspace: KeyspaceId) -> Vec<(Bytes, Bytes)> {
+    let (from, to) = storage_key::objects(keyspace);
+    vec![
+        storage_key::leaves_of(keyspace),
+        (storage_key::evidence(&from), storage_key::evidence(&to)),
+        (from, to),
+    ]
 }
 
 impl turn::Task for Task {
@@ -77,22 +73,20 @@ impl Purge {
             return;
         }
         let due = self.due.iter().find(|(_, at)| **at <= turn.now).map(|(keyspace, _)| *keyspace);
-        let Some(keyspace) = due else { return };
-        let (from, to) = storage_key::objects(keyspace);
-        let evidence = (storage_key::evidence(&from), storage_key::evidence(&to));
-        let ranges = vec![evidence, storage_key::leaves_of(keyspace), (from, to)];
-        self.under_way = Some(Sweep { keyspace, ranges, has_removed: false });
-        self.read(turn);
+        self.under_way = due;
+        self.look_at(turn, 0);
     }
 
-    fn read(&mut self, turn: &mut Turn) {
-        let Some(pass) = &self.under_way else { return };
-        match pass.ranges.last().cloned() {
-            Some(range) => {
-                self.tasks.scan(turn, Task::Page, range, PageSize::heads(PAGE_KEYS, PAGE_BYTES));
-            }
-            None => self.end(turn),
+    /// Asks for a record of one span. After the last span nothing is left of the keyspace.
+    fn look_at(&mut self, turn: &mut Turn, place: usize) {
+        let Some(keyspace) = self.under_way else { return };
+        if let Some(span) = spans(keyspace).into_iter().nth(place) {
+            return self.tasks.scan(turn, Task::First(place), span, PageSize::heads(1, 1));
         }
+        self.under_way = None;
+        self.due.remove(&keyspace);
+        self.done.insert(keyspace);
+        self.begin(turn);
     }
 
     /// A page has come.
@@ -102,53 +96,29 @@ impl Purge {
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let (Some(Task::Page), Some(pass)) = (self.tasks.remove(ticket), &mut self.under_way) else { return };
-        let Ok(page) = result else { return self.try_later(turn) };
-        let (to, next) = (pass.ranges.pop().map(|(_, to)| to), page.next);
-        pass.ranges.extend(next.zip(to));
-        if page.entries.is_empty() {
-            return self.read(turn);
+        let (Some(Task::First(place)), Some(keyspace)) = (self.tasks.remove(ticket), self.under_way) else {
+            return;
+        };
+        match result {
+            Ok(page) if page.entries.is_empty() && page.damaged.is_empty() => self.look_at(turn, place + 1),
+            Ok(_) => {
+                let ticket = self.tasks.ticket(turn, Task::Removal);
+                turn.effects.push(Effect::RemoveSpans { ticket, spans: spans(keyspace) });
+            }
+            Err(_) => self.look_again(turn),
         }
-        pass.has_removed = true;
-        turn.counters.keys_purged += page.entries.len() as u64;
-        let ops = page.entries.into_iter().map(|(key, _)| WriteOp::Remove { key }).collect();
-        let ticket = self.tasks.ticket(turn, Task::Removal);
-        turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Interval });
     }
 
-    /// Keys are removed, or not.
+    /// The spans are removed, or not.
     pub(crate) fn written(&mut self, turn: &mut Turn, ticket: Ticket, is_ok: bool) {
         let Some(Task::Removal) = self.tasks.remove(ticket) else { return };
-        match is_ok {
-            true => {
-                let pause_ms = PAGE_KEYS as u64 * 1_000 / turn.unhurried(KEYS_PER_S).max(1_000);
-                turn.set_timer(turn.now.after(pause_ms), Timer::PurgePage);
-            }
-            false => self.try_later(turn),
-        }
+        turn.counters.keyspaces_purged += u64::from(is_ok);
+        self.look_again(turn);
     }
 
-    /// The rate allows another page.
-    pub(crate) fn go_on(&mut self, turn: &mut Turn) {
-        self.read(turn);
-    }
-
-    fn try_later(&mut self, turn: &mut Turn) {
-        if let Some(pass) = self.under_way.take() {
-            self.due.insert(pass.keyspace, turn.now.after(QUIET_MS));
-        }
-    }
-
-    /// A keyspace was looked through. What was written meanwhile is found the next time.
-    fn end(&mut self, turn: &mut Turn) {
-        let Some(Sweep { keyspace, has_removed, .. }) = self.under_way.take() else { return };
-        match has_removed {
-            true => drop(self.due.insert(keyspace, turn.now.after(QUIET_MS))),
-            false => {
-                self.due.remove(&keyspace);
-                self.done.insert(keyspace);
-            }
-        }
+    /// What was written meanwhile is found the next time.
+    fn look_again(&mut self, turn: &mut Turn) {
+        self.due.extend(self.under_way.take().map(|keyspace| (keyspace, turn.now.after(QUIET_MS))));
         self.begin(turn);
     }
 }

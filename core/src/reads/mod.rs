@@ -21,6 +21,7 @@ mod waiters;
 use crate::admitted::{Admitted, Goal, Looked};
 use crate::event::Record;
 use crate::id::{Dot, Millis, NodeId, OpId};
+use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
 use crate::quorum::read::ReadQuorum;
@@ -162,6 +163,13 @@ impl Reads {
         );
         debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
         turn.counters.reads += 1;
+        let other = turn
+            .mutant(Mutant::JoinerAnswersReads)
+            .then(|| sight.ring.other_primaries(target.token, target.n()));
+        let primaries = other
+            .flatten()
+            .filter(|(nodes, _)| nodes.contains(&turn.config.node))
+            .map_or(primaries, |(nodes, _)| nodes.clone());
         let tally = Tally::new(need.among(&primaries), sloppy);
         let read = Read {
             waiters: vec![Waiter { origin, deadline }],

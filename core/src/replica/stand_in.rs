@@ -99,7 +99,5 @@ impl Replica {
 
 /// Whether `primary` is a primary of the key, and this node comes after the primaries.
 fn may_stand_in(sight: &Sight, of: &Target, primary: NodeId) -> bool {
-    sight.holds(primary, of)
-        && !sight.holds(sight.config.node, of)
-        && sight.ring.stand_ins(of.token, of.n()).contains(&sight.config.node)
+    sight.holds(primary, of) && sight.ring.stands_in(sight.config.node, of.token, of.n())
 }

@@ -95,6 +95,9 @@ impl Replica {
             return rooms.complete(turn, completions, Ok(()));
         };
         let KeyState::Lww(register) = &state else {
+            if completions.is_empty() && self.is_held_back(&target) {
+                return;
+            }
             let job = Job::Sync { state, record: Some(record), completions };
             return self.enqueue(turn, rooms, target, Home::Object, job);
         };

@@ -12,18 +12,20 @@
 //! from the node's seed alone, so a layout is as small as its list of members. While members change there are two rings (`overlap`).
 //! Absent: who is up, and how a layout changes.
 
+mod arc;
 mod balance;
 mod overlap;
 mod preference;
 
+pub use arc::{Arcs, RingArc, SECTORS};
 pub use balance::{Trim, balance};
-pub use overlap::{Duty, Overlap};
+pub use overlap::{Duty, Overlap, Passage};
 use preference::Territories;
 pub use preference::{Primaries, STAND_INS_MAX, Scope, Territory};
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::key;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// Virtual nodes for each unit of weight.
 pub const VNODES_DEFAULT: u32 = 256;
@@ -148,14 +150,14 @@ impl TokenFunction {
 pub struct Ring {
     nodes: Vec<RingNode>,
     /// (token, index into `nodes`), sorted by token; unique tokens.
-    points: Vec<(u64, u32)>,
+    points: Arc<[(u64, u32)]>,
     /// By the number of copies of a key: worked out when it is first asked for.
-    by_copies: Vec<OnceLock<Territories>>,
+    by_copies: Arc<[OnceLock<Territories>]>,
     /// How many nodes have virtual nodes.
     holders: usize,
     /// How many stand-ins a key has at most.
     stand_ins_max: usize,
-    other: Option<Box<(Ring, Duty)>>,
+    next: Option<Box<(Ring, Passage)>>,
     version: PlanVersion,
 }
 
@@ -171,10 +173,20 @@ impl Ring {
         // Equal tokens of two nodes: the smaller id keeps it, on every node alike.
         points.sort_unstable();
         points.dedup_by_key(|(token, _)| *token);
-        let by_copies = vec![OnceLock::new(); nodes.len() + 1];
+        let (points, by_copies) = (points.into(), vec![OnceLock::new(); nodes.len() + 1].into());
         let holders = nodes.iter().filter(|node| node.points() > 0).count();
         let (stand_ins_max, version) = (STAND_INS_MAX, PlanVersion::FIRST);
-        Ring { nodes, points, by_copies, holders, stand_ins_max, other: None, version }
+        Ring { nodes, points, by_copies, holders, stand_ins_max, next: None, version }
+    }
+
+    /// As [`Ring::new`], and at once where this ring or its next one has the same members: a change has two plans for each arc.
+    pub(crate) fn anew(&self, mut nodes: Vec<RingNode>) -> Ring {
+        nodes.sort_by_key(|node| node.id);
+        let mut known = [self].into_iter().chain(self.next().map(|(next, _)| next));
+        match known.find(|ring| ring.nodes == nodes) {
+            Some(ring) => Ring { next: None, stand_ins_max: STAND_INS_MAX, ..ring.clone() },
+            None => Ring::new(nodes),
+        }
     }
 
     /// The same ring, in which a key has at most so many stand-ins, and never more than [`STAND_INS_MAX`].
@@ -209,7 +221,7 @@ impl Ring {
         // A point has the slots that begin after the point before it, and not after itself.
         let mut previous = None;
         let mut owned = 0;
-        for (token, index) in &self.points {
+        for (token, index) in self.points.iter() {
             if self.nodes[*index as usize].id == node {
                 owned += match previous {
                     Some(previous) => slot(*token) - slot(previous),

@@ -5,6 +5,7 @@
 //! one, so that N copies lie in min(N, zones) zones. The ring is walked once for each N; a request
 //! looks its nodes up by binary search. Absent: who is up.
 
+use super::arc::SECTOR_SLOTS;
 use super::{Ring, Slot, Token};
 use crate::id::NodeId;
 use std::sync::Arc;
@@ -28,9 +29,6 @@ pub struct Territory {
 
 /// A key has so many stand-ins at most: no other node ever keeps a copy of it (P2).
 pub const STAND_INS_MAX: usize = 8;
-
-/// Slots that have one entry in the index of territories.
-const SECTOR_SLOTS: usize = 64;
 
 /// The placement of all slots for one number of copies.
 #[derive(Clone, Debug)]
@@ -91,18 +89,18 @@ impl Ring {
 
     /// The primaries of `token`: as many as there are to be copies, or all nodes.
     pub fn primaries(&self, token: Token, n: usize) -> &Primaries {
-        &self.territories_from(token.slot(), n)[0].primaries
+        &self.sides(token.slot()).0.territory(token.slot(), n).primaries
     }
 
-    /// The territory of `slot`, and those behind it. The list is never empty, since the last territory ends with the last slot.
-    pub(crate) fn territories_from(&self, slot: Slot, n: usize) -> &[Territory] {
+    /// The territory of `slot` by this ring alone. There is one, since the last territory ends with the last slot.
+    pub(super) fn territory(&self, slot: Slot, n: usize) -> &Territory {
         let Territories { by_primaries, by_sector, .. } = self.walked(n);
-        let sector = usize::from(slot.0) / SECTOR_SLOTS;
+        let sector = usize::from(slot.0 / SECTOR_SLOTS);
         let (first, last) = (usize::from(by_sector[sector]), usize::from(by_sector[sector + 1]));
-        &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)..]
+        &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)]
     }
 
-    /// All slots, in order, in territories that have the same primaries where there are `n` copies of a key.
+    /// All slots, in order, in territories that have the same primaries by this ring alone where there are `n` copies of a key.
     pub fn territories(&self, n: usize) -> &[Territory] {
         &self.walked(n).by_primaries
     }
@@ -114,7 +112,7 @@ impl Ring {
         &nodes[..nodes.len().min(self.stand_ins_max)]
     }
 
-    /// The scope of `token` by the ring that is read.
+    /// The scope of `token` while no members change.
     pub fn scope(&self, token: Token, n: usize) -> Scope {
         let mut scope = [self.primaries(token, n), self.stand_ins(token, n)].concat();
         scope.sort_unstable();
@@ -149,7 +147,7 @@ impl Ring {
         territories.reverse();
         stand_ins.reverse();
         let place = |slot: Slot| territories.partition_point(|territory| territory.last < slot) as u16;
-        let by_sector = Slot::all().step_by(SECTOR_SLOTS).chain([Slot(u16::MAX)]).map(place).collect();
+        let by_sector = Slot::all().step_by(SECTOR_SLOTS.into()).chain([Slot(u16::MAX)]).map(place).collect();
         Territories { by_primaries: territories, by_sector, stand_ins }
     }
 

@@ -24,7 +24,7 @@ use crate::mutant::Mutant;
 use crate::placement::Placement;
 use crate::quorum::Need;
 use crate::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
-use crate::ring::{Primaries, Ring};
+use crate::ring::{Primaries, Ring, Slot};
 use crate::storage_key;
 use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
 use crate::version::KeyState;
@@ -465,11 +465,14 @@ fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
 
 /// Where the slots end that follow a place and whose keys the same nodes hold, and these nodes.
 fn ahead(ring: &Ring, entry: &KeyspaceEntry, from: &Bytes) -> (Bytes, Primaries) {
-    let territories = ring.territories_from(storage_key::slot_at(from), entry.settings.n as usize);
-    let primaries = territories[0].primaries.clone();
-    let are_same = |others: &Primaries| others.iter().all(|node| primaries.contains(node));
-    let last = territories.iter().take_while(|territory| are_same(&territory.primaries)).last();
-    let last = last.map_or(territories[0].last, |territory| territory.last);
+    let (slot, n) = (storage_key::slot_at(from), entry.settings.n as usize);
+    let primaries = ring.primaries(slot.first_token(), n).clone();
+    let are_same = |others: &Primaries| {
+        others.len() == primaries.len() && others.iter().all(|node| primaries.contains(node))
+    };
+    let last =
+        ring.overlaps_between(slot, Slot(u16::MAX), n).take_while(|overlap| are_same(overlap.read)).last();
+    let last = last.map_or(slot, |overlap| overlap.last);
     (storage_key::object_range(entry.id, last).1, primaries)
 }
 

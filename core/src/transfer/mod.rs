@@ -1,59 +1,70 @@
 //! The room that moves keys when members change: each member gives what it holds to those who are to hold it.
 //!
 //! ```text
-//!   Copy      a tour over the keys that others gain ─▶ offer, give                     the bytes travel here
-//!   Join      the same tour, begun after Join is durable here                          the proof: heads, and what came meanwhile
-//!   Settled   a tour over the keys that this node holds no more ─▶ offer to all their primaries, give ─▶ remove
-//!             a search for hints of keys for which this node stands in no more          strays
+//!   an arc waits   chunks of the keys that others gain                    copy ═▶ unlogged     the bytes travel here
+//!   Join           a tour over the same keys, begun after Join is durable ─▶ offer, give       the proof: heads, and what came meanwhile
+//!   Settled        a tour over the keys that this node holds no more ─▶ offer to all their primaries, give ─▶ remove by spans
+//!                  a search for hints of keys for which this node stands in no more            strays
 //! ```
 //!
-//! One mechanism serves all three, and nothing of it is stored: after a restart a tour begins again, and finds by the digests that most
-//! is done. The last tour also runs after each boot. In: plans, pages, peers' messages (`tour`, `parcel` give; `receive` takes). Out:
-//! states, removals, whether this node has done its part. Absent: when the next phase begins (`keyspaces::steward`).
+//! Nothing of a tour is stored: after a restart a tour begins again, and finds by the digests that most is done. The last tour also runs
+//! after each boot, and over the arcs that have arrived while the disk is nearly full (E27). In: plans, pages, chunks, peers' messages
+//! (`tour`, `parcel` give; `receive` takes). Out: chunks, states, removals, how far this node is. Absent: when the next phase begins
+//! (`keyspaces::steward`).
 
+#[cfg(test)]
+mod arcs_test;
+mod copy;
 mod parcel;
+mod progress;
 mod receive;
 mod routes;
 mod strays;
 mod tour;
 #[cfg(test)]
 mod transfer_test;
+mod unlogged;
 
 pub use crate::message::transfer::Transfer;
 
 use crate::anti_entropy::TreeWrite;
 use crate::budget::Budget;
+use crate::chunk::DiskUse;
 use crate::event::{Durability, Effect, Record, ScanPage, StorageFailure, WriteOp};
-use crate::id::{Millis, NodeId, OpId, Ticket};
+use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::layout::Phase;
-use crate::leaf::Share;
 use crate::placement::Placement;
-use crate::ring::PlanVersion;
+use crate::ring::{Arcs, PlanVersion, Slot};
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::{self, Owner, Tasks, Turn};
-use crate::version::KeyState;
+use crate::version::{KeyState, Stamp};
 use bytes::Bytes;
+use copy::{Copying, Sending};
 use receive::{Comparison, Intake};
+use routes::Purpose;
 use std::collections::BTreeMap;
 use strays::StrayHints;
 use tour::Tour;
+use unlogged::{Slots, Unlogged};
 
 /// See the head of this file.
 #[derive(Default)]
 pub(crate) struct Transfers {
     tour: Option<Tour>,
-    /// The tour of the present plan has ended.
-    has_toured: bool,
-    /// This disk holds no key of which this node is no primary.
-    is_swept: bool,
+    copying: Copying,
+    /// The pass of the present plan has ended.
+    has_passed: bool,
+    /// Here this disk holds no key of which this node is no primary.
+    swept: Arcs,
+    pub(crate) disk: DiskUse,
     stray_hints: StrayHints,
     /// The target of the last such hint that was found.
     stray_hint_for: Option<NodeId>,
-    /// The tick that was taken when nothing was left to do in Settled.
-    pub(crate) settled_tick: Option<u64>,
-    /// Removals that storage has not finished, and the plan under which the last one was decided.
-    removals: Option<(usize, PlanVersion)>,
+    /// The tick that was taken when nothing was left to do in the present phase.
+    pub(crate) phase_tick: Option<u64>,
+    /// Imports and removals under way.
+    unlogged: BTreeMap<OpId, Unlogged>,
     /// States of peers that are being stored.
     intakes: BTreeMap<OpId, Intake>,
     /// Offers of peers that are being answered.
@@ -72,8 +83,12 @@ enum Task {
     Heads(OpId),
     /// States for this parcel.
     States(OpId),
-    /// Keys that this tour has given away.
-    Removed(OpId, Vec<TreeWrite>),
+    /// How far an earlier boot came with copying.
+    Progress,
+    /// What became of a chunk.
+    Chunk(Sending),
+    /// A step of this import or removal.
+    Unlogged(OpId),
     /// All writes before this search for stray hints are done.
     HintsStored(OpId),
     /// Heads for this search.
@@ -93,10 +108,12 @@ impl turn::Task for Task {
 pub(crate) enum Ask {
     /// Take in a peer's state as replication does, and say [`Transfers::taken`] once it is durable.
     TakeIn { target: Target, state: KeyState, record: Record, intake: OpId },
-    /// Take these keys out of their leaves, then call [`Transfers::remove`].
-    Remove { tour: OpId, keys: Vec<(Target, Share)> },
-    /// A batch with these changes of leaves is done.
-    LeavesWritten(Vec<TreeWrite>, bool),
+    /// Take the leaves of these slots to be under a write, note a register of this stamp, then call [`Transfers::doubted`].
+    Doubt { id: OpId, slots: Vec<(KeyspaceId, Slot)>, stamp: Option<Stamp> },
+    /// Load no key of these slots, then call [`Transfers::import_on`].
+    HoldBack(OpId, Slots),
+    /// Both is over. `are_marked`: the disk knows that the leaves are stale. `is_emptied`: the slots have no keys now.
+    Release { id: OpId, slots: Slots, leaves: Vec<TreeWrite>, are_marked: bool, is_emptied: bool },
     /// These ranges cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
 }
@@ -112,10 +129,16 @@ pub struct TransferView {
     pub keys_sent: u64,
     /// and their bytes.
     pub bytes_sent: u64,
-    /// For how long its tour has not got on, in milliseconds.
+    /// For how long it has not got on, in milliseconds.
     pub idle_ms: u64,
     /// Members that do not take what they are given.
     pub waits_for: Vec<NodeId>,
+    /// The pace of its last chunk, while it sends chunks.
+    pub bytes_per_s: u64,
+    /// How long copying will take at the pace so far.
+    pub left_ms: Option<u64>,
+    /// Who did not take its last chunk, and why.
+    pub last_error: Option<(NodeId, String)>,
 }
 
 impl Transfers {
@@ -126,26 +149,27 @@ impl Transfers {
 
     /// The plan is another: what was begun under the former one counts no more.
     pub(crate) fn replan(&mut self, has_other_holders: bool) {
-        (self.tour, self.has_toured, self.stray_hints) = (None, false, StrayHints::Possible);
-        (self.stray_hint_for, self.settled_tick) = (None, None);
-        self.is_swept &= !has_other_holders;
+        (self.tour, self.has_passed, self.stray_hints) = (None, false, StrayHints::Possible);
+        (self.stray_hint_for, self.phase_tick) = (None, None);
+        if has_other_holders {
+            self.swept = Arcs::NONE;
+            self.outdate_removals();
+        }
     }
 
     /// Whether this disk is known to hold no key of which this node is no primary. The fence rests until then (E26).
     pub(crate) fn is_swept(&self, plan: PlanVersion) -> bool {
-        self.is_swept || plan == PlanVersion::FIRST
-    }
-
-    /// Whether a key that this node holds by `plan` may still be removed by an earlier plan.
-    pub(crate) fn removes_by_other_than(&self, plan: PlanVersion) -> bool {
-        self.removals.is_some_and(|(_, decided)| decided != plan)
+        self.swept == Arcs::ALL || plan == PlanVersion::FIRST
     }
 
     /// Whether this node has given and removed all that the present phase asks of it.
     pub(crate) fn is_done(&self, place: &Placement) -> bool {
         let layout = place.keyspaces.layout();
         match layout.phase() {
-            Some(Phase::Copy | Phase::Join) => self.has_toured,
+            Some(Phase::Copy) => layout.moving.iter().all(|moving| self.copying.is_done(moving)),
+            // Nobody reads here, and no collection resumes, while a chunk is on its way into the tables (E40).
+            _ if !self.unlogged.is_empty() => false,
+            Some(Phase::Join) => self.has_passed,
             Some(Phase::Switch | Phase::Back) => true,
             Some(Phase::Settled) => self.is_swept(layout.plan) && self.stray_hints == StrayHints::Gone,
             None => self.is_swept(layout.plan),
@@ -154,11 +178,29 @@ impl Transfers {
 
     /// How far this node is. The counts of keys and bytes are the node's.
     pub(crate) fn view(&self, now: Millis, place: &Placement) -> TransferView {
-        let is_done = self.is_done(place);
-        let waits_for = self.stray_hint_for.into_iter().filter(|_| !is_done).collect();
-        let progress = f64::from(u8::from(is_done || self.stray_hint_for.is_some()));
-        let idle = TransferView { is_done, progress, waits_for, ..TransferView::default() };
-        self.tour.as_ref().map_or(idle, |tour| tour.view(now, place))
+        let (is_done, tour) =
+            (self.is_done(place), self.tour.as_ref().map(|tour| (tour.purpose(), tour.view(now, place))));
+        match (&place.keyspaces.layout().moving, tour) {
+            (_, Some((Purpose::Pass, view))) => view,
+            (Some(moving), tour) if moving.phase != Phase::Settled => {
+                let view = TransferView {
+                    is_done: is_done && self.copying.is_done(moving),
+                    ..self.copying.view(now, place, moving)
+                };
+                match tour {
+                    Some((Purpose::Rehearsal, TransferView { idle_ms, waits_for, .. })) => {
+                        TransferView { idle_ms, waits_for, ..view }
+                    }
+                    _ => view,
+                }
+            }
+            (_, Some((_, view))) => view,
+            (_, None) => {
+                let waits_for = self.stray_hint_for.into_iter().filter(|_| !is_done).collect();
+                let progress = f64::from(u8::from(is_done || self.stray_hint_for.is_some()));
+                TransferView { is_done, progress, waits_for, ..TransferView::default() }
+            }
+        }
     }
 
     /// A peer asks, or answers.
@@ -186,25 +228,22 @@ impl Transfers {
             Some(Task::States(parcel)) => self.states_read(turn, place, parcel, result),
             Some(Task::Compare(comparison)) => self.compared(turn, comparison, result),
             Some(Task::Hints(search)) => self.hints_read(turn, place, search, result),
-            Some(Task::Begun(_) | Task::HintsStored(_) | Task::Removed(..) | Task::Answer(..)) | None => {}
+            _ => {}
         }
     }
 
     /// A write of this room is durable, or has failed.
     pub(crate) fn written(&mut self, turn: &mut Turn, place: &Placement, ticket: Ticket, is_ok: bool) {
         match self.tasks.remove(ticket) {
-            Some(Task::Begun(tour)) => self.begun(turn, place, tour, is_ok),
-            Some(Task::Removed(tour, leaves)) => {
-                self.asks.push(Ask::LeavesWritten(leaves, is_ok));
-                self.removed(turn, place, tour, is_ok);
-            }
+            Some(Task::Begun(tour)) => self.stored(turn, place, tour, is_ok),
+            Some(Task::Unlogged(id)) => self.step_done(turn, place, id, is_ok),
             Some(Task::Answer(to, op, answer)) => {
                 parcel::send(turn, to, if is_ok { answer } else { Transfer::Unable { op } })
             }
             Some(Task::HintsStored(search)) => {
                 self.seek_from(turn, search, is_ok.then(|| storage_key::hints_all().0))
             }
-            Some(Task::Heads(_) | Task::Hints(_) | Task::States(_) | Task::Compare(_)) | None => {}
+            _ => {}
         }
     }
 

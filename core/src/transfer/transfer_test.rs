@@ -13,13 +13,13 @@ use crate::storage_key;
 use crate::story::{Cluster, values};
 use bytes::Bytes;
 
-const KEYS: usize = 40;
+pub(super) const KEYS: usize = 40;
 
-fn name(node: usize) -> String {
+pub(super) fn name(node: usize) -> String {
     format!("n{node}")
 }
 
-fn filled(nodes: usize) -> Cluster {
+pub(super) fn filled(nodes: usize) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     cluster.keyspace("k", Policy::Siblings);
     for key in 0..KEYS {
@@ -29,7 +29,7 @@ fn filled(nodes: usize) -> Cluster {
     cluster
 }
 
-fn commit(cluster: &mut Cluster, edits: Vec<Edit>) -> AdminRequest {
+pub(super) fn commit(cluster: &mut Cluster, edits: Vec<Edit>) -> AdminRequest {
     commit_when(cluster, edits, When::Now)
 }
 
@@ -43,12 +43,12 @@ fn commit_when(cluster: &mut Cluster, edits: Vec<Edit>, when: When) -> AdminRequ
     request
 }
 
-fn layout(cluster: &Cluster) -> &Layout {
+pub(super) fn layout(cluster: &Cluster) -> &Layout {
     &cluster.nodes[0].document().layout
 }
 
 /// Time passes until the change is in this phase, or has ended.
-fn until(cluster: &mut Cluster, phase: Option<Phase>) {
+pub(super) fn until(cluster: &mut Cluster, phase: Option<Phase>) {
     for _ in 0..2_000 {
         if layout(cluster).phase() == phase {
             return;
@@ -58,11 +58,11 @@ fn until(cluster: &mut Cluster, phase: Option<Phase>) {
     panic!("{:?} lasts", layout(cluster).phase());
 }
 
-fn stored(cluster: &Cluster, node: usize) -> usize {
+pub(super) fn stored(cluster: &Cluster, node: usize) -> usize {
     cluster.disks[node].keys().filter(|key| storage_key::parse_object(key).is_some()).count()
 }
 
-fn reads_all(cluster: &mut Cluster, node: usize, level: Level) {
+pub(super) fn reads_all(cluster: &mut Cluster, node: usize, level: Level) {
     for key in 0..KEYS {
         cluster.key = key.to_string().into();
         assert_eq!(values(&cluster.get(node, level)), [key.to_string()]);
@@ -101,6 +101,20 @@ fn after_a_change_each_key_is_on_its_primaries_and_nowhere_else() {
     assert_eq!(cluster.left, [1]);
     assert_eq!([0, 1, 2, 3].map(|node| stored(&cluster, node)), [KEYS, 0, KEYS, KEYS]);
     reads_all(&mut cluster, joiner, Level::One);
+}
+
+/// cockroach#18029.
+#[test]
+fn the_third_of_three_leaves_and_the_preview_has_said_what_is_thin_then() {
+    let mut cluster = filled(3);
+    let preview = cluster.operate(0, AdminRequest::Preview(vec![Edit::Leave(name(2))], When::Now));
+    assert!(
+        matches!(&preview, AdminReply::Preview(preview) if preview.thin == [("k".to_owned(), 3)]),
+        "{preview:?}"
+    );
+    commit(&mut cluster, vec![Edit::Leave(name(2))]);
+    until(&mut cluster, None);
+    assert_eq!(cluster.get(0, Level::All).acks.thin, Some(Thin { copies: 2, wanted: 3 }));
 }
 
 #[test]
@@ -202,6 +216,8 @@ mod known_bugs {
     use crate::catalog::Settings;
     use crate::event::{Effect, Event};
     use crate::mutant::Mutant;
+    use crate::request::Outcome;
+    use crate::ring::token;
 
     /// At the beginning of Switch, in which n3 replaces n1.
     fn switching(mutant: Option<Mutant>) -> Cluster {
@@ -234,6 +250,73 @@ mod known_bugs {
             commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
             until(&mut cluster, Some(Phase::Switch));
             assert_eq!(stored(&cluster, joiner) == KEYS, mutant.is_none());
+        }
+    }
+
+    /// CASSANDRA-833, CASSANDRA-21200.
+    #[test]
+    fn a_joiner_that_hangs_costs_no_write_and_one_that_answers_in_copy_makes_up_for_no_replica() {
+        for mutant in [None, Some(Mutant::CopyCountsAsAck)] {
+            let mut cluster = Cluster::new(3);
+            cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
+            let joiner = cluster.invite(0);
+            commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+            until(&mut cluster, Some(Phase::Join));
+            cluster.crash(joiner, false);
+            cluster.wrote(0, Level::Quorum, "two of each set", Basis::Blind);
+            cluster.operate(0, AdminRequest::Steer(Steer::Pause));
+            cluster.boot(joiner);
+            cluster.live(3_000);
+            cluster.nodes[0].desk.config.mutant = mutant;
+            cluster.cut.extend([(0, 1), (0, 2)]);
+            let outcome = cluster.put(0, Level::Quorum, "one that is read", Basis::Blind);
+            assert_eq!(matches!(outcome, Outcome::Wrote(_)), mutant.is_some(), "{outcome:?}");
+        }
+    }
+
+    /// CASSANDRA-16418, scylladb#5045.
+    #[test]
+    fn a_former_holder_removes_nothing_that_only_it_has() {
+        for mutant in [None, Some(Mutant::DropBeforeProven)] {
+            let mut cluster = switching(mutant);
+            for node in [0, 2, 3] {
+                cluster.disks[node].retain(|key, _| storage_key::parse_object(key).is_none());
+            }
+            until(&mut cluster, None);
+            assert_eq!(stored(&cluster, 0), if mutant.is_none() { KEYS } else { 0 });
+        }
+    }
+
+    /// scylladb#20558, scylladb#24980.
+    #[test]
+    fn a_member_leaves_only_after_its_hints() {
+        for mutant in [None, Some(Mutant::HintDiesWithLeaver)] {
+            let mut cluster = Cluster::new(4);
+            cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+            let (token, ring) =
+                (token(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key), cluster.nodes[0].ring());
+            let (holder, leaver) =
+                (cluster.index(ring.primaries(token, 1)[0]), cluster.index(ring.stand_ins(token, 1)[0]));
+            cluster.nodes[leaver].desk.config.mutant = mutant;
+            cluster.crash(holder, true);
+            cluster.isolate(leaver);
+            cluster.wrote(leaver, Level::One, "hinted", Basis::Blind);
+            cluster.live(1_000);
+            cluster.cut.clear();
+            // The holder comes back, and cannot read the key that the hint is of.
+            let key = storage_key::object(cluster.nodes[0].catalog().keyspaces["k"].id, &cluster.key);
+            cluster.disks[holder].insert(key.clone(), Record::default());
+            cluster.boot(holder);
+            cluster.live(5_000);
+            commit(&mut cluster, vec![Edit::Leave(name(leaver))]);
+            cluster.live(20_000);
+            assert_eq!(cluster.left.is_empty(), mutant.is_none());
+            cluster.disks[holder].remove(&key);
+            cluster.live(20_000);
+            assert_eq!(
+                (values(&cluster.get(holder, Level::One)).len(), &cluster.left[..]),
+                (usize::from(mutant.is_none()), &[leaver][..])
+            );
         }
     }
 

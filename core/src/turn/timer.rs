@@ -50,10 +50,10 @@ pub(crate) enum Timer {
     Census(OpId),
     /// Look which keyspaces are gone.
     Purge,
-    /// The rate allows another page of what they leave.
-    PurgePage,
     /// The rate allows more states for members that gain their keys.
     Transfer,
+    /// The keys of a staged chunk may have come to rest.
+    Import,
 }
 
 /// Wake-ups that are to come.

@@ -112,7 +112,7 @@ impl Write {
             return Err(Problem::Late);
         }
         let is_entitled = match self.origins.first() {
-            Some(Origin::Owner) => write_back::owns(sight, &self.primaries),
+            Some(Origin::Owner) => write_back::owns(sight, &self.target, &self.primaries),
             Some(Origin::Collection) => {
                 collector(sight.ring, sight.membership, &self.target) == Some(turn.config.node)
             }

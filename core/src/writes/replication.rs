@@ -75,7 +75,12 @@ impl Writes {
                 unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let mut tally = Tally::new(write.need.among(first), write.sloppy);
+            let seen = if turn.mutant(Mutant::QuorumOfOwnView) {
+                sight.count_reachable(first).max(1) as usize
+            } else {
+                first.len()
+            };
+            let mut tally = Tally::new(write.need.among(&first[..seen]), write.sloppy);
             if let Some(second) = second {
                 tally = tally.and(first.clone(), second.clone(), write.need.among_second(second));
             }

@@ -68,11 +68,11 @@ fn may_own(sight: &Sight, primaries: &[NodeId]) -> bool {
 }
 
 /// Whether this node is the first live primary. Nobody is while members may read two sets of primaries (E24).
-pub(super) fn owns(sight: &Sight, primaries: &[NodeId]) -> bool {
+pub(super) fn owns(sight: &Sight, target: &Target, primaries: &[NodeId]) -> bool {
     let mut earlier = primaries.iter().take_while(|node| **node != sight.config.node);
     let is_first_live = earlier.all(|node| sight.membership.state_of(*node) == MemberState::Down);
     may_own(sight, primaries)
-        && !sight.ring.is_joint()
+        && sight.ring.second_primaries(target.token, target.n()).is_none()
         && (is_first_live || sight.config.has(Mutant::TwoOwners))
 }
 
@@ -143,7 +143,7 @@ impl WriteBacks {
             if !matches!(target.entry.settings.policy, Policy::Resolver(_)) || !may_own(sight, primaries) {
                 continue;
             }
-            if !owns(sight, primaries) {
+            if !owns(sight, &target, primaries) {
                 self.set_due(storage_key, now.after(DOUBT_MS));
                 continue;
             }

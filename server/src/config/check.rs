@@ -145,6 +145,7 @@ impl Config {
             ("repair.period_ms", self.repair.period_ms, 100, 3_600_000),
             ("repair.mb_per_s", self.repair.mb_per_s, 1, 65_536),
             ("repair.transfer_mb_per_s", self.repair.transfer_mb_per_s, 1, 65_536),
+            ("repair.arc_mb", self.repair.arc_mb, 1, 1 << 20),
             ("repair.hint_mb", self.repair.hint_mb, 0, 1 << 20),
             ("repair.hint_h", self.repair.hint_h, 1, 8_760),
             ("repair.scrub_period_h", self.repair.scrub_period_h, 1, 87_600),

@@ -167,8 +167,13 @@ pub const KEYS: &[Key] = &[
     ),
     key(
         "repair.transfer_mb_per_s",
-        "64",
+        "256",
         "What a node may send each second while members change; an eighth while clients are at work.",
+    ),
+    key(
+        "repair.arc_mb",
+        "4096",
+        "Members change in arcs of the ring, of which a node stores about so much at most; 1,024 arcs at most.",
     ),
     key(
         "repair.hint_mb",

@@ -308,6 +308,8 @@ pub struct Repair {
     pub mb_per_s: u64,
     /// What a change of members may send.
     pub transfer_mb_per_s: u64,
+    /// Members change in arcs of the ring, of which a node stores about so much at most.
+    pub arc_mb: u64,
     /// Kept for one node that is away.
     pub hint_mb: u64,
     /// For so long.
@@ -329,7 +331,8 @@ impl Default for Repair {
         Repair {
             period_ms: 10_000,
             mb_per_s: 32,
-            transfer_mb_per_s: 64,
+            transfer_mb_per_s: 256,
+            arc_mb: 4_096,
             hint_mb: 256,
             hint_h: 3,
             scrub_period_h: 168,

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use merganser_core::admin::{AdminReply, AdminRequest, ChainView};
 use merganser_core::anti_entropy::RepairView;
 use merganser_core::catalog::Protocol;
+use merganser_core::chunk::{ChunkFailure, ChunkSent, Survey};
 use merganser_core::event::{Record, ScanPage, StorageFailure};
 use merganser_core::fence::CollectionView;
 use merganser_core::handoff::HintView;
@@ -22,6 +23,7 @@ use merganser_core::message::Message;
 use merganser_core::moment::Moment;
 use merganser_core::plugin::{PluginAnswer, PluginFacts};
 use merganser_core::request::{Outcome, Request};
+use merganser_core::ring::PlanVersion;
 use merganser_core::scrub::ScrubView;
 use merganser_core::transfer::TransferView;
 use merganser_proto::v1::Metric;
@@ -65,6 +67,10 @@ pub(crate) enum Input {
     ReadDone { ticket: Ticket, result: Result<Option<Record>, StorageFailure> },
     /// A page of a range.
     ScanDone { ticket: Ticket, result: Result<ScanPage, StorageFailure> },
+    /// A chunk is durable at its receiver, or may not be.
+    Exported { ticket: Ticket, result: Result<ChunkSent, ChunkFailure> },
+    /// A chunk of this boot of a peer lies on the disk, and waits for core's verdict.
+    ChunkStaged { from: NodeId, session: u64, placed: PlanVersion, survey: Survey, verdict: VerdictTo },
     /// Storage cannot read these, and nobody had asked.
     Damaged { ranges: Vec<(Bytes, Bytes)> },
     /// A plugin answered, or did not.
@@ -76,6 +82,9 @@ pub(crate) enum Input {
     /// Finish what is in flight, within so many milliseconds, and end.
     Stop { drain_ms: u64 },
 }
+
+/// Who ingests a chunk under a ticket, or drops it.
+pub(crate) type VerdictTo = oneshot::Sender<Result<Ticket, ChunkFailure>>;
 
 /// Who waits for an outcome.
 pub(crate) enum ReplyTo {

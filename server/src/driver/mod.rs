@@ -31,8 +31,9 @@ use bytes::{Bytes, BytesMut};
 use merganser_core::Node;
 use merganser_core::admin::AdminReply;
 use merganser_core::catalog::Protocol;
+use merganser_core::chunk::{ChunkId, ChunkOrder, DiskUse};
 use merganser_core::event::{Effects, Event};
-use merganser_core::id::{ClientTicket, Millis, NodeId};
+use merganser_core::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::layout::Layout;
 use merganser_core::membership::{RejoinReason, StandDown};
 use merganser_proto::v1::TopologyReply;
@@ -49,6 +50,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 const INPUTS_PER_TURN: usize = 1024;
 /// How often storage is asked how far it is behind.
 const PRESSURE_PERIOD_MS: u64 = 50;
+/// How often core is told what the disk holds.
+const DISK_PERIOD_MS: u64 = 1_000;
 /// Without a deadline of core's the driver looks up this often.
 const IDLE_PERIOD_MS: u64 = 1_000;
 
@@ -57,6 +60,8 @@ pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) db: Db,
     pub(crate) readers: Readers,
+    /// Core has one chunk on its way at a time.
+    pub(crate) exports: mpsc::UnboundedSender<(Ticket, ChunkOrder)>,
     /// None where nothing may happen beside the driver.
     pub(crate) verifier: Option<Verifier>,
     pub(crate) plugins: Plugins,
@@ -80,6 +85,7 @@ pub(crate) struct UnderWay {
     clients: HashMap<ClientTicket, (ReplyTo, Asked)>,
     requests: Requests,
     operators: HashMap<ClientTicket, oneshot::Sender<AdminReply>>,
+    chunks: HashMap<ChunkId, door::VerdictTo>,
     tickets: u64,
     links: BTreeMap<NodeId, Link>,
     effects: Effects,
@@ -90,6 +96,7 @@ pub(crate) struct UnderWay {
     topology_changed: bool,
     pressure_at: Millis,
     pressure: f32,
+    disk_told_at: Millis,
     stopping: Option<Stopping>,
     rejoin_empty: Option<RejoinReason>,
     stand_down: Option<StandDown>,
@@ -102,6 +109,8 @@ pub(crate) struct UnderWay {
 struct Link {
     /// Tells it from an older or newer one of the same peer.
     number: u64,
+    /// Which boot of the peer it is.
+    session: u64,
     /// The newest that both ends speak.
     protocol: Protocol,
     outbox: Arc<Outbox>,
@@ -148,6 +157,7 @@ impl Driver {
                 self.take(now, input);
             }
             if timer_due {
+                self.tell_disk(now);
                 self.handle(now, Event::TimerFired);
                 if self.node.document().layout.is_leaving(self.directory.this) {
                     self.tell_standing(now);
@@ -178,6 +188,15 @@ impl Driver {
                 Ok(input) => batch.push(input),
                 Err(_) => return,
             }
+        }
+    }
+
+    fn tell_disk(&mut self, now: Millis) {
+        if now.since(self.under_way.disk_told_at) >= DISK_PERIOD_MS {
+            self.under_way.disk_told_at = now;
+            let (metrics, available_bytes) = (self.db.metrics(), self.db.available_bytes());
+            let stored_bytes = metrics.table_bytes + metrics.memtable_bytes;
+            self.node.disk_is(DiskUse { stored_bytes, keys: metrics.table_keys, available_bytes });
         }
     }
 

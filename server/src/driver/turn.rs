@@ -10,6 +10,7 @@ use crate::traces::envelope;
 use bytes::{Bytes, BytesMut};
 use merganser_core::admin::{AdminProblem, AdminReply};
 use merganser_core::catalog::Protocol;
+use merganser_core::chunk::{ChunkFailure, ChunkId, StagedChunk};
 use merganser_core::event::{Effect, Event, Notice, StorageFailure};
 use merganser_core::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::maintenance::Order;
@@ -92,8 +93,8 @@ impl Driver {
                 let _ = reply.send(self.snapshot(now));
             }
             Input::LinkUp { peer, session, protocol, link, outbox } => {
-                let link = Link { number: link, protocol, outbox, messages: Vec::new() };
-                self.link_up(now, peer, session, link);
+                let link = Link { number: link, session, protocol, outbox, messages: Vec::new() };
+                self.link_up(now, peer, link);
             }
             Input::LinkDown { peer, link } => self.link_down(now, peer, link),
             Input::Frame { from, link, messages, parents, room } => {
@@ -111,6 +112,18 @@ impl Driver {
             Input::Committed { tickets, result } => self.handle(now, Event::WritesDone { tickets, result }),
             Input::ReadDone { ticket, result } => self.handle(now, Event::ReadDone { ticket, result }),
             Input::ScanDone { ticket, result } => self.handle(now, Event::ScanDone { ticket, result }),
+            Input::Exported { ticket, result } => self.handle(now, Event::Exported { ticket, result }),
+            Input::ChunkStaged { from, session, placed, survey, verdict } => {
+                if self.under_way.links.get(&from).is_some_and(|link| link.session == session) {
+                    let id = ChunkId(self.next_ticket().0);
+                    self.under_way.chunks.insert(id, verdict);
+                    self.handle(now, Event::ChunkStaged(Box::new(StagedChunk { id, from, placed, survey })));
+                } else {
+                    // Whoever has gone need not hear it.
+                    let _ = verdict
+                        .send(Err(ChunkFailure::Failed("the receiver has no link with this process".into())));
+                }
+            }
             Input::Damaged { ranges } => self.handle(now, Event::Damaged { ranges }),
             Input::PluginDone { ticket, answer } => self.handle(now, Event::PluginDone { ticket, answer }),
             Input::PluginLoaded { hash, result } => self.handle(now, Event::PluginLoaded { hash, result }),
@@ -156,6 +169,21 @@ impl Driver {
                         }
                     }
                     Effect::Excise { from, to, seen } => self.readers.excise(KeySpan { from, to }, seen),
+                    Effect::RemoveSpans { ticket, spans } => {
+                        if !self.readers.remove(ticket, store::spans(spans)) {
+                            again.push(not_written(ticket));
+                        }
+                    }
+                    Effect::Export { ticket, order } => {
+                        // Nobody takes orders once the node stops.
+                        let _ = self.exports.send((ticket, *order));
+                    }
+                    Effect::Import { chunk, verdict } => {
+                        let told = self.under_way.chunks.remove(&chunk).map(|to| to.send(verdict));
+                        if let Some(Err(Ok(ticket))) = told {
+                            again.push(not_written(ticket));
+                        }
+                    }
                     Effect::Write { ticket, ops, durability } => {
                         self.metrics.effects_write.add(1);
                         self.spans.storage(within, ticket, "write");
@@ -273,7 +301,8 @@ impl Driver {
         self.under_way.pressure >= PRESSURE_MAX
     }
 
-    fn link_up(&mut self, now: Millis, peer: NodeId, session: u64, link: Link) {
+    fn link_up(&mut self, now: Millis, peer: NodeId, link: Link) {
+        let session = link.session;
         if self.under_way.stopping.as_ref().is_some_and(|stopping| stopping.links_closed) {
             return link.outbox.close(None);
         }
@@ -312,9 +341,10 @@ impl Driver {
         let layout = &self.node.document().layout;
         if self.under_way.layout.as_ref() != Some(layout) {
             if let Some(moving) = &layout.moving {
-                tracing::info!(plan = %moving.record.digest, edits = moving.record.summary, phase = ?moving.phase, "members_change");
+                tracing::info!(plan = %moving.record.digest, edits = moving.record.summary, phase = ?moving.phase, arrived = moving.arrived().share(), "members_change");
             }
-            self.under_way.layout = Some(layout.clone());
+            // A change that begins is divided by what the disk holds now.
+            (self.under_way.layout, self.under_way.disk_told_at) = (Some(layout.clone()), Millis(0));
             self.directory.follow(&self.node);
         }
     }
@@ -498,6 +528,10 @@ impl Driver {
             self.handle(now, Event::Link { peer, up: false });
         }
     }
+}
+
+fn not_written(ticket: Ticket) -> Event {
+    Event::WritesDone { tickets: vec![ticket], result: Err(StorageFailure::Overloaded) }
 }
 
 /// Messages share buffers of so many bytes …

@@ -11,7 +11,7 @@ use merganser_core::Node;
 use merganser_core::catalog::Protocol;
 use merganser_core::id::NodeId;
 use merganser_core::layout::{Admission, Layout};
-use merganser_core::ring::RingNode;
+use merganser_core::ring::{Arcs, RingNode};
 use merganser_proto::v1::{TopologyKeyspace, TopologyNode, TopologyReply};
 use std::sync::Arc;
 use std::time::Instant;
@@ -99,10 +99,13 @@ impl Directory {
             n: entry.settings.n,
             id: entry.id.0,
         });
+        let next = ring.next().filter(|(_, passage)| passage.reads_next != Arcs::NONE);
         TopologyReply {
             layout_version: ring.version().0,
             nodes: ring.nodes().iter().filter_map(node).collect(),
             keyspaces: keyspaces.collect(),
+            next_nodes: next.iter().flat_map(|(next, _)| next.nodes()).filter_map(node).collect(),
+            next_sectors: next.iter().flat_map(|(_, passage)| passage.reads_next.0).collect(),
         }
     }
 }

@@ -73,6 +73,8 @@ pub(super) fn members(layout: &Layout) -> v1::Members {
         }
         .into(),
         paused: moving.is_paused,
+        arrived_share: moving.arrived().share(),
+        arc_share: moving.joint().map_or(0.0, |arc| arc.share()),
         ..ended(&moving.record)
     });
     let involved = layout.involved();
@@ -96,11 +98,11 @@ fn ended(record: &MoveRecord) -> v1::Move {
         plan: record.digest.to_string(),
         summary: record.summary.clone(),
         phase: v1::Phase::Ended.into(),
-        paused: false,
         aborted: record.is_aborted,
         refusal: record.refusal.clone().unwrap_or_default(),
         began_ms: record.began.0,
         since_ms: record.since.0,
+        ..v1::Move::default()
     }
 }
 
@@ -116,5 +118,12 @@ pub(super) fn transfer(snapshot: &Snapshot, directory: &Directory, mb_per_s: u64
         unreported: directory.names(&snapshot.unreported),
         stored_bytes: snapshot.stored_bytes,
         bytes_per_s_max: mb_per_s << 20,
+        bytes_per_s: view.bytes_per_s,
+        left_ms: view.left_ms,
+        last_error: view
+            .last_error
+            .iter()
+            .map(|(to, why)| format!("to {}: {why}", directory.name(*to)))
+            .collect(),
     }
 }

@@ -5,7 +5,7 @@
 //! step. Absent: what is said on a link.
 
 use super::Peers;
-use super::link::{self, Failure, Shared};
+use super::link::{self, Failure, Shared, Transport};
 use super::wire::Ended;
 use crate::config::Member;
 use crate::roster::Roster;
@@ -18,6 +18,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio_util::either::Either;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
@@ -100,15 +101,20 @@ async fn keep_up<N: Network>(
     }
 }
 
+/// A connection to a member's peer port, in TLS where this node speaks that.
+pub(super) async fn connect<N: Network>(
+    network: &N,
+    shared: &Shared,
+    member: &Member,
+) -> Result<impl Transport + use<N>, Failure> {
+    let connected = tokio::time::timeout(CONNECT_TIMEOUT, network.connect(&member.peer_address)).await;
+    let socket = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(Ended::Broken)?;
+    let Some(tls) = &shared.tls else { return Ok(Either::Left(socket)) };
+    link::within(async { Ok(Either::Right(tls.dial(member, socket).await.map_err(Ended::Broken)?)) }).await
+}
+
 async fn dial<N: Network>(network: &N, shared: &Shared, member: &Member) -> Result<(), Failure> {
-    let linked = async {
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, network.connect(&member.peer_address)).await;
-        let socket =
-            connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(Ended::Broken)?;
-        let Some(tls) = &shared.tls else { return link::dialled(shared, &member.name, socket).await };
-        let shaken = async { Ok(tls.dial(member, socket).await.map_err(Ended::Broken)?) };
-        link::dialled(shared, &member.name, link::within(shaken).await?).await
-    };
+    let linked = async { link::dialled(shared, &member.name, connect(network, shared, member).await?).await };
     // The other side looks at this node's certificate last, so that its refusal comes with the first read.
     linked.await.map_err(|failure| {
         let Failure::Ended(Ended::Broken(error)) = &failure else { return failure };

@@ -164,6 +164,7 @@ impl Credentials {
             layout: Some(self.layout.clone()),
             session: self.session,
             members_changed_at: self.rosters.borrow().changed_at.unwrap_or(0),
+            chunk: false,
         }
     }
 

@@ -4,6 +4,7 @@
 //! the handshake. A peer that sends faster than the driver takes is read more slowly. Absent:
 //! who dials, and when again.
 
+use super::bulk::{self, Bulk};
 use super::handshake::{self, Credentials, NONCE_BYTES, Refusal};
 use super::outbox::Outbox;
 use super::refusals::Refusals;
@@ -40,6 +41,7 @@ pub(super) struct Shared {
     pub(super) door: Door,
     pub(super) metrics: Arc<Metrics>,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) bulk: Bulk,
     pub(super) random: Mutex<StdRng>,
 }
 
@@ -48,15 +50,22 @@ impl Shared {
         self.random.lock().random()
     }
 
-    fn wire<S: Socket>(&self, socket: S) -> Wire<S> {
+    fn wire<S: Transport>(&self, socket: S) -> Wire<S> {
         Wire::new(socket, Outbox::new(self.queue_bytes_max, Arc::clone(&self.metrics)))
     }
 }
 
 /// What a link runs on.
-pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin {}
+pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
+
+/// What a connection is dialled for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Link,
+    Chunk,
+}
 
 /// Why a link did not come up.
 #[derive(Debug, thiserror::Error)]
@@ -72,7 +81,7 @@ pub(super) enum Failure {
 }
 
 /// A link that another node opened.
-pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Socket, caller: Caller) {
+pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller: Caller) {
     let mut wire = shared.wire(socket);
     let mut who = None;
     let handshake = async {
@@ -93,6 +102,7 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Socket, caller: C
         Ok((peer, theirs))
     };
     match within(handshake).await {
+        Ok((peer, theirs)) if theirs.chunk => bulk::accepted(shared, (peer, theirs.session), wire).await,
         Ok((peer, theirs)) => run(&shared, peer, &theirs, wire).await,
         Err(failure) => {
             note(&shared.metrics, &failure);
@@ -108,9 +118,22 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Socket, caller: C
 }
 
 /// A link that this node opened to `name`; Ok once it was up and has ended.
-pub(super) async fn dialled(shared: &Shared, name: &str, socket: impl Socket) -> Result<(), Failure> {
+pub(super) async fn dialled(shared: &Shared, name: &str, socket: impl Transport) -> Result<(), Failure> {
+    let (peer, theirs, wire) = greet(shared, name, socket, Purpose::Link).await?;
+    run(shared, peer, &theirs, wire).await;
+    Ok(())
+}
+
+/// The dialler's part of the handshake.
+pub(super) async fn greet<S: Transport>(
+    shared: &Shared,
+    name: &str,
+    socket: S,
+    purpose: Purpose,
+) -> Result<(NodeId, Hello, Wire<S>), Failure> {
     let (mut wire, nonce) = (shared.wire(socket), shared.fresh_nonce());
-    wire.outbox().push_first(frame::Frame::Hello(shared.credentials.hello(&nonce)));
+    let hello = Hello { chunk: purpose == Purpose::Chunk, ..shared.credentials.hello(&nonce) };
+    wire.outbox().push_first(frame::Frame::Hello(hello));
     let handshake = async {
         let theirs = next_hello(&mut wire).await?;
         let peer = shared.credentials.judge(&theirs, Some(name))?;
@@ -125,22 +148,21 @@ pub(super) async fn dialled(shared: &Shared, name: &str, socket: impl Socket) ->
             shared.refusals.note(shared.credentials.member(name), &failure.to_string());
         }
     })?;
-    run(shared, peer, &theirs, wire).await;
-    Ok(())
+    Ok((peer, theirs, wire))
 }
 
 pub(super) async fn within<T>(handshake: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(Failure::Slow))
 }
 
-async fn next_hello(wire: &mut Wire<impl Socket>) -> Result<Hello, Failure> {
+async fn next_hello(wire: &mut Wire<impl Transport>) -> Result<Hello, Failure> {
     match wire.next().await? {
         frame::Frame::Hello(hello) => Ok(hello),
         _ => Err(Refusal::Malformed("the first frame is a hello").into()),
     }
 }
 
-async fn next_proof(wire: &mut Wire<impl Socket>) -> Result<Proof, Failure> {
+async fn next_proof(wire: &mut Wire<impl Transport>) -> Result<Proof, Failure> {
     match wire.next().await? {
         frame::Frame::Proof(proof) => Ok(proof),
         _ => Err(Refusal::Malformed("the second frame is a proof").into()),
@@ -148,7 +170,7 @@ async fn next_proof(wire: &mut Wire<impl Socket>) -> Result<Proof, Failure> {
 }
 
 /// From up to down. Requires: the peer has proven itself.
-async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl Socket>) {
+async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl Transport>) {
     wire.trust(shared.keepalive);
     let (name, session, protocol) = (&theirs.node, theirs.session, handshake::protocol_of(theirs));
     static LINKS: AtomicU64 = AtomicU64::new(1);
@@ -165,7 +187,7 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
                 let (messages, parents) = decode(shared, name, messages);
                 shared.door.put(Input::Frame { from: peer, link, messages, parents, room: permit });
             }
-            Ok(_) => break "a frame of the handshake after it".to_owned(),
+            Ok(_) => break "a frame that is of no link".to_owned(),
             Err(ended) => break ended.to_string(),
         }
     };

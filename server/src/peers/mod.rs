@@ -10,6 +10,7 @@
 //! link of a peer replaces the older. Absent: acknowledgements and repetition. A message may be
 //! lost with its link, and core knows that.
 
+mod bulk;
 mod dial;
 mod handshake;
 mod layout;
@@ -19,6 +20,7 @@ mod refusals;
 mod secret;
 mod wire;
 
+pub(crate) use bulk::Bulk;
 pub(crate) use dial::dial_all;
 pub(crate) use handshake::{Credentials, Finalized};
 pub(crate) use outbox::Outbox;
@@ -27,8 +29,8 @@ pub(crate) use refusals::Refusals;
 use crate::accept::Socket;
 use crate::config::Config;
 use crate::driver::Door;
+use crate::grpc::Directory;
 use crate::metrics::Metrics;
-use crate::tls::Tls;
 use link::Shared;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -56,10 +58,10 @@ impl Peers {
     pub(crate) fn new(
         credentials: Credentials,
         config: &Config,
-        tls: Option<Arc<Tls>>,
+        directory: &Directory,
         door: Door,
         metrics: Arc<Metrics>,
-        refusals: Arc<Refusals>,
+        bulk: Bulk,
         seed: [u8; 32],
     ) -> Peers {
         Peers(Arc::new(Shared {
@@ -69,10 +71,11 @@ impl Peers {
                 interval: Duration::from_millis(config.listen.peer_keepalive_interval_ms),
                 timeout: Duration::from_millis(config.listen.peer_keepalive_timeout_ms),
             },
-            tls,
+            tls: directory.tls.clone(),
             door,
             metrics,
-            refusals,
+            refusals: Arc::clone(&directory.refusals),
+            bulk,
             random: Mutex::new(StdRng::from_seed(seed)),
         }))
     }

@@ -116,6 +116,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         next
     }
 
+    /// Sends a frame, and waits until the socket has taken it. The other side has nothing to say meanwhile but a farewell.
+    pub(super) async fn send(&mut self, frame: frame::Frame) -> Result<(), Ended> {
+        self.outbox.push_first(frame);
+        poll_fn(|cx| match self.poll_next(cx) {
+            Poll::Ready(next) => Poll::Ready(next.and(Err(Ended::Malformed("a frame out of turn")))),
+            Poll::Pending if self.is_blocked() => Poll::Pending,
+            Poll::Pending => Poll::Ready(Ok(())),
+        })
+        .await
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.is_unflushed || !self.sending.is_empty()
+    }
+
     /// Closes the outbox, and sends its last frames.
     pub(super) async fn close(mut self, farewell: Option<String>) {
         self.outbox.close(farewell);
@@ -134,8 +149,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<frame::Frame, Ended>> {
         loop {
-            let is_blocked = |wire: &Self| wire.is_unflushed || !wire.sending.is_empty();
-            if self.poll_send(cx)?.is_ready() || (is_blocked(self) && self.outbox.poll_closed(cx).is_ready())
+            if self.poll_send(cx)?.is_ready() || (self.is_blocked() && self.outbox.poll_closed(cx).is_ready())
             {
                 return Poll::Ready(Err(Ended::Here));
             }

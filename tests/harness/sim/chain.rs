@@ -46,7 +46,7 @@ impl World {
             self.count(if before.disks == document.layout.disks { "decree" } else { "decree about disks" });
         }
         self.chain.on_document(&name, &document)?;
-        self.follow_members(node, &document);
+        self.follow_members(node, &document)?;
         if self.options.stand_ins > 0 {
             self.judge_scope_of_disk(node)?;
         }

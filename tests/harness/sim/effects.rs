@@ -12,7 +12,7 @@ use super::plugins::Plugin;
 use super::trace::hash_bytes;
 use super::world::{Due, World};
 use crate::properties::{
-    self, Check, broken, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases,
+    self, Check, broken, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves,
 };
 use bytes::Bytes;
 use merganser_core::event::{
@@ -38,7 +38,15 @@ impl World {
         let wall = self.machines[node].wall(self.now_us);
         self.latest_clock = self.latest_clock.max(now).max(wall);
         let mut effects = std::mem::take(&mut self.effects);
+        let mut is_outdated = false;
         if let Some(process) = &mut self.machines[node].process {
+            if let Event::Message {
+                message: Message::Read { plan, .. } | Message::Replicate { plan, .. },
+                ..
+            } = &event
+            {
+                is_outdated = *plan < process.node.ring().version();
+            }
             process.node.time_is((self.now_us - process.begun_us) / 1000, wall);
             process.node.handle(now, event, &mut effects);
             self.history.issued(process.node.last_dot(), self.now_us);
@@ -47,6 +55,11 @@ impl World {
             self.count("word of keys that was not judged");
             c13_presence::on_unjudged(&self.machines[node].name, peer, &effects)
         });
+        let counted = if is_outdated {
+            c32_moves::on_outdated(&self.machines[node].name, &effects).and(counted)
+        } else {
+            counted
+        };
         let applied = counted.and_then(|()| self.apply(node, &mut effects));
         effects.clear();
         self.effects = effects;
@@ -115,6 +128,9 @@ impl World {
                         Due::Tell { node, boot, event: Box::new(Event::ScanDone { ticket, result }) },
                     );
                 }
+                Effect::RemoveSpans { ticket, spans } => self.remove_spans(node, ticket, spans)?,
+                Effect::Export { ticket, order } => self.export(node, ticket, *order)?,
+                Effect::Import { chunk, verdict } => self.import(node, chunk, verdict),
                 Effect::Excise { from, to, seen } => self.excise(node, KeySpan { from, to }, seen),
                 Effect::Plugin { ticket, plugin, call } => {
                     let answer = match Plugin::of(plugin) {
@@ -314,7 +330,7 @@ impl World {
     }
 
     /// A turn of the disk some time from now, unless one is due.
-    fn disk_is_due(&mut self, node: usize) {
+    pub(super) fn disk_is_due(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let Some(process) = machine.process.as_mut().filter(|process| !process.disk_due) else { return };
         process.disk_due = true;

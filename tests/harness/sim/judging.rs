@@ -5,11 +5,10 @@
 use super::trace::hash_bytes;
 use super::world::World;
 use crate::history::KeyIndex;
-use crate::properties::{self, Check, broken, c4_no_resurrection, c21_one_owner, c24_scope};
+use crate::properties::{self, Check, broken, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves};
 use bytes::Bytes;
 use merganser_core::event::{Record, WriteOp};
 use merganser_core::id::Dot;
-use merganser_core::layout::Phase;
 use merganser_core::message::{Message, ReadAnswer};
 use merganser_core::transfer::Transfer;
 use merganser_core::version::{DotSet, KeyState, codec};
@@ -52,6 +51,14 @@ impl World {
         Ok(())
     }
 
+    /// A record of a chunk is about to be merged into what the disk holds. The next put of its key must cover both.
+    pub(super) fn judge_ingested(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+        self.judge(node, key, record)?;
+        self.last_seen.remove(&(node, key));
+        let Ok(state) = codec::state(record) else { return Ok(()) };
+        c4_no_resurrection::on_written(&self.history, key, &state, self.latest_clock)
+    }
+
     /// Contexts of siblings, and claims of lattices, only grow, but where dead actors are retired.
     fn context_written(&mut self, node: usize, index: KeyIndex, state: &KeyState) -> Check {
         let what = match state {
@@ -83,12 +90,6 @@ impl World {
         let Ok(Some(record)) = self.read_now(node, key) else { return Ok(()) };
         let Ok(state) = codec::state(&record) else { return Ok(()) };
         self.last_seen.remove(&(node, index));
-        let (primaries, process) = (self.primaries_at(node, index), self.machines[node].process.as_ref());
-        let is_settled = process
-            .is_some_and(|it| matches!(it.node.document().layout.phase(), None | Some(Phase::Settled)));
-        if is_settled && !primaries.contains(&self.machines[node].id) {
-            return self.judge_drop(node, index, &state, &primaries);
-        }
         self.count("a replica let go of a key");
         // Each has found it gone by its own clock, which may have been put back since.
         c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)
@@ -166,7 +167,7 @@ impl World {
     }
 
     /// The head has the digests of the values in it: equal heads, equal states.
-    fn judge(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+    pub(super) fn judge(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
         self.judge_scope(node, key)?;
         if !self.judged.insert((key, hash_bytes(&record.head))) {
             return Ok(());
@@ -181,6 +182,9 @@ impl World {
                 "C9",
                 format!("{name} makes a state of key {key} in no canonical form: {state:?}"),
             );
+        }
+        if let Some(ended) = self.moves.ended.get(&key) {
+            c32_moves::on_state(&self.history, key, &state, ended)?;
         }
         self.judge_stamp(node, key, &state)?;
         self.judge_owner(node, key, &state)?;

@@ -5,6 +5,7 @@
 //! decides when, and the events between a boot and a death.
 
 use super::bug::Bug;
+use super::chunks::Staged;
 use super::options::Options;
 use super::rot::Rot;
 use crate::properties::c12_disk::Promises;
@@ -12,6 +13,7 @@ use crate::properties::{Check, broken};
 use bytes::Bytes;
 use merganser_core::boot::{self, Incarnation};
 use merganser_core::catalog::Protocol;
+use merganser_core::chunk::ChunkId;
 use merganser_core::config::Config;
 use merganser_core::event::{Durability, Record, StorageFailure, WriteOp};
 use merganser_core::id::{ActorId, Millis, NodeId};
@@ -21,6 +23,7 @@ use merganser_core::version::{KeyState, codec};
 use merganser_core::{Node, fold, handoff, storage_key};
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::{CommitSink, Db, Error, Expiry, Fold, FoldError, KeySpan, Op, Winner};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -99,6 +102,7 @@ pub(super) struct Process {
     pub(super) timer: u64,
     /// A turn of the disk is due.
     pub(super) disk_due: bool,
+    pub(super) staged: BTreeMap<ChunkId, Staged>,
 }
 
 /// Completions of storage since they were last taken.
@@ -303,6 +307,7 @@ impl Machine {
             armed: None,
             timer: 0,
             disk_due: false,
+            staged: BTreeMap::new(),
         });
         Ok(())
     }

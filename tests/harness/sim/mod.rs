@@ -14,8 +14,10 @@
 
 mod absence;
 mod answers;
+mod arcs;
 pub mod bug;
 mod chain;
+mod chunks;
 mod clients;
 mod clocks;
 pub mod dice;

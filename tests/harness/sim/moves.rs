@@ -13,12 +13,12 @@ use crate::properties::{Check, c32_moves};
 use merganser_core::admin::{AdminReply, AdminRequest, Invitation, Steer, When};
 use merganser_core::catalog::CatalogDigest;
 use merganser_core::event::Event;
-use merganser_core::id::{ClientTicket, NodeId};
+use merganser_core::id::{ClientTicket, Dot, NodeId};
 use merganser_core::layout::{Admission, ChangeId, Document, Edit, Layout, Phase};
 use merganser_core::ring::{Ring, token};
 use merganser_core::version::KeyState;
 use merganser_storage::fs::sim::SimFs;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Of all that this operator asks.
 pub(super) const TICKET: ClientTicket = ClientTicket((1 << 62) - 3);
@@ -38,6 +38,10 @@ pub(super) struct Moves {
     version: u64,
     /// By key: whoever has held it by any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
+    /// When the present Join began, and what the primaries of its keys held then.
+    pub(super) at_join: (u64, BTreeMap<KeyIndex, Vec<KeyState>>),
+    /// By key: the last dot of each actor that had written the key when its node removed the key.
+    pub(super) ended: BTreeMap<KeyIndex, Vec<Dot>>,
     /// A machine that is off for good, until the members have given it up.
     pub(super) dead: Option<usize>,
     dice: Dice,
@@ -46,7 +50,16 @@ pub(super) struct Moves {
 impl Moves {
     pub(super) fn new(first: &Document, keys: usize, dice: Dice) -> Moves {
         let (layout, holders) = (first.layout.clone(), vec![BTreeSet::new(); keys]);
-        Moves { ring: layout.ring(), layout, version: first.head.version, holders, dead: None, dice }
+        Moves {
+            ring: layout.ring(),
+            layout,
+            version: first.head.version,
+            holders,
+            at_join: Default::default(),
+            ended: BTreeMap::new(),
+            dead: None,
+            dice,
+        }
     }
 }
 
@@ -200,16 +213,17 @@ impl World {
     }
 
     /// A node has learned a document, which may be the newest.
-    pub(super) fn follow_members(&mut self, node: usize, document: &Document) {
+    pub(super) fn follow_members(&mut self, node: usize, document: &Document) -> Check {
         if self.options.move_period_us == 0 {
-            return;
+            return Ok(());
         }
         // Two nodes gossip only while each takes the other for a member.
         (0..self.machines.len()).for_each(|other| self.may_not_hear(node, other));
         if document.head.version <= self.moves.version {
-            return;
+            return Ok(());
         }
-        let layout = &document.layout;
+        let (layout, ring) = (&document.layout, document.layout.ring_after(&self.moves.ring));
+        self.judge_phase(layout, &ring)?;
         let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
         if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
             self.count("queued move began");
@@ -218,6 +232,9 @@ impl World {
             self.count(&match (layout.phase(), layout.ended.first()) {
                 (Some(Phase::Copy), _) if self.moves.layout.phase() == Some(Phase::Join) => {
                     "move fell back".to_owned()
+                }
+                (Some(Phase::Join), _) if layout.moving.iter().any(|it| it.record.is_aborted) => {
+                    "arc on its way back".to_owned()
                 }
                 (Some(phase), _) => format!("move in {phase:?}"),
                 (None, Some(ended)) if self.moves.layout.moving.is_some() && ended.is_aborted => {
@@ -230,7 +247,7 @@ impl World {
             });
         }
         (self.moves.layout, self.moves.ring, self.moves.version) =
-            (layout.clone(), layout.ring(), document.head.version);
+            (layout.clone(), ring, document.head.version);
         for (key, holders) in self.history.keys.iter().zip(&mut self.moves.holders) {
             holders.extend(
                 layout
@@ -255,6 +272,7 @@ impl World {
                 self.revive();
             }
         }
+        Ok(())
     }
 
     /// The machine that was off for good may start again after all: empty, or against the operator's word with its disk.
@@ -276,6 +294,12 @@ impl World {
         primaries: &[NodeId],
     ) -> Check {
         self.count("a former replica dropped a key");
+        let last = self.machines[node].process.as_ref().map(|process| process.node.last_dot());
+        if let Some(last) =
+            last.filter(|last| !matches!(dropped, KeyState::Lww(_)) && dropped.seen().last(last.actor) > 0)
+        {
+            self.moves.ended.entry(key).or_default().push(last);
+        }
         if self.history.losses.disks() > 0 || self.history.losses.is_at_risk() {
             return Ok(());
         }

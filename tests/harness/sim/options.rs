@@ -147,6 +147,10 @@ options! {
     move_period_us,
     /// Where members change: so many of the nodes begin the cluster.
     founders,
+    /// Each node stores enough for a change to have so many arcs; 0: one.
+    arcs,
+    /// Bit per machine whose disk is so full that it removes an arc once that has moved.
+    crowded,
     /// Of the operator's steps during a change: another change is queued.
     queue_permille,
     /// Stand-ins of a key; 0: as in production, more than there are nodes.
@@ -415,6 +419,8 @@ impl Options {
         self.think_us_max = self.think_us_max.max(self.clients * dice.between(8_000, 40_000));
         self.fault_period_us *= dice.between(1, 4);
         self.anti_entropy_period_ms = self.anti_entropy_period_ms.min(500);
+        let mut own = Dice::new(self.seed).fork(15);
+        (self.arcs, self.crowded) = (1 << own.below(3), own.below(1 << self.nodes));
     }
 
     /// The fewest members with keys that outlast the faults of this run: a lost disk must be neither the only copy nor the only voter.

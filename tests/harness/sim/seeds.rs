@@ -165,6 +165,13 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         | Mutant::SwitchBeforePasses
         | Mutant::PassBeforeJoin
         | Mutant::CopyCountsAsAck
+        | Mutant::ImportAfterAbort
+        | Mutant::OldStampCounted
+        | Mutant::SettleBeforeHolders
+        | Mutant::PassFromAnyReplica
+        | Mutant::DropKeepsActor
+        | Mutant::JoinerAnswersReads
+        | Mutant::SettleByGossip
         | Mutant::DropBeforeProven
         | Mutant::HintDiesWithLeaver
         | Mutant::CollectsWhileMoving,
@@ -173,10 +180,24 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         // Members change all the time, among few replicas that miss writes.
         options.becomes_moves(&mut Dice::new(options.seed).fork(9));
         options.loss_permille = options.loss_permille.max(50);
-        if let Bug::Core(Mutant::PassBeforeJoin | Mutant::CopyCountsAsAck) = bug {
+        if let Bug::Core(
+            Mutant::PassBeforeJoin
+            | Mutant::CopyCountsAsAck
+            | Mutant::JoinerAnswersReads
+            | Mutant::SettleByGossip
+            | Mutant::PassFromAnyReplica,
+        ) = bug
+        {
             // Strict reads of many keys, which repair leaves alone.
             (options.keyspaces, options.keys, options.sloppy_permille, options.faults) = (1, 6, 1, 0);
             (options.loss_permille, options.anti_entropy_period_ms) = (200, 2_000);
+        }
+        if bug == Bug::Core(Mutant::DropKeepsActor) {
+            // One copy of each key, so that a former primary soon stands in or holds the key again; hints are slow to go home.
+            (options.replicas, options.read_quorum, options.write_quorum) = (1, 1, 1);
+            (options.keyspaces, options.sloppy_permille, options.hint_period_ms) = (1, 1_000, 1_000);
+            (options.faults, options.forget_ms) = (FaultKind::FalseLinkDown.bit() | FaultKind::Clog.bit(), 0);
+            options.blind_permille = 800;
         }
         if bug == Bug::Core(Mutant::CollectsWhileMoving) {
             options.collect_period_ms = 20;

@@ -5,6 +5,7 @@
 //! a violation. Absent: what each event does in its room: `effects` (nodes), `clients`, `faults`,
 //! `settle` (healing, and coming together).
 
+use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
 use super::clocks::ClockWords;
 use super::dice::Dice;
@@ -28,6 +29,7 @@ use crate::properties::c31_one_chain::Chain;
 use crate::properties::{Check, Violation, broken, c14_progress};
 use bytes::Bytes;
 use merganser_core::catalog::ContextKey;
+use merganser_core::chunk::DiskUse;
 use merganser_core::config::{Config, Member};
 use merganser_core::event::{Effects, Event};
 use merganser_core::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
@@ -51,6 +53,8 @@ pub(super) enum Due {
     Read { node: usize, boot: u64, ticket: Ticket, key: Bytes },
     /// A node's storage does one unit of work.
     Disk { node: usize, boot: u64 },
+    /// A node's storage does something past its log.
+    Unlogged { node: usize, boot: u64, work: Box<Unlogged> },
     /// One of two processes of a name dials a member.
     Dial { from: usize, boot: u64, to: usize },
     /// The second one ends.
@@ -306,6 +310,7 @@ impl World {
             Due::Tell { node, .. }
             | Due::Read { node, .. }
             | Due::Disk { node, .. }
+            | Due::Unlogged { node, .. }
             | Due::Timer { node, .. } => Some(*node),
             _ => None,
         };
@@ -325,6 +330,7 @@ impl World {
                 self.read(node, ticket, &key)
             }
             Due::Disk { node, boot } if self.is_boot(node, boot) => self.disk_turn(node),
+            Due::Unlogged { node, boot, work } if self.is_boot(node, boot) => self.unlogged(node, *work),
             Due::Timer { node, boot, number } if self.is_boot(node, boot) => self.timer(node, number),
             Due::Refused { from, to, boot, message } if self.is_boot(to, boot) => {
                 self.refused(from, to, *message)
@@ -342,6 +348,7 @@ impl World {
             | Due::Tell { .. }
             | Due::Read { .. }
             | Due::Disk { .. }
+            | Due::Unlogged { .. }
             | Due::Timer { .. } => Ok(()),
             Due::Client { client } => self.client_goes_on(client),
             Due::Repeat { client, ticket } => self.repeat(client, ticket),
@@ -444,6 +451,10 @@ impl World {
                 let now = self.machines[node].now(self.now_us);
                 let mut effects = std::mem::take(&mut self.effects);
                 if let Some(process) = &mut self.machines[node].process {
+                    let stored_bytes = self.options.arcs << 32;
+                    let available_bytes =
+                        if self.options.crowded >> node & 1 == 1 { 0 } else { stored_bytes };
+                    process.node.disk_is(DiskUse { stored_bytes, keys: 0, available_bytes });
                     process.node.start(now, &mut effects);
                 }
                 let started = self.apply(node, &mut effects);

@@ -1,0 +1,221 @@
+//! Stories of changes that go arc by arc, and of the chunks that carry their bytes.
+
+use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
+use crate::admin::{AdminRequest, Steer};
+use crate::chunk::DiskUse;
+use crate::event::Effect;
+use crate::layout::{Edit, Phase};
+use crate::message::Message;
+use crate::request::{Basis, Level};
+use crate::ring::{Arcs, Passage};
+use crate::story::{Cluster, values};
+use crate::transfer::Transfer;
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// Every node stores enough for so many arcs, and has room for so many times more.
+fn stores(cluster: &mut Cluster, arcs: u64, room: u64) {
+    let disk = DiskUse { stored_bytes: arcs << 32, keys: 0, available_bytes: (room * arcs) << 32 };
+    cluster.nodes.iter_mut().for_each(|node| node.disk_is(disk));
+}
+
+fn moved(cluster: &Cluster) -> f64 {
+    layout(cluster).moving.as_ref().map_or(Arcs::NONE, |moving| moving.moved).share()
+}
+
+/// n3 is to replace n1 in four arcs, of which two have moved.
+fn half_way(room: u64) -> Cluster {
+    let mut cluster = filled(3);
+    let joiner = cluster.invite(0);
+    stores(&mut cluster, 4, room);
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    while moved(&cluster) < 0.5 {
+        cluster.pass(50);
+    }
+    cluster.operate(0, AdminRequest::Steer(Steer::Pause));
+    cluster.live(3_000);
+    assert_eq!((layout(&cluster).phase(), moved(&cluster)), (Some(Phase::Copy), 0.5));
+    cluster
+}
+
+/// Counts the keys of chunks that were taken, and the states that tours gave.
+fn count_sent(cluster: &mut Cluster) -> impl Fn(&Cluster) -> (u64, u64) + use<> {
+    let given = Rc::new(Cell::new(0));
+    let counted = given.clone();
+    cluster.watcher = Box::new(move |_, effect| {
+        if let Effect::Send { message: Message::Transfer(_, Transfer::Give { states, .. }), .. } = effect {
+            counted.set(counted.get() + states.len() as u64);
+        }
+    });
+    move |cluster| {
+        let sent: u64 = cluster.nodes.iter().map(|node| node.transfer(cluster.now).keys_sent).sum();
+        (sent - given.get(), given.get())
+    }
+}
+
+#[test]
+fn each_key_travels_once_in_a_chunk_also_where_every_old_holder_is_a_source() {
+    let mut cluster = filled(2);
+    let joiner = cluster.invite(0);
+    let sent = count_sent(&mut cluster);
+    stores(&mut cluster, 8, 1);
+    commit(&mut cluster, Vec::new());
+    until(&mut cluster, None);
+    assert_eq!((sent(&cluster), stored(&cluster, joiner)), ((KEYS as u64, 0), KEYS));
+}
+
+#[test]
+fn keys_go_over_the_link_where_no_chunk_arrives_and_the_status_says_why() {
+    let mut cluster = filled(1);
+    let joiner = cluster.invite(0);
+    let sent = count_sent(&mut cluster);
+    cluster.chunk_keys_max = 0;
+    commit(&mut cluster, Vec::new());
+    cluster.live(1_000);
+    assert_eq!(
+        cluster.nodes[0].transfer(cluster.now).last_error,
+        Some((cluster.id(joiner), "no connection".into()))
+    );
+    until(&mut cluster, Some(Phase::Join));
+    assert_eq!(sent(&cluster), (0, KEYS as u64));
+}
+
+#[test]
+fn a_donor_that_starts_again_goes_on_behind_its_last_chunk_unless_the_joiner_has_lost_its_disk() {
+    for is_lost in [false, true] {
+        let mut cluster = filled(3);
+        let joiner = cluster.invite(0);
+        commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+        while stored(&cluster, joiner) < 24 {
+            cluster.now = cluster.now.after(50);
+            (0..4).for_each(|node| cluster.queue.push_back((node, crate::event::Event::TimerFired)));
+            cluster.run_until(|cluster| stored(cluster, joiner) >= 24);
+        }
+        cluster.crash(1, true);
+        if is_lost {
+            cluster.disks[joiner].clear();
+            cluster.boot(joiner);
+            cluster.live(5_000);
+        }
+        cluster.boot(1);
+        until(&mut cluster, Some(Phase::Join));
+        let again = cluster.nodes[1].transfer(cluster.now).keys_sent as usize;
+        assert_eq!(again, if is_lost { KEYS } else { KEYS - 16 });
+    }
+}
+
+#[test]
+fn an_arc_that_has_moved_is_read_from_its_new_holders_and_leaves_a_crowded_disk_at_once() {
+    for (room, is_dropped) in [(1, false), (0, true)] {
+        let mut cluster = half_way(room);
+        reads_all(&mut cluster, 0, Level::All);
+        cluster.operate(0, AdminRequest::Steer(Steer::Resume));
+        while moved(&cluster) < 0.75 {
+            cluster.pass(50);
+        }
+        assert_eq!(stored(&cluster, 1) < KEYS * 3 / 4, is_dropped, "{}", stored(&cluster, 1));
+        until(&mut cluster, None);
+        assert_eq!([0, 1, 2, 3].map(|node| stored(&cluster, node)), [KEYS, 0, KEYS, KEYS]);
+    }
+}
+
+#[test]
+fn an_abort_brings_the_moved_arcs_back_with_what_was_written_there_also_without_the_joiner() {
+    for (room, is_joiner_lost) in [(1, false), (0, false), (0, true)] {
+        let mut cluster = half_way(room);
+        for key in 0..KEYS {
+            cluster.key = format!("meanwhile {key}").into();
+            cluster.wrote(0, Level::All, "kept", Basis::Blind);
+        }
+        if is_joiner_lost {
+            cluster.crash(3, true);
+            cluster.live(30_000);
+            commit(&mut cluster, vec![Edit::Lose(name(3))]);
+        }
+        cluster.operate(0, AdminRequest::Steer(Steer::Abort));
+        until(&mut cluster, Some(Phase::Settled));
+        assert_eq!([0, 1, 2].map(|node| stored(&cluster, node)), [2 * KEYS; 3]);
+        until(&mut cluster, None);
+        assert!(is_joiner_lost || stored(&cluster, 3) == 0);
+        assert_eq!(values(&cluster.get(1, Level::One)), ["kept"]);
+    }
+}
+
+#[test]
+fn arcs_that_need_a_member_that_is_down_are_passed_over() {
+    let mut cluster = filled(7);
+    let joiner = cluster.invite(0);
+    stores(&mut cluster, 256, 1);
+    cluster.crash(6, true);
+    cluster.live(20_000);
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    cluster.live(30_000);
+    let moving = layout(&cluster).moving.clone().unwrap();
+    assert!(moving.moved.share() > 0.1, "{moving:?}");
+    let ring = layout(&cluster).ring();
+    let ring = ring.clone().beside(ring.next().unwrap().0.clone(), Passage::default());
+    for overlap in moving.moved.cut(1).flat_map(|arc| ring.overlaps(arc, 3)) {
+        assert!(!overlap.moves() || !overlap.read.contains(&cluster.id(6)));
+    }
+    reads_all(&mut cluster, 0, Level::Quorum);
+}
+
+#[test]
+fn an_arc_whose_pass_stands_still_falls_back_until_its_keys_get_through() {
+    let mut cluster = filled(3);
+    let joiner = cluster.invite(0);
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    until(&mut cluster, Some(Phase::Join));
+    cluster.cut.extend([(1, joiner), (joiner, 1)]);
+    cluster.live(25_000);
+    assert_eq!(layout(&cluster).phase(), Some(Phase::Join));
+    cluster.live(10_000);
+    let plan = layout(&cluster).plan;
+    cluster.live(40_000);
+    assert_eq!((layout(&cluster).phase(), layout(&cluster).plan), (Some(Phase::Copy), plan));
+    assert_eq!(cluster.nodes[1].transfer(cluster.now).waits_for, [cluster.id(joiner)]);
+    cluster.cut.clear();
+    until(&mut cluster, None);
+}
+
+#[test]
+fn an_image_of_a_joiner_from_before_its_chunks_is_refused() {
+    let mut cluster = filled(3);
+    let joiner = cluster.invite(0);
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    cluster.operate(0, AdminRequest::Steer(Steer::Pause));
+    cluster.live(15_000);
+    let image = cluster.disks[joiner].clone();
+    cluster.operate(0, AdminRequest::Steer(Steer::Resume));
+    until(&mut cluster, Some(Phase::Switch));
+    cluster.disks[joiner] = image;
+    cluster.boot(joiner);
+    cluster.live(2_000);
+    assert_eq!(cluster.empty, [(joiner, crate::membership::RejoinReason::OldDisk)]);
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn a_chunk_waits_for_a_key_that_is_being_read_and_is_not_hidden_by_its_write() {
+    use crate::event::Event;
+    for mutant in [None, Some(crate::mutant::Mutant::ImportBeneathLoadedKey)] {
+        let mut cluster = filled(1);
+        let (keyspace, key) = (cluster.nodes[0].catalog().keyspaces["k"].id, cluster.key.clone());
+        let storage_key = crate::storage_key::object(keyspace, &key);
+        let record = cluster.disks[0][&storage_key].clone();
+        cluster.wrote(0, Level::One, "a sibling", Basis::Blind);
+        let joiner = cluster.invite(0);
+        cluster.nodes[joiner].desk.config.mutant = mutant;
+        commit(&mut cluster, Vec::new());
+        // A copy of the older state comes, and the joiner's disk is slow to say that it has none.
+        let message = Message::Replicate { plan: layout(&cluster).plan, op: None, keyspace, key, record };
+        let (event, mut effects) = (Event::Message { from: cluster.id(0), message }, Vec::new());
+        cluster.nodes[joiner].handle(cluster.now, event, &mut effects);
+        let [Effect::Read { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
+        cluster.live(600);
+        cluster.queue.push_back((joiner, Event::ReadDone { ticket, result: Ok(None) }));
+        cluster.pass(10);
+        cluster.pass(10);
+        assert_eq!(cluster.disks[joiner][&storage_key] == cluster.disks[0][&storage_key], mutant.is_none());
+    }
+}

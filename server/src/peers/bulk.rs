@@ -1,0 +1,227 @@
+//! Chunks travel on a connection of their own and on threads of their own, so that no request waits behind one (E37, E42).
+//!
+//! ```text
+//!   donor    export ─▶ the handshake of a link ─▶ ◀─ go, or busy ─ pieces at a pace ─▶ end with their digest ─▶ ◀─ taken, or a farewell
+//!   joiner                                          a place ─▶ a staged table ─▶ core's verdict ─▶ ingest
+//! ```
+//!
+//! In: core's orders; connections of peers that have proven themselves. Out: what became of each order; staged chunks for core. Absent:
+//! which keys are sent, and whether they are wanted.
+
+use super::Peers;
+use super::dial::connect;
+use super::link::{self, Purpose, Shared, Transport};
+use super::wire::{Keepalive, Wire};
+use crate::driver::{Door, Input};
+use crate::roster::Roster;
+use crate::surroundings::Network;
+use crate::{niceness, store};
+use bytes::Bytes;
+use merganser_core::chunk::{CHUNK_BYTES_MAX, CHUNK_KEYS_MAX, ChunkFailure, ChunkOrder, ChunkSent, Survey};
+use merganser_core::id::{NodeId, Ticket};
+use merganser_core::ring::PlanVersion;
+use merganser_proto::internal::v1::{ChunkEnd, frame::Frame};
+use merganser_storage::{Background, Db, Exported, StagedTable};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+/// Donors whose chunks a node takes at a time.
+const DONORS_MAX: usize = 2;
+/// Another donor waits so long for its turn.
+const TURN_WITHIN: Duration = Duration::from_secs(5);
+/// While storage is further behind than this, it is given no chunk.
+const PRESSURE_MAX: f32 = 0.5;
+/// Either side may wait for its disk so long.
+const KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(10), timeout: Duration::from_secs(20) };
+
+/// What all chunks of a node share.
+pub(crate) struct Bulk {
+    db: Db,
+    background: Background,
+    places: Arc<Semaphore>,
+    /// Every chunk under way holds a receiver.
+    stop: watch::Sender<bool>,
+}
+
+impl Bulk {
+    pub(crate) fn new(db: Db, background: Background) -> Bulk {
+        Bulk { db, background, places: Arc::new(Semaphore::new(DONORS_MAX)), stop: watch::Sender::new(false) }
+    }
+
+    /// `work` may wait for the disk.
+    fn run(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) -> std::io::Result<()> {
+        let mut stop = self.stop.subscribe();
+        let work = async move {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => {}
+                () = work => {}
+            }
+        };
+        let runtime = tokio::runtime::Handle::current();
+        if self.background == Background::Stepped {
+            runtime.spawn(work);
+            return Ok(());
+        }
+        let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
+            niceness::yield_to_others();
+            runtime.block_on(work);
+        });
+        thread.map(drop)
+    }
+}
+
+impl Peers {
+    /// Sends the chunks that core orders, for as long as the node runs.
+    pub(crate) async fn export_all<N: Network>(
+        self,
+        network: N,
+        rosters: watch::Receiver<Arc<Roster>>,
+        mut orders: mpsc::UnboundedReceiver<(Ticket, ChunkOrder)>,
+    ) {
+        while let Some((ticket, order)) = orders.recv().await {
+            let (shared, network, roster) =
+                (Arc::clone(&self.0), network.clone(), Arc::clone(&rosters.borrow()));
+            let sent = self.0.bulk.run("export", async move {
+                let result = export(&shared, &network, &roster, order).await;
+                if let Err(ChunkFailure::Failed(reason)) = &result {
+                    tracing::warn!(reason, "chunk_failed");
+                }
+                shared.door.put(Input::Exported { ticket, result });
+            });
+            if let Err(error) = sent {
+                self.0.door.put(Input::Exported { ticket, result: Err(failed(error)) });
+            }
+        }
+    }
+
+    /// Ends all chunks under way, and waits until none holds the database.
+    pub(crate) async fn end_chunks(&self) {
+        self.0.bulk.stop.send_replace(true);
+        self.0.bulk.stop.closed().await;
+    }
+}
+
+fn failed(error: impl Display) -> ChunkFailure {
+    ChunkFailure::Failed(error.to_string())
+}
+
+/// What a frame means where another one was due.
+fn unexpected(frame: &Frame) -> ChunkFailure {
+    match frame {
+        Frame::Busy(_) => ChunkFailure::Busy,
+        _ => failed("the other side does not keep to the order of a chunk's frames"),
+    }
+}
+
+async fn export<N: Network>(
+    shared: &Shared,
+    network: &N,
+    roster: &Roster,
+    ChunkOrder { to, placed, spans, bytes_max, bytes_per_s }: ChunkOrder,
+) -> Result<ChunkSent, ChunkFailure> {
+    let mut export = shared.bulk.db.export(store::spans(spans), CHUNK_KEYS_MAX, bytes_max);
+    let mut piece = export.next_piece().map_err(failed)?;
+    if piece.is_some() {
+        let member = &roster.entry(to).ok_or_else(|| failed("the receiver is no member"))?.member;
+        let socket = connect(network, shared, member).await.map_err(failed)?;
+        let (.., mut wire) =
+            link::greet(shared, &member.name, socket, Purpose::Chunk).await.map_err(failed)?;
+        wire.trust(KEEPALIVE);
+        match wire.next().await.map_err(failed)? {
+            Frame::Go(_) => {}
+            other => return Err(unexpected(&other)),
+        }
+        let (mut hasher, mut due) = (blake3::Hasher::new(), Instant::now());
+        while let Some(bytes) = piece {
+            if due > Instant::now() {
+                tokio::time::sleep_until(due).await;
+            }
+            due += Duration::from_secs_f64(bytes.len() as f64 / bytes_per_s.max(1) as f64);
+            hasher.update(&bytes);
+            wire.send(Frame::Piece(bytes)).await.map_err(failed)?;
+            piece = export.next_piece().map_err(failed)?;
+        }
+        let digest = Bytes::copy_from_slice(hasher.finalize().as_bytes());
+        wire.send(Frame::ChunkEnd(ChunkEnd { placed: placed.0, digest })).await.map_err(failed)?;
+        match wire.next().await.map_err(failed)? {
+            Frame::Taken(_) => {}
+            other => return Err(unexpected(&other)),
+        }
+    }
+    let Exported { keys, bytes, next } = export.end();
+    Ok(ChunkSent { keys, bytes, next })
+}
+
+/// The connection of a process that has a chunk for this node.
+pub(super) async fn accepted(shared: Arc<Shared>, from: (NodeId, u64), mut wire: Wire<impl Transport>) {
+    wire.trust(KEEPALIVE);
+    let place = tokio::time::timeout(TURN_WITHIN, Arc::clone(&shared.bulk.places).acquire_owned()).await;
+    let Some(place) = place.ok().and_then(Result::ok).filter(|_| shared.bulk.db.pressure() <= PRESSURE_MAX)
+    else {
+        return answer(wire, Err(ChunkFailure::Busy)).await;
+    };
+    let (db, door) = (shared.bulk.db.clone(), shared.door.clone());
+    let begun = shared.bulk.run("import", async move {
+        let result = import(&db, &door, from, &mut wire).await;
+        drop(place);
+        answer(wire, result).await;
+    });
+    if let Err(error) = begun {
+        tracing::warn!(%error, "a chunk finds no thread");
+    }
+}
+
+async fn answer(wire: Wire<impl Transport>, result: Result<(), ChunkFailure>) {
+    match result {
+        Ok(()) => wire.outbox().push_first(Frame::Taken(true)),
+        Err(ChunkFailure::Busy) => wire.outbox().push_first(Frame::Busy(true)),
+        Err(ChunkFailure::Failed(reason)) => return wire.close(Some(reason)).await,
+    }
+    wire.close(None).await;
+}
+
+async fn import(
+    db: &Db,
+    door: &Door,
+    (from, session): (NodeId, u64),
+    wire: &mut Wire<impl Transport>,
+) -> Result<(), ChunkFailure> {
+    let (table, survey, placed) = stage(db, wire).await?;
+    let (verdict, told) = oneshot::channel();
+    door.put(Input::ChunkStaged { from, session, placed, survey, verdict });
+    let ticket = told.await.map_err(|_| failed("the receiver does not serve"))??;
+    let ingested = table.ingest();
+    door.put(Input::Committed {
+        tickets: vec![ticket],
+        result: ingested.as_ref().copied().map_err(store::failure),
+    });
+    ingested.map_err(failed)
+}
+
+/// Writes the pieces of a connection as a table.
+async fn stage(
+    db: &Db,
+    wire: &mut Wire<impl Transport>,
+) -> Result<(StagedTable, Survey, PlanVersion), ChunkFailure> {
+    let (mut table, mut survey, mut hasher) =
+        (db.stage().map_err(failed)?, Survey::default(), blake3::Hasher::new());
+    wire.outbox().push_first(Frame::Go(true));
+    loop {
+        match wire.next().await.map_err(failed)? {
+            Frame::Piece(piece) if !piece.is_empty() && hasher.count() < CHUNK_BYTES_MAX => {
+                hasher.update(&piece);
+                table.add(&piece, |key, head| survey.add(key, head)).map_err(failed)?;
+            }
+            Frame::ChunkEnd(ChunkEnd { placed, digest }) if hasher.finalize() == digest[..] => {
+                return table.sync().map(|()| (table, survey, PlanVersion(placed))).map_err(failed);
+            }
+            Frame::ChunkEnd(_) => return Err(failed("the pieces that came are not those that were sent")),
+            other => return Err(unexpected(&other)),
+        }
+    }
+}

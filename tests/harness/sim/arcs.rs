@@ -1,0 +1,78 @@
+//! The holders of an arc are looked at whenever its next phase is chosen.
+//!
+//! In: the newest document, before the world follows it. Out: violations. Absent: what must hold (`properties::c32_moves`).
+
+use super::world::World;
+use crate::history::KeyIndex;
+use crate::properties::{Check, c32_moves};
+use merganser_core::id::NodeId;
+use merganser_core::layout::{Layout, Phase};
+use merganser_core::ring::{Primaries, Ring, token};
+use merganser_core::version::{KeyState, codec};
+
+impl World {
+    /// The keys whose writes need two different sets of primaries by a ring: the set that is read, and the other one.
+    fn joint_keys(&self, ring: &Ring) -> Vec<(KeyIndex, Primaries, Primaries)> {
+        let sets = self.history.keys.iter().enumerate().filter_map(|(index, key)| {
+            let token = token(key.keyspace_id, &key.key);
+            Some((index, ring.primaries(token, key.n).clone(), ring.second_primaries(token, key.n)?.clone()))
+        });
+        sets.filter(|(_, read, other)| {
+            read.len() != other.len() || read.iter().any(|node| !other.contains(node))
+        })
+        .collect()
+    }
+
+    /// None: the node does not run, or cannot read the key.
+    fn state_at(&self, node: NodeId, key: KeyIndex) -> Option<Option<KeyState>> {
+        let node = self.node_of(node).filter(|node| self.machines[*node].process.is_some())?;
+        let record = self.read_now(node, &self.history.keys[key].storage_key).ok()?;
+        Some(record.and_then(|record| codec::state(&record).ok()))
+    }
+
+    /// `next` follows the layout that the world knows.
+    pub(super) fn judge_phase(&mut self, next: &Layout, ring: &Ring) -> Check {
+        let losses = &self.history.losses;
+        let Some(moving) = self.moves.layout.moving.as_ref().filter(|_| next.plan != self.moves.layout.plan)
+        else {
+            return Ok(());
+        };
+        if losses.disks() > 0 || losses.is_at_risk() || !next.lost.is_empty() {
+            return Ok(());
+        }
+        let (since_us, at_join) = std::mem::take(&mut self.moves.at_join);
+        let stays = next.moving.as_ref().is_some_and(|next| next.joint() == moving.joint());
+        for (key, read, other) in self.joint_keys(&self.moves.ring) {
+            match (moving.phase, next.phase()) {
+                (Phase::Join, Some(Phase::Switch | Phase::Back))
+                    if stays && !losses.any_power_loss_since(since_us) =>
+                {
+                    let after: Option<Vec<_>> = other.iter().map(|node| self.state_at(*node, key)).collect();
+                    if let (Some(before), Some(after)) = (at_join.get(&key), after) {
+                        c32_moves::on_switched(&self.history, key, before, &after)?;
+                    }
+                }
+                (Phase::Switch, Some(Phase::Copy | Phase::Join | Phase::Settled)) => {
+                    for holder in
+                        self.machines.iter().filter(|it| read.contains(&it.id) || other.contains(&it.id))
+                    {
+                        let Some(process) = &holder.process else { continue };
+                        c32_moves::on_arrived(
+                            &holder.name,
+                            process.node.ring().version(),
+                            self.moves.layout.plan,
+                        )?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        if next.phase() == Some(Phase::Join) {
+            let states = |(key, read, _): (KeyIndex, Primaries, _)| {
+                (key, read.iter().filter_map(|node| self.state_at(*node, key)?).collect())
+            };
+            self.moves.at_join = (self.now_us, self.joint_keys(ring).into_iter().map(states).collect());
+        }
+        Ok(())
+    }
+}
