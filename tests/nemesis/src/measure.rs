@@ -40,6 +40,15 @@ impl Slot {
     }
 }
 
+/// A request that has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Request {
+    pub(crate) begin_us: Micros,
+    pub(crate) end_us: Micros,
+    pub(crate) is_read: bool,
+    pub(crate) is_ok: bool,
+}
+
 /// How long a node missed a canary.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Stale {
@@ -74,10 +83,11 @@ pub(crate) struct Point {
 }
 
 /// See the head of this file.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Measures {
     slot_us: Micros,
     slots: Mutex<Vec<Slot>>,
+    pub(crate) requests: Mutex<Vec<Request>>,
     stale: Mutex<Vec<Option<Stale>>>,
     samples: Mutex<Vec<Sample>>,
 }
@@ -86,7 +96,7 @@ impl Measures {
     /// A slot is a second, or longer where there would be too many to look at.
     pub(crate) fn new(duration_us: Micros) -> Measures {
         let slot_us = (duration_us / 300 / 1_000_000).max(1) * 1_000_000;
-        Measures { slot_us, slots: Mutex::default(), stale: Mutex::default(), samples: Mutex::default() }
+        Measures { slot_us, ..Measures::default() }
     }
 
     pub(crate) fn slot_us(&self) -> Micros {
@@ -95,6 +105,8 @@ impl Measures {
 
     /// A request ended.
     pub(crate) fn done(&self, op: Op, begin: Micros, end: Micros, error: Option<&Error>) {
+        let (is_read, is_ok) = (op == Op::Read, error.is_none());
+        locked(&self.requests).push(Request { begin_us: begin, end_us: end, is_read, is_ok });
         let at = (end / self.slot_us) as usize;
         let mut slots = locked(&self.slots);
         if slots.len() <= at {
@@ -105,7 +117,7 @@ impl Measures {
             Some(error) => *slot.errors.entry(error.code()).or_default() += 1,
             None => {
                 slot.ok[op as usize] += 1;
-                let latencies = if op == Op::Read { &mut slot.reads } else { &mut slot.writes };
+                let latencies = if is_read { &mut slot.reads } else { &mut slot.writes };
                 latencies.saturating_record((end - begin).max(1));
             }
         }

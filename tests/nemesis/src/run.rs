@@ -10,7 +10,7 @@ use crate::{
     load::{self, keyspaces},
     measure::{Measures, Sample},
     options::Options,
-    report::{Report, Run, Verdict},
+    report::{Report, Run, Verdict, beside},
     settle,
 };
 use anyhow::{Context as _, bail};
@@ -204,6 +204,7 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
         keep_histories(&directory, &violations, &history, &settled)?;
         eprintln!("the nodes' logs and the histories of violated keys are in {}", directory.display());
     }
+    let faults = locked(&log.entries).clone();
     Ok(Report {
         run: Run::new(options, seed, cluster, &kinds, began_at, load_end, measures.slot_us()),
         verdict: Verdict {
@@ -212,7 +213,8 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
             equal_after_s: settled.equal_after.map(|time| time.as_secs_f64()),
             hints_drained_after_s: settled.hints_drained_after.map(|time| time.as_secs_f64()),
         },
-        faults: locked(&log.entries).clone(),
+        beside: beside(&locked(&measures.requests), &faults),
+        faults,
         down: locked(&log.down).clone(),
         points: measures.points(),
         stale: measures.stale(),

@@ -3,8 +3,11 @@
 //! In: everything that was found and measured. Out: one HTML file with plots that needs nothing
 //! else, a JSON file beside it, a few lines on the terminal.
 
+mod beside;
 mod page;
 mod plots;
+
+pub(crate) use beside::{Beside, beside};
 
 use crate::{
     check::{Looked, Violation},
@@ -108,6 +111,7 @@ pub(crate) struct Verdict {
 pub(crate) struct Report {
     pub(crate) run: Run,
     pub(crate) verdict: Verdict,
+    pub(crate) beside: Vec<Beside>,
     pub(crate) faults: Vec<Entry>,
     pub(crate) down: Vec<Down>,
     pub(crate) points: Vec<Point>,
@@ -139,6 +143,7 @@ impl Report {
             self.counts(),
             self.rest(),
         ];
+        lines.extend(self.beside.iter().map(Beside::to_string));
         if looked.undecided > 0 {
             lines.push(format!(
                 "{} reads or writes undecided: behind a resolution that nobody saw",

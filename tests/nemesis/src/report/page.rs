@@ -61,9 +61,10 @@ fn verdict(html: &mut String, report: &Report) -> std::fmt::Result {
     };
     write!(
         html,
-        "<div class=\"verdict {class}\"><b>{words}</b> {}. {}.</div>",
+        "<div class=\"verdict {class}\"><b>{words}</b> {}. {}.{}</div>",
         escaped(&report.counts()),
-        escaped(&report.rest())
+        escaped(&report.rest()),
+        report.beside.iter().map(|row| format!("<br>{row}")).collect::<String>()
     )
 }
 

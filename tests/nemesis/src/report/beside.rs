@@ -1,0 +1,102 @@
+//! What clients felt beside changes of members, held against the times when nothing happened.
+//!
+//! In: every request, and the faults with their times. Out: a row for each circumstance. Absent: a verdict, since latencies on a shared
+//! machine are noisy.
+
+use crate::{
+    faults::{Kind, inflict::Entry},
+    history::Micros,
+    measure::Request,
+};
+use serde::Serialize;
+use std::fmt;
+
+/// Circumstances are told apart to so long.
+const STEP_US: Micros = 100_000;
+/// From the calmest to the worst. A request counts for the worst one that it has met.
+const CIRCUMSTANCES: [&str; 3] = ["steady", "beside changes of members alone", "beside other faults"];
+
+/// The requests of one circumstance.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub(crate) struct Beside {
+    circumstance: &'static str,
+    answered: usize,
+    errors: usize,
+    read_p99_us: Micros,
+    write_p99_us: Micros,
+}
+
+/// A row for each circumstance that a request has met. A lost or damaged disk is a fault until it is whole again.
+pub(crate) fn beside(requests: &[Request], faults: &[Entry]) -> Vec<Beside> {
+    let step = |at_us: Micros| (at_us / STEP_US) as usize;
+    let last_us = requests.iter().map(|request| request.end_us).max().unwrap_or(0);
+    let mut worst = vec![0; step(last_us) + 1];
+    for fault in faults {
+        let end_us = fault.end_us.unwrap_or(last_us).max(fault.refilled_us.unwrap_or(0));
+        let circumstance = if fault.kind == Kind::Members.name() { 1 } else { 2 };
+        let during = worst.iter_mut().take(step(end_us) + 1).skip(step(fault.begin_us));
+        during.for_each(|worst| *worst = circumstance.max(*worst));
+    }
+    let row = |(place, circumstance): (usize, &'static str)| {
+        let has_met = |it: &&Request| worst[step(it.begin_us)..=step(it.end_us)].iter().max() == Some(&place);
+        let (answered, failed): (Vec<&Request>, Vec<_>) =
+            requests.iter().filter(has_met).partition(|it| it.is_ok);
+        let p99_us = |is_read| {
+            let of_kind = answered.iter().filter(|request| request.is_read == is_read);
+            let mut latencies: Vec<Micros> =
+                of_kind.map(|request| request.end_us - request.begin_us).collect();
+            latencies.sort_unstable();
+            latencies.get(latencies.len() * 99 / 100).copied().unwrap_or(0)
+        };
+        let (read_p99_us, write_p99_us) = (p99_us(true), p99_us(false));
+        Beside { circumstance, answered: answered.len(), errors: failed.len(), read_p99_us, write_p99_us }
+    };
+    CIRCUMSTANCES.into_iter().enumerate().map(row).filter(|row| row.answered + row.errors > 0).collect()
+}
+
+impl fmt::Display for Beside {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Beside { circumstance, answered, errors, .. } = self;
+        let [reads, writes] = [self.read_p99_us, self.write_p99_us].map(|us| us as f64 / 1_000.0);
+        write!(
+            f,
+            "{circumstance}: p99 {reads:.1} ms of reads, {writes:.1} ms of writes; {answered} answered, {errors} errors"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_counts_for_the_worst_that_it_has_met() {
+        let fault = |kind: Kind, begin_s: u64, end_s: u64, refilled_s: Option<u64>| Entry {
+            number: 0,
+            kind: kind.name(),
+            node: String::new(),
+            what: String::new(),
+            begin_us: begin_s * 1_000_000,
+            end_us: Some(end_s * 1_000_000),
+            notes: Vec::new(),
+            refilled_us: refilled_s.map(|s| s * 1_000_000),
+        };
+        let read = |begin_ms: u64, ms: u64, is_ok| Request {
+            begin_us: begin_ms * 1_000,
+            end_us: (begin_ms + ms) * 1_000,
+            is_read: true,
+            is_ok,
+        };
+        let faults = [fault(Kind::Members, 2, 9, None), fault(Kind::LostDisk, 4, 5, Some(7))];
+        let requests =
+            [read(0, 1, true), read(1_990, 20, true), read(6_000, 300, true), read(8_000, 1, false)];
+        assert_eq!(
+            beside(&requests, &faults).iter().map(Beside::to_string).collect::<Vec<_>>(),
+            [
+                "steady: p99 1.0 ms of reads, 0.0 ms of writes; 1 answered, 0 errors",
+                "beside changes of members alone: p99 20.0 ms of reads, 0.0 ms of writes; 1 answered, 1 errors",
+                "beside other faults: p99 300.0 ms of reads, 0.0 ms of writes; 1 answered, 0 errors",
+            ]
+        );
+    }
+}
