@@ -215,6 +215,7 @@ mod known_bugs {
     use super::*;
     use crate::catalog::Settings;
     use crate::event::{Effect, Event};
+    use crate::id::ClientTicket;
     use crate::mutant::Mutant;
     use crate::request::Outcome;
     use crate::ring::token;
@@ -236,6 +237,39 @@ mod known_bugs {
             cluster.crash(3, true);
             cluster.live(10_000);
             assert_eq!(layout(&cluster).phase() == Some(Phase::Switch), mutant.is_none());
+        }
+    }
+
+    /// Garage's manual: two applies of one version, on both sides of a cut.
+    #[test]
+    fn of_two_commits_on_both_sides_of_a_cut_one_holds_and_the_other_is_refused() {
+        for mutant in [None, Some(Mutant::TieBreakByClock)] {
+            let mut cluster = filled(3);
+            cluster.nodes[2].desk.config.mutant = mutant;
+            let [first, second] = [0, 2].map(|node| {
+                let preview = AdminRequest::Preview(vec![Edit::Weight(name(node), 2.0)], When::Now);
+                let AdminReply::Preview(preview) = cluster.operate(node, preview) else {
+                    panic!("no preview")
+                };
+                AdminRequest::Commit { edits: preview.edits, digest: preview.digest, when: When::Now }
+            });
+            // The cut comes when n0 knows its change to be chosen, and nobody else does.
+            let before = cluster.nodes[0].document().head;
+            cluster.queue.push_back((0, Event::Admin { ticket: ClientTicket(1), request: first }));
+            cluster.run_until(|cluster| cluster.nodes[0].document().head != before);
+            cluster.queue.retain(|(_, event)| !matches!(event, Event::Message { .. }));
+            cluster.isolate(0);
+            cluster.pass(10);
+            assert_eq!(cluster.nodes[2].document().head, before);
+
+            let reply = cluster.operate(2, second);
+            assert_eq!(matches!(reply, AdminReply::Failed(_)), mutant.is_none(), "{reply:?}");
+            cluster.cut.clear();
+            cluster.live(30_000);
+            assert_eq!(
+                cluster.nodes[2].document().head == cluster.nodes[0].document().head,
+                mutant.is_none()
+            );
         }
     }
 
