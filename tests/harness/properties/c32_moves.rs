@@ -1,5 +1,6 @@
-//! C32, members change: no message counts across plans, no write has fewer copies after Switch, no holder reads the old set of a moved arc,
-//! nobody drops what a primary lacks, no actor writes a key again that its node has dropped, nobody leaves with anything, and every change ends (C16 to C19 of the design).
+//! C32, members change: no message or chunk counts across plans, nobody ends a joint phase on its own, no write has fewer copies after Switch,
+//! no holder reads the old set of a moved arc, nobody drops what a primary lacks, no actor writes a key again that its node has dropped,
+//! nobody leaves with anything, and every change ends (C16 to C19 of the design).
 //!
 //! In: what follows from a message of an earlier plan; states and documents of holders when a phase is chosen; removals; disks of nodes
 //! that leave; the layout once faults have stopped. Out: a violation.
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use merganser_core::event::{Effect, Effects};
 use merganser_core::id::Dot;
 use merganser_core::layout::Layout;
-use merganser_core::ring::PlanVersion;
+use merganser_core::ring::{PlanVersion, Ring};
 use merganser_core::storage_key;
 use merganser_core::version::{KeyState, Stamp};
 
@@ -28,6 +29,25 @@ pub fn on_outdated(name: &str, effects: &Effects) -> Check {
     match effects.iter().find(|effect| matches!(effect, Effect::Read { .. })) {
         Some(effect) => broken("C32", format!("{name} acts on a message of an earlier plan: {effect:?}")),
         None => Ok(()),
+    }
+}
+
+/// A node has ended a turn with this layout in its document, and routes by `ring`.
+pub fn on_routing(name: &str, layout: &Layout, ring: &Ring) -> Check {
+    let joint = layout.moving.as_ref().and_then(|moving| moving.joint());
+    match joint.filter(|arc| ring.second_primaries(arc.first().first_token(), 1).is_none()) {
+        Some(arc) => {
+            broken("C32", format!("{name} writes {arc:?} to one set of primaries in {:?}", layout.phase()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// A node imports a chunk that was sent for the placement `sent`, and its document has the placement `own`.
+pub fn on_imported(name: &str, sent: PlanVersion, own: PlanVersion) -> Check {
+    match sent != own {
+        true => broken("C32", format!("{name} is placed by {own:?}, and imports a chunk of {sent:?}")),
+        false => Ok(()),
     }
 }
 

@@ -7,7 +7,7 @@ use super::machine::to_failure;
 use super::network::Fate;
 use super::world::{Due, World};
 use crate::history::KeyIndex;
-use crate::properties::{Check, broken};
+use crate::properties::{Check, broken, c32_moves};
 use bytes::Bytes;
 use merganser_core::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use merganser_core::event::{Event, Record, WriteOp};
@@ -117,9 +117,24 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn import(&mut self, node: usize, chunk: ChunkId, verdict: Result<Ticket, ChunkFailure>) {
+    pub(super) fn import(
+        &mut self,
+        node: usize,
+        chunk: ChunkId,
+        verdict: Result<Ticket, ChunkFailure>,
+    ) -> Check {
         match verdict {
             Ok(ticket) => {
+                let machine = &self.machines[node];
+                if let Some(process) = &machine.process
+                    && let Some(Staged(chunk, _)) = process.staged.get(&chunk)
+                {
+                    c32_moves::on_imported(
+                        &machine.name,
+                        chunk.placed,
+                        process.node.document().layout.placed,
+                    )?;
+                }
                 let after_us = self.disk_us(node);
                 self.later(node, after_us, Unlogged::Ingest(chunk, ticket));
             }
@@ -132,6 +147,7 @@ impl World {
                     .for_each(|Staged(chunk, _)| self.tell_donor(chunk.donor, 10, Err(failure.clone())));
             }
         }
+        Ok(())
     }
 
     /// What goes is judged when core decides that.

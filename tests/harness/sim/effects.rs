@@ -39,7 +39,8 @@ impl World {
         self.latest_clock = self.latest_clock.max(now).max(wall);
         let mut effects = std::mem::take(&mut self.effects);
         let mut is_outdated = false;
-        if let Some(process) = &mut self.machines[node].process {
+        let machine = &mut self.machines[node];
+        if let Some(process) = &mut machine.process {
             if let Event::Message {
                 message: Message::Read { plan, .. } | Message::Replicate { plan, .. },
                 ..
@@ -50,6 +51,7 @@ impl World {
             process.node.time_is((self.now_us - process.begun_us) / 1000, wall);
             process.node.handle(now, event, &mut effects);
             self.history.issued(process.node.last_dot(), self.now_us);
+            c32_moves::on_routing(&machine.name, &process.node.document().layout, process.node.ring())?;
         }
         let counted = self.unjudged.take().map_or(Ok(()), |peer| {
             self.count("word of keys that was not judged");
@@ -130,7 +132,7 @@ impl World {
                 }
                 Effect::RemoveSpans { ticket, spans } => self.remove_spans(node, ticket, spans)?,
                 Effect::Export { ticket, order } => self.export(node, ticket, *order)?,
-                Effect::Import { chunk, verdict } => self.import(node, chunk, verdict),
+                Effect::Import { chunk, verdict } => self.import(node, chunk, verdict)?,
                 Effect::Excise { from, to, seen } => self.excise(node, KeySpan { from, to }, seen),
                 Effect::Plugin { ticket, plugin, call } => {
                     let answer = match Plugin::of(plugin) {

@@ -143,12 +143,12 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         (options.gossip_period_ms, options.forget_ms) = (25, 0);
     }
     if bug == Bug::Core(Mutant::ForgetsSeveral) {
-        // Members are cut from one another again and again, for longer than the others wait.
-        let faults = [FaultKind::Partition, FaultKind::OneWayCut, FaultKind::LongAbsence];
-        options.faults = faults.into_iter().fold(0, |mask, kind| mask | kind.bit());
+        // Two of five are cut off for longer than the others wait, and no further cut keeps the majority from deciding.
+        (options.faults, options.upgrade, options.think_us_max) = (FaultKind::Partition.bit(), 0, 100_000);
         (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (5, 2, 2, 2);
         (options.gossip_period_ms, options.forget_ms) = (25, 300);
-        (options.fault_period_us, options.fault_us_max) = (20_000, 1_500_000);
+        (options.fault_period_us, options.fault_us_min, options.fault_us_max) =
+            (500_000, 1_000_000, 1_500_000);
     }
     if bug == Bug::Core(Mutant::ListsUnfilled) {
         // Somebody lists all the time, and disks are replaced.
@@ -184,7 +184,6 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
             Mutant::PassBeforeJoin
             | Mutant::CopyCountsAsAck
             | Mutant::JoinerAnswersReads
-            | Mutant::SettleByGossip
             | Mutant::PassFromAnyReplica,
         ) = bug
         {
