@@ -45,6 +45,8 @@ async fn silent_addresses_cost_one_connect_timeout_in_all_and_one_warning() {
     let writer = warned.clone();
     let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || writer.clone());
     let warnings = tracing_subscriber::filter::LevelFilter::WARN;
+    // While one subscriber alone exists, `tracing` lets the first thread that warns decide for all whether that warning is wanted.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _told = tracing_subscriber::registry().with(warnings).with(layer).set_default();
     // The kernel takes connections for them, and nobody ever speaks.
     let silent = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
