@@ -151,11 +151,15 @@ impl Nemesis {
                 self.log.comes_up(*joiner, self.clock.now());
             }
             let dead = self.dies(change, &mut edits).await?;
+            let death = dead.map(|dead| {
+                self.log.begin(Kind::Kill, dead, "kill -9, to be replaced".into(), self.clock.now())
+            });
             edits.leavers.iter().for_each(|leaver| self.cluster.stands(*leaver, Standing::Leaving));
             let plan = self.commit_beside(&operator, change, &edits, &members, (entry, length)).await?;
             self.trouble(&operator, change, &edits, (&plan, entry), &mut dice).await?;
             operator.ended(&plan).await?;
-            if let Some(dead) = dead {
+            if let Some((dead, death)) = dead.zip(death) {
+                self.log.end(death, self.clock.now());
                 self.log.note(entry, format!("{} is started again on its old disk", network::name(dead)));
                 self.cluster.node(dead).lock().await.start()?;
             }
@@ -202,6 +206,7 @@ impl Nemesis {
         let rival = Edits::weigh(alone, &mut StdRng::seed_from_u64(!change.dice)).list;
         let rival_plan = operator.preview(&rival).await?.plan;
         let others: Vec<usize> = (0..self.cluster.len()).filter(|other| *other != alone).collect();
+        let cut = self.log.begin(Kind::Part, alone, "cut off for a rival commit".into(), self.clock.now());
         self.cluster.network.cut(alone, &others, Direction::Both)?;
         let (own, theirs) = tokio::join!(
             operator.commit(&edits.list, &preview.plan),
@@ -209,6 +214,7 @@ impl Nemesis {
         );
         self.quiet(length).await;
         self.cluster.network.heal(alone)?;
+        self.log.end(cut, self.clock.now());
         let name = network::name(alone);
         match theirs {
             Ok(()) => self.log.violate("C31", &name, "it has committed a change while it was cut off".into()),
