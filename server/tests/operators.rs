@@ -38,7 +38,13 @@ async fn reflection_lists_the_public_services_and_health_says_serving() {
     assert!(!names.iter().any(|name| name.contains("internal")));
     let mut health = HealthClient::new(channel);
     for service in ["", "merganser.v1.Kv"] {
-        let reply = health.check(HealthCheckRequest { service: service.into() }).await.unwrap().into_inner();
+        let request = HealthCheckRequest { service: service.into() };
+        // A node listens before it has joined.
+        let mut changes = health.watch(request.clone()).await.unwrap().into_inner();
+        let joined =
+            async { while changes.message().await.unwrap().unwrap().status() != ServingStatus::Serving {} };
+        tokio::time::timeout(std::time::Duration::from_secs(30), joined).await.expect("the node joins");
+        let reply = health.check(request).await.unwrap().into_inner();
         assert_eq!(reply.status(), ServingStatus::Serving);
     }
 }
