@@ -130,7 +130,7 @@ impl Gate {
     }
 
     /// What becomes of a stranger before HTTP/2 or a link begins. None: the connection is over.
-    async fn receive<S: AsyncRead + AsyncWrite + Unpin>(
+    async fn receive<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: Arc<Gate>,
         mut stream: BufReader<S>,
         caller: Caller,
@@ -154,7 +154,7 @@ impl Gate {
     }
 
     /// The handshake of a connection, within the time of a stranger.
-    async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin>(
+    async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: Arc<Gate>,
         tls: &Tls,
         stream: S,
@@ -167,7 +167,7 @@ impl Gate {
         };
         let shaken = tokio::select! {
             biased;
-            shaken = acceptor.accept(stream).into_fallible() => shaken,
+            shaken = tls::aside(acceptor.accept(stream).into_fallible()) => shaken,
             overdue = stranger.overdue() => {
                 self.refuse(&caller, &overdue.into());
                 return None;

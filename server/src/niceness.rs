@@ -1,4 +1,4 @@
-//! Threads whose work can wait, which are those of plugins, scans, flushes, compactions and the verifier, come after the driver
+//! Threads whose work can wait, which are those of plugins, scans, handshakes, compactions and the verifier, come after the driver
 //! and the log: one that burns a core does not slow them.
 //!
 //! In: the calling thread. Out: its priority. Absent: other systems than Linux, where all threads run at par.

@@ -13,9 +13,11 @@
 //! an identity may do.
 
 mod files;
+mod handshakes;
 mod identity;
 mod judge;
 
+pub(crate) use handshakes::aside;
 pub use identity::{Holder, Identity};
 pub(crate) use judge::explain;
 
@@ -31,9 +33,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use tokio_rustls::rustls::pki_types::{ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -56,6 +59,8 @@ pub(crate) struct Tls {
 /// Made of one state of the files.
 struct Keys {
     files: Files,
+    /// What this node shows, to callers and to whom it dials.
+    own: Arc<SingleCertAndKey>,
     clients: TlsAcceptor,
     peers: TlsAcceptor,
     authorities: Arc<RootCertStore>,
@@ -103,7 +108,7 @@ impl Tls {
     }
 
     /// The handshake with this member and with nobody else.
-    pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin>(
+    pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         member: &Member,
         socket: S,
@@ -113,21 +118,16 @@ impl Tls {
         let expected = Expected::Node(Identity { cluster: self.this.cluster.clone(), holder });
         let algorithms = provider().signature_verification_algorithms;
         let judge = Dialled { authorities: Arc::clone(&keys.authorities), algorithms, expected };
-        let chain = keys.files.chain(&self.dir).map_err(io::Error::other)?;
-        let key = keys.files.private_key(&self.dir).map_err(io::Error::other)?;
         let config = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_protocol_versions(&[&TLS13])
-            .and_then(|builder| {
-                builder
-                    .dangerous()
-                    .with_custom_certificate_verifier(Arc::new(judge))
-                    .with_client_auth_cert(chain, key)
-            })
-            .map_err(io::Error::other)?;
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(judge))
+            .with_client_cert_resolver(keys.own.clone());
         // The judge looks at no host name; a proxy on the way may.
         let host = member.peer_address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        TlsConnector::from(Arc::new(config)).connect(name, socket).await
+        aside(async move { TlsConnector::from(Arc::new(config)).connect(name, socket).await }).await
     }
 
     /// For how many more seconds this node's certificate holds.
@@ -219,6 +219,9 @@ impl Keys {
         let at = UnixTime::since_unix_epoch(now());
         verify_server_cert_signed_by_trust_anchor(&own, &authorities, &chain[1..], at, algorithms)
             .map_err(|error| Unusable::Refused(judge::words(&error)))?;
+        let own = CertifiedKey::from_der(chain, files.private_key(dir)?, &provider)
+            .map_err(|error| refused(&error))?;
+        let own = Arc::new(SingleCertAndKey::from(own));
         let acceptor = |expected: Expected,
                         anonymous,
                         protocols: &[&[u8]]|
@@ -228,15 +231,14 @@ impl Keys {
             let builder = if anonymous { builder.allow_unauthenticated() } else { builder };
             let authority = builder.build().map_err(|error| refused(&error))?;
             let callers = Arc::new(Callers { authority, expected });
-            let key = files.private_key(dir)?;
-            server_config(&provider, callers, chain.clone(), key, protocols)
+            server_config(&provider, callers, Arc::clone(&own), protocols)
                 .map(|config| TlsAcceptor::from(Arc::new(config)))
                 .map_err(|error| refused(&error))
         };
         let cluster = this.cluster.clone();
         let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients, &[HTTP2])?;
         let peers = acceptor(Expected::AnyNode { cluster }, false, &[])?;
-        Ok(Keys { files, clients, peers, authorities, from, until })
+        Ok(Keys { files, own, clients, peers, authorities, from, until })
     }
 
     fn is_about_to_expire(&self, now: Duration) -> bool {
@@ -248,14 +250,13 @@ impl Keys {
 fn server_config(
     provider: &Arc<CryptoProvider>,
     callers: Arc<Callers>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    own: Arc<SingleCertAndKey>,
     protocols: &[&[u8]],
 ) -> Result<ServerConfig, tokio_rustls::rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(callers)
-        .with_single_cert(chain, key)?;
+        .with_cert_resolver(own);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
     // A session that is taken up again would bring back an identity that no longer holds.
     config.session_storage = Arc::new(NoServerSessionStorage {});

@@ -227,7 +227,15 @@ fn a_certificate_is_about_to_expire_a_month_before_or_a_fifth_of_its_time() {
         let keys = tls.keys.read();
         let (clients, peers) = (keys.clients.clone(), keys.peers.clone());
         let authorities = Arc::clone(&keys.authorities);
-        Keys { files: keys.files.clone(), clients, peers, authorities, from: from * day, until: until * day }
+        Keys {
+            files: keys.files.clone(),
+            own: keys.own.clone(),
+            clients,
+            peers,
+            authorities,
+            from: from * day,
+            until: until * day,
+        }
     };
     for (until, now, expected) in
         [(365, 334, false), (365, 335, true), (10, 7, false), (10, 8, true), (10, 11, true)]
