@@ -10,10 +10,11 @@ use merganser_client::{
     proto::{Edit, Move, Phase, PreviewReply, StatusReply, steer_request::Steer},
 };
 use std::{
+    collections::BTreeMap,
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, Instant},
 };
-use tokio::time::sleep;
+use tokio::{sync::Mutex, time::sleep};
 
 /// Between two questions: a phase of a small cluster lasts some periods of gossip.
 const PAUSE: Duration = Duration::from_millis(40);
@@ -24,11 +25,13 @@ pub(super) struct Operator<'a> {
     patience: Duration,
     /// Members are asked in turn.
     asked: AtomicUsize,
+    /// A connection stays open for as long as its member answers, as that of `status --watch` does.
+    connections: Mutex<BTreeMap<usize, Admin>>,
 }
 
 impl Operator<'_> {
     pub(super) fn new(cluster: &Cluster, patience: Duration) -> Operator<'_> {
-        Operator { cluster, patience, asked: AtomicUsize::new(0) }
+        Operator { cluster, patience, asked: AtomicUsize::new(0), connections: Mutex::default() }
     }
 
     /// Asks one member after the other until one says what is wanted.
@@ -51,11 +54,20 @@ impl Operator<'_> {
     }
 
     async fn admin(&self, node: usize) -> Result<Admin, Error> {
-        Ok(self.cluster.direct(&self.cluster.network.client_address(node)).await?.admin())
+        if let Some(admin) = self.connections.lock().await.get(&node) {
+            return Ok(admin.clone());
+        }
+        let admin = self.cluster.direct(&self.cluster.network.client_address(node)).await?.admin();
+        self.connections.lock().await.insert(node, admin.clone());
+        Ok(admin)
     }
 
     async fn status(&self, node: usize) -> Result<StatusReply, Error> {
-        self.admin(node).await?.status().await
+        let status = self.admin(node).await?.status().await;
+        if status.is_err() {
+            self.connections.lock().await.remove(&node);
+        }
+        status
     }
 
     /// Makes a spare machine a candidate.

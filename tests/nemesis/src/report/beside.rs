@@ -13,6 +13,8 @@ use std::fmt;
 
 /// Circumstances are told apart to so long.
 const STEP_US: Micros = 100_000;
+/// A fault is felt for so long after its end: TCP resends, links come back, hints go home.
+const AFTERMATH_US: Micros = 2_000_000;
 /// From the calmest to the worst. A request counts for the worst one that it has met.
 const CIRCUMSTANCES: [&str; 3] = ["steady", "beside changes of members alone", "beside other faults"];
 
@@ -33,7 +35,8 @@ pub(crate) fn beside(requests: &[Request], faults: &[Entry]) -> Vec<Beside> {
     let mut worst = vec![0; step(last_us) + 1];
     for fault in faults {
         let end_us = fault.end_us.unwrap_or(last_us).max(fault.refilled_us.unwrap_or(0));
-        let circumstance = if fault.kind == Kind::Members.name() { 1 } else { 2 };
+        let (circumstance, end_us) =
+            if fault.kind == Kind::Members.name() { (1, end_us) } else { (2, end_us + AFTERMATH_US) };
         let during = worst.iter_mut().take(step(end_us) + 1).skip(step(fault.begin_us));
         during.for_each(|worst| *worst = circumstance.max(*worst));
     }
@@ -87,9 +90,9 @@ mod tests {
             is_read: true,
             is_ok,
         };
-        let faults = [fault(Kind::Members, 2, 9, None), fault(Kind::LostDisk, 4, 5, Some(7))];
+        let faults = [fault(Kind::Members, 2, 11, None), fault(Kind::LostDisk, 4, 5, Some(7))];
         let requests =
-            [read(0, 1, true), read(1_990, 20, true), read(6_000, 300, true), read(8_000, 1, false)];
+            [read(0, 1, true), read(1_990, 20, true), read(8_500, 300, true), read(10_000, 1, false)];
         assert_eq!(
             beside(&requests, &faults).iter().map(Beside::to_string).collect::<Vec<_>>(),
             [
