@@ -36,7 +36,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.node }} and {{ $labels.member }} were last proven equal {{ $value | humanizeDuration }} ago."
-          advice: "repair_behind_seconds: replicas were not proven equal for long: cluster repair shows which keyspaces; raise repair.mb_per_s, or look for a member that is slow"
+          advice: "repair_behind_seconds: replicas were not proven equal for long: cluster repair shows which keyspace waits longest; raise repair.mb_per_s, or look for a member that is slow"
       - alert: MerganserRequestsFail
         expr: "sum by (cluster, node) (rate(merganser_request_duration_seconds_count{outcome=~\"unavailable|uncertain|failed\"}[5m])) / sum by (cluster, node) (rate(merganser_request_duration_seconds_count[5m])) > 0.05"
         for: 5m

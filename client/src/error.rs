@@ -116,6 +116,8 @@ pub enum Error {
         /// True: its seal does not match. False: it does not even parse.
         forged: bool,
     },
+    /// A context or page token was sealed with a key that the nodes which were asked do not know yet. Nothing was done.
+    UnknownSeal,
     /// No keyspace has this name.
     UnknownKeyspace {
         /// The name.
@@ -262,6 +264,7 @@ impl Error {
             Error::InvalidValue { .. } => "invalid_value",
             Error::ContextRequired => "context_required",
             Error::InvalidContext { .. } => "invalid_context",
+            Error::UnknownSeal => "unknown_seal",
             Error::UnknownKeyspace { .. } => "unknown_keyspace",
             Error::Overloaded { .. } => "overloaded",
             Error::DiskFull { .. } => "disk_full",
@@ -341,6 +344,9 @@ impl Error {
                 "the context was not made by this cluster for this key".into()
             }
             Error::InvalidContext { forged: false } => "the bytes given as a context are not one".into(),
+            Error::UnknownSeal => {
+                "the node does not know the key that has sealed the token; nothing was done".into()
+            }
             Error::UnknownKeyspace { keyspace } => format!("no keyspace is called `{keyspace}`"),
             Error::Overloaded { retry_after } => {
                 format!("the node has too much to do; it asks for {} ms", retry_after.as_millis())
@@ -432,6 +438,7 @@ impl Error {
             }
             Error::ContextRequired => "get the key and write with its context, or write blind on purpose",
             Error::InvalidContext { .. } => "get the key again and write with the context of that reply",
+            Error::UnknownSeal => "try again; if it stays so, the token is of another cluster: read anew",
             Error::UnknownKeyspace { .. } => {
                 "create it with `merganser keyspace create`, or list those there are"
             }
@@ -539,9 +546,10 @@ impl Error {
             }
             Detail::InvalidValue(d) => Error::InvalidValue { kind: d.kind, reason: d.reason },
             Detail::ContextRequired(_) => Error::ContextRequired,
-            Detail::InvalidContext(d) => {
-                Error::InvalidContext { forged: d.reason() == v1::invalid_context::Reason::Forged }
-            }
+            Detail::InvalidContext(d) => match d.reason() {
+                v1::invalid_context::Reason::UnknownSeal => Error::UnknownSeal,
+                reason => Error::InvalidContext { forged: reason == v1::invalid_context::Reason::Forged },
+            },
             Detail::UnknownKeyspace(d) => Error::UnknownKeyspace { keyspace: d.keyspace },
             Detail::Overloaded(d) => {
                 Error::Overloaded { retry_after: Duration::from_millis(d.retry_after_ms.into()) }

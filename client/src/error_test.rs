@@ -124,6 +124,11 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             "a write without a context",
         ),
         (
+            problem(Code::FailedPrecondition, Detail::InvalidContext(v1::InvalidContext { reason: 3 })),
+            "unknown_seal",
+            "the node does not know the key that has sealed the token; nothing was done",
+        ),
+        (
             problem(Code::InvalidArgument, Detail::InvalidContext(v1::InvalidContext { reason: 2 })),
             "invalid_context",
             "the context was not made by this cluster for this key",

@@ -71,6 +71,8 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
         Error::ClockSkew { .. } if first_round => (other, Duration::ZERO),
         // Another one may reach a replica that holds as much.
         Error::Stale { .. } if first_round => (other, Duration::ZERO),
+        // A node that was cut off has missed a renewal of the key that seals; the others have not.
+        Error::UnknownSeal if first_round => (other, Duration::ZERO),
         // One that is stopped while the others work.
         Error::NotServing { .. } if first_round => (other, Duration::ZERO),
         Error::Unavailable { .. }
@@ -91,7 +93,7 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
 pub(crate) fn is_curable(error: &Error) -> bool {
     use Error::{
         ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded,
-        Unavailable, Uncertain,
+        Unavailable, Uncertain, UnknownSeal,
     };
     is_internal(error)
         || matches!(
@@ -106,6 +108,7 @@ pub(crate) fn is_curable(error: &Error) -> bool {
                 | DiskFull { .. }
                 | ClockSkew { .. }
                 | KeyTooHot { .. }
+                | UnknownSeal
         )
 }
 

@@ -69,6 +69,12 @@ fn each_error_leads_to_its_step() {
             standing(1, 0),
             ask(1, 0),
         ),
+        (
+            "a node that has missed a new sealing key: the others have it",
+            Error::UnknownSeal,
+            standing(1, 0),
+            ask(1, 0),
+        ),
         ("attempts are bounded", unavailable(false), standing(10, 0), Step::GiveUp),
         ("a wrong request stays wrong", Error::ContextRequired, standing(1, 0), Step::GiveUp),
         (

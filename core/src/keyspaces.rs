@@ -279,6 +279,17 @@ impl Keyspaces {
         self.loading.iter().any(|(hash, loading)| !loading.refused && !self.ready.contains(hash))
     }
 
+    /// Whether a request would have to wait for a compiler here. The shell compiles the built-in plugins of keyspaces by itself.
+    fn lacks_module(&self) -> bool {
+        let is_refused = |hash| self.loading.get(hash).is_some_and(|loading| loading.refused);
+        let is_used = |hash| {
+            self.by_id.values().any(|it| it.settings.policy.plugin().is_some_and(|used| used.hash == hash))
+        };
+        let mut built_in = self.built_in.iter().map(|plugin| &plugin.hash);
+        self.is_loading()
+            || built_in.any(|hash| !self.ready.contains(hash) && !is_refused(hash) && is_used(*hash))
+    }
+
     pub(crate) fn by_name(&self, name: &str) -> Option<Arc<KeyspaceEntry>> {
         self.by_name.get(name).cloned()
     }

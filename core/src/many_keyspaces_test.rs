@@ -87,8 +87,9 @@ fn round(cluster: &mut Cluster) -> Cost {
 
 /// The keyspaces that a node has found equal just now.
 fn proven(cluster: &mut Cluster, node: usize) -> BTreeSet<String> {
-    let views = cluster.nodes[node].repair_views(cluster.now).into_iter();
-    views.filter(|view| view.proven_equal_ms_ago == Some(0)).map(|view| view.keyspace).collect()
+    let node = &cluster.nodes[node];
+    let proven = node.anti_entropy.proven_at(cluster.now);
+    node.keyspaces.all().filter(|entry| proven.contains(&entry.id)).map(|entry| entry.name.clone()).collect()
 }
 
 fn holds(cluster: &Cluster, node: usize, keyspace: &str, key: &str) -> bool {

@@ -95,6 +95,8 @@ pub enum Mutant {
     PromiseNotSynced,
     /// A voter's votes count on a disk that the document does not list.
     NewDiskVotes,
+    /// A voter's votes count on a disk that was given up.
+    LostNodeVotes,
     /// A node removes the keys of a dropped keyspace when its own clock says that the time to restore it is over.
     DropByTime,
     /// A node creates what it does not know itself, and asks nobody (F17).
@@ -183,7 +185,7 @@ impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`, `ImportBeneathLoadedKey` by `transfer/arcs_test`.
+    /// `anti_entropy/door_test`, `ImportBeneathLoadedKey` by `transfer/arcs_test`, `LostNodeVotes` by the model of the chain.
     pub const ALL: [Mutant; 75] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,

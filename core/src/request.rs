@@ -672,6 +672,11 @@ pub enum Problem {
         /// Decodes, but the seal does not match.
         forged: bool,
     },
+    /// A context or page token names a later sealing key than this node has; nothing was done.
+    #[error(
+        "this node does not know the key that has sealed the token; nothing was done; ask another node, and read anew if none knows it"
+    )]
+    UnknownSeal,
     /// Whoever asks may not do this; nothing was done.
     #[error(transparent)]
     MissingRight(#[from] MissingRight),
@@ -774,6 +779,7 @@ impl Sealer {
             },
             BadToken::Malformed => Problem::InvalidContext { forged: false },
             BadToken::Forged => Problem::InvalidContext { forged: true },
+            BadToken::UnknownSeal => Problem::UnknownSeal,
         })
     }
 }

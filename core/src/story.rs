@@ -86,6 +86,8 @@ pub(crate) struct Cluster {
     pub(crate) watcher: Watcher,
     /// What modules say of themselves once they are compiled; None: a test says when they are.
     pub(crate) module_says: Option<PluginFacts>,
+    /// False: a test says when a process that starts from now on has compiled a built-in plugin.
+    pub(crate) built_in_compiled: bool,
     /// The modules that shells were told to compile, in order.
     pub(crate) compiled: Vec<PluginHash>,
     /// What each node's shell was last told to keep.
@@ -142,6 +144,7 @@ impl Cluster {
             left: Vec::new(),
             invited_at: BTreeMap::new(),
             plugin_works: true,
+            built_in_compiled: true,
             plugin_says: |_| None,
             unanswered: Vec::new(),
             writes: Vec::new(),
@@ -189,6 +192,7 @@ impl Cluster {
         config.invited_at = self.invited_at.get(&node).copied();
         config.address = format!("{}:7401", member.name);
         config.collect_period_ms = 200;
+        config.built_in_compiled = self.built_in_compiled;
         config.built_in = vec![
             plugin(UNION, "union", World::Resolver),
             plugin(JOIN, "join", World::ReplicatedType),

@@ -224,7 +224,7 @@ impl Shared {
                 };
                 self.door.put(Input::PluginLoaded { hash, result });
             }
-            Load::BuiltIn(hash) => self.load_built_in(&convert::hash(*hash)),
+            Load::BuiltIn(hash) => return self.load_built_in(&convert::hash(*hash)),
             Load::Keep(hashes) => {
                 let built_in =
                     |hash: &PluginHash| host::built_in().iter().any(|known| known.hash.0 == hash.0);
@@ -239,25 +239,26 @@ impl Shared {
         true
     }
 
-    fn load_built_in(&self, plugin: &host::PluginHash) {
+    /// As [`Shared::load`].
+    fn load_built_in(&self, plugin: &host::PluginHash) -> bool {
         let Some(built_in) = host::built_in().iter().find(|built_in| built_in.hash == *plugin) else {
-            return;
+            return true;
         };
         self.metrics.plugin_loads.add(1);
         let result = self.host.load(built_in.wasm);
         if let Err(error) = &result
             && error.is_passing()
         {
-            // The next call that needs it tries again.
             self.metrics.plugin_host_failures.add(1);
             tracing::warn!(plugin = built_in.name, %error, "plugin_load_put_off");
-            return;
+            return false;
         }
         let result = result.map(convert::facts).map_err(|error| error.to_string());
         if let Err(error) = &result {
             tracing::error!(plugin = built_in.name, %error, "built_in_refused");
         }
         self.door.put(Input::PluginLoaded { hash: PluginHash(plugin.0), result });
+        true
     }
 
     /// Notes what came of a key's call. Says whether the breaker should know: a key that fails again and again is one

@@ -191,14 +191,19 @@ impl Search {
     }
 }
 
-/// All states that can be reached. Err: a version that gets a second document.
-fn search(planted: Option<Mutant>) -> Result<HashSet<State>, usize> {
+/// So many members, each with its first disk.
+fn listed(nodes: usize) -> Layout {
     let ring = |id| RingNode::new(node_id(id), "", 1.0, 1);
     let members: Vec<Member> =
-        (0..NODES as u64).map(|id| Member { name: id.to_string(), ring: ring(id) }).collect();
+        (0..nodes as u64).map(|id| Member { name: id.to_string(), ring: ring(id) }).collect();
     let mut layout = Layout::first(&members, TokenFunction::Nested);
     layout.disks = layout.nodes().map(|node| (node, DiskId(node.0))).collect();
-    let first = Document::first(layout, Catalog::default());
+    layout
+}
+
+/// All states that can be reached. Err: a version that gets a second document.
+fn search(planted: Option<Mutant>) -> Result<HashSet<State>, usize> {
+    let first = Document::first(listed(NODES), Catalog::default());
     let (met, crashed, bidders) = Default::default();
     let mut search = Search {
         planted,
@@ -249,5 +254,29 @@ fn no_version_gets_two_documents_and_each_proposer_can_win() {
 fn each_planted_bug_gives_a_version_two_documents() {
     for planted in [Mutant::PromiseNotSynced, Mutant::NewDiskVotes, Mutant::TieBreakByClock] {
         assert!(search(Some(planted)).is_err(), "{planted:?}");
+    }
+}
+
+/// Somebody starts two copies of a disk that was given up. Each copy votes with another one of the two voters that remain.
+#[test]
+fn a_lost_disk_chooses_nothing_however_often_it_comes_back() {
+    for (planted, chosen) in [(None, 0), (Some(Mutant::LostNodeVotes), 2)] {
+        let mut layout = listed(3);
+        layout.lose(node_id(0), DiskId(node_id(0).0));
+        let document = Document::first(layout, Catalog::default());
+        let chooses = |number: &u64| {
+            let decree = Decree { at: Millis(*number), ..Decree::empty(document.head, node_id(*number)) };
+            let ballot = Ballot { number: *number, session: 0 };
+            let mut proposer = Proposer::new(ballot, Arc::new(decree), Electorate::Majority, planted);
+            let mut voters =
+                [0, *number].map(node_id).map(|node| (node, Ledger::new(document.clone(), DiskId(node.0))));
+            [0, 1, 0, 1].into_iter().any(|voter| {
+                let (node, ledger) = &mut voters[voter];
+                let vote =
+                    ledger.answer(proposer.question(), planted).expect("the question is on its document");
+                matches!(proposer.add_vote(&document.layout, *node, ledger.disk(), vote), Progress::Chosen(_))
+            })
+        };
+        assert_eq!([1, 2].into_iter().filter(chooses).count(), chosen, "{planted:?}");
     }
 }

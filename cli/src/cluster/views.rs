@@ -112,8 +112,9 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
             vec![
                 node.to_owned(),
                 equality.peer.clone(),
-                equality.keyspace.clone(),
+                format!("{} with n = {}", equality.keyspaces, equality.replicas),
                 proven,
+                equality.keyspace.clone(),
                 format!("{} of {}", equality.ranges_differing, equality.ranges),
                 equality.keys_sent.to_string(),
                 bytes(equality.bytes_sent),
@@ -124,6 +125,8 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
     let json = |reply: &RepairReply| {
         let of = |equality: &merganser_client::proto::Equality| {
             json!({
+                "replicas": equality.replicas,
+                "keyspaces": equality.keyspaces,
                 "keyspace": equality.keyspace,
                 "peer": equality.peer,
                 "proven_equal_ms_ago": equality.proven_equal_ms_ago,
@@ -148,7 +151,16 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
             },
         })
     };
-    let header = ["NODE", "AND", "KEYSPACE", "PROVEN EQUAL", "RANGES DIFFERING", "KEYS SENT", "BYTES SENT"];
+    let header = [
+        "NODE",
+        "AND",
+        "KEYSPACES",
+        "PROVEN EQUAL",
+        "LAST OF THEM",
+        "RANGES DIFFERING",
+        "KEYS SENT",
+        "BYTES SENT",
+    ];
     tell(&answers, output, &header, rows, json, "there is no keyspace to compare yet")
 }
 

@@ -14,6 +14,7 @@ use crate::message::exchange::Exchange;
 use crate::placement::Placement;
 use crate::turn::{Timer, Timers, Turn};
 use bytes::Bytes;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -51,17 +52,21 @@ impl Known {
 /// By keyspace and peer.
 pub(crate) type Proofs = BTreeMap<(KeyspaceId, NodeId), Known>;
 
-/// How equal this node and a peer are, in one keyspace.
+/// How equal this node and a peer are, in all keyspaces of one number of replicas (E70).
 #[derive(Clone, Debug, PartialEq)]
 pub struct RepairView {
-    /// Its name.
+    /// The number of replicas.
+    pub replicas: usize,
+    /// How many keyspaces have it.
+    pub keyspaces: usize,
+    /// The name of the keyspace that was proven equal longest ago; among equals, of the one in which most differs.
     pub keyspace: String,
     /// The other node.
     pub peer: NodeId,
     /// How long ago all that both hold was last found equal: the oldest of all ranges. None: some never since
     /// this node's start.
     pub proven_equal_ms_ago: Option<u64>,
-    /// Of 256 ranges, those that differed, or were being written to, when they were last compared.
+    /// Of 256 ranges, those that differed, or were being written to, when they were last compared: in the keyspace with most.
     pub branches_differing: usize,
     /// Of 256 ranges, those that the two share.
     pub branches: usize,
@@ -80,25 +85,44 @@ pub(super) fn weight(states: &[(Bytes, Record)]) -> (u64, u64) {
 impl AntiEntropy {
     /// How equal this node is with each of its peers, and since when.
     pub(crate) fn views(&mut self, now: Millis, place: &Placement) -> Vec<RepairView> {
-        let entries: Vec<_> = place.keyspaces.all().collect();
-        let (mut views, mut branches) = (Vec::new(), BTreeMap::new());
-        for entry in entries {
-            let n = entry.settings.n as usize;
-            for peer in self.shared.peers(place.ring, place.own, n) {
-                let Some(shared) = self.shared_with(place, peer, entry.id) else { continue };
-                let known = self.proofs.entry((entry.id, peer)).or_default();
+        let mut classes = BTreeMap::<usize, Vec<_>>::new();
+        for entry in place.keyspaces.all() {
+            classes.entry(entry.settings.n as usize).or_default().push(entry);
+        }
+        let (mut views, unknown) = (Vec::new(), Known::default());
+        for (replicas, entries) in classes {
+            for peer in self.shared.peers(place.ring, place.own, replicas) {
+                let Some(shared) = self.shared.with(place.ring, place.own, peer, replicas) else { continue };
+                let of = |id| self.proofs.get(&(id, peer)).unwrap_or(&unknown);
+                let known: Vec<_> = entries.iter().map(|entry| (&entry.name, of(entry.id))).collect();
+                let lags = known
+                    .iter()
+                    .map(|(name, known)| (known.equal_since(&shared), Reverse(known.differing.len()), *name));
+                let Some((equal_since, _, keyspace)) = lags.min() else { continue };
+                let known = || known.iter().map(|(_, known)| known);
                 views.push(RepairView {
-                    keyspace: entry.name.clone(),
+                    replicas,
+                    keyspaces: entries.len(),
+                    keyspace: keyspace.clone(),
                     peer,
-                    proven_equal_ms_ago: known.equal_since(&shared).map(|at| now.since(at)),
-                    branches_differing: known.differing.len(),
-                    branches: *branches.entry((n, peer)).or_insert_with(|| shared.branches().count()),
-                    keys_sent: known.keys_sent,
-                    bytes_sent: known.bytes_sent,
+                    proven_equal_ms_ago: equal_since.map(|at| now.since(at)),
+                    branches_differing: known().map(|known| known.differing.len()).max().unwrap_or(0),
+                    branches: shared.branches().count(),
+                    keys_sent: known().map(|known| known.keys_sent).sum(),
+                    bytes_sent: known().map(|known| known.bytes_sent).sum(),
                 });
             }
         }
         views
+    }
+
+    /// The keyspaces of which all was found equal with some peer at that time.
+    #[cfg(test)]
+    pub(crate) fn proven_at(&self, at: Millis) -> BTreeSet<KeyspaceId> {
+        let is_proven = |known: &Known| {
+            known.all_proven == Some(at) || known.proven.values().filter(|then| **then == at).count() == 256
+        };
+        self.proofs.iter().filter(|(_, known)| is_proven(known)).map(|((id, _), _)| *id).collect()
     }
 
     /// When the next round begins, in place of when it would have.

@@ -26,8 +26,8 @@ use crate::sight::Sight;
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::Turn;
-use crate::version::KeyState;
 use crate::version::codec::Lone;
+use crate::version::{BadToken, KeyState};
 use crate::view::{self, Shown, View};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -139,16 +139,13 @@ impl Coordinator {
         };
         let mut range = Range { from, to, backwards: scan.backwards };
         if let Some(token) = &scan.page {
-            match sight.keyspaces.sealer().open_place(entry.id, token).filter(|place| range.reaches(place)) {
-                Some(place) => range.go_to(place),
-                None => {
+            match sight.keyspaces.sealer().open_place(entry.id, token) {
+                Ok(place) if range.reaches(&place) => range.go_to(place),
+                Err(BadToken::UnknownSeal) => return self.refuse(turn, sight, origin, Problem::UnknownSeal),
+                Ok(_) | Err(_) => {
                     let reason = "is no page of this scan; give back what the page before it said".to_owned();
-                    return self.refuse(
-                        turn,
-                        sight,
-                        origin,
-                        Problem::InvalidArgument { field: "page", reason },
-                    );
+                    let problem = Problem::InvalidArgument { field: "page", reason };
+                    return self.refuse(turn, sight, origin, problem);
                 }
             }
         }

@@ -163,7 +163,9 @@ impl Keyspaces {
             }
             Err(reason) => {
                 // Kept among the loading ones where the catalog names it: not tried again.
-                if self.catalog().names_of(hash).next().is_none() {
+                if self.built_in.iter().any(|plugin| plugin.hash == hash) {
+                    self.loading.insert(hash, Loading { refused: true, ..Loading::new(true) });
+                } else if self.catalog().names_of(hash).next().is_none() {
                     self.loading.remove(&hash);
                 } else if let Some(loading) = self.loading.get_mut(&hash) {
                     loading.refused = true;

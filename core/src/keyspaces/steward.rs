@@ -72,7 +72,8 @@ impl Keyspaces {
     /// This node has sent so much. No arc begins while one of its holders lacks a module.
     pub(crate) fn report_copied(&mut self, turn: &mut Turn, membership: &Membership, copied: Copied) {
         let plan = self.layout().plan;
-        if !self.is_loading() && self.tell_voters(turn, membership, Agreement::Copied(plan, Box::new(copied)))
+        if !self.lacks_module()
+            && self.tell_voters(turn, membership, Agreement::Copied(plan, Box::new(copied)))
         {
             self.has_copied(membership, turn.config.node, plan, copied);
         }
@@ -117,12 +118,13 @@ impl Keyspaces {
         self.steward.copied.remove(&peer);
     }
 
-    /// The members that are not lost and hold a key of this arc that moves, by either ring; most of them many times.
+    /// The members that are not lost and hold a key of this arc that moves, by either ring.
     fn holders(&self, arc: RingArc) -> impl Iterator<Item = NodeId> + '_ {
+        let mut seen = BTreeSet::new();
         let overlaps = self.copies.iter().flat_map(move |copies| self.ring.overlaps(arc, *copies));
         let nodes =
             overlaps.filter(|it| it.moves()).flat_map(|it| it.read.iter().chain(it.other.iter()).copied());
-        nodes.filter(|node| !self.layout().is_absent(*node))
+        nodes.filter(move |node| seen.insert(*node) && !self.layout().is_absent(*node))
     }
 
     /// What a member has lately said of its copying.
@@ -135,8 +137,7 @@ impl Keyspaces {
     fn next_arc(&self, config: &Config, membership: &Membership, moving: &Move) -> Option<RingArc> {
         let sectors = self.steward.copied.values().map(|(_, copied)| copied.arc_sectors).min()?;
         moving.waiting().cut(sectors).filter(|_| !moving.is_paused).find(|arc| {
-            let (arcs, mut seen) = (Arcs::from(*arc), BTreeSet::new());
-            let mut holders = self.holders(*arc).filter(|node| seen.insert(*node));
+            let (arcs, mut holders) = (Arcs::from(*arc), self.holders(*arc));
             holders.all(|node| self.copied_by(config, membership, node).is_some_and(|it| it.arcs.cover(arcs)))
         })
     }
@@ -187,13 +188,14 @@ impl Keyspaces {
             }
         }
         let between_arcs = layout.moving.as_ref().filter(|moving| moving.phase != Phase::Join);
-        let arc = between_arcs.and_then(|moving| self.next_arc(config, membership, moving));
-        let is_complete = match layout.phase() {
-            Some(Phase::Copy) => arc.is_some(),
+        let is_reached = match layout.phase() {
+            Some(Phase::Copy) => true,
             Some(Phase::Switch) if config.has(Mutant::SettleBeforeHolders) => true,
             _ => self.unreached(config, membership).is_empty(),
         };
-        if !is_complete {
+        let arc =
+            between_arcs.filter(|_| is_reached).and_then(|moving| self.next_arc(config, membership, moving));
+        if !is_reached || (layout.phase() == Some(Phase::Copy) && arc.is_none()) {
             self.steward.complete_ms = None;
             return None;
         }

@@ -176,7 +176,8 @@ impl Proposer {
     pub fn counted(&self, layout: &Layout) -> usize {
         let any_disk = self.planted == Some(Mutant::NewDiskVotes);
         let counts = |(node, disk): &(&NodeId, &DiskId)| {
-            layout.counts(**node, **disk) || (any_disk && layout.voters.contains(node))
+            let is_lost = self.planted == Some(Mutant::LostNodeVotes) && layout.lost.get(node) == Some(disk);
+            layout.counts(**node, **disk) || ((any_disk || is_lost) && layout.voters.contains(node))
         };
         self.ayes.iter().filter(counts).count()
     }

@@ -87,6 +87,11 @@ impl Move {
         Arcs::ALL.without(self.waiting()).without(self.joint().map_or(Arcs::NONE, Arcs::from))
     }
 
+    /// Whether copies may still be wanted: an arc waits, or may fall back to waiting.
+    pub(crate) fn needs_copies(&self) -> bool {
+        self.waiting() != Arcs::NONE || self.phase == Phase::Join
+    }
+
     /// The arcs whose turn is yet to come.
     pub fn waiting(&self) -> Arcs {
         let left = match self.phase {

@@ -566,6 +566,7 @@ fn put_problem(b: &mut BytesMut, problem: &Problem) {
             b.bytes(reason.as_bytes());
         }
         Problem::ContextRequired => b.put_u8(6),
+        Problem::UnknownSeal => b.put_u8(27),
         Problem::InvalidContext { forged } => {
             b.put_u8(7);
             b.put_u8(u8::from(*forged));
@@ -655,6 +656,7 @@ fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         },
         5 => Problem::InvalidValue { kind: r.string("kind")?, reason: r.string("reason")? },
         6 => Problem::ContextRequired,
+        27 => Problem::UnknownSeal,
         7 => Problem::InvalidContext { forged: r.u8("forged")? != 0 },
         8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
         9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },

@@ -163,7 +163,7 @@ fn scans_that_cannot_be_are_refused_by_name() {
     else {
         panic!("there are more keys than one")
     };
-    let forged: Bytes = page.iter().map(|byte| byte ^ 1).collect();
+    let forged: Bytes = page.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at > 0)).collect();
     for (partition, scan, expected) in [
         ("", Scan { limit: 0, ..scan() }, "limit"),
         ("", Scan { limit: SCAN_KEYS_MAX + 1, ..scan() }, "limit"),

@@ -2,13 +2,15 @@
 
 use super::transfer_test::{KEYS, commit, filled, layout, name, reads_all, stored, until};
 use crate::admin::{AdminRequest, Steer};
+use crate::catalog::Policy;
 use crate::chunk::DiskUse;
-use crate::event::Effect;
+use crate::event::{Effect, Event};
 use crate::layout::{Edit, Phase};
 use crate::message::Message;
+use crate::plugin::{PluginFacts, World};
 use crate::request::{Basis, Level};
 use crate::ring::{Arcs, Passage};
-use crate::story::{Cluster, values};
+use crate::story::{Cluster, named, values};
 use crate::transfer::Transfer;
 use std::cell::Cell;
 use std::rc::Rc;
@@ -62,6 +64,23 @@ fn each_key_travels_once_in_a_chunk_also_where_every_old_holder_is_a_source() {
     commit(&mut cluster, Vec::new());
     until(&mut cluster, None);
     assert_eq!((sent(&cluster), stored(&cluster, joiner)), ((KEYS as u64, 0), KEYS));
+}
+
+#[test]
+fn no_arc_begins_while_a_joiner_compiles_a_built_in_plugin_that_a_keyspace_uses() {
+    let (name, version, summary) = Default::default();
+    let facts = PluginFacts { world: World::Resolver, name, version, summary, size_bytes: 1 };
+    for result in [Ok(facts), Err("refused".to_owned())] {
+        let mut cluster = filled(3);
+        cluster.keyspace("carts", Policy::Resolver(named("union")));
+        cluster.built_in_compiled = false;
+        let joiner = cluster.invite(0);
+        commit(&mut cluster, Vec::new());
+        cluster.live(10_000);
+        assert_eq!((layout(&cluster).phase(), moved(&cluster)), (Some(Phase::Copy), 0.0));
+        cluster.queue.push_back((joiner, Event::PluginLoaded { hash: named("union").hash, result }));
+        until(&mut cluster, None);
+    }
 }
 
 #[test]

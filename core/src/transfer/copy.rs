@@ -14,7 +14,7 @@ use super::{Task, TransferView, Transfers};
 use crate::chunk::{CHUNK_BYTES_MAX, ChunkFailure, ChunkOrder, ChunkSent};
 use crate::event::{Durability, Effect, Record};
 use crate::id::{Millis, NodeId, Ticket};
-use crate::layout::{Move, Phase};
+use crate::layout::Move;
 use crate::message::Copied;
 use crate::mutant::Mutant;
 use crate::placement::Placement;
@@ -125,10 +125,7 @@ impl Copying {
 impl Transfers {
     /// What the voters are to hear, while this node knows it and some arc is yet to be switched.
     pub(crate) fn copied(&self, place: &Placement) -> Option<Copied> {
-        let moving = place.keyspaces.layout().moving.as_ref()?;
-        if moving.waiting() == Arcs::NONE && moving.phase != Phase::Join {
-            return None;
-        }
+        place.keyspaces.layout().moving.as_ref().filter(|moving| moving.needs_copies())?;
         if place.members.is_refilling {
             return Some(Copied { arcs: Arcs::NONE, arc_sectors: SECTORS });
         }
@@ -142,8 +139,7 @@ impl Transfers {
         // A node that a crash takes back to before the change may agree to collect what it has sent.
         let may_give =
             place.members.is_serving && !place.members.is_refilling && place.keyspaces.is_placed_durably();
-        let is_needed = moving.waiting() != Arcs::NONE || moving.phase == Phase::Join;
-        if !may_give || moving.is_paused || !is_needed || self.copying.is_waiting {
+        if !may_give || moving.is_paused || !moving.needs_copies() || self.copying.is_waiting {
             return;
         }
         let Some(mut progress) = self.copying.progress.take() else {

@@ -112,7 +112,7 @@ pub(crate) enum Ask {
     Doubt { id: OpId, slots: Vec<(KeyspaceId, Slot)>, stamp: Option<Stamp> },
     /// Load no key of these slots, then call [`Transfers::import_on`].
     HoldBack(OpId, Slots),
-    /// Both is over. `are_marked`: the disk knows that the leaves are stale. `is_emptied`: the slots have no keys now.
+    /// Trust the leaves and load the keys of these slots again. `are_marked`: the disk knows that the leaves are stale. `is_emptied`: the slots have no keys now.
     Release { id: OpId, slots: Slots, leaves: Vec<TreeWrite>, are_marked: bool, is_emptied: bool },
     /// These ranges cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
@@ -228,7 +228,15 @@ impl Transfers {
             Some(Task::States(parcel)) => self.states_read(turn, place, parcel, result),
             Some(Task::Compare(comparison)) => self.compared(turn, comparison, result),
             Some(Task::Hints(search)) => self.hints_read(turn, place, search, result),
-            _ => {}
+            Some(
+                Task::Begun(_)
+                | Task::Progress
+                | Task::Chunk(_)
+                | Task::Unlogged(_)
+                | Task::HintsStored(_)
+                | Task::Answer(..),
+            )
+            | None => {}
         }
     }
 
@@ -243,7 +251,15 @@ impl Transfers {
             Some(Task::HintsStored(search)) => {
                 self.seek_from(turn, search, is_ok.then(|| storage_key::hints_all().0))
             }
-            _ => {}
+            Some(
+                Task::Heads(_)
+                | Task::States(_)
+                | Task::Progress
+                | Task::Chunk(_)
+                | Task::Hints(_)
+                | Task::Compare(_),
+            )
+            | None => {}
         }
     }
 

@@ -68,10 +68,13 @@ impl Context {
 }
 
 /// Why a token does not open.
+#[derive(Debug, PartialEq)]
 pub(crate) enum BadToken {
     TooLong,
     Malformed,
     Forged,
+    /// The token names a later key than this node has: the node may have missed a renewal.
+    UnknownSeal,
 }
 
 /// Makes and opens tokens of one cluster.
@@ -152,21 +155,24 @@ impl Sealer {
         let malformed = |_| BadToken::Malformed;
         let end = token.len().checked_sub(SEAL_BYTES).ok_or(Malformed("context")).map_err(malformed)?;
         let body = token.slice(..end);
-        let mut seal = [0; SEAL_BYTES];
-        seal.copy_from_slice(&token[end..]);
-        let mut reader = Reader::new(body.clone());
+        let mut reader = Reader::new(body);
         let id = read_key_id(&mut reader).map_err(malformed)?;
-        // A key that is gone is as good as none: whoever has its token reads again.
-        let seal_key = self.keys.iter().find(|(known, _)| u64::from(*known) == id).map(|(_, key)| key);
-        // blake3::Hash compares in constant time; pad both to its length.
-        if seal_key.is_none_or(|seal_key| padded(mac(seal_key, keyspace, key, &body)) != padded(seal)) {
-            return Err(BadToken::Forged);
-        }
+        self.check_seal(id, keyspace, key, token)?;
         read_context(reader).map_err(malformed)
     }
-}
 
-impl Sealer {
+    /// Whether the key with this id has sealed a token.
+    fn check_seal(&self, id: u64, keyspace: KeyspaceId, key: &[u8], token: &[u8]) -> Result<(), BadToken> {
+        let (body, seal) = token.split_last_chunk().ok_or(BadToken::Malformed)?;
+        match self.keys.iter().find(|(known, _)| u64::from(*known) == id) {
+            // blake3::Hash compares in constant time; pad both to its length.
+            Some((_, seal_key)) if padded(mac(seal_key, keyspace, key, body)) == padded(*seal) => Ok(()),
+            None if id > u64::from(self.keys[0].0) => Err(BadToken::UnknownSeal),
+            // A key that is gone is as good as none: whoever has its token reads again.
+            _ => Err(BadToken::Forged),
+        }
+    }
+
     /// The token for a place in a keyspace: a storage key.
     pub(crate) fn seal_place(&self, keyspace: KeyspaceId, place: &[u8]) -> Bytes {
         let (id, seal_key) = &self.keys[self.used];
@@ -180,15 +186,12 @@ impl Sealer {
     }
 
     /// The place that a token names, if it is one of this keyspace.
-    pub(crate) fn open_place(&self, keyspace: KeyspaceId, token: &Bytes) -> Option<Bytes> {
-        let body = token.slice(..token.len().checked_sub(SEAL_BYTES)?);
-        let mut seal = [0; SEAL_BYTES];
-        seal.copy_from_slice(&token[body.len()..]);
+    pub(crate) fn open_place(&self, keyspace: KeyspaceId, token: &Bytes) -> Result<Bytes, BadToken> {
+        let body = token.slice(..token.len().checked_sub(SEAL_BYTES).ok_or(BadToken::Malformed)?);
         let mut reader = Reader::new(body.clone());
-        let id = reader.varint("place key").ok()?;
-        let (_, seal_key) = self.keys.iter().find(|(known, _)| u64::from(*known) == id)?;
-        let is_sealed = padded(mac(seal_key, keyspace, &[], &body)) == padded(seal);
-        is_sealed.then(|| body.slice(body.len() - reader.remaining()..))
+        let id = reader.varint("place key").map_err(|_| BadToken::Malformed)?;
+        self.check_seal(id, keyspace, &[], token)?;
+        Ok(body.slice(body.len() - reader.remaining()..))
     }
 }
 
@@ -313,18 +316,30 @@ mod tests {
     fn a_place_opens_in_its_own_keyspace_only_and_not_once_it_was_changed() {
         for sealer in [sealer(&[0]), sealer(&[300])] {
             let token = sealer.seal_place(KeyspaceId(7), b"a place");
-            assert_eq!(sealer.open_place(KeyspaceId(7), &token), Some(Bytes::from_static(b"a place")));
-            assert_eq!(sealer.open_place(KeyspaceId(8), &token), None);
+            assert_eq!(sealer.open_place(KeyspaceId(7), &token), Ok(Bytes::from_static(b"a place")));
+            assert_eq!(sealer.open_place(KeyspaceId(8), &token), Err(BadToken::Forged));
             for index in 0..token.len() {
                 let mut changed = token.to_vec();
                 changed[index] ^= 1;
-                assert_eq!(sealer.open_place(KeyspaceId(7), &changed.into()), None, "byte {index}");
-                assert_eq!(sealer.open_place(KeyspaceId(7), &token.slice(..index)), None);
+                assert!(sealer.open_place(KeyspaceId(7), &changed.into()).is_err(), "byte {index}");
+                assert!(sealer.open_place(KeyspaceId(7), &token.slice(..index)).is_err());
             }
-            assert_eq!(
-                sealer.open_place(KeyspaceId(7), &sealer.seal(KeyspaceId(7), b"key", &context(2))),
-                None
+            assert!(
+                sealer.open_place(KeyspaceId(7), &sealer.seal(KeyspaceId(7), b"key", &context(2))).is_err()
             );
+        }
+    }
+
+    #[test]
+    fn a_node_that_missed_a_renewal_calls_no_token_forged() {
+        let (earlier, later) = (sealer(&[1]), sealer(&[2]));
+        for (sealing, opening, expected) in
+            [(&later, &earlier, BadToken::UnknownSeal), (&earlier, &later, BadToken::Forged)]
+        {
+            let token = sealing.seal(KeyspaceId(7), b"key", &context(1));
+            assert_eq!(opening.unseal(KeyspaceId(7), b"key", &token).as_ref(), Err(&expected));
+            let place = sealing.seal_place(KeyspaceId(7), b"a place");
+            assert_eq!(opening.open_place(KeyspaceId(7), &place), Err(expected));
         }
     }
 

@@ -28,6 +28,7 @@ mod standing;
 mod state;
 
 pub use clock::{DotSet, Span};
+pub(crate) use context::BadToken;
 pub use context::{Context, Sealer};
 pub use done::{Done, DoneSet};
 pub(crate) use fill::{filled, squeezed};

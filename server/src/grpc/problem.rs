@@ -97,6 +97,10 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
                 Some(Detail::InvalidContext(v1::InvalidContext { reason: reason.into() })),
             )
         }
+        Problem::UnknownSeal => {
+            let reason = Reason::UnknownSeal.into();
+            (Code::FailedPrecondition, Some(Detail::InvalidContext(v1::InvalidContext { reason })))
+        }
         Problem::MissingRight(missing) => return denied(missing),
         Problem::UnknownKeyspace { keyspace } => (
             Code::NotFound,

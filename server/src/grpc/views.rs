@@ -118,6 +118,8 @@ pub(super) fn hot_keys(snapshot: Snapshot) -> HotKeysReply {
 
 pub(super) fn repair(snapshot: Snapshot, directory: &Directory) -> RepairReply {
     let of = |view: merganser_core::anti_entropy::RepairView| Equality {
+        replicas: view.replicas as u32,
+        keyspaces: view.keyspaces as u32,
         keyspace: view.keyspace,
         peer: directory.name(view.peer),
         proven_equal_ms_ago: view.proven_equal_ms_ago,

@@ -106,7 +106,7 @@ pub const FIGURES: &[Figure] = &[
     figure(
         "`repair_behind_seconds`",
         "minutes",
-        "replicas were not proven equal for long: `cluster repair` shows which keyspaces; raise `repair.mb_per_s`, or look for a member that is slow",
+        "replicas were not proven equal for long: `cluster repair` shows which keyspace waits longest; raise `repair.mb_per_s`, or look for a member that is slow",
         Some(alarm(
             "RepairBehind",
             "merganser_repair_behind_seconds > 3600 and merganser_member_up == 1 unless on (cluster) merganser_storage_full == 1",

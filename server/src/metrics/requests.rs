@@ -160,6 +160,7 @@ fn class(problem: &Problem) -> usize {
         Problem::DiskFull { .. }
         | Problem::ClockSkew { .. }
         | Problem::Stale { .. }
+        | Problem::UnknownSeal
         | Problem::NotServing { .. } => 3,
         Problem::NotEnoughReplicas { .. } => 4,
         Problem::Uncertain { .. } => 5,

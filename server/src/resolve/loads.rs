@@ -60,7 +60,9 @@ pub(super) fn run(loads: &Receiver<Load>, again: Duration, mut settle: impl FnMu
             }
             continue;
         };
-        if !settle(&load) {
+        // A built-in one is asked for with every change of the catalog, and waits once.
+        let is_same = |other: &Load| matches!((other, &load), (Load::BuiltIn(one), Load::BuiltIn(other)) if one == other);
+        if !settle(&load) && !waiting.again.iter().any(is_same) {
             waiting.again.push_back(load);
         }
     }

@@ -41,6 +41,7 @@ pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Ch
         | Problem::Overloaded { .. }
         | Problem::UnknownKeyspace { .. }
         | Problem::InvalidContext { .. }
+        | Problem::UnknownSeal
         | Problem::ClockSkew { .. }
         | Problem::Storage { .. } => {
             broken("C14", format!("op {op} asked a healthy cluster and was told: {problem}"))

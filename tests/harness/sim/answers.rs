@@ -383,7 +383,9 @@ impl World {
                 }
                 true
             }
-            Problem::InvalidContext { .. } | Problem::UnknownKeyspace { .. }
+            // A second process may have said, in the name of the first, that it knows a new key.
+            Problem::UnknownSeal if self.machines.iter().any(|machine| machine.displaced) => false,
+            Problem::InvalidContext { .. } | Problem::UnknownSeal | Problem::UnknownKeyspace { .. }
                 if self.history.losses.disks() == 0 =>
             {
                 broken("C14", format!("op {op} is refused: {problem}"))?;
@@ -403,6 +405,7 @@ impl World {
                 | Problem::Overloaded { .. }
                 | Problem::Late
                 | Problem::ClockSkew { .. }
+                | Problem::UnknownSeal
         );
         Ok(unknown || later)
     }
