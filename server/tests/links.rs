@@ -13,22 +13,30 @@ fn dialler(cluster: &Cluster) -> (usize, usize) {
     if id(0) < id(1) { (0, 1) } else { (1, 0) }
 }
 
+pub(crate) async fn send(peer: &mut TcpStream, frame: frame::Frame) {
+    let bytes = Frame { frame: Some(frame) }.encode_to_vec();
+    peer.write_u32(bytes.len() as u32).await.unwrap();
+    peer.write_all(&bytes).await.unwrap();
+}
+
+pub(crate) async fn receive(peer: &mut TcpStream) -> frame::Frame {
+    let mut bytes = vec![0; peer.read_u32().await.unwrap() as usize];
+    peer.read_exact(&mut bytes).await.unwrap();
+    Frame::decode(&bytes[..]).unwrap().frame.expect("a node sends no empty frame")
+}
+
 /// What a stranger with this hello is told at the end, and the hello that he is answered with, if any.
 async fn stranger(cluster: &Cluster, hello: Hello) -> (String, Option<Hello>) {
     let (_, dialled) = dialler(cluster);
     let mut peer = TcpStream::connect(&cluster.members[dialled].peer_address).await.unwrap();
     for frame in [frame::Frame::Hello(hello), frame::Frame::Messages(Messages::default())] {
-        let bytes = Frame { frame: Some(frame) }.encode_to_vec();
-        peer.write_u32(bytes.len() as u32).await.unwrap();
-        peer.write_all(&bytes).await.unwrap();
+        send(&mut peer, frame).await;
     }
     let mut answer = None;
     loop {
-        let mut bytes = vec![0; peer.read_u32().await.unwrap() as usize];
-        peer.read_exact(&mut bytes).await.unwrap();
-        match Frame::decode(&bytes[..]).unwrap().frame {
-            Some(frame::Frame::Hello(hello)) => answer = Some(hello),
-            Some(frame::Frame::Farewell(reason)) => return (reason, answer),
+        match receive(&mut peer).await {
+            frame::Frame::Hello(hello) => answer = Some(hello),
+            frame::Frame::Farewell(reason) => return (reason, answer),
             other => panic!("a stranger was sent {other:?}"),
         }
     }

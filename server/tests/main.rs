@@ -2,6 +2,7 @@
 //! real files. What the cluster promises under faults is the simulator's business, not this one's.
 
 mod admin;
+mod chunks;
 mod cluster;
 mod kv;
 mod lifecycle;
