@@ -33,9 +33,8 @@ pub(super) fn page(report: &Report) -> anyhow::Result<String> {
     verdict(&mut html, report)?;
     facts(&mut html, report)?;
     violations(&mut html, &report.verdict.violations)?;
-    let kinds = Kind::ALL.iter().map(|kind| kind.name()).filter(|kind| report.run.faults.contains(kind));
     let bands: Vec<(String, String)> =
-        kinds.map(|kind| (kind.to_owned(), plots::css(plots::fault_color(kind)))).collect();
+        kinds(report).map(|(kind, _)| (kind.to_owned(), plots::css(plots::fault_color(kind)))).collect();
     write!(
         html,
         "<h2>Over time</h2><p class=\"note\">Behind each plot, what is done to some node; paler, a lost or \
@@ -116,10 +115,19 @@ fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
     Ok(())
 }
 
+/// The kinds that were asked for or inflicted, each with its count. A change of members brings kills and cuts of its own.
+fn kinds(report: &Report) -> impl Iterator<Item = (&'static str, usize)> {
+    let counted = |kind| (kind, report.faults.iter().filter(|entry| entry.kind == kind).count());
+    Kind::ALL
+        .iter()
+        .map(|kind| kind.name())
+        .map(counted)
+        .filter(|(kind, count)| *count > 0 || report.run.faults.contains(kind))
+}
+
 /// `18: 4 × kill, …`
 fn by_kind(report: &Report) -> String {
-    let of = |kind: &&str| report.faults.iter().filter(|entry| *entry.kind == **kind).count();
-    let kinds = report.run.faults.iter().map(|kind| format!("{} × {kind}", of(kind)));
+    let kinds = kinds(report).map(|(kind, count)| format!("{count} × {kind}"));
     format!("{}: {}", report.faults.len(), kinds.collect::<Vec<_>>().join(", "))
 }
 
