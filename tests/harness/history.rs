@@ -15,7 +15,7 @@ use crate::models::{Models, TypeOp};
 use bytes::Bytes;
 use merganser_core::catalog::{DeleteSemantics, Policy};
 use merganser_core::event::Durability;
-use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, RequestId};
+use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
 use merganser_core::version::{DotSet, KeyState, RequestMark, Stamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -155,6 +155,10 @@ pub struct Acknowledgement {
     pub asked: u32,
     /// Some of those that acknowledged stood in for others.
     pub sloppy: bool,
+    /// Who has acknowledged it, where that was one node alone.
+    pub alone: Option<NodeId>,
+    /// A decree has given that node's disk up. The write is lost with the disk (E31), also while the node has not heard of it.
+    pub is_given_up: bool,
 }
 
 /// What deletes left of a key, and was collected.
@@ -385,7 +389,7 @@ impl History {
     /// Whether an acknowledged write may be lost.
     pub fn is_excused(&self, ack: &Acknowledgement) -> bool {
         let op = &self.ops[ack.op];
-        self.losses.excuse(&self.keys[op.key], op.begun_us, ack.needed)
+        ack.is_given_up || self.losses.excuse(&self.keys[op.key], op.begun_us, ack.needed)
     }
 
     /// Everything that can be reached from `roots` over "had seen".

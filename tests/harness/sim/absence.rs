@@ -39,16 +39,19 @@ impl World {
         }
     }
 
+    /// Whether a decree has given up the disk on which a machine runs.
+    pub(super) fn is_given_up(&self, machine: &Machine) -> bool {
+        let life = machine.process.as_ref().and_then(|process| process.node.life_of(machine.id));
+        machine.was_given_up
+            || life.is_some_and(|life| self.moves.layout.lost.get(&machine.id) == Some(&life.disk))
+    }
+
     /// Whether the cluster has given all of these up, and has moved keys since, and none of them has heard of that. No change waits for such
     /// a node, so P6 does not hold for what they answer among themselves.
     pub(super) fn are_given_up_unawares(&self, replicas: &[NodeId]) -> bool {
         let is_unaware = |machine: &Machine| {
-            machine.process.as_ref().is_some_and(|Process { node, .. }| {
-                let (own, chosen) = (&node.document().layout, &self.moves.layout);
-                let disk = node.life_of(machine.id).map(|life| life.disk);
-                let is_lost = disk.is_some() && chosen.lost.get(&machine.id) == disk.as_ref();
-                (is_lost || machine.was_given_up) && own.plan < chosen.plan
-            })
+            let lags = |process: &Process| process.node.document().layout.plan < self.moves.layout.plan;
+            self.is_given_up(machine) && machine.process.as_ref().is_some_and(lags)
         };
         let is_one =
             |id: &NodeId| self.machines.iter().any(|machine| machine.id == *id && is_unaware(machine));
@@ -61,6 +64,10 @@ impl World {
         if !before.nodes().any(is_new) {
             return Ok(());
         }
+        self.history
+            .acknowledgements
+            .iter_mut()
+            .for_each(|ack| ack.is_given_up |= ack.alone.is_some_and(is_new));
         let still_has = |machine: &Machine| {
             let life = machine.process.as_ref().and_then(|process| process.node.life_of(machine.id));
             // The disk with which a member has left holds nothing.

@@ -172,6 +172,7 @@ impl World {
         }
         seen.dots.push(reply.dot);
         seen.stamp = seen.stamp.max(stamp);
+        let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
         self.history.acknowledgements.push(Acknowledgement {
             op,
             dot: reply.dot,
@@ -179,6 +180,8 @@ impl World {
             needed: reply.acks.needed,
             asked: self.asked_of_all(op, true),
             sloppy: reply.acks.is_sloppy(),
+            alone,
+            is_given_up: self.machines.iter().any(|it| Some(it.id) == alone && self.is_given_up(it)),
         });
         if reply.acks.is_sloppy() {
             self.count("wrote with stand-ins");
