@@ -9,7 +9,7 @@ use crate::maintenance::{DrainView, Order};
 impl Node {
     pub(crate) fn obey(&mut self, now: Millis, order: Order) {
         match order {
-            Order::Drain if self.membership.drain.is_on() => {}
+            Order::Drain if self.membership.drain.is_on() => self.membership.drain.is_for_leave = false,
             Order::Drain => {
                 self.membership.drain.begin();
                 self.hints.hand_over(now, &mut self.desk.timers);

@@ -2,7 +2,7 @@
 
 use super::Transfer;
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, Steer, When};
-use crate::catalog::Policy;
+use crate::catalog::{Policy, Settings};
 use crate::event::Record;
 use crate::id::{KeyspaceId, OpId};
 use crate::layout::{Edit, Layout, Phase};
@@ -117,6 +117,7 @@ fn the_third_of_three_leaves_and_the_preview_has_said_what_is_thin_then() {
     assert_eq!(cluster.get(0, Level::All).acks.thin, Some(Thin { copies: 2, wanted: 3 }));
 }
 
+/// CASSANDRA-17805: a node that lives is not replaced as a dead one.
 #[test]
 fn a_change_waits_for_a_member_that_is_down_until_an_operator_gives_its_disk_up() {
     let mut cluster = filled(3);
@@ -140,6 +141,24 @@ fn a_change_waits_for_a_member_that_is_down_until_an_operator_gives_its_disk_up(
     cluster.live(5_000);
     assert!(!cluster.nodes[2].takes_requests());
     assert!(cluster.left.contains(&2) || cluster.empty.iter().any(|(node, _)| *node == 2));
+}
+
+#[test]
+fn a_joiner_that_dies_in_join_fails_writes_to_all_only_until_it_is_down() {
+    for is_noticed in [true, false] {
+        let mut cluster = Cluster::new(3);
+        cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
+        let joiner = cluster.invite(0);
+        commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+        until(&mut cluster, Some(Phase::Join));
+        cluster.crash(joiner, is_noticed);
+        let died = cluster.now;
+        until(&mut cluster, Some(Phase::Copy));
+        let took_ms = cluster.now.since(died);
+        println!("its links are closed: {is_noticed}; the arc falls back after {took_ms} ms");
+        assert!(took_ms <= 7_000, "{took_ms} ms");
+        cluster.wrote(0, Level::All, "all of the old set", Basis::Blind);
+    }
 }
 
 #[test]
@@ -213,7 +232,6 @@ fn a_message_is_read_as_it_was_written_and_never_in_part() {
 #[cfg(feature = "mutants")]
 mod known_bugs {
     use super::*;
-    use crate::catalog::Settings;
     use crate::event::{Effect, Event};
     use crate::id::ClientTicket;
     use crate::mutant::Mutant;
