@@ -124,6 +124,15 @@ fn all_properties_hold_where_changes_of_members_wait_for_one_another() {
 }
 
 #[test]
+fn clients_notice_no_change_of_members_where_nothing_fails() {
+    let sum = seeds::sweep(200, threads(), 3, |index| Profile::Calm.options(index + 1, OPS), |_, _| {});
+    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    for (what, times_min) in [("calm answer in a change", 5_000), ("move aborted", 20)] {
+        assert!(sum.coverage.get(what).is_some_and(|times| *times > times_min), "{what}: {:?}", sum.coverage);
+    }
+}
+
+#[test]
 fn all_properties_hold_where_a_collection_asks_only_some_members() {
     let sum = seeds::sweep(300, threads(), 3, |index| Profile::Scopes.options(index + 1, OPS), |_, _| {});
     assert!(sum.failed.is_empty(), "{}", told(&sum.failed));

@@ -27,7 +27,8 @@ sim: the cluster in one thread, from one seed
   --profile NAME   with --seeds or --seed: only runs of one sort: windows (stand-ins coordinate many operations of shipped types),
                    pipelines (clients send several requests at a time), repeats (of what was acknowledged),
                    crashes (again and again, of replicas of lattices), operators (many changes amid long faults),
-                   moves (members come, go and change their weights), scopes (a collection asks only some members)
+                   moves (members come, go and change their weights), scopes (a collection asks only some members),
+                   calm (members change, and nothing fails)
   --seed S         run this seed alone
   --options LINE   run this line of expanded options alone
   --trace          with --seed or --options: print its expanded options and every step

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   on_state   every state that a node writes or sends, once each     c3 c4 c5 c9 c11 c19 c24
-//!   on_reply   the instant at which a client is told OK               c2 c5 c8 c9 c10 c13 c20 c29 c30
+//!   on_reply   the instant at which a client is told OK               c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
 //!   on_call    every question to a plugin                             c11 c15
 //!   on_told    every message that arrives                             c27
 //!   on_page    every page of a listing                                c28
 //!   on_stored  a node stores a resolution of its own                  c21
 //!   on_document, on_vote   a node obeys a document, or says a vote    c12 c25 c31
-//!   on_dropped, on_left    members change                             c32
+//!   on_dropped, on_left    members change                             c32 c33
 //!   on_boot    a disk is opened again                                 c12
 //!   healthy    faults have stopped                                    c14
 //!   at_end     the cluster has come together                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28
@@ -43,6 +43,7 @@ pub mod c2_durable_at_ack;
 pub mod c30_sessions;
 pub mod c31_one_chain;
 pub mod c32_moves;
+pub mod c33_unnoticed;
 pub mod c3_dot_uniqueness;
 pub mod c4_no_resurrection;
 pub mod c5_no_false_concurrency;

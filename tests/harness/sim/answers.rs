@@ -13,7 +13,7 @@ use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
     Check, broken, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
     c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
-    c30_sessions,
+    c30_sessions, c33_unnoticed,
 };
 use bytes::Bytes;
 use merganser_core::catalog::Policy;
@@ -55,6 +55,19 @@ impl World {
             Outcome::Queried(reply) => Some(&reply.acks),
             Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => None,
         };
+        // A level that is a number may be more than a small cluster has (E35).
+        let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
+        if self.is_calm_at(node, begun_us) && !is_number {
+            self.count(if self.moves.layout.moving.is_some() {
+                "calm answer in a change"
+            } else {
+                "calm answer"
+            });
+            acks.map_or(Ok(()), |acks| c33_unnoticed::on_acks(op, acks))?;
+            if let Outcome::Failed(problem) = &outcome {
+                c33_unnoticed::on_problem(op, problem)?;
+            }
+        }
         if let Some(acks) = acks {
             let members: Vec<NodeId> = self.machines.iter().map(|machine| machine.id).collect();
             let key = self.history.ops[op].key;

@@ -9,7 +9,7 @@ use super::faults::{FaultKind, Undo};
 use super::machine::Machine;
 use super::world::{Due, World};
 use crate::history::KeyIndex;
-use crate::properties::{Check, c32_moves};
+use crate::properties::{Check, c32_moves, c33_unnoticed};
 use merganser_core::admin::{AdminReply, AdminRequest, Invitation, Steer, When};
 use merganser_core::catalog::CatalogDigest;
 use merganser_core::event::Event;
@@ -31,10 +31,15 @@ const RESTING_LOOKS: u64 = 8;
 /// After so many looks without a new document the operator asks for a recovery.
 const STUCK_LOOKS: u64 = 100;
 
+/// A process has linked with all members after so long.
+const STARTING_US: u64 = 500_000;
+
 /// The members as the newest document has them, and their operator.
 pub(super) struct Moves {
     pub(super) layout: Layout,
     pub(super) ring: Ring,
+    /// The ring before the change under way.
+    at_rest: Ring,
     version: u64,
     /// By key: whoever has held it by any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
@@ -52,6 +57,7 @@ impl Moves {
         let (layout, holders) = (first.layout.clone(), vec![BTreeSet::new(); keys]);
         Moves {
             ring: layout.ring(),
+            at_rest: layout.ring(),
             layout,
             version: first.head.version,
             holders,
@@ -212,6 +218,16 @@ impl World {
         self.commit(edits)
     }
 
+    /// Whether a request that has begun at a node then must go as if no members changed. A node that starts, joins or leaves may send clients away.
+    pub(super) fn is_calm_at(&self, node: usize, begun_us: u64) -> bool {
+        let (machine, layout) = (&self.machines[node], &self.moves.layout);
+        let has_started = machine.process.as_ref().is_some_and(|it| it.begun_us + STARTING_US <= begun_us);
+        let joins = layout.moving.as_ref().is_some_and(|moving| moving.joiners.contains(&machine.id));
+        let is_member = layout.has(machine.id) && layout.admission(machine.id) == Admission::Member;
+        let stays = is_member && !joins && !layout.is_leaving(machine.id);
+        self.options.calm == 1 && has_started && stays
+    }
+
     /// A node has learned a document, which may be the newest.
     pub(super) fn follow_members(&mut self, node: usize, document: &Document) -> Check {
         if self.options.move_period_us == 0 {
@@ -224,6 +240,12 @@ impl World {
         }
         let (layout, ring) = (&document.layout, document.layout.ring_after(&self.moves.ring));
         self.judge_phase(layout, &ring)?;
+        if layout.moving.is_none() {
+            if self.moves.layout.moving.as_ref().is_some_and(|moving| moving.record.is_aborted) {
+                c33_unnoticed::on_aborted(&self.history, &self.moves.at_rest, &ring)?;
+            }
+            self.moves.at_rest = layout.ring();
+        }
         let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
         if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
             self.count("queued move began");

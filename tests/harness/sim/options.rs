@@ -155,6 +155,8 @@ options! {
     queue_permille,
     /// Stand-ins of a key; 0: as in production, more than there are nodes.
     stand_ins,
+    /// 1: nothing fails in this run, so clients must not notice its changes of members (C33).
+    calm,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -174,11 +176,13 @@ pub enum Profile {
     Moves,
     /// More members than a key has primaries and stand-ins; deletes are collected, and in most runs members come and go.
     Scopes,
+    /// Members change, and nothing fails.
+    Calm,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 7] = [
+    pub const ALL: [Profile; 8] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -186,6 +190,7 @@ impl Profile {
         Profile::Operators,
         Profile::Moves,
         Profile::Scopes,
+        Profile::Calm,
     ];
 
     /// The sort that prints as `name`, in lower case.
@@ -207,6 +212,7 @@ impl Profile {
                 options.becomes_moves(dice);
                 options.queue_permille = dice.between(0, 300);
             }
+            Profile::Calm => options.becomes_calm(dice),
             Profile::Scopes => {
                 options.becomes_scopes(dice);
                 if dice.chance(600) {
@@ -421,6 +427,19 @@ impl Options {
         self.anti_entropy_period_ms = self.anti_entropy_period_ms.min(500);
         let mut own = Dice::new(self.seed).fork(15);
         (self.arcs, self.crowded) = (1 << own.below(3), own.below(1 << self.nodes));
+    }
+
+    /// Members change, on machines and links that work and are quick.
+    fn becomes_calm(&mut self, dice: &mut Dice) {
+        (self.calm, self.faults, self.forget_ms, self.skew_ms_max) = (1, 0, 0, 0);
+        (self.loss_permille, self.straggler_permille, self.late_request_permille) = (0, 0, 0);
+        (self.no_room_permille, self.plugin_failure_permille, self.refused_permille) = (0, 0, 0);
+        // With collection an old context may be `Stale`, and one run is known to fail (docs/testing.md).
+        self.collect_period_ms = 0;
+        self.plugin_us_max = self.plugin_us_max.min(300);
+        self.disk_us_max = self.disk_us_max.min(500);
+        (self.delay_us_min, self.delay_us_max) = (self.delay_us_min.min(200), self.delay_us_max.min(1_000));
+        self.becomes_moves(dice);
     }
 
     /// The fewest members with keys that outlast the faults of this run: a lost disk must be neither the only copy nor the only voter.
