@@ -281,13 +281,14 @@ impl Keyspaces {
 
     /// Whether a request would have to wait for a compiler here. The shell compiles the built-in plugins of keyspaces by itself.
     fn lacks_module(&self) -> bool {
-        let is_refused = |hash| self.loading.get(hash).is_some_and(|loading| loading.refused);
-        let is_used = |hash| {
-            self.by_id.values().any(|it| it.settings.policy.plugin().is_some_and(|used| used.hash == hash))
-        };
-        let mut built_in = self.built_in.iter().map(|plugin| &plugin.hash);
-        self.is_loading()
-            || built_in.any(|hash| !self.ready.contains(hash) && !is_refused(hash) && is_used(*hash))
+        let is_refused = |hash| self.loading.get(&hash).is_some_and(|loading| loading.refused);
+        let is_compiling = |hash| !self.ready.contains(&hash) && self.is_built_in(hash) && !is_refused(hash);
+        let mut used = self.by_id.values().filter_map(|entry| entry.settings.policy.plugin());
+        self.is_loading() || used.any(|plugin| is_compiling(plugin.hash))
+    }
+
+    fn is_built_in(&self, hash: PluginHash) -> bool {
+        self.built_in.iter().any(|plugin| plugin.hash == hash)
     }
 
     pub(crate) fn by_name(&self, name: &str) -> Option<Arc<KeyspaceEntry>> {
@@ -409,7 +410,7 @@ impl Keyspaces {
     /// Whether `node` has said that it holds a module, compiled.
     fn holds(&self, config: &Config, membership: &Membership, node: NodeId, hash: PluginHash) -> bool {
         let own = node == config.node && self.ready.contains(&hash);
-        let built_in = self.built_in_compiled && self.built_in.iter().any(|plugin| plugin.hash == hash);
+        let built_in = self.built_in_compiled && self.is_built_in(hash);
         own || built_in || membership.has_ready(node, hash)
     }
 

@@ -48,8 +48,7 @@ impl Keyspaces {
         let missing = |hash: &&PluginHash| !self.loading.contains_key(*hash);
         // What keyspaces ask is compiled before what nothing uses yet.
         let used = self.catalog().keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
-        let built_in = |hash: &&PluginHash| self.built_in.iter().any(|plugin| plugin.hash == **hash);
-        let used = used.map(|plugin| &plugin.hash).filter(|hash| !built_in(hash));
+        let used = used.map(|plugin| &plugin.hash).filter(|hash| !self.is_built_in(**hash));
         let live = used.chain(self.catalog().live_plugins().map(|plugin| &plugin.hash));
         let mut seen = BTreeSet::new();
         let hashes: Vec<PluginHash> =
@@ -162,8 +161,8 @@ impl Keyspaces {
                 }
             }
             Err(reason) => {
-                // Kept among the loading ones where the catalog names it: not tried again.
-                if self.built_in.iter().any(|plugin| plugin.hash == hash) {
+                // A module that is built in, or that the catalog names, stays among the loading ones as refused.
+                if self.is_built_in(hash) {
                     self.loading.insert(hash, Loading { refused: true, ..Loading::new(true) });
                 } else if self.catalog().names_of(hash).next().is_none() {
                     self.loading.remove(&hash);

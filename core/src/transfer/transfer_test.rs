@@ -58,6 +58,16 @@ pub(super) fn until(cluster: &mut Cluster, phase: Option<Phase>) {
     panic!("{:?} lasts", layout(cluster).phase());
 }
 
+/// Three nodes with a strict keyspace, and the joiner that replaces n1.
+fn strict_in_join() -> (Cluster, usize) {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
+    let joiner = cluster.invite(0);
+    commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
+    until(&mut cluster, Some(Phase::Join));
+    (cluster, joiner)
+}
+
 pub(super) fn stored(cluster: &Cluster, node: usize) -> usize {
     cluster.disks[node].keys().filter(|key| storage_key::parse_object(key).is_some()).count()
 }
@@ -146,17 +156,12 @@ fn a_change_waits_for_a_member_that_is_down_until_an_operator_gives_its_disk_up(
 #[test]
 fn a_joiner_that_dies_in_join_fails_writes_to_all_only_until_it_is_down() {
     for is_noticed in [true, false] {
-        let mut cluster = Cluster::new(3);
-        cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
-        let joiner = cluster.invite(0);
-        commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
-        until(&mut cluster, Some(Phase::Join));
+        let (mut cluster, joiner) = strict_in_join();
         cluster.crash(joiner, is_noticed);
         let died = cluster.now;
         until(&mut cluster, Some(Phase::Copy));
         let took_ms = cluster.now.since(died);
-        println!("its links are closed: {is_noticed}; the arc falls back after {took_ms} ms");
-        assert!(took_ms <= 7_000, "{took_ms} ms");
+        assert!(took_ms <= 5_000, "{took_ms} ms; its links are closed: {is_noticed}");
         cluster.wrote(0, Level::All, "all of the old set", Basis::Blind);
     }
 }
@@ -309,11 +314,7 @@ mod known_bugs {
     #[test]
     fn a_joiner_that_hangs_costs_no_write_and_one_that_answers_in_copy_makes_up_for_no_replica() {
         for mutant in [None, Some(Mutant::CopyCountsAsAck)] {
-            let mut cluster = Cluster::new(3);
-            cluster.keyspace_with("k", Settings { sloppy: false, ..Settings::new(Policy::Siblings) });
-            let joiner = cluster.invite(0);
-            commit(&mut cluster, vec![Edit::Replace(name(1), name(joiner))]);
-            until(&mut cluster, Some(Phase::Join));
+            let (mut cluster, joiner) = strict_in_join();
             cluster.crash(joiner, false);
             cluster.wrote(0, Level::Quorum, "two of each set", Basis::Blind);
             cluster.operate(0, AdminRequest::Steer(Steer::Pause));
