@@ -11,12 +11,32 @@ pub(crate) struct Drain {
     /// Of a node that is drained: the members whose hints were all looked through since.
     looked: Option<BTreeSet<NodeId>>,
     /// No operator has asked for the drain: it lasts no longer than the node's leave.
-    pub(crate) is_for_leave: bool,
+    is_for_leave: bool,
 }
 
 impl Drain {
-    pub(crate) fn begin(&mut self) {
-        self.looked = Some(BTreeSet::new());
+    /// An operator asks for a drain, which outlasts a leave. Whether the drain begins now.
+    pub(crate) fn order(&mut self) -> bool {
+        self.is_for_leave = false;
+        let begins = !self.is_on();
+        self.looked.get_or_insert_default();
+        begins
+    }
+
+    /// The node leaves the cluster. Whether a drain begins now.
+    pub(crate) fn leave(&mut self) -> bool {
+        let begins = !self.is_on();
+        if begins {
+            *self = Drain { looked: Some(BTreeSet::new()), is_for_leave: true };
+        }
+        begins
+    }
+
+    /// The node is a member that does not leave.
+    pub(crate) fn stay(&mut self) {
+        if self.is_for_leave {
+            self.end();
+        }
     }
 
     pub(crate) fn end(&mut self) {

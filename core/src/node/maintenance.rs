@@ -9,10 +9,10 @@ use crate::maintenance::{DrainView, Order};
 impl Node {
     pub(crate) fn obey(&mut self, now: Millis, order: Order) {
         match order {
-            Order::Drain if self.membership.drain.is_on() => self.membership.drain.is_for_leave = false,
             Order::Drain => {
-                self.membership.drain.begin();
-                self.hints.hand_over(now, &mut self.desk.timers);
+                if self.membership.drain.order() {
+                    self.hints.hand_over(now, &mut self.desk.timers);
+                }
             }
             Order::Serve => self.membership.drain.end(),
             Order::Repair => self.anti_entropy.repair_at_once(now, &mut self.desk.timers),

@@ -82,15 +82,14 @@ impl Node {
         let (is_moving, is_leaving) = (layout.moving.is_some(), layout.is_leaving(own));
         let is_copy = layout.phase() == Some(Phase::Copy);
         // A leaver may be invited again before it has ended.
-        if self.membership.drain.is_for_leave && !is_leaving && layout.has(own) {
-            self.membership.drain.end();
+        if !is_leaving && layout.has(own) {
+            self.membership.drain.stay();
         }
         if !is_moving && self.transfers.is_swept(layout.plan) {
             return;
         }
-        if is_leaving && !self.membership.drain.is_on() {
-            self.obey(now, crate::maintenance::Order::Drain);
-            self.membership.drain.is_for_leave = true;
+        if is_leaving && self.membership.drain.leave() {
+            self.hints.hand_over(now, &mut self.desk.timers);
         }
         self.seek_strays(now, effects);
         let (is_done, copied) = self.enter_transfers(now, effects, |room, turn, place, replica| {
