@@ -75,9 +75,11 @@ impl Graves {
 
     /// What a peer is told that still holds what was collected here, since it missed the end of the round. None: it does not.
     pub(crate) fn news_for(&self, target: &Target, state: &KeyState) -> Option<FenceMessage> {
-        let (outline, fate) = self.in_force(&target.storage_key)?.told(state)?;
-        let subjects = vec![Subject { key: target.key.clone(), outline, fate }];
-        Some(FenceMessage::Close { round: OpId(0), keyspace: target.entry.id, subjects })
+        let told = self.in_force(&target.storage_key)?.told(state).into_iter();
+        let subjects: Vec<_> =
+            told.map(|(outline, fate)| Subject { key: target.key.clone(), outline, fate }).collect();
+        let (round, keyspace) = (OpId(0), target.entry.id);
+        (!subjects.is_empty()).then_some(FenceMessage::Close { round, keyspace, subjects })
     }
 
     /// What a key is when storage has nothing of it: nothing, or what its grave remembers.

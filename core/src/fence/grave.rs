@@ -88,9 +88,8 @@ impl Grave {
         }
         let mut earlier: Vec<Arc<Retirement>> = Vec::new();
         for retirement in older.into_iter().flat_map(Grave::all_in_force) {
-            if earlier.iter().all(|known| known.departure != retirement.departure) {
-                earlier.push(retirement.clone());
-            }
+            earlier.retain(|known| known.departure != retirement.departure);
+            earlier.push(retirement.clone());
         }
         earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
         let (closed, touched) = (false, false);
@@ -173,12 +172,11 @@ impl Grave {
                 let mut joined = incoming.clone();
                 joined.sync(covers);
                 if joined.is_empty() && incoming.seen().within(&covers.seen()) {
-                    Sifted::Covered
-                } else if joined == *incoming {
-                    Sifted::News
-                } else {
-                    Sifted::Rest(Box::new(KeyState::Lattice(joined)))
+                    return Sifted::Covered;
                 }
+                // The grave still covers dots that were retired, and brings none of them back into a context.
+                let joined = joined.forgetting(&self.retired().minus(&incoming.removed));
+                if joined == *incoming { Sifted::News } else { rest_or_nothing(KeyState::Lattice(joined)) }
             }
             // Of another kind: refused elsewhere.
             _ => Sifted::News,
@@ -265,25 +263,21 @@ impl Grave {
         state.digest() == self.digest
     }
 
-    /// What is told to a peer that holds a state, as of the round that takes all or something of it: what that said of the key.
-    /// None: nothing of it goes.
-    pub(super) fn told(&self, state: &KeyState) -> Option<(Record, Fate)> {
-        let takes = |retirement: &&Arc<Retirement>| state.departed(&retirement.departure).is_some();
-        let taken = match state.kind() {
-            Kind::Lattice => self.shortened(state).and_then(|_| {
-                let seen = state.seen();
-                // First the retirement whose dead actors the state still names.
-                self.all_in_force()
-                    .filter(takes)
-                    .min_by_key(|retirement| seen.minus(&retirement.departure.leaves) == seen)
-            }),
-            Kind::Causal | Kind::Lww => self.in_force().filter(takes),
+    /// What is told to a peer that holds a state: what each round said of the key that takes all or something of the state.
+    ///
+    /// The peer may know some of these rounds. It hears all, for the state does not show which of them it has missed.
+    pub(super) fn told(&self, state: &KeyState) -> Vec<(Record, Fate)> {
+        let rounds: Vec<_> = match state.kind() {
+            Kind::Lattice if self.shortened(state).is_none() => Vec::new(),
+            Kind::Lattice => self.all_in_force().collect(),
+            Kind::Causal | Kind::Lww => self.in_force().into_iter().collect(),
         };
-        match taken {
-            Some(retirement) => Some((retirement.outline.clone(), retirement.fate.clone())),
-            _ if self.is_gone(state) => Some((self.outline.clone(), Fate::Reap)),
-            _ => None,
+        let takers = rounds.into_iter().filter(|round| state.departed(&round.departure).is_some());
+        let mut told: Vec<_> = takers.map(|round| (round.outline.clone(), round.fate.clone())).collect();
+        if told.is_empty() && self.is_gone(state) {
+            told.push((self.outline.clone(), Fate::Reap));
         }
+        told
     }
 
     /// Whether nothing is left of a state: the key is reaped, and it is the agreed one, or nothing of it is news. Not so a

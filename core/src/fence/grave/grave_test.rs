@@ -227,12 +227,12 @@ fn a_state_that_was_written_since_it_was_agreed_upon_gets_shorter_too() {
     written.write(old.seen(), dot(3, 1), 0, version(3, Some("new")));
     let grave = grave(KeyState::Causal(agreed), Fate::Retire(vec![ActorId(1)]));
     let written = KeyState::Causal(written);
-    assert!(!grave.is_of(&written) && grave.told(&written).is_some());
+    assert!(!grave.is_of(&written) && grave.told(&written).len() == 1);
     let short = grave.shortened(&written).expect("two versions are left");
     assert_eq!(short.live_dots(), written.live_dots());
     assert_eq!(short.seen().actors(), 2);
     assert_eq!(rest(grave.take(&written)), short);
-    assert!(grave.told(&short).is_none() && grave.take(&short) == Sifted::News);
+    assert!(grave.told(&short).is_empty() && grave.take(&short) == Sifted::News);
     // A disk that was put back may hold the old version as live; its context stays as long as that needs.
     assert_eq!(grave.shortened(&KeyState::Causal(old)), None);
 }
@@ -316,4 +316,52 @@ fn a_second_grave_of_a_key_covers_what_the_first_did() {
     second.closed = true;
     assert!(second.is_of(&KeyState::Causal(again)));
     assert_eq!(second.sift(&KeyState::Causal(before)), Sifted::Covered);
+}
+
+/// A value that `actor` wrote and the next actor sealed, and the fate by which `actor` leaves.
+fn sealed_work_of(actor: u64) -> (Fragments, Fate) {
+    let (stamp, value) = (Stamp { millis: 1, logical: 0 }, Bytes::from_static(b"v"));
+    let mut state = Fragments::default();
+    state.put(dot(actor, 1), 0, stamp, value.clone(), Standing::valid(1));
+    state.seal(&state.seen(), dot(actor + 1, 1), 0, stamp, value, Standing::valid(1));
+    (state, Fate::Retire(vec![ActorId(actor)]))
+}
+
+fn closed_over(older: Option<&Grave>, state: &Fragments, fate: Fate) -> Grave {
+    let outline = KeyState::Lattice(state.clone()).outline();
+    let record = codec::record(&outline);
+    Grave { closed: true, ..Grave::new(OpId(0), outline, record, fate, older) }
+}
+
+#[test]
+fn a_grave_of_a_deleted_lattice_brings_no_retired_actor_back_into_a_context() {
+    let (value, fate) = sealed_work_of(10);
+    let retired = closed_over(None, &value, fate);
+    let deleted = Fragments::default().removing(&DotSet::single(dot(11, 1), 0));
+    let reaped = closed_over(Some(&retired), &deleted, Fate::Reap);
+    let (written, _) = sealed_work_of(20);
+    let leaves = rest(reaped.sift(&KeyState::Lattice(written))).seen();
+    assert_eq!([10, 11, 20].map(|actor| leaves.contains(dot(actor, 1))), [false, true, true]);
+    assert_eq!(reaped.sift(&KeyState::Lattice(value)), Sifted::Covered);
+}
+
+#[test]
+fn a_peer_hears_of_every_retirement_that_it_may_have_missed_and_remembers_them_all() {
+    let grave_of = |actors: &[u64]| {
+        let works = actors.iter().map(|actor| sealed_work_of(*actor));
+        works
+            .fold(None, |older: Option<Grave>, (state, fate)| Some(closed_over(older.as_ref(), &state, fate)))
+    };
+    let actors = [10, 20, 30, 40, 50];
+    let dots = actors.map(|actor| DotSet::single(dot(actor, 1), 0));
+    let long = KeyState::Lattice(sealed_work_of(90).0.removing(&DotSet::union(dots.iter())));
+    let teller = grave_of(&actors).expect("five rounds");
+    // The peer's memory is full, and the one round that it shares with the teller is the next that it would forget.
+    let mut peer = grave_of(&[10, 60, 70, 80]).expect("four rounds");
+    for (outline, fate) in teller.told(&long) {
+        let Ok(KeyState::Lattice(state)) = codec::outline(&outline.head) else { panic!("a lattice") };
+        peer = closed_over(Some(&peer), &state, fate);
+    }
+    let seen = peer.shortened(&long).expect("dead actors leave").seen();
+    assert_eq!(actors.map(|actor| seen.contains(dot(actor, 1))), [false; 5]);
 }
