@@ -10,7 +10,7 @@ use crate::admin::AdminProblem;
 use crate::catalog::Protocol;
 use crate::config::Config;
 use crate::id::{DiskId, NodeId};
-use crate::layout::Terms;
+use crate::layout::{Away, Terms};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
 
@@ -45,6 +45,6 @@ impl Keyspaces {
         };
         let mut layout = self.next_layout(membership);
         layout.lose(node, disk);
-        Ok(Plan::of_layout(layout, Terms { away: Some(node), ..Terms::default() }))
+        Ok(Plan::of_layout(layout, Terms { away: Some(Away::Down(node)), ..Terms::default() }))
     }
 }

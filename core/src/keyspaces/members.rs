@@ -10,7 +10,7 @@ use crate::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::config::Config;
 use crate::id::{Millis, NodeId};
 use crate::layout::{
-    Admission, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, Terms, ZONE_BYTES_MAX,
+    Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, Terms, ZONE_BYTES_MAX,
 };
 use crate::life::ADDRESS_BYTES_MAX;
 use crate::membership::Membership;
@@ -195,7 +195,7 @@ impl Keyspaces {
             );
             return Err(AdminProblem::Refused(reason));
         }
-        let terms = Terms { away: self.losses(&draft.edits).next(), ..Terms::default() };
+        let terms = Terms { away: self.losses(&draft.edits).next().map(Away::Down), ..Terms::default() };
         let layout = draft.queued.unwrap_or(draft.begun);
         Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
     }

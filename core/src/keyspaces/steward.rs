@@ -3,7 +3,7 @@
 //! ```text
 //!   each member, each period ─ Copied{arcs}, Reached{plan} ─▶ voters ─ an arc's holders have ─▶ the first voter proposes; the others later
 //!   no change is under way, and one waits ─▶ the same voters begin it
-//!   in Join a holder is down or stuck ─▶ back to Copy, where no write needs that member; arcs without that member go on
+//!   in Join a holder is silent or stuck ─▶ back to Copy, where no write needs that member; arcs without that member go on
 //!   a member that has left ─ waits until most voters have stored that ─▶ Effect::Left
 //! ```
 //!
@@ -15,7 +15,7 @@ use super::wish::{Plan, Wish};
 use crate::admin::AdminProblem;
 use crate::config::Config;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
-use crate::layout::{Head, Layout, Move, Phase, Relation, Terms};
+use crate::layout::{Away, Head, Layout, Move, Phase, Relation, Terms};
 use crate::membership::Membership;
 use crate::message::{Agreement, Copied, Message};
 use crate::mutant::Mutant;
@@ -176,11 +176,11 @@ impl Keyspaces {
     pub(super) fn stewardship(&mut self, config: &Config, membership: &Membership) -> Option<Wish> {
         let layout = &self.ledger.document().layout;
         let next = layout.pending().next().filter(|_| self.forked.is_empty())?.digest;
-        let mut voters =
-            layout.voters.iter().filter(|voter| !membership.is_down(**voter) && !layout.is_absent(**voter));
+        let is_silent = |node: &NodeId| membership.is_silent(config, *node);
+        let mut voters = layout.voters.iter().filter(|voter| !is_silent(voter) && !layout.is_absent(**voter));
         let rank = voters.position(|voter| *voter == config.node)? as u64;
         if let Some(moving) = layout.moving.as_ref().filter(|it| it.phase == Phase::Join && rank == 0) {
-            let away = self.holders(moving.arc).find(|node| membership.is_down(*node));
+            let away = self.holders(moving.arc).find(is_silent);
             let lacks =
                 |node| self.copied_by(config, membership, node).is_some_and(|it| !it.arcs.cover(moving.arc));
             if away.is_some() || self.holders(moving.arc).any(lacks) {
@@ -233,7 +233,7 @@ impl Keyspaces {
     ) -> Result<Plan, AdminProblem> {
         let mut layout = self.layout_at(plan)?;
         layout.enter(Phase::Copy, at);
-        Ok(Plan::of_layout(layout, Terms { away, ..Terms::default() }))
+        Ok(Plan::of_layout(layout, Terms { away: away.map(Away::Silent), ..Terms::default() }))
     }
 
     /// The phase after that of `plan`. If that leaves no arc under way, `next` begins.

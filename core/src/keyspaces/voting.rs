@@ -10,7 +10,7 @@
 use super::{Keyspaces, Task};
 use crate::event::{Durability, Effect};
 use crate::id::NodeId;
-use crate::layout::{Head, Question, Terms};
+use crate::layout::{Away, Head, Question, Terms};
 use crate::membership::Membership;
 use crate::message::{Agreement, Message};
 use crate::turn::Turn;
@@ -56,7 +56,10 @@ impl Keyspaces {
             Some(decree) => self.can_follow(turn.config, &decree.entries),
             None => {
                 terms.protocol <= Some(turn.config.protocol)
-                    && terms.away.is_none_or(|node| membership.is_down(node))
+                    && terms.away.is_none_or(|away| match away {
+                        Away::Down(node) => membership.is_down(node),
+                        Away::Silent(node) => membership.is_silent(turn.config, node),
+                    })
             }
         };
         if !is_judged || !agrees {

@@ -28,13 +28,22 @@ pub struct Ballot {
 /// A decree under a ballot.
 pub type Offer = (Ballot, Arc<Decree>);
 
+/// How long a voter must have missed a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Away {
+    /// Its detector calls the node down.
+    Down(NodeId),
+    /// Writes should wait for the node no longer (E33).
+    Silent(NodeId),
+}
+
 /// What a member checks for itself before it votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
     /// The member speaks this protocol.
     pub protocol: Option<Protocol>,
-    /// The member does not hear this node.
-    pub away: Option<NodeId>,
+    /// The member does not hear this node either.
+    pub away: Option<Away>,
     /// An operator recovers the chain: the member votes although nobody may be left to judge its disk.
     pub recovers: bool,
 }

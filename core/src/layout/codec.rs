@@ -4,7 +4,7 @@
 //! are members, and their decrees have the base that is named beside them. Absent: the bytes of the catalog's entries.
 
 use super::chain::Acceptor;
-use super::{Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question, Terms, Vote};
+use super::{Away, Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question, Terms, Vote};
 use crate::catalog::{COUNTER_MAX, Catalog, CatalogDigest, Protocol};
 use crate::config::Member;
 use crate::id::{DiskId, Millis, NodeId};
@@ -249,14 +249,25 @@ impl Question {
 impl Terms {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         put_option(b, self.protocol, |protocol, b| b.varint(u64::from(protocol.0)));
-        put_option(b, self.away, |node, b| b.put_u64(node.0));
+        let (kind, node) = match self.away {
+            None => (0, None),
+            Some(Away::Down(node)) => (1, Some(node)),
+            Some(Away::Silent(node)) => (2, Some(node)),
+        };
+        b.put_u8(kind);
+        node.into_iter().for_each(|node| b.put_u64(node.0));
         b.put_u8(u8::from(self.recovers));
     }
 
     pub(crate) fn read(r: &mut Reader) -> Result<Terms, Malformed> {
         Ok(Terms {
             protocol: read_option(r, |r| r.varint_u32("protocol"))?.map(Protocol),
-            away: read_option(r, |r| r.u64("member"))?.map(NodeId),
+            away: match r.u8("absence")? {
+                0 => None,
+                1 => Some(Away::Down(NodeId(r.u64("member")?))),
+                2 => Some(Away::Silent(NodeId(r.u64("member")?))),
+                _ => return Err(Malformed("absence")),
+            },
             recovers: r.flag("recovery")?,
         })
     }

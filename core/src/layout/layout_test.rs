@@ -132,7 +132,8 @@ fn each_message_comes_back_and_no_damage_to_it_is_a_panic() {
         ..(*creation(base)).clone()
     });
     document.apply(&decree);
-    let terms = Terms { protocol: Some(Protocol::NEWEST), away: Some(NodeId(3)), recovers: true };
+    let terms =
+        Terms { protocol: Some(Protocol::NEWEST), away: Some(Away::Silent(NodeId(3))), recovers: true };
     let vote = |vote| Agreement::Vote { base, ballot: BALLOT, disk: DiskId(2), vote };
     let misplaced = Question { base: document.head, ballot: BALLOT, decree: Some(decree.clone()) };
     assert!(Message::decode(Message::Agreement(Agreement::Ask(misplaced, terms)).encode()).is_err());

@@ -20,7 +20,7 @@ mod moving_codec;
 mod preview;
 mod queue;
 
-pub use chain::{Ballot, Electorate, Offer, Progress, Proposer, Question, Terms, Vote};
+pub use chain::{Away, Ballot, Electorate, Offer, Progress, Proposer, Question, Terms, Vote};
 pub use document::{ChangeId, Decree, Document, HISTORY_MAX, Head, NoChangeId, Relation};
 pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;

@@ -123,7 +123,7 @@ impl Detector {
 
     /// A newer heartbeat has come, by whatever way.
     pub(crate) fn heard(&mut self, lived_ms: u64, patience: &Patience) {
-        let spacing = lived_ms.saturating_sub(self.last_ms);
+        let spacing = self.silence_ms(lived_ms);
         let is_down = self.state() == MemberState::Down;
         let in_a_row =
             spacing as f64 / (self.mean_ms(patience) * std::f64::consts::LN_10) < patience.phi_suspect;
@@ -161,10 +161,14 @@ impl Detector {
         mean.max(patience.period_ms as f64).max(1.0)
     }
 
+    /// Own time since the last heartbeat, or since the boot.
+    pub(crate) fn silence_ms(&self, lived_ms: u64) -> u64 {
+        lived_ms.saturating_sub(self.last_ms)
+    }
+
     /// Suspicion now.
     pub(crate) fn phi(&self, lived_ms: u64, patience: &Patience) -> f64 {
-        let silence = lived_ms.saturating_sub(self.last_ms) as f64;
-        silence / (self.mean_ms(patience) * std::f64::consts::LN_10)
+        self.silence_ms(lived_ms) as f64 / (self.mean_ms(patience) * std::f64::consts::LN_10)
     }
 
     /// Looks again; true if it is down as of now.

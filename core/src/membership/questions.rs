@@ -5,7 +5,11 @@
 
 use super::{Life, MemberState, Membership};
 use crate::catalog::{CatalogDigest, Protocol};
+use crate::config::Config;
 use crate::id::{ActorId, DiskId, NodeId, PluginHash};
+
+/// A member is silent after so many periods without a heartbeat. With one period until the steward looks, that is within E33's 3 s.
+const SILENT_PERIODS: u64 = 10;
 
 impl Membership {
     /// What this node takes a member to be.
@@ -85,6 +89,12 @@ impl Membership {
     /// Whether a member is not there, as far as this node hears; itself always is.
     pub(crate) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.detector.state() == MemberState::Down)
+    }
+
+    /// Whether a member is down, or has been silent for so long that a change of members should wait for it no longer.
+    pub(crate) fn is_silent(&self, config: &Config, node: NodeId) -> bool {
+        let silence_ms = self.peers.get(&node).map(|peer| peer.detector.silence_ms(self.time.lived_ms()));
+        self.is_down(node) || silence_ms > Some(SILENT_PERIODS * config.gossip_period_ms)
     }
 
     /// Members that were away for so long, with the disks that they had.

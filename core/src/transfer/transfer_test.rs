@@ -154,14 +154,14 @@ fn a_change_waits_for_a_member_that_is_down_until_an_operator_gives_its_disk_up(
 }
 
 #[test]
-fn a_joiner_that_dies_in_join_fails_writes_to_all_only_until_it_is_down() {
+fn a_joiner_that_dies_in_join_fails_writes_to_all_for_three_seconds_at_most() {
     for is_noticed in [true, false] {
         let (mut cluster, joiner) = strict_in_join();
         cluster.crash(joiner, is_noticed);
         let died = cluster.now;
         until(&mut cluster, Some(Phase::Copy));
         let took_ms = cluster.now.since(died);
-        assert!(took_ms <= 5_000, "{took_ms} ms; its links are closed: {is_noticed}");
+        assert!(took_ms <= 3_000, "{took_ms} ms; its links are closed: {is_noticed}");
         cluster.wrote(0, Level::All, "all of the old set", Basis::Blind);
     }
 }
