@@ -56,6 +56,13 @@ impl ReadQuorum {
         self.unasked = others;
     }
 
+    /// These nodes may be asked, too, after all others. Nobody is asked twice.
+    pub(crate) fn may_ask_last(&mut self, mut further: Vec<NodeId>) {
+        let known = self.others();
+        further.retain(|node| *node != self.own && !known.contains(node));
+        self.unasked.splice(0..0, further);
+    }
+
     /// Takes the own copy, which is read before any other. `has_value`: see [`Tally::has_value`].
     pub(crate) fn add_own(&mut self, answer: Answer, has_value: bool) {
         debug_assert!(self.asked.is_empty() && self.answers.is_empty(), "the own copy comes first, and once");

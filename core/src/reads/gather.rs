@@ -141,6 +141,10 @@ impl Reads {
         read.excuse_collected(sight.graves);
         if !read.is_caught_up() {
             read.quorum.ask_only(|node| sight.is_reachable(*node));
+            if read.quorum.tally.is_sloppy() {
+                // A stand-in may hold as a hint what must be found. Asked earlier, it could take a primary's place in the quorum.
+                read.quorum.may_ask_last(sight.reachable_stand_ins(&read.target));
+            }
             while read.quorum.has_unasked() {
                 read.ask_best(turn, op);
             }
@@ -176,12 +180,6 @@ impl Read {
             stand_ins.retain(|node| *node != own);
             stand_ins.truncate(primaries.len() - reachable as usize);
             others.splice(away..away, stand_ins.into_iter().rev());
-        }
-        if tally.is_sloppy() && !self.at_least.is_of_nothing() {
-            // Last of all come the nodes that may hold as a hint what must be found.
-            let mut stand_ins = sight.reachable_stand_ins(&self.target);
-            stand_ins.retain(|node| *node != own && !others.contains(node));
-            others.splice(0..0, stand_ins);
         }
         others
     }
