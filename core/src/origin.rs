@@ -35,6 +35,14 @@ impl Origin {
         }
     }
 
+    /// This node's plan is later than the one by which the request came.
+    pub(crate) fn overtaken(mut self) -> Origin {
+        if let Origin::Peer { is_behind, .. } = &mut self {
+            *is_behind = true;
+        }
+        self
+    }
+
     /// The request's key has so many primaries, and its keyspace wants `n`.
     pub(crate) fn with_copies(mut self, copies: usize, n: usize) -> Origin {
         if let Origin::Client { thin, .. } = &mut self {

@@ -37,8 +37,8 @@ use std::collections::BTreeMap;
 pub(crate) enum Ask {
     /// Read a key until `at_least` is found. Reads of a hot key may share an answer.
     Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
-    /// Write a key. A retry says how long ago its first attempt was sent.
-    Write { admitted: Admitted, operation: Operation, retry_of_ms_ago: Option<u64> },
+    /// Write a key.
+    Write { admitted: Admitted, request: Request },
     /// Find the keys of a page, for [`Coordinator::page_found`].
     Scan(OpId, Wanted),
     /// Call [`Coordinator::coordinate`] for a get that a page needs, once the gets before it have begun.
@@ -126,16 +126,15 @@ impl Coordinator {
         admitted: Admitted,
         request: Request,
     ) -> Result<(), Problem> {
-        let Request { operation, retry_of_ms_ago, .. } = request;
         let target = &admitted.target;
         debug_assert!(
             admitted.sloppy || admitted.primaries.contains(&turn.config.node),
             "only a primary coordinates a strict request"
         );
         self.hot_keys
-            .note(turn.now, target, operation.is_write())
+            .note(turn.now, target, request.operation.is_write())
             .inspect_err(|_| turn.counters.too_hot += 1)?;
-        let (goal, tokens) = match operation {
+        let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
             Operation::GetOutcome(WriteId::Request(_))
@@ -146,8 +145,8 @@ impl Coordinator {
                 return Err(Problem::InvalidArgument { field: "request_id", reason });
             }
             Operation::GetOutcome(write) => (Goal::Outcome(write), Vec::new()),
-            operation => {
-                self.asks.push(Ask::Write { admitted, operation, retry_of_ms_ago });
+            _ => {
+                self.asks.push(Ask::Write { admitted, request });
                 return Ok(());
             }
         };

@@ -34,11 +34,9 @@ impl Node {
                         room.begin(turn, sight, admitted, goal, at_least, is_hot)
                     })
                 }
-                Ask::Write { admitted, operation, retry_of_ms_ago } => {
-                    self.enter_writes(now, effects, |room, turn, sight| {
-                        room.begin(turn, sight, admitted, operation, retry_of_ms_ago)
-                    })
-                }
+                Ask::Write { admitted, request } => self.enter_writes(now, effects, |room, turn, sight| {
+                    room.begin(turn, sight, admitted, request)
+                }),
                 Ask::Scan(page, wanted) if wanted.show == Show::KeptCounts => {
                     self.enter_census(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))
                 }

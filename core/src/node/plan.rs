@@ -13,6 +13,7 @@ use crate::id::{Millis, NodeId};
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::ring::PlanVersion;
+use crate::writes::Displaced;
 
 impl Node {
     /// The message, if it counts now.
@@ -73,10 +74,15 @@ impl Node {
         self.hints.replan(now, &mut self.desk.timers);
         self.enter_scrub(now, effects, |room, turn, _| room.replan(turn));
         self.enter_fence(now, effects, |room, turn, sight| room.replan(turn, sight));
-        self.enter_writes(now, effects, |room, turn, sight| room.replan(turn, sight));
+        let displaced = self.enter_writes(now, effects, |room, turn, sight| room.replan(turn, sight));
         self.enter_reads(now, effects, |room, turn, sight| room.replan(turn, sight));
         self.enter_census(now, effects, |room, turn, place| room.replan(turn, place));
         self.enter_scans(now, effects, |room, turn, place| room.replan(turn, place));
+        for Displaced { origin, request, deadline } in displaced {
+            self.enter_coordinator(now, effects, |room, turn, sight| {
+                room.coordinate(turn, sight, origin, request, deadline)
+            });
+        }
         if self.membership.is_refilling() {
             self.round_at(now);
         }

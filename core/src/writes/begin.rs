@@ -16,7 +16,7 @@ use crate::plugin::{PluginAnswer, PluginCall};
 use crate::plugin_calls::{key_info, plugin_failed, reason};
 use crate::quorum::Need;
 use crate::recent::RecentWrite;
-use crate::request::{Basis, Operation, Problem};
+use crate::request::{Basis, Operation, Problem, Request};
 use crate::sight::Sight;
 use crate::target::Target;
 use crate::turn::{Timer, Turn};
@@ -47,7 +47,7 @@ impl Write {
             sloppy,
             request_id: None,
             fingerprint: change.fingerprint(),
-            retry_of_ms_ago: None,
+            request: None,
             context,
             condition: None,
             change,
@@ -67,17 +67,10 @@ pub(super) fn at_majority(turn: &Turn, sight: &Sight, origin: Origin, target: Ta
 }
 
 impl Writes {
-    /// A client's write begins. A retry says how long ago its first attempt was sent.
-    pub(crate) fn begin(
-        &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
-        admitted: Admitted,
-        operation: Operation,
-        retry_of_ms_ago: Option<u64>,
-    ) {
+    /// A client's write begins.
+    pub(crate) fn begin(&mut self, turn: &mut Turn, sight: &Sight, admitted: Admitted, request: Request) {
         let origin = admitted.origin;
-        if let Err(problem) = self.take_on(turn, sight, admitted, operation, retry_of_ms_ago) {
+        if let Err(problem) = self.take_on(turn, sight, admitted, request) {
             origin.refuse(turn, sight, problem);
         }
     }
@@ -87,10 +80,9 @@ impl Writes {
         turn: &mut Turn,
         sight: &Sight,
         admitted: Admitted,
-        operation: Operation,
-        retry_of_ms_ago: Option<u64>,
+        request: Request,
     ) -> Result<(), Problem> {
-        let (basis, request_id, change) = match operation {
+        let (basis, request_id, change) = match request.operation.clone() {
             Operation::Put { value, content_type, basis, request_id, ttl_ms } => {
                 let expires_at = expiry(sight.membership.wall_time(turn.now), &admitted.target, ttl_ms)?;
                 (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at })
@@ -108,7 +100,7 @@ impl Writes {
         turn.counters.writes += 1;
         let mut write = Write {
             request_id: Some(request_id),
-            retry_of_ms_ago,
+            request: Some(request),
             condition: Condition::of(&basis),
             ..Write::new(turn, sight, admitted, context, change)
         };

@@ -109,7 +109,7 @@ impl Write {
         let stamp = version.stamp;
         if self.has_stored(version) {
             self.change = Change::Again(Issued { dot: *dot, previous: 0, stamp });
-        } else if self.retry_of_ms_ago.is_none() {
+        } else if self.retry_of_ms_ago().is_none() {
             let context = self.context.get_or_insert_with(Context::default);
             context.stamp = context.stamp.max(Some(stamp));
         } else if stamp.is_far_ahead(wall) {

@@ -67,7 +67,7 @@ impl Mint<'_> {
         let seen = write.context.as_ref().and_then(|context| context.stamp).unwrap_or_default();
         let after = if turn.mutant(Mutant::ClockAlone) { Stamp::default() } else { seen };
         let buried = self.graves.stamp_buried(&write.target);
-        let ago_ms = write.retry_of_ms_ago.filter(|_| !turn.mutant(Mutant::RetryElsewhereTakesEffect));
+        let ago_ms = write.retry_of_ms_ago().filter(|_| !turn.mutant(Mutant::RetryElsewhereTakesEffect));
         // A retry counts from its first attempt: whatever was written since stays above the retry.
         let first_attempt = ago_ms
             .map(|ago_ms| Stamp { millis: wall.0.saturating_sub(ago_ms), logical: 0 }.max(after.next()));

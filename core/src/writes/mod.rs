@@ -33,6 +33,7 @@ use crate::id::{Millis, NodeId, OpId, RequestId};
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::recent::Recent;
+use crate::request::Request;
 use crate::ring::Primaries;
 use crate::target::Target;
 use crate::turn::{Asks, Numbered, Owner, Tasks};
@@ -57,6 +58,13 @@ pub(crate) enum Ask {
     Store { write: OpId, target: Target, home: Home, needs_state: bool },
     /// Keep markers of the own copy for these primaries: no stand-in keeps a hint for them.
     Mark(Target, Vec<NodeId>),
+}
+
+/// A client's write of which nothing is stored, and whose key has other holders now: the coordinator routes the write anew.
+pub(crate) struct Displaced {
+    pub(crate) origin: Origin,
+    pub(crate) request: Request,
+    pub(crate) deadline: Millis,
 }
 
 /// The put whose value a plugin was asked to validate.
@@ -91,8 +99,8 @@ struct Write {
     request_id: Option<RequestId>,
     /// Tells a retry from another request with the same id.
     fingerprint: u64,
-    /// Of a retry: how long ago the first attempt was sent.
-    retry_of_ms_ago: Option<u64>,
+    /// As the client sent it, for another coordinator. None: the write is this node's own.
+    request: Option<Request>,
     /// What the client had seen; None: the write is blind.
     context: Option<Context>,
     /// What must hold of the key.
@@ -129,6 +137,11 @@ struct Minted {
 impl Write {
     fn has_dot(&self) -> bool {
         matches!(self.awaits, Awaits::Replicas { .. })
+    }
+
+    /// Of a retry: how long ago the first attempt was sent.
+    fn retry_of_ms_ago(&self) -> Option<u64> {
+        self.request.as_ref()?.retry_of_ms_ago
     }
 
     /// What the key keeps of the client's request.

@@ -4,7 +4,7 @@
 //! acknowledgements (`replication`).
 
 use super::change::Change;
-use super::{Awaits, Minted, RETRY_AFTER_MS, Write, Writes};
+use super::{Awaits, Displaced, Minted, RETRY_AFTER_MS, Write, Writes};
 use crate::catalog::Policy;
 use crate::draft::Issued;
 use crate::event::{Effect, Notice};
@@ -34,6 +34,20 @@ impl Writes {
             self.recent.forget((request_id, write.target.token));
         }
         write.end(turn, sight, op, Outcome::Failed(problem));
+    }
+
+    /// A write without a dot ends here, since the plan is another. All who wait for a new write are answered by its next coordinator.
+    pub(super) fn hand_back(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) -> Vec<Displaced> {
+        let mut displaced = Vec::new();
+        if let Some(write) =
+            self.writes.get_mut(&op).filter(|write| !matches!(write.change, Change::Again(_)))
+            && let Some(request) = &write.request
+        {
+            let (origins, deadline) = (write.origins.drain(..).map(Origin::overtaken), write.deadline);
+            displaced.extend(origins.map(|origin| Displaced { origin, request: request.clone(), deadline }));
+        }
+        self.refuse(turn, sight, op, Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
+        displaced
     }
 
     /// The client's patience is over, or the state with the write in it was lost.

@@ -9,7 +9,7 @@
 //! In: states, acknowledgements, time. Out: messages, writes that are met. Absent: who counts and who is asked next
 //! (`quorum`); how a hint is kept (`handoff`).
 
-use super::{Ask, Awaits, Writes};
+use super::{Ask, Awaits, Displaced, Writes};
 use crate::draft::{Draft, Home};
 use crate::event::Record;
 use crate::id::{Millis, NodeId, OpId};
@@ -18,7 +18,7 @@ use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::quorum::write::{Answer, WriteQuorum};
 use crate::quorum::{Tally, Verdict};
-use crate::request::{Acks, Problem};
+use crate::request::Acks;
 use crate::ring::Duty;
 use crate::sight::Sight;
 use crate::target::Target;
@@ -124,9 +124,9 @@ impl Writes {
         (op, markers)
     }
 
-    /// The plan is another, and no answer so far counts. A write without a dot goes on if this node keeps its key as before, and is refused
-    /// otherwise. Each state on its way is sent again, with the dots that it has: no client sees that (E17).
-    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
+    /// The plan is another, and no answer so far counts. A write without a dot goes on if this node keeps its key as before, and is handed
+    /// back otherwise. Each state on its way is sent again, with the dots that it has: no client sees that (E17).
+    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) -> Vec<Displaced> {
         let (own, mut displaced) = (turn.config.node, Vec::new());
         for (op, write) in self.writes.iter_mut() {
             let former = std::mem::replace(&mut write.primaries, sight.primaries(&write.target).clone());
@@ -136,9 +136,7 @@ impl Writes {
             displaced
                 .extend((!write.has_dot() && (is_own || !(stays_primary || stays_stand_in))).then_some(*op));
         }
-        displaced
-            .into_iter()
-            .for_each(|op| self.refuse(turn, sight, op, Problem::Overloaded { retry_after_ms: 1 }));
+        let displaced = displaced.into_iter().flat_map(|op| self.hand_back(turn, sight, op)).collect();
         for (former, replication) in self.replications.take_all() {
             let Replication { target, record, quorum, silent_at } = *replication;
             silent_at.into_iter().for_each(|at| turn.clear_timer(at, Timer::StandIn(former)));
@@ -146,6 +144,7 @@ impl Writes {
             let (_, markers) = self.send(turn, sight, (&target, &record), &writes, true);
             self.asks.push(Ask::Mark(target, markers));
         }
+        displaced
     }
 
     /// What `node` holds durably covers the writes of a replication.
