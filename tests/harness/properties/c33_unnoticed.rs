@@ -9,8 +9,8 @@ use crate::history::{History, OpIndex};
 use merganser_core::request::{Acks, Problem};
 use merganser_core::ring::{Ring, token};
 
-/// A member that stays has refused a request, in a run without faults.
-pub fn on_problem(op: OpIndex, problem: &Problem) -> Check {
+/// A member that stays has refused a request, in a run without faults. `collects`: the fence is at work in that run.
+pub fn on_problem(op: OpIndex, problem: &Problem, collects: bool) -> Check {
     match problem {
         // The request itself, or what its key holds.
         Problem::SiblingLimit { .. }
@@ -21,15 +21,16 @@ pub fn on_problem(op: OpIndex, problem: &Problem) -> Check {
         | Problem::ContextRequired
         | Problem::TooLarge { .. }
         | Problem::RequestIdReused => Ok(()),
-        // A write without a dot whose key gets other primaries just then is sent back, and the client library repeats it.
-        Problem::Overloaded { retry_after_ms: 1 } => Ok(()),
+        // A context may name dots that were collected or retired since, whether or not members change (R14).
+        Problem::Stale { .. } if collects => Ok(()),
         _ => broken("C33", format!("nothing has failed, and op {op} is told: {problem}")),
     }
 }
 
 /// A member that stays has carried a request out, in a run without faults.
 pub fn on_acks(op: OpIndex, acks: &Acks) -> Check {
-    match acks.is_sloppy() {
+    // A read in a session may ask stand-ins besides its quorum.
+    match acks.is_sloppy() && acks.replicas.len() < acks.needed as usize + acks.stand_ins.len() {
         true => broken("C33", format!("nothing has failed, and op {op} counts stand-ins: {acks:?}")),
         false => Ok(()),
     }

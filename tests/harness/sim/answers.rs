@@ -65,7 +65,7 @@ impl World {
             });
             acks.map_or(Ok(()), |acks| c33_unnoticed::on_acks(op, acks))?;
             if let Outcome::Failed(problem) = &outcome {
-                c33_unnoticed::on_problem(op, problem)?;
+                c33_unnoticed::on_problem(op, problem, self.options.collect_period_ms > 0)?;
             }
         }
         if let Some(acks) = acks {

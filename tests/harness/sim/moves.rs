@@ -33,6 +33,8 @@ const STUCK_LOOKS: u64 = 100;
 
 /// A process has linked with all members after so long.
 const STARTING_US: u64 = 500_000;
+/// Both ends of a new link have judged each other after so long.
+const GREETING_US: u64 = 50_000;
 
 /// The members as the newest document has them, and their operator.
 pub(super) struct Moves {
@@ -49,6 +51,8 @@ pub(super) struct Moves {
     pub(super) ended: BTreeMap<KeyIndex, Vec<Dot>>,
     /// A machine that is off for good, until the members have given it up.
     pub(super) dead: Option<usize>,
+    /// From when on every link stands that was refused.
+    linked_us: u64,
     dice: Dice,
 }
 
@@ -58,6 +62,7 @@ impl Moves {
         Moves {
             ring: layout.ring(),
             at_rest: layout.ring(),
+            linked_us: 0,
             layout,
             version: first.head.version,
             holders,
@@ -225,7 +230,12 @@ impl World {
         let joins = layout.moving.as_ref().is_some_and(|moving| moving.joiners.contains(&machine.id));
         let is_member = layout.has(machine.id) && layout.admission(machine.id) == Admission::Member;
         let stays = is_member && !joins && !layout.is_leaving(machine.id);
-        self.options.calm == 1 && has_started && stays
+        self.options.calm == 1 && has_started && stays && self.moves.linked_us <= begun_us
+    }
+
+    /// A link was refused, and is dialled again after so long. A link that is down is a fault, even in a calm run.
+    pub(super) fn link_is_missing(&mut self, for_us: u64) {
+        self.moves.linked_us = self.moves.linked_us.max(self.now_us + for_us + GREETING_US);
     }
 
     /// A node has learned a document, which may be the newest.

@@ -434,8 +434,6 @@ impl Options {
         (self.calm, self.faults, self.forget_ms, self.skew_ms_max) = (1, 0, 0, 0);
         (self.loss_permille, self.straggler_permille, self.late_request_permille) = (0, 0, 0);
         (self.no_room_permille, self.plugin_failure_permille, self.refused_permille) = (0, 0, 0);
-        // With collection an old context may be `Stale`, and one run is known to fail (docs/testing.md).
-        self.collect_period_ms = 0;
         self.plugin_us_max = self.plugin_us_max.min(300);
         self.disk_us_max = self.disk_us_max.min(500);
         (self.delay_us_min, self.delay_us_max) = (self.delay_us_min.min(200), self.delay_us_max.min(1_000));

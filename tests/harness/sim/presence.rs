@@ -83,6 +83,7 @@ impl World {
         self.send(node, peer, &told)?;
         self.tell_link(node, at, false);
         let again = self.fault_dice.between(50_000, REDIAL_US_MAX);
+        self.link_is_missing(again);
         self.schedule(again, Due::Undo(Undo::LinkUp { node, peer: at }));
         Ok(())
     }
