@@ -51,6 +51,9 @@ impl Node {
                     self.enter_replica(now, effects, |room, turn, rooms| room.let_through(turn, rooms, id));
                 }
                 Ask::Damaged(ranges) => self.damage_told(now, ranges, effects),
+                Ask::Removed(ranges) => {
+                    self.enter_scrub(now, effects, |room, turn, _| room.ranges_removed(turn, &ranges))
+                }
             }
         }
         result

@@ -81,3 +81,20 @@ fn a_damaged_range_is_given_up_once_it_is_written_anew_and_its_leaves_are_doubte
     let Some(Ask::Excise { from, to, seen: 7, renews: true }) = scrub.asks().pop() else { panic!("it ends") };
     assert_eq!((from, to), range);
 }
+
+#[test]
+fn damage_that_was_removed_with_its_keys_is_repaired_no_more() {
+    for has_begun in [false, true] {
+        let (mut scrub, mut alone) = (Scrub::default(), Alone::new(1, 2));
+        let ranges = vec![storage_key::objects(Alone::target("key").entry.id)];
+        alone.turn(|turn, place| scrub.damage_told(turn, place, ranges.clone()));
+        if has_begun {
+            alone.turn(|turn, place| scrub.woken(turn, place, true));
+            assert!(scrub.refill.is_some());
+        }
+        alone.turn(|turn, _| scrub.ranges_removed(turn, &ranges));
+        alone.now = alone.now.after(60_000);
+        alone.turn(|turn, place| scrub.woken(turn, place, true));
+        assert_eq!((scrub.damaged.len(), scrub.refill.is_some()), (0, false), "{has_begun}");
+    }
+}

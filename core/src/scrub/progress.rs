@@ -43,6 +43,8 @@ pub(super) struct Refill {
     pub(super) op: Option<OpId>,
     pub(super) writes: usize,
     pub(super) failed: bool,
+    /// The range was removed from the disk, with its damage: the repair is not tried again.
+    pub(super) is_removed: bool,
     /// Not before, for the pace's sake.
     pub(super) ready_at: Millis,
     pub(super) until: Millis,
@@ -70,6 +72,7 @@ impl Refill {
             op: None,
             writes: 0,
             failed: false,
+            is_removed: false,
             ready_at: Millis(0),
             until,
         };

@@ -328,9 +328,20 @@ impl Scrub {
         }
     }
 
+    /// These ranges were removed from the disk, and their damage with them. A repair would call keys lost that a peer cannot read.
+    pub(crate) fn ranges_removed(&mut self, turn: &mut Turn, ranges: &[(Bytes, Bytes)]) {
+        ranges.iter().for_each(|range| self.damaged.forget(range));
+        if let Some(refill) = &mut self.refill
+            && ranges.iter().any(|(from, to)| *from <= refill.from && refill.to <= *to)
+        {
+            (refill.failed, refill.is_removed) = (true, true);
+            self.await_refill(turn);
+        }
+    }
+
     /// It is tried again later: somebody who is needed cannot help now.
     fn give_up_refill(&mut self, turn: &mut Turn) {
-        if let Some(refill) = self.refill.take() {
+        if let Some(refill) = self.refill.take().filter(|refill| !refill.is_removed) {
             // A disk that takes no writes would be sent the same pages again and again.
             let rest_ms =
                 if refill.failed { turn.config.scrub_period_ms.clamp(1, RETRY_MS) } else { DAMAGE_RETRY_MS };

@@ -116,6 +116,8 @@ pub(crate) enum Ask {
     Release { id: OpId, slots: Slots, leaves: Vec<TreeWrite>, are_marked: bool, is_emptied: bool },
     /// These ranges cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
+    /// Nothing is left in these ranges.
+    Removed(Vec<(Bytes, Bytes)>),
 }
 
 /// How far one node is with its part of a phase.

@@ -176,8 +176,11 @@ impl Transfers {
                 turn.effects.push(Effect::Import { chunk, verdict: Err(failure) })
             }
             (What::Import { .. }, result) => turn.counters.chunks_imported += u64::from(result.is_ok()),
-            (What::Removal { tour, keys, .. }, result) => {
-                turn.counters.keys_swept += if result.is_ok() { keys } else { 0 };
+            (What::Removal { tour, keys, spans, .. }, result) => {
+                if result.is_ok() {
+                    turn.counters.keys_swept += keys;
+                    self.asks.push(Ask::Removed(spans));
+                }
                 self.stored(turn, place, tour, result.is_ok());
             }
         }
