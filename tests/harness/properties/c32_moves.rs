@@ -43,9 +43,9 @@ pub fn on_routing(name: &str, layout: &Layout, ring: &Ring) -> Check {
     }
 }
 
-/// A node imports a chunk that was sent for the placement `sent`, and its document has the placement `own`.
-pub fn on_imported(name: &str, sent: PlanVersion, own: PlanVersion) -> Check {
-    match sent != own {
+/// A node imports a chunk that was sent for the placement `sent`, in a turn that began and ended with the placements `own`.
+pub fn on_imported(name: &str, sent: PlanVersion, own: [PlanVersion; 2]) -> Check {
+    match !own.contains(&sent) {
         true => broken("C32", format!("{name} is placed by {own:?}, and imports a chunk of {sent:?}")),
         false => Ok(()),
     }

@@ -132,7 +132,7 @@ impl World {
                     c32_moves::on_imported(
                         &machine.name,
                         chunk.placed,
-                        process.node.document().layout.placed,
+                        [self.moves.placed_before, process.node.document().layout.placed],
                     )?;
                 }
                 let after_us = self.disk_us(node);

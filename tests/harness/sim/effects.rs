@@ -48,6 +48,7 @@ impl World {
             {
                 is_outdated = *plan < process.node.ring().version();
             }
+            self.moves.placed_before = process.node.document().layout.placed;
             process.node.time_is((self.now_us - process.begun_us) / 1000, wall);
             process.node.handle(now, event, &mut effects);
             self.history.issued(process.node.last_dot(), self.now_us);

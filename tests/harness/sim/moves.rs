@@ -15,7 +15,7 @@ use merganser_core::catalog::CatalogDigest;
 use merganser_core::event::Event;
 use merganser_core::id::{ClientTicket, Dot, NodeId};
 use merganser_core::layout::{Admission, ChangeId, Document, Edit, Layout, Phase};
-use merganser_core::ring::{Ring, token};
+use merganser_core::ring::{PlanVersion, Ring, token};
 use merganser_core::version::KeyState;
 use merganser_storage::fs::sim::SimFs;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,8 @@ pub(super) struct Moves {
     pub(super) dead: Option<usize>,
     /// From when on every link stands that was refused.
     linked_us: u64,
+    /// The placement of the node whose turn it is, as that turn began.
+    pub(super) placed_before: PlanVersion,
     dice: Dice,
 }
 
@@ -63,6 +65,7 @@ impl Moves {
             ring: layout.ring(),
             at_rest: layout.ring(),
             linked_us: 0,
+            placed_before: layout.placed,
             layout,
             version: first.head.version,
             holders,
