@@ -139,6 +139,10 @@ fn each_message_comes_back_and_no_damage_to_it_is_a_panic() {
     assert!(Message::decode(Message::Agreement(Agreement::Ask(misplaced, terms)).encode()).is_err());
     for agreement in [
         Agreement::Ask(Question { base, ballot: BALLOT, decree: Some(decree.clone()) }, terms),
+        Agreement::Ask(
+            Question { base, ballot: BALLOT, decree: None },
+            Terms { away: Some(Away::Down(NodeId(3))), ..terms },
+        ),
         vote(Vote::Promised(Some((BALLOT, decree.clone())))),
         vote(Vote::Accepted),
         vote(Vote::Outbid(8)),

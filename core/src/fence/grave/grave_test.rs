@@ -356,7 +356,7 @@ fn a_peer_hears_of_every_retirement_that_it_may_have_missed_and_remembers_them_a
     let dots = actors.map(|actor| DotSet::single(dot(actor, 1), 0));
     let long = KeyState::Lattice(sealed_work_of(90).0.removing(&DotSet::union(dots.iter())));
     let teller = grave_of(&actors).expect("five rounds");
-    // The peer's memory is full, and the one round that it shares with the teller is the next that it would forget.
+    // The peer shares one round with the teller: its oldest, which it would forget first.
     let mut peer = grave_of(&[10, 60, 70, 80]).expect("four rounds");
     for (outline, fate) in teller.told(&long) {
         let Ok(KeyState::Lattice(state)) = codec::outline(&outline.head) else { panic!("a lattice") };
