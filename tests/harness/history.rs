@@ -159,6 +159,9 @@ pub struct Acknowledgement {
     pub alone: Option<NodeId>,
     /// A decree has given that node's disk up. The write is lost with the disk (E31), also while the node has not heard of it.
     pub is_given_up: bool,
+    /// The reply said that a value is left, and no running primary had seen all retirements of the key. So no grave knew what a
+    /// seal stands for, and a delete from before the seal is too weak (`docs/decisions/lattice-retirement.md`).
+    pub is_behind_seal: bool,
 }
 
 /// What deletes left of a key, and was collected.

@@ -48,11 +48,12 @@ impl Promises {
         self.pending.insert(ticket, ops.to_vec());
     }
 
-    /// Writes were handed over that nobody syncs: of what they replace (a refill had synced it, say) the disk may hold either.
+    /// Writes were handed over that nobody syncs: of what they replace (a refill syncs it, say) the disk may hold either.
     pub fn replaced_unsynced(&mut self, ops: &[WriteOp]) {
         for op in ops {
             if let WriteOp::Put { key, .. } | WriteOp::Remove { key } = op {
                 self.held.remove(key);
+                self.pending.values_mut().for_each(|earlier| earlier.retain(|op| key_of(op) != key));
             }
         }
     }
@@ -62,8 +63,7 @@ impl Promises {
     pub fn done(&mut self, ticket: u64, done: bool) {
         let Some(ops) = self.pending.remove(&ticket).filter(|_| done) else { return };
         for op in ops {
-            let (WriteOp::Put { key, .. } | WriteOp::Merge { key, .. } | WriteOp::Remove { key }) = &op;
-            self.instead.remove(key);
+            self.instead.remove(key_of(&op));
             match op {
                 WriteOp::Put { key, record } if is_object(&key) => {
                     self.held.insert(key, vec![record]);
@@ -157,6 +157,11 @@ impl Promises {
         }
         Ok(())
     }
+}
+
+fn key_of(op: &WriteOp) -> &Bytes {
+    let (WriteOp::Put { key, .. } | WriteOp::Merge { key, .. } | WriteOp::Remove { key }) = op;
+    key
 }
 
 fn folded(key: &Bytes, fragments: &[Record]) -> Option<KeyState> {

@@ -3,6 +3,7 @@
 //!
 //! In: every document that a node obeys, every acceptance that is written, every vote that is sent. Out: a violation. Absent: what
 //! operators were told (C18). Two documents of one version are no violation once a copy of a disk has taken part: a copy forgets votes.
+//! Nor is a recovery that finds no trace of a version, since every disk that had accepted the version is gone (E9).
 
 use super::{Check, broken};
 use merganser_core::id::{DiskId, NodeId};
@@ -14,7 +15,7 @@ pub struct Chain {
     documents: Vec<(Head, Layout)>,
     accepted: Vec<(ChangeId, NodeId, DiskId)>,
     a_copy_took_part: bool,
-    /// A version has two documents, by the votes of a copy.
+    /// A version has two documents, by the votes of a copy or by a recovery.
     pub is_forked: bool,
 }
 
@@ -51,6 +52,13 @@ impl Chain {
         self.documents.iter().find(|(head, _)| precedes(*head))
     }
 
+    /// Whether `recovered` begins a later generation than `lost`, on disks of which none has accepted `lost`.
+    fn is_beyond_recovery(&self, lost: Head, recovered: &Document) -> bool {
+        let mut acceptors = self.accepted.iter().filter(|(what, ..)| *what == id_of(lost));
+        lost.generation < recovered.head.generation
+            && acceptors.all(|(_, node, disk)| recovered.layout.disks.get(node) != Some(disk))
+    }
+
     /// A node obeys this document.
     pub fn on_document(&mut self, name: &str, document: &Document) -> Check {
         if self.has(document) {
@@ -77,8 +85,8 @@ impl Chain {
                 format!("{name} obeys a version {version} that {votes} listed disks have accepted"),
             );
         }
-        if self.documents.iter().any(|(head, _)| head.version == version) {
-            if !self.a_copy_took_part {
+        if let Some((first, _)) = self.documents.iter().find(|(head, _)| head.version == version) {
+            if !self.a_copy_took_part && !self.is_beyond_recovery(*first, document) {
                 return broken("C31", format!("{name} has a second document of version {version}"));
             }
             self.is_forked = true;

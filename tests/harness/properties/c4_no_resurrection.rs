@@ -102,7 +102,8 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     };
     for ack in &history.acknowledgements {
         let (index, op) = (ack.op, &history.ops[ack.op]);
-        let deletes = op.key == end.key && op.what == What::Delete && !history.is_excused(ack);
+        let deletes =
+            op.key == end.key && op.what == What::Delete && !history.is_excused(ack) && !ack.is_behind_seal;
         if deletes && !held.is_empty() && held.iter().all(|id| once(id) && op.seen.ids.contains(id)) {
             return broken("C4", format!("op {index} deleted what it saw, and {held:?} is back"));
         }

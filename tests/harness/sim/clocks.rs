@@ -13,8 +13,10 @@ use merganser_core::request::{Outcome, Problem};
 use merganser_core::version::KeyState;
 use std::collections::BTreeMap;
 
-/// Milliseconds are counted in whole ones, and clocks may drift.
+/// Milliseconds are counted in whole ones.
 const ROUNDING_MS: u64 = 5;
+/// A node must allow for a clock that has drifted by one part in so many since the node heard of it.
+const DRIFT_ONE_IN: u64 = 1_000;
 
 /// By who heard, and of whom.
 #[derive(Default)]
@@ -27,7 +29,7 @@ struct Word {
     asked_ms: u64,
     /// How long the answer took.
     took_ms: u64,
-    /// By how much the clock was ahead; None: it was set while the answer was on its way.
+    /// By how much the clock was ahead; None: it was set while the answer was on its way, or the node may not have listened.
     ahead_ms: Option<i64>,
 }
 
@@ -42,10 +44,7 @@ impl World {
         let (Some(process), id) = (&self.machines[to].process, self.machines[from].id) else { return };
         // Of a member that has booted nothing counts while the process before it is thought to be there.
         let known = process.node.life_of(id).map(|life| life.session);
-        if !beats.iter().any(|beat| beat.node == id && Some(beat.session) == known) {
-            self.clock_words.0.remove(&(to, from));
-            return;
-        }
+        let is_known = beats.iter().any(|beat| beat.node == id && Some(beat.session) == known);
         let running_ms = (self.now_us - process.begun_us) / 1000;
         let (boot, asked_ms) = (process.boot, asked.running_ms);
         let known = self.clock_words.0.get(&(to, from)).filter(|word| word.boot == boot);
@@ -58,7 +57,7 @@ impl World {
         let (machine, says) = (&self.machines[from], wall.0);
         let latest = machine.wall(self.now_us).0;
         let is_as_now = says <= latest && latest - says <= took_ms + 1;
-        let ahead_ms = is_as_now.then(|| machine.ahead_ms());
+        let ahead_ms = (is_known && is_as_now).then(|| machine.ahead_ms());
         self.clock_words.0.insert((to, from), Word { boot, asked_ms, took_ms, ahead_ms });
     }
 
@@ -74,12 +73,12 @@ impl World {
         let process = self.machines[node].process.as_ref()?;
         let (boot, layout) = (process.boot, &process.node.document().layout);
         let is_member = |id| layout.has(id) && !layout.is_invited(id);
-        let mut error_ms = 0;
+        let (running_ms, mut error_ms) = ((self.now_us - process.begun_us) / 1000, 0);
         let others = (0..self.machines.len())
             .filter(|other| *other != node && is_member(self.machines[*other].id))
             .map(|other| {
                 let word = self.clock_words.0.get(&(node, other)).filter(|word| word.boot == boot)?;
-                error_ms = error_ms.max(word.took_ms);
+                error_ms = error_ms.max(word.took_ms + (running_ms - word.asked_ms) / DRIFT_ONE_IN);
                 word.ahead_ms.filter(|ahead_ms| *ahead_ms == self.machines[other].ahead_ms())
             });
         let others = others.collect::<Option<Vec<i64>>>()?;

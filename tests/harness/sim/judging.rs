@@ -74,10 +74,20 @@ impl World {
         match before.filter(|before| !before.within(&seen)) {
             Some(before) => {
                 self.count(what);
+                let boot = self.boot_of(node);
+                self.retired_by.entry((node, boot, index)).or_default().join(&before.minus(&seen));
                 c4_no_resurrection::on_retired(&mut self.history, index, &before, state)
             }
             None => Ok(()),
         }
+    }
+
+    /// Whether a dot has left a key's context that no running process of a primary has seen leave.
+    pub(super) fn is_retirement_forgotten(&self, key: KeyIndex) -> bool {
+        let all = self.retired_by.iter().filter(|((.., of), _)| *of == key).map(|(_, dots)| dots);
+        let primaries = self.primaries(key).into_iter().filter_map(|id| self.node_of(id));
+        let known = primaries.filter_map(|node| self.retired_by.get(&(node, self.boot_of(node), key)));
+        !DotSet::union(all).within(&DotSet::union(known))
     }
 
     fn seen_on_disk(&self, node: usize, index: KeyIndex) -> Option<DotSet> {

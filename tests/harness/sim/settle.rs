@@ -91,7 +91,9 @@ impl World {
         // Where a name had two processes, members wait for the one that is gone before they hear the other.
         let is_shared = self.coverage.contains_key("notice NameInUse");
         let is_settled = |world: &World| world.judge_reach().is_ok() && world.are_all_heard();
-        self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))
+        self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))?;
+        // The process that is heard at last may have been told to give its disk up.
+        self.wait_until(self.repair_us_max(), |world| !is_shared || world.machines.iter().all(is_repaired))
     }
 
     /// Time goes on until something is so, or for so long.
