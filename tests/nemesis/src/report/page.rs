@@ -2,7 +2,7 @@
 //!
 //! In: a report. Out: one HTML text that needs nothing else: no script, no font, no link.
 
-use super::{Report, plots};
+use super::{Beside, Report, plots};
 use crate::{
     check::Violation,
     faults::{Kind, inflict::Entry},
@@ -32,6 +32,7 @@ pub(super) fn page(report: &Report) -> anyhow::Result<String> {
     );
     verdict(&mut html, report)?;
     facts(&mut html, report)?;
+    latencies(&mut html, report)?;
     violations(&mut html, &report.verdict.violations)?;
     let bands: Vec<(String, String)> =
         kinds(report).map(|(kind, _)| (kind.to_owned(), plots::css(plots::fault_color(kind)))).collect();
@@ -60,11 +61,23 @@ fn verdict(html: &mut String, report: &Report) -> std::fmt::Result {
     };
     write!(
         html,
-        "<div class=\"verdict {class}\"><b>{words}</b> {}. {}.{}</div>",
+        "<div class=\"verdict {class}\"><b>{words}</b> {}. {}.</div>",
         escaped(&report.counts()),
         escaped(&report.rest()),
-        report.beside.iter().map(|row| format!("<br>{row}")).collect::<String>()
     )
+}
+
+fn latencies(html: &mut String, report: &Report) -> std::fmt::Result {
+    html.push_str(
+        "<h2>What clients felt</h2><table><tr><th></th><th>p99 of reads</th><th>p99 of writes</th>",
+    );
+    html.push_str("<th>answered</th><th>errors</th></tr>");
+    for Beside { circumstance, answered, errors, read_p99_us, write_p99_us } in &report.beside {
+        let [reads, writes] = [read_p99_us, write_p99_us].map(|us| *us as f64 / 1_000.0);
+        write!(html, "<tr><td>{circumstance}</td><td>{reads:.1} ms</td><td>{writes:.1} ms</td>")?;
+        write!(html, "<td>{answered}</td><td>{errors}</td></tr>")?;
+    }
+    html.write_str("</table>")
 }
 
 fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
