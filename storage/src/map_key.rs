@@ -8,7 +8,8 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-const FIRST_BYTES: usize = 16;
+/// So many bytes of a key lie beside its pointer.
+pub(crate) const FIRST_BYTES: usize = 16;
 
 /// Anything that has its place in the order of keys.
 pub(crate) trait Placed {

@@ -16,7 +16,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fragment::{Body, Fragment, Fragments, Kind, Value, reduce};
-use crate::map_key::{MapKey, Placed, Sought};
+use crate::map_key::{FIRST_BYTES, MapKey, Placed, Sought};
 use crate::record::{Fold, Winner};
 
 const SHARDS: usize = 16;
@@ -68,8 +68,9 @@ impl Memtable {
         }
     }
 
+    /// Keys that begin alike share a shard. A walk over them merges nothing, where each comparison would have to follow two pointers.
     fn shard(&self, key: &[u8]) -> &RwLock<BTreeMap<MapKey, Entry>> {
-        &self.shards[xxh3_64(key) as usize % SHARDS]
+        &self.shards[xxh3_64(&key[..key.len().min(FIRST_BYTES)]) as usize % SHARDS]
     }
 
     /// Memory held, estimated from above: frames stay while any of their entries does.
