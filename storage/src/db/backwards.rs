@@ -13,6 +13,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::page::{Page, PageRequest};
+use super::read::fold_loaded;
+use super::scan::{fold_head, unfolded};
 use super::{Db, Shape};
 use crate::error::Error;
 use crate::key_span::KeySpan;
@@ -25,28 +27,26 @@ const WINDOW_BLOCKS_MAX: usize = 16;
 
 impl Db {
     pub(super) fn page_backwards(&self, request: &PageRequest) -> Result<Page, Error> {
-        let mut page = Page::default();
+        let (mut page, fold) = (Page::default(), self.inner.fold.as_ref());
         let (mut end, mut bytes, mut blocks) = (request.to.clone(), 0, 1);
         while request.from < end {
             let begin = self.inner.shape().window(&request.from, &end, blocks);
             let window = (Bound::Included(begin.to_vec()), Bound::Excluded(end.to_vec()));
-            let heads: Vec<_> = self.scan_heads(window).collect();
-            for item in heads.into_iter().rev() {
+            for item in unfolded(self.inner.clone(), window).into_iter().rev() {
                 if page.entries.len() + page.damaged.len() >= request.records_max
                     || bytes >= request.bytes_max
                 {
                     page.next = Some(end);
                     return Ok(page);
                 }
-                let told = item.and_then(|(key, head)| {
+                let told = item.and_then(|(key, parts)| {
                     let record = match request.heads_only {
-                        true => Some(Record { head, body: Bytes::new() }),
-                        false => self.get(&key)?,
+                        true => fold_head(&key, parts, fold)?.map(|head| Record { head, body: Bytes::new() }),
+                        false => fold_loaded(&key, parts, fold)?,
                     };
                     Ok((key, record))
                 });
                 match told {
-                    // Removed since its head was read: none.
                     Ok((key, record)) => {
                         end = key.clone();
                         if let Some(record) = record {

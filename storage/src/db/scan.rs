@@ -10,12 +10,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::read::{fold_heads_alone, fold_loaded};
+use super::read::{fold_heads_alone, fold_loaded, visible};
 use super::{Inner, KeyRange};
 use crate::error::Error;
 use crate::fragment::Fragments;
+use crate::memtable::Group;
 use crate::merge::{Found, Merged};
-use crate::record::Record;
+use crate::record::{Fold, Record};
 
 /// Walks keys with their folded records. After an error with [`Error::hidden_keys`] the walk goes on behind those
 /// keys; keys among them are given too where their state is known all the same. Any other error ends the walk.
@@ -106,9 +107,21 @@ impl Iterator for ScanHeads {
     type Item = Result<(Bytes, Bytes), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next(|inner, key, parts| match fold_heads_alone(key, &parts, inner.fold.as_ref()) {
-            Some(head) => Ok(head),
-            None => Ok(fold_loaded(key, parts, inner.fold.as_ref())?.map(|record| record.head)),
-        })
+        self.0.next(|inner, key, parts| fold_head(key, parts, inner.fold.as_ref()))
     }
+}
+
+/// Loads bodies only where the heads alone do not tell.
+pub(super) fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Bytes>, Error> {
+    match fold_heads_alone(key, &parts, fold) {
+        Some(head) => Ok(head),
+        None => Ok(fold_loaded(key, parts, fold)?.map(|record| record.head)),
+    }
+}
+
+/// The keys of a short range that are not removed, with their fragments. No body is loaded; errors are those of [`Scan`].
+pub(super) fn unfolded(inner: Arc<Inner>, range: KeyRange) -> Vec<Result<Group, Error>> {
+    let mut walk = Walk::new(inner, range);
+    let is_there = |parts: &Fragments| visible(parts).next().is_some();
+    std::iter::from_fn(|| walk.next(|_, _, parts| Ok(Some(parts).filter(is_there)))).collect()
 }
