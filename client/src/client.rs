@@ -227,7 +227,7 @@ impl Client {
         // Who was asked first of those who are.
         let mut silent = None;
         // That a node misses others says more than that one of those others gave no answer.
-        let mut too_few = None;
+        let mut too_few: Option<(usize, Error)> = None;
         // Why a node was not reached says more than that the deadline ended the last attempt.
         let mut unreached = None;
         loop {
@@ -260,8 +260,9 @@ impl Client {
                     if hedged {
                         self.inner.hedge.note(began.elapsed());
                     }
-                    if let Some(silent) = silent {
-                        self.inner.note_silent(&candidates[silent]);
+                    let cut_off = too_few.map(|(node, _)| node).filter(|node| *node != candidate);
+                    for outdone in silent.into_iter().chain(cut_off) {
+                        self.inner.note_outdone(&candidates[outdone]);
                     }
                     return Ok(reply);
                 }
@@ -269,7 +270,7 @@ impl Client {
             };
             fate.note(&error);
             if matches!(error, Error::NotEnoughReplicas { .. } | Error::NoMajority { .. }) {
-                too_few = Some(error.clone());
+                too_few = Some((candidate, error.clone()));
             }
             let standing = Standing {
                 attempts,
@@ -296,6 +297,7 @@ impl Client {
                 Step::GiveUp if !under_way.is_empty() && retry::is_curable(&error) => next = Next::Nobody,
                 Step::GiveUp => {
                     let error = too_few
+                        .map(|(_, error)| error)
                         .or(unreached)
                         .filter(|_| matches!(error, Error::Unavailable { .. }))
                         .unwrap_or(error);
@@ -350,14 +352,7 @@ impl Client {
                 sent: true,
             }),
         };
-        let unreached = match &outcome {
-            Err(Error::Unavailable { reason, .. }) => Some(reason.as_str()),
-            _ => None,
-        };
-        match &outcome {
-            Err(Error::NotServing { .. }) => link.asked_last(),
-            _ => self.inner.note(&link, unreached),
-        }
+        self.inner.note(&link, outcome.as_ref().err());
         outcome
     }
 

@@ -133,14 +133,13 @@ impl Link {
     pub(crate) fn note(&self, failed: bool) {
         *self.failed.lock() = failed.then(Instant::now);
         if !failed {
-            self.answered.store(true, Ordering::Relaxed);
+            self.note_answer();
         }
     }
 
-    /// It has answered, and said that others should be asked.
-    pub(crate) fn asked_last(&self) {
-        self.note(false);
-        *self.failed.lock() = Some(Instant::now());
+    /// A node is there, whatever it has said.
+    pub(crate) fn note_answer(&self) {
+        self.answered.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn kv(&self) -> KvClient<Channel> {

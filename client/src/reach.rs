@@ -8,7 +8,7 @@
 //! In: an address that failed and never answered. Out: one warning; links that know that they are answered. Absent: the
 //! order in which nodes are asked (`routing`).
 
-use crate::{client::Inner, link::Link, routing::Topology};
+use crate::{client::Inner, error::Error, link::Link, routing::Topology};
 use futures::future::join_all;
 use std::{
     sync::{Arc, Weak},
@@ -41,16 +41,24 @@ impl Inner {
         }
     }
 
-    /// Takes note of how a request to a node ended; `unreached` says why nobody answered.
-    pub(crate) fn note(self: &Arc<Self>, link: &Link, unreached: Option<&str>) {
-        link.note(unreached.is_some());
-        if unreached.is_some() {
-            self.doubt(link, unreached);
+    /// Takes note of how a request to a node ended. Only a success gives a node its place back: a node that is cut off still answers.
+    pub(crate) fn note(self: &Arc<Self>, link: &Link, error: Option<&Error>) {
+        match error {
+            None => link.note(false),
+            Some(Error::Unavailable { reason, .. }) => {
+                link.note(true);
+                self.doubt(link, Some(reason));
+            }
+            Some(Error::NotServing { .. }) => {
+                link.note_answer();
+                link.note(true);
+            }
+            Some(_) => link.note_answer(),
         }
     }
 
-    /// Another node has answered sooner, though it was asked later. This one may just be far away.
-    pub(crate) fn note_silent(self: &Arc<Self>, address: &str) {
+    /// A node that was asked later has succeeded, while this one was silent or reached too few others. A silent one may just be far away.
+    pub(crate) fn note_outdone(self: &Arc<Self>, address: &str) {
         let link = self.links.lock().get(address).cloned();
         if let Some(link) = link {
             link.note(true);

@@ -75,6 +75,8 @@ pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitte
         Error::UnknownSeal if first_round => (other, Duration::ZERO),
         // One that is stopped while the others work.
         Error::NotServing { .. } if first_round => (other, Duration::ZERO),
+        // One node that misses the others may be cut off. Where a second one does, the others may be away for a while.
+        Error::NotEnoughReplicas { .. } if first_round && standing.attempts == 1 => (other, Duration::ZERO),
         Error::Unavailable { .. }
         | Error::NotEnoughReplicas { .. }
         | Error::NoMajority { .. }

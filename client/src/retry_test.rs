@@ -41,7 +41,13 @@ fn each_error_leads_to_its_step() {
             "too few replicas: another node may reach more",
             Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 },
             standing(1, 0),
-            ask(1, 20),
+            ask(1, 0),
+        ),
+        (
+            "too few replicas at the second node, too: they need time to come back",
+            Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 },
+            standing(2, 1),
+            ask(2, 40),
         ),
         (
             "too late: nothing was done, and another node may be quicker",

@@ -62,6 +62,31 @@ async fn a_request_goes_straight_to_the_primary_of_its_key() {
 }
 
 #[tokio::test]
+async fn a_node_that_reaches_too_few_replicas_is_asked_last_once_another_has_succeeded() {
+    let refused = || Answer::Plain(Code::InvalidArgument);
+    let rows = [
+        ("the other node succeeds", vec![few()], vec![], 1, "other"),
+        ("the other node reaches no more", vec![few()], vec![few()], 1, "primary"),
+        ("a refusal gives no place back", vec![few(), refused()], vec![few()], 2, "other"),
+        ("a success does", vec![few()], vec![few()], 2, "primary"),
+    ];
+    for (why, of_primary, of_other, gets, expected) in rows {
+        let mut nodes = nodes(["a", "b"]).await;
+        let client = client(&nodes).await;
+        nodes.sort_by_key(|node| node.name != client.topology().primaries("carts", b"k")[0].name);
+        let ([primary, other], carts) = (&nodes, client.keyspace("carts"));
+        primary.will(of_primary);
+        for _ in 1..gets {
+            carts.get("k").await.unwrap();
+        }
+        other.will(of_other);
+        drop(carts.get("k").await);
+        let answered_by = carts.get("k").await.unwrap().acks().replicas.clone();
+        assert_eq!(if answered_by == [primary.name] { "primary" } else { "other" }, expected, "{why}");
+    }
+}
+
+#[tokio::test]
 async fn a_write_is_retried_with_the_same_request_id_on_whatever_node() {
     let nodes = nodes(["a", "b"]).await;
     for node in &nodes {
