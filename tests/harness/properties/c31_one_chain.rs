@@ -3,20 +3,23 @@
 //!
 //! In: every document that a node obeys, every acceptance that is written, every vote that is sent. Out: a violation. Absent: what
 //! operators were told (C18). Two documents of one version are no violation once a copy of a disk has taken part: a copy forgets votes.
-//! Nor is a recovery that finds no trace of a version, since every disk that had accepted the version is gone (E9).
+//! Nor is a recovery that finds no trace of a version, since every disk that had accepted or stored the version is gone (E9).
 
 use super::{Check, broken};
 use merganser_core::id::{DiskId, NodeId};
 use merganser_core::layout::{Ballot, ChangeId, Document, Head, Layout, Ledger, Question, Relation, Vote};
 
 /// All documents so far, and who has accepted what.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Chain {
     documents: Vec<(Head, Layout)>,
     accepted: Vec<(ChangeId, NodeId, DiskId)>,
+    stored: Vec<(ChangeId, NodeId, DiskId)>,
     a_copy_took_part: bool,
-    /// A version has two documents, by the votes of a copy or by a recovery.
+    /// A version has two documents, by the votes of a copy.
     pub is_forked: bool,
+    /// A recovery has given a version up that only lost disks knew.
+    pub has_lost_version: bool,
 }
 
 fn id_of(head: Head) -> ChangeId {
@@ -27,12 +30,13 @@ impl Chain {
     /// All nodes begin with this document.
     pub fn new(first: &Document) -> Chain {
         let documents = vec![(first.head, first.layout.clone())];
-        Chain { documents, accepted: Vec::new(), a_copy_took_part: false, is_forked: false }
+        Chain { documents, ..Chain::default() }
     }
 
     /// A node writes its ledger. `is_copy`: onto a disk that was put back, or that a second process has.
     pub fn on_written(&mut self, node: NodeId, ledger: &Ledger, is_copy: bool) {
         self.a_copy_took_part |= is_copy;
+        self.stored.push((id_of(ledger.document().head), node, ledger.disk()));
         self.accepted.extend(ledger.accepted().map(|decree| (decree.id(), node, ledger.disk())));
     }
 
@@ -52,11 +56,12 @@ impl Chain {
         self.documents.iter().find(|(head, _)| precedes(*head))
     }
 
-    /// Whether `recovered` begins a later generation than `lost`, on disks of which none has accepted `lost`.
+    /// Whether `recovered` begins a later generation than `lost`, on disks of which none has accepted or stored `lost`.
     fn is_beyond_recovery(&self, lost: Head, recovered: &Document) -> bool {
-        let mut acceptors = self.accepted.iter().filter(|(what, ..)| *what == id_of(lost));
+        let mut witnesses =
+            self.accepted.iter().chain(&self.stored).filter(|(what, ..)| *what == id_of(lost));
         lost.generation < recovered.head.generation
-            && acceptors.all(|(_, node, disk)| recovered.layout.disks.get(node) != Some(disk))
+            && witnesses.all(|(_, node, disk)| recovered.layout.disks.get(node) != Some(disk))
     }
 
     /// A node obeys this document.
@@ -86,10 +91,13 @@ impl Chain {
             );
         }
         if let Some((first, _)) = self.documents.iter().find(|(head, _)| head.version == version) {
-            if !self.a_copy_took_part && !self.is_beyond_recovery(*first, document) {
+            if self.a_copy_took_part {
+                self.is_forked = true;
+            } else if self.is_beyond_recovery(*first, document) {
+                self.has_lost_version = true;
+            } else {
                 return broken("C31", format!("{name} has a second document of version {version}"));
             }
-            self.is_forked = true;
         }
         self.documents.push((document.head, document.layout.clone()));
         Ok(())

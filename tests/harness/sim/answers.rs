@@ -195,7 +195,7 @@ impl World {
             sloppy: reply.acks.is_sloppy(),
             alone,
             is_given_up: self.machines.iter().any(|it| Some(it.id) == alone && self.is_given_up(it)),
-            is_behind_seal: reply.siblings > 0 && self.is_retirement_forgotten(key),
+            is_behind_seal: reply.siblings > 0 && self.names_forgotten_dot(key, &context.seen),
         });
         if reply.acks.is_sloppy() {
             self.count("wrote with stand-ins");

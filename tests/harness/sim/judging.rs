@@ -82,12 +82,12 @@ impl World {
         }
     }
 
-    /// Whether a dot has left a key's context that no running process of a primary has seen leave.
-    pub(super) fn is_retirement_forgotten(&self, key: KeyIndex) -> bool {
+    /// Whether `seen` names a dot that has left a key's context, and that no running process of a primary has seen leave.
+    pub(super) fn names_forgotten_dot(&self, key: KeyIndex, seen: &DotSet) -> bool {
         let all = self.retired_by.iter().filter(|((.., of), _)| *of == key).map(|(_, dots)| dots);
         let primaries = self.primaries(key).into_iter().filter_map(|id| self.node_of(id));
         let known = primaries.filter_map(|node| self.retired_by.get(&(node, self.boot_of(node), key)));
-        !DotSet::union(all).within(&DotSet::union(known))
+        seen.minus(&DotSet::union(all).minus(&DotSet::union(known))) != *seen
     }
 
     fn seen_on_disk(&self, node: usize, index: KeyIndex) -> Option<DotSet> {

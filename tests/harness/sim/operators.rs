@@ -158,8 +158,8 @@ impl World {
         self.wait_for("the nodes do not come to one document", |world| {
             (1..world.machines.len()).all(|node| world.head(node) == world.head(0))
         })?;
-        if self.chain.is_forked {
-            self.count("fork ended");
+        if self.chain.is_forked || self.chain.has_lost_version {
+            self.count(if self.chain.is_forked { "fork ended" } else { "version given up" });
             return Ok(());
         }
         let Some(process) = &self.machines[0].process else { return Ok(()) };
