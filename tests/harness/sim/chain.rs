@@ -5,6 +5,7 @@
 use super::world::World;
 use crate::properties::{Check, c31_one_chain};
 use merganser_core::event::WriteOp;
+use merganser_core::id::DiskId;
 use merganser_core::layout::Ledger;
 use merganser_core::message::{Agreement, Message};
 use merganser_core::storage_key;
@@ -26,14 +27,21 @@ impl World {
         let Message::Agreement(Agreement::Vote { base, ballot, disk, vote }) = message else {
             return Ok(());
         };
-        let body = |key: bytes::Bytes| Some(self.read_now(node, &key).ok()??.body);
-        let Some((document, journal)) = body(storage_key::document()).zip(body(storage_key::journal()))
-        else {
-            return Ok(());
-        };
-        let stored =
-            Ledger::open(Some(document), Some(journal), &[], *disk).expect("C31: a stored ledger opens");
+        let Some(stored) = self.stored_ledger(node, *disk) else { return Ok(()) };
         c31_one_chain::on_vote(&self.machines[node].name, stored, *base, *ballot, vote)
+    }
+
+    fn stored_ledger(&self, node: usize, disk: DiskId) -> Option<Ledger> {
+        let body = |key: bytes::Bytes| Some(self.read_now(node, &key).ok()??.body);
+        let (document, journal) = body(storage_key::document()).zip(body(storage_key::journal()))?;
+        Some(Ledger::open(Some(document), Some(journal), &[], disk).expect("C31: a stored ledger opens"))
+    }
+
+    /// Whether two disks hold the keyspaces, where there are two members. A node obeys a document that its full disk has refused.
+    pub(super) fn is_catalog_replicated(&self) -> bool {
+        let stored = (0..self.machines.len()).filter_map(|node| self.stored_ledger(node, DiskId(0)));
+        let copies = stored.filter(|ledger| !ledger.document().catalog.keyspaces.is_empty()).count();
+        copies >= self.machines.inside().count().min(2)
     }
 
     /// A node has learned a document.

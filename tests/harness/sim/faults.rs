@@ -357,7 +357,13 @@ impl World {
         let mut put_back = self.machines.iter().filter(|machine| machine.is_rolled_back);
         let is_judged =
             put_back.all(|machine| machine.process.as_ref().is_some_and(|process| process.joined));
-        if self.history.losses.is_at_risk() && is_sound && is_known && is_judged && self.is_whole() {
+        if self.history.losses.is_at_risk()
+            && is_sound
+            && is_known
+            && is_judged
+            && self.is_whole()
+            && self.is_catalog_replicated()
+        {
             self.history.losses.repaired(self.now_us);
         }
         !self.history.losses.is_at_risk()
