@@ -95,7 +95,7 @@ pub enum Mutant {
     PromiseNotSynced,
     /// A voter's votes count on a disk that the document does not list.
     NewDiskVotes,
-    /// A voter's votes count on a disk that was given up.
+    /// A voter keeps a disk that was given up, and its votes on that disk count.
     LostNodeVotes,
     /// A node removes the keys of a dropped keyspace when its own clock says that the time to restore it is over.
     DropByTime,
@@ -185,8 +185,8 @@ impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`, `ImportBeneathLoadedKey` by `transfer/arcs_test`, `LostNodeVotes` by the model of the chain.
-    pub const ALL: [Mutant; 75] = [
+    /// `anti_entropy/door_test`.
+    pub const ALL: [Mutant; 77] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
         Mutant::StableActor,
@@ -262,5 +262,7 @@ impl Mutant {
         Mutant::SettleBeforeHolders,
         Mutant::PassFromAnyReplica,
         Mutant::DropKeepsActor,
+        Mutant::LostNodeVotes,
+        Mutant::ImportBeneathLoadedKey,
     ];
 }

@@ -159,7 +159,7 @@ pub struct Acknowledgement {
     pub alone: Option<NodeId>,
     /// A decree has given that node's disk up. The write is lost with the disk (E31), also while the node has not heard of it.
     pub is_given_up: bool,
-    /// The reply said that a value is left, and its context names retired dots that no running primary has seen leave. So no grave
+    /// A delete's reply said that a value is left, and its context names retired dots that no running primary has seen leave. So no grave
     /// knew what their seal stands for, and a delete from before the seal is too weak (`docs/decisions/lattice-retirement.md`).
     pub is_behind_seal: bool,
 }

@@ -142,10 +142,17 @@ fn all_properties_hold_where_a_collection_asks_only_some_members() {
 }
 
 #[test]
-fn every_known_bug_is_noticed() {
-    let noticed = |bug: &Bug| seeds::hunt(*bug, 1, BUDGET, OPS, 1).is_some();
-    let survived: Vec<Bug> = Bug::all().into_iter().filter(|bug| !noticed(bug)).collect();
+fn every_known_bug_is_noticed_in_a_run_that_holds_without_the_bug() {
+    let (mut survived, mut controls) = (Vec::new(), Vec::new());
+    for bug in Bug::all() {
+        match seeds::hunt(bug, 1, BUDGET, OPS, 1) {
+            Some(found) => controls.push(run(Options { bug: None, ..found.options }, false)),
+            None => survived.push(bug),
+        }
+    }
     assert!(survived.is_empty(), "not noticed in {BUDGET} seeds: {survived:?}");
+    controls.retain(|control| control.violation.is_some());
+    assert!(controls.is_empty(), "{}", told(&controls));
 }
 
 #[test]

@@ -147,7 +147,8 @@ impl Membership {
     /// What all that the members have said of this node's disk comes to.
     pub(super) fn judge_disk(&self) -> Judgement {
         let by = self.arrival.words.old.len();
-        if self.lost.get(&self.own.node) == Some(&self.identity.now().disk) {
+        let is_lost = self.lost.get(&self.own.node) == Some(&self.identity.now().disk);
+        if is_lost && !self.mutant(Mutant::LostNodeVotes) {
             Judgement::GivenUp(RejoinReason::Forgotten)
         } else if by == 0 {
             Judgement::Undisputed

@@ -1,6 +1,6 @@
 //! C32, members change: no message or chunk counts across plans, nobody ends a joint phase on its own, no write has fewer copies after Switch,
 //! no holder reads the old set of a moved arc, nobody drops what a primary lacks, no actor writes a key again that its node has dropped,
-//! nobody leaves with anything, and every change ends (C16 to C19 of the design).
+//! no put hides a chunk, nobody leaves with anything, and every change ends (C16 to C19 of the design).
 //!
 //! In: what follows from a message of an earlier plan; states and documents of holders when a phase is chosen; removals; disks of nodes
 //! that leave; the layout once faults have stopped. Out: a violation.
@@ -14,7 +14,7 @@ use merganser_core::id::Dot;
 use merganser_core::layout::Layout;
 use merganser_core::ring::{PlanVersion, Ring};
 use merganser_core::storage_key;
-use merganser_core::version::{KeyState, Stamp};
+use merganser_core::version::{DotSet, KeyState, Stamp};
 
 /// Whether a state covers a dot of a key, or nobody has to any more.
 fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) -> bool {
@@ -49,6 +49,11 @@ pub fn on_imported(name: &str, sent: PlanVersion, own: [PlanVersion; 2]) -> Chec
         true => broken("C32", format!("{name} is placed by {own:?}, and imports a chunk of {sent:?}")),
         false => Ok(()),
     }
+}
+
+/// A node's first put of a key after a chunk lacks dots that its disk holds, in a run that retires none and has no rot.
+pub fn on_chunk_hidden(name: &str, key: KeyIndex, hidden: &DotSet) -> Check {
+    broken("C32", format!("{name} puts a state of key {key} over a chunk, and hides {hidden:?}"))
 }
 
 /// An arc is read from other primaries from now on. `before`: the states of a key's former ones when Join began. `after`: of all new ones.

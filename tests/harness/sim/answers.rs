@@ -169,6 +169,7 @@ impl World {
         self.check_durable(key, self.history.ops[op].begun_us, reply, stamp)?;
         self.history.told_after_write(key, &context.seen);
         let facts = &mut self.history.ops[op];
+        let leaves_value = facts.what == What::Delete && reply.siblings > 0;
         facts.acknowledged = true;
         facts.dots.push(reply.dot);
         let mut seen = facts.seen.clone();
@@ -195,7 +196,7 @@ impl World {
             sloppy: reply.acks.is_sloppy(),
             alone,
             is_given_up: self.machines.iter().any(|it| Some(it.id) == alone && self.is_given_up(it)),
-            is_behind_seal: reply.siblings > 0 && self.names_forgotten_dot(key, &context.seen),
+            is_behind_seal: leaves_value && self.names_forgotten_dot(key, &context.seen),
         });
         if reply.acks.is_sloppy() {
             self.count("wrote with stand-ins");

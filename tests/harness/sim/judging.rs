@@ -2,6 +2,7 @@
 //!
 //! In: what a node writes and sends. Out: violations, and the history of what was known where. Absent: the properties themselves.
 
+use super::faults::FaultKind;
 use super::trace::hash_bytes;
 use super::world::World;
 use crate::history::KeyIndex;
@@ -55,6 +56,7 @@ impl World {
     pub(super) fn judge_ingested(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
         self.judge(node, key, record)?;
         self.last_seen.remove(&(node, key));
+        self.ingested.insert((node, key));
         let Ok(state) = codec::state(record) else { return Ok(()) };
         c4_no_resurrection::on_written(&self.history, key, &state, self.latest_clock)
     }
@@ -71,7 +73,12 @@ impl World {
             Some(before) => Some(before),
             None => self.seen_on_disk(node, index),
         };
+        let replaces_chunk = self.ingested.remove(&(node, index));
+        let may_shrink = self.options.collect_period_ms > 0 || self.options.allows(FaultKind::BitRot);
         match before.filter(|before| !before.within(&seen)) {
+            Some(before) if replaces_chunk && !may_shrink => {
+                c32_moves::on_chunk_hidden(&self.machines[node].name, index, &before.minus(&seen))
+            }
             Some(before) => {
                 self.count(what);
                 let boot = self.boot_of(node);
@@ -100,6 +107,7 @@ impl World {
         let Ok(Some(record)) = self.read_now(node, key) else { return Ok(()) };
         let Ok(state) = codec::state(&record) else { return Ok(()) };
         self.last_seen.remove(&(node, index));
+        self.ingested.remove(&(node, index));
         self.count("a replica let go of a key");
         // Each has found it gone by its own clock, which may have been put back since.
         c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)

@@ -121,6 +121,13 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         (options.operator_period_us, options.loss_permille) = (20_000, 100);
         options.faults |= FaultKind::DiskLoss.bit();
     }
+    if bug == Bug::Core(Mutant::LostNodeVotes) {
+        // One voter of three is forgotten and comes back: no other member can take its vote.
+        (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (3, 3, 2, 2);
+        (options.faults, options.upgrade, options.loss_permille) = (FaultKind::LongAbsence.bit(), 0, 100);
+        (options.gossip_period_ms, options.forget_ms) = (25, 300);
+        (options.operator_period_us, options.think_us_max) = (20_000, 100_000);
+    }
     if [Mutant::ClockUnchecked, Mutant::BlindBelow].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
         // Registers, written blindly by many, while clocks are off.
         (options.keyspaces, options.blind_permille) = (1 << 3, 900);
@@ -166,6 +173,7 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         | Mutant::PassBeforeJoin
         | Mutant::CopyCountsAsAck
         | Mutant::ImportAfterAbort
+        | Mutant::ImportBeneathLoadedKey
         | Mutant::OldStampCounted
         | Mutant::SettleBeforeHolders
         | Mutant::PassFromAnyReplica
@@ -197,6 +205,14 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
             (options.keyspaces, options.sloppy_permille, options.hint_period_ms) = (1, 1_000, 1_000);
             (options.faults, options.forget_ms) = (FaultKind::FalseLinkDown.bit() | FaultKind::Clog.bit(), 0);
             options.blind_permille = 800;
+        }
+        if bug == Bug::Core(Mutant::ImportBeneathLoadedKey) {
+            // Many write siblings of one key, whose copies get lost or wait long for a disk.
+            (options.keyspaces, options.keys, options.clients, options.blind_permille) = (1, 1, 8, 500);
+            (options.faults, options.fault_period_us) = (FaultKind::SlowDisk.bit(), 50_000);
+            (options.slow_read_permille, options.disk_us_max, options.loss_permille) = (1_000, 200, 200);
+            (options.no_room_permille, options.forget_ms, options.think_us_max) = (0, 0, 40_000);
+            options.collect_period_ms = 0;
         }
         if bug == Bug::Core(Mutant::CollectsWhileMoving) {
             options.collect_period_ms = 20;

@@ -161,6 +161,8 @@ pub(super) struct World {
     pub(super) key_of_name: HashMap<(KeyspaceId, Bytes), KeyIndex>,
     /// What the state that a node last wrote of a key had seen, in this boot.
     pub(super) last_seen: HashMap<(usize, KeyIndex), DotSet>,
+    /// Keys that a machine has got in a chunk, and has not written since.
+    pub(super) ingested: HashSet<(usize, KeyIndex)>,
     /// The dots that a node has taken from a key's context, by the node's boot.
     pub(super) retired_by: BTreeMap<(usize, u64, KeyIndex), DotSet>,
     /// Heads of states that were judged before.
@@ -230,6 +232,7 @@ impl World {
             key_of_storage,
             key_of_name,
             last_seen: HashMap::new(),
+            ingested: HashSet::new(),
             retired_by: BTreeMap::new(),
             judged: HashSet::new(),
             effects: Effects::new(),
