@@ -39,7 +39,7 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.at
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn take(&mut self, len: usize) -> Option<&'a [u8]> {
         if len > self.remaining() {
             return None;
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn u8(&mut self) -> Option<u8> {
         self.take(1).map(|bytes| bytes[0])
     }
@@ -58,11 +58,12 @@ impl<'a> Reader<'a> {
         self.take(4).map(|bytes| u32::from_le_bytes(bytes.try_into().expect("four bytes were taken")))
     }
 
+    #[inline(always)]
     pub(crate) fn u64(&mut self) -> Option<u64> {
         self.take(8).map(|bytes| u64::from_le_bytes(bytes.try_into().expect("eight bytes were taken")))
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn varint(&mut self) -> Option<u64> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -80,12 +81,12 @@ impl<'a> Reader<'a> {
     }
 
     /// A varint that must fit in memory sizes here: at most `max`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn len_up_to(&mut self, max: usize) -> Option<usize> {
         self.varint().filter(|len| *len <= max as u64).map(|len| len as usize)
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn slice(&mut self) -> Option<&'a [u8]> {
         let len = self.len_up_to(self.remaining())?;
         self.take(len)

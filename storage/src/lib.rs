@@ -19,6 +19,7 @@ pub mod inspect;
 mod key_span;
 mod levels;
 pub mod limits;
+mod loan;
 mod map_key;
 mod memtable;
 mod merge;
@@ -35,6 +36,7 @@ pub use db::{
 };
 pub use error::Error;
 pub use key_span::KeySpan;
+pub use loan::Borrower;
 pub use metrics::{Metrics, SYNC_BOUNDS_MICROS, SyncTimes};
 pub use names::is_database_file;
 pub use options::{Background, Options};

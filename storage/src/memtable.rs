@@ -161,32 +161,75 @@ impl Memtable {
         nth.map(|(key, _)| key.key().clone())
     }
 
-    /// Up to `max` keys after `from`, in order. Writers wait meanwhile, so `max` is small.
+    /// Up to `max` keys after `from`, in order. Writers wait meanwhile, so `max` is small; it is not 0.
     pub(crate) fn page(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, max: usize) -> Vec<Group> {
+        let mut page = Vec::new();
+        self.walk(from, to, |key, entry| {
+            page.reserve_exact(max - page.len());
+            page.push((key.clone(), entry.fragments()));
+            page.len() < max
+        });
+        page
+    }
+
+    /// Offers the keys after `from`, until one has several fragments or is not taken; the last one taken. Writers wait meanwhile.
+    pub(crate) fn lend(
+        &self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+        mut takes: impl FnMut(&[u8], &Fragment) -> bool,
+    ) -> Option<Bytes> {
+        self.walk(from, to, |key, entry| entry.older.is_empty() && takes(key, &entry.newest))
+    }
+
+    /// Visits a range in order while `goes_on` says so; the last key of which it did.
+    fn walk(
+        &self,
+        from: Bound<&[u8]>,
+        to: Bound<&[u8]>,
+        mut goes_on: impl FnMut(&Bytes, &Entry) -> bool,
+    ) -> Option<Bytes> {
         if range_is_empty(from, to) {
-            return Vec::new();
+            return None;
+        }
+        let beginning = first_bytes(from).filter(|first| first_bytes(to) == Some(first));
+        let (from, to) = (from.map(Sought::new), to.map(Sought::new));
+        let bounds = (placed(&from), placed(&to));
+        if let Some(beginning) = beginning {
+            let shard = self.shard(beginning).read();
+            let visited =
+                shard.range::<dyn Placed, _>(bounds).take_while(|(key, entry)| goes_on(key.key(), entry));
+            return visited.last().map(|(key, _)| key.key().clone());
         }
         let shards: Vec<RwLockReadGuard<'_, BTreeMap<MapKey, Entry>>> =
             self.shards.iter().map(|shard| shard.read()).collect();
-        let (from, to) = (from.map(Sought::new), to.map(Sought::new));
-        let bounds = (placed(&from), placed(&to));
         let mut walks: Vec<_> = shards.iter().map(|shard| shard.range::<dyn Placed, _>(bounds)).collect();
         // Keys lie in the shards in no order: a heap finds the next one with fewer comparisons than a look at all.
         let mut ahead = BinaryHeap::with_capacity(walks.len());
         for (shard, walk) in walks.iter_mut().enumerate() {
             ahead.extend(walk.next().map(|first| Reverse((Ahead(first), shard))));
         }
-        let mut page = Vec::with_capacity(if ahead.is_empty() { 0 } else { max });
-        while page.len() < max {
-            let Some(mut least) = ahead.peek_mut() else { break };
+        let mut last = None;
+        while let Some(mut least) = ahead.peek_mut() {
             let Reverse((Ahead((key, entry)), shard)) = &mut *least;
-            page.push((key.key().clone(), entry.fragments()));
+            if !goes_on(key.key(), entry) {
+                break;
+            }
+            last = Some(key.key());
             match walks[*shard].next() {
                 Some(next) => (*key, *entry) = next,
                 None => drop(PeekMut::pop(least)),
             }
         }
-        page
+        last.cloned()
+    }
+}
+
+/// The bytes of a bound that choose a shard, if it has so many. All keys between two bounds that agree in them lie in that shard.
+fn first_bytes(bound: Bound<&[u8]>) -> Option<&[u8]> {
+    match bound {
+        Bound::Included(key) | Bound::Excluded(key) => key.get(..FIRST_BYTES),
+        Bound::Unbounded => None,
     }
 }
 

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use crate::error::Error;
 use crate::fragment::{Fragment, Fragments};
 use crate::key_span::KeySpan;
+use crate::loan::{Loan, precedes};
 use crate::memtable::{Group, Memtable};
 
 /// Keys of a source that could not be read.
@@ -45,6 +46,16 @@ impl Found {
 pub(crate) trait Source: Send {
     fn next(&mut self) -> Result<Option<Found>, Error>;
 
+    /// Lends what `next` would give before `limit`, and goes past that. The source may stop at any key.
+    fn lend(&mut self, _limit: Option<&[u8]>, _loan: &mut Loan) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// Whether `gave_up` is false of every key.
+    fn is_whole(&self) -> bool {
+        true
+    }
+
     /// Whether what this source held of a key was given up, so that nothing older of it counts either.
     fn gave_up(&self, _key: &[u8]) -> bool {
         false
@@ -67,6 +78,8 @@ struct Lane {
 pub(crate) struct Merged {
     lanes: Vec<Lane>,
     started: bool,
+    /// No source has given anything up, or has told of a gap.
+    is_whole: bool,
     /// What a gap hides counts as given up: the keys that come are those that [`crate::Db::excise`] leaves.
     pub(crate) above_damage: bool,
 }
@@ -74,8 +87,9 @@ pub(crate) struct Merged {
 impl Merged {
     /// `sources` are ordered from newest to oldest.
     pub(crate) fn new(sources: Vec<Box<dyn Source>>) -> Merged {
+        let is_whole = sources.iter().all(|source| source.is_whole());
         let lanes = sources.into_iter().map(|source| Lane { source, next: None, gap: None }).collect();
-        Merged { lanes, started: false, above_damage: false }
+        Merged { lanes, started: false, is_whole, above_damage: false }
     }
 
     pub(crate) fn next(&mut self) -> Result<Option<Found>, Error> {
@@ -93,7 +107,7 @@ impl Merged {
             let Some((_, at)) = first else { return Ok(None) };
             let mut found = self.lanes[at].advance()?.expect("it was looked at");
             match &mut found {
-                Found::Gap(gap) => self.lanes[at].gap = Some(gap.keys.clone()),
+                Found::Gap(gap) => (self.lanes[at].gap, self.is_whole) = (Some(gap.keys.clone()), false),
                 Found::Group((key, fragments)) => {
                     if !self.complete(key, at, fragments)? {
                         continue;
@@ -102,6 +116,28 @@ impl Merged {
             }
             return Ok(Some(found));
         }
+    }
+
+    /// Lends the keys ahead for as long as each is in one source alone. What follows is for [`Merged::next`].
+    pub(crate) fn lend(&mut self, loan: &mut Loan) -> Result<(), Error> {
+        while self.is_whole {
+            let mut ahead = self.lanes.iter_mut().filter(|lane| lane.next.is_some());
+            let Some(mut first) = ahead.next() else { break };
+            let mut limit = None;
+            for mut other in ahead {
+                if other.position() < first.position() {
+                    std::mem::swap(&mut first, &mut other);
+                }
+                limit = Lane::position(other).filter(|position| precedes(position, limit)).or(limit);
+            }
+            let Some(Found::Group((key, fragments))) = &first.next else { break };
+            if !(precedes(key, limit) && loan.lend_fragments(key, fragments)) {
+                break;
+            }
+            first.source.lend(limit, loan)?;
+            first.advance()?;
+        }
+        Ok(())
     }
 
     /// Makes `fragments`, which the lane `first` had of a key, all that counts of the key; every source goes past it. False: that cannot be told.
@@ -135,6 +171,10 @@ impl Merged {
 }
 
 impl Lane {
+    fn position(&self) -> Option<&[u8]> {
+        self.next.as_ref().map(|found| &found.position()[..])
+    }
+
     /// Gives what lies ahead, and looks at what follows.
     #[inline]
     fn advance(&mut self) -> Result<Option<Found>, Error> {
@@ -161,6 +201,8 @@ pub(crate) struct MemtableSource {
 
 const PAGE_KEYS_MIN: usize = 16;
 const PAGE_KEYS_MAX: usize = 512;
+/// So much is lent at once; the writer waits meanwhile.
+const LOAN_BYTES_MAX: usize = 128 << 10;
 
 impl MemtableSource {
     pub(crate) fn new(memtable: Arc<Memtable>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> MemtableSource {
@@ -184,6 +226,29 @@ impl Source for MemtableSource {
             self.turn_page();
         }
         Ok(self.page.pop_front().map(Found::Group))
+    }
+
+    fn lend(&mut self, limit: Option<&[u8]>, loan: &mut Loan) -> Result<(), Error> {
+        while let Some((key, fragments)) = self.page.front() {
+            if !(precedes(key, limit) && loan.lend_fragments(key, fragments)) {
+                return Ok(());
+            }
+            self.page.pop_front();
+        }
+        loop {
+            let (from, to) = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
+            let pause_at = loan.room.bytes.saturating_sub(LOAN_BYTES_MAX);
+            let last = self.memtable.lend(from, to, |key, alone| {
+                loan.room.bytes > pause_at
+                    && precedes(key, limit)
+                    && loan.lend_fragments(key, std::slice::from_ref(alone))
+            });
+            let Some(last) = last else { return Ok(()) };
+            self.from = Bound::Excluded(last.to_vec());
+            if loan.room.bytes > pause_at {
+                return Ok(());
+            }
+        }
     }
 }
 

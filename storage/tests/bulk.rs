@@ -135,6 +135,7 @@ fn removed_spans_stay_away_and_what_is_written_there_later_stays() {
             let spans = some_spans(&mut history);
             db.remove_spans(&spans).unwrap();
             model.0.retain(|key, _| !is_within(&spans, key));
+            check_loans(&db, "", "z");
             if round % 3 == 2 {
                 db.close().unwrap();
                 db = open(&fs).unwrap().0;

@@ -53,6 +53,7 @@ fn scanned(db: &Db) -> (Model, Vec<KeySpan>) {
 /// the model's keys cannot.
 fn check_readable(db: &Db, model: &Model, context: &str) -> usize {
     let (found, gaps) = scanned(db);
+    check_loans(db, "", "z");
     let inside = |key: &[u8]| gaps.iter().any(|gap| gap.contains(key));
     let mut hidden = 0;
     for n in 0..60 {

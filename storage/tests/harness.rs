@@ -82,6 +82,29 @@ pub(crate) fn contents(db: &Db) -> Result<Model, Error> {
     Ok(Model(db.scan(everything()).collect::<Result<_, _>>()?))
 }
 
+/// Pages of any shape are lent as they are given.
+pub(crate) fn check_loans(db: &Db, from: &str, to: &str) {
+    for (records_max, bytes_max, heads_only, backwards) in [
+        (usize::MAX, usize::MAX, false, false),
+        (usize::MAX, usize::MAX, true, false),
+        (19, usize::MAX, false, false),
+        (usize::MAX, 200, true, false),
+        (7, 3_000, false, true),
+    ] {
+        let (from, to) = (from.to_owned().into(), to.to_owned().into());
+        let request =
+            PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage: false };
+        let (given, mut entries) = (db.page(&request).unwrap(), Vec::new());
+        let lent = db.lend_page(&request, &mut |key, head, body, holder| {
+            entries.push((
+                key.to_vec().into(),
+                Record { head: head.to_vec().into(), body: holder.slice_ref(body) },
+            ));
+        });
+        assert_eq!(Page { entries, ..lent.unwrap() }, given, "{request:?}");
+    }
+}
+
 /// Small sizes, so that short histories flush, compact and recycle.
 pub(crate) fn tiny_options() -> Options {
     Options {

@@ -58,6 +58,7 @@ fn check_range(db: &Db, model: &Model, history: &mut History) {
     let expected: Vec<_> = model.0.keys().filter(|key| inside(key)).cloned().collect();
     assert_eq!(scanned, expected, "{range:?}");
     let (from, to) = (history.key(), history.key());
+    check_loans(db, str::from_utf8(&from).unwrap(), str::from_utf8(&to).unwrap());
     let expected: Vec<_> = model.0.iter().filter(|(key, _)| from <= **key && **key < to).rev().collect();
     for (heads_only, records_max, bytes_max) in
         [(false, 3, 1 << 20), (false, 100, 30), (true, 1 + history.below(40) as usize, 1 << 20)]
@@ -128,6 +129,34 @@ fn run(seed: u64, acts: usize, options: Options) {
 fn random_histories_read_as_the_model_does() {
     for seed in 0..60 {
         run(seed, 400, tiny_options());
+    }
+}
+
+#[test]
+fn long_stretches_of_one_source_are_lent_up_to_each_key_of_another() {
+    for prefix in ["short", "a prefix that fills what chooses a shard"] {
+        let options = Options { memtable_bytes: 8 << 20, log_file_bytes: 8 << 20, ..tiny_options() };
+        let (db, key) = (open_with(&SimFs::new(), options).unwrap().0, |n: usize| format!("{prefix}{n:04}"));
+        for (first, step) in [(0, 2), (1, 333), (700, 1)] {
+            let puts = (first..2_000).step_by(step).map(|n| put(&key(n), &format!("{n:300} {step}")));
+            puts.for_each(|put| db.write(vec![put], Durability::None).unwrap());
+            let record = Record { head: "more".into(), body: "more".into() };
+            let (removed, merged) = (key(first + 100).into(), key(first + 200).into());
+            db.write(vec![Op::Remove { key: removed }, Op::Merge { key: merged, record }], Durability::Sync)
+                .unwrap();
+            for _ in 0..2 {
+                let inside = db.scan((Bound::Included(key(3).into()), Bound::Excluded(key(1_900).into())));
+                assert!(
+                    inside.map(|item| item.unwrap().0).eq(contents(&db)
+                        .unwrap()
+                        .0
+                        .into_keys()
+                        .filter(|it| *it >= key(3) && *it < key(1_900)))
+                );
+                check_loans(&db, &key(3), &key(1_900));
+                db.flush().unwrap();
+            }
+        }
     }
 }
 

@@ -13,12 +13,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::page::{Page, PageRequest};
-use super::read::fold_loaded;
-use super::scan::{fold_head, unfolded};
+use super::scan::{fold_for_page, unfolded};
 use super::{Db, Shape};
 use crate::error::Error;
 use crate::key_span::KeySpan;
-use crate::record::Record;
 use crate::table::Table;
 
 /// Keys of a memtable in the first window, and blocks of a run in the last ones.
@@ -40,10 +38,7 @@ impl Db {
                     return Ok(page);
                 }
                 let told = item.and_then(|(key, parts)| {
-                    let record = match request.heads_only {
-                        true => fold_head(&key, parts, fold)?.map(|head| Record { head, body: Bytes::new() }),
-                        false => fold_loaded(&key, parts, fold)?,
-                    };
+                    let record = fold_for_page(&key, parts, fold, request.heads_only)?;
                     Ok((key, record))
                 });
                 match told {

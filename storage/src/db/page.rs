@@ -8,7 +8,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::Db;
+use super::scan::{Walk, fold_for_page};
 use crate::error::Error;
+use crate::loan::{Borrower, Loan, Room};
 use crate::record::Record;
 
 /// What of a range is wanted at once.
@@ -48,53 +50,66 @@ pub struct Page {
 impl Db {
     /// Reads a page of a range, folded; may wait for the disk. Damage is told as a range, never as an absence.
     pub fn page(&self, request: &PageRequest) -> Result<Page, Error> {
-        let range = (Bound::Included(request.from.to_vec()), Bound::Excluded(request.to.to_vec()));
-        let mut page = Page::default();
-        if request.backwards {
-            page = self.page_backwards(request)?;
-        } else if request.heads_only {
-            let heads = self
-                .scan_heads(range)
-                .above_damage(request.above_damage)
-                .map(|item| item.map(|(key, head)| (key, Record { head, body: Bytes::new() })));
-            page.fill(request, heads)?;
-        } else {
-            page.fill(request, self.scan(range).above_damage(request.above_damage))?;
-        }
-        page.damage_seen = self.damage_seen();
+        self.read_page(request, None)
+    }
+
+    /// As [`Db::page`], but `borrower` is shown the records, and the page has no entries. That is cheaper for whoever would copy them.
+    pub fn lend_page(&self, request: &PageRequest, borrower: Borrower) -> Result<Page, Error> {
+        let mut page = self.read_page(request, Some(borrower))?;
+        // A page that goes backwards is gathered first.
+        page.entries
+            .drain(..)
+            .for_each(|(key, record)| borrower(&key, &record.head, &record.body, &record.body));
         Ok(page)
     }
-}
 
-impl Page {
-    fn fill(
-        &mut self,
-        request: &PageRequest,
-        items: impl Iterator<Item = Result<(Bytes, Record), Error>>,
-    ) -> Result<(), Error> {
-        let mut bytes = 0;
-        for item in items {
-            let full = self.entries.len() + self.damaged.len() >= request.records_max;
+    fn read_page(&self, request: &PageRequest, borrower: Option<Borrower>) -> Result<Page, Error> {
+        let page = if request.backwards {
+            self.page_backwards(request)
+        } else {
+            self.page_forwards(request, borrower)
+        }?;
+        Ok(Page { damage_seen: self.damage_seen(), ..page })
+    }
+
+    fn page_forwards(&self, request: &PageRequest, mut borrower: Option<Borrower>) -> Result<Page, Error> {
+        let range = (Bound::Included(request.from.to_vec()), Bound::Excluded(request.to.to_vec()));
+        let (mut page, mut walk) = (Page::default(), Walk::new(self.inner.clone(), range));
+        walk.merged.above_damage = request.above_damage;
+        let (room, heads_only) =
+            (&mut Room { records: request.records_max, bytes: request.bytes_max }, request.heads_only);
+        while let Some(item) =
+            walk.next(|inner, key, parts| fold_for_page(key, parts, inner.fold.as_ref(), heads_only))
+        {
             match item {
                 // Damage alone may fill a page. The next page begins further on all the same.
-                Ok((key, _)) if (full || bytes >= request.bytes_max) && key > request.from => {
-                    self.next = Some(key);
+                Ok((key, _)) if room.is_used_up() && key > request.from => {
+                    page.next = Some(key);
                     break;
                 }
                 Ok((key, record)) => {
-                    bytes += key.len() + record.head.len() + record.body.len();
-                    self.entries.push((key, record));
+                    room.take(key.len() + record.head.len() + record.body.len());
+                    match &mut borrower {
+                        Some(borrower) => {
+                            borrower(&key, &record.head, &record.body, &record.body);
+                            walk.merged.lend(&mut Loan { borrower: *borrower, heads_only, room })?;
+                        }
+                        None => page.entries.push((key, record)),
+                    }
                 }
                 Err(error) => match error.hidden_keys() {
-                    Some(keys) if full && keys.from > request.from => {
-                        self.next = Some(keys.from);
+                    Some(keys) if room.records == 0 && keys.from > request.from => {
+                        page.next = Some(keys.from);
                         break;
                     }
-                    Some(keys) => self.damaged.push((keys.from, keys.to)),
+                    Some(keys) => {
+                        room.take(0);
+                        page.damaged.push((keys.from, keys.to));
+                    }
                     None => return Err(error),
                 },
             }
         }
-        Ok(())
+        Ok(page)
     }
 }

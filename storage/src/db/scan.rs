@@ -25,21 +25,21 @@ pub struct Scan(Walk);
 /// Walks keys with their folded heads; on errors it does as [`Scan`].
 pub struct ScanHeads(Walk);
 
-struct Walk {
+pub(super) struct Walk {
     inner: Arc<Inner>,
-    merged: Merged,
+    pub(super) merged: Merged,
     over: bool,
 }
 
 impl Walk {
-    fn new(inner: Arc<Inner>, (from, to): KeyRange) -> Walk {
+    pub(super) fn new(inner: Arc<Inner>, (from, to): KeyRange) -> Walk {
         let merged =
             if is_empty(&from, &to) { Merged::new(Vec::new()) } else { inner.shape().walk(&from, &to) };
         Walk { inner, merged, over: false }
     }
 
     /// The next key for which `make` gives something.
-    fn next<T>(
+    pub(super) fn next<T>(
         &mut self,
         make: impl Fn(&Inner, &[u8], Fragments) -> Result<Option<T>, Error>,
     ) -> Option<Result<(Bytes, T), Error>> {
@@ -75,12 +75,6 @@ impl Scan {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> Scan {
         Scan(Walk::new(inner, range))
     }
-
-    /// See [`super::PageRequest::above_damage`].
-    pub(super) fn above_damage(mut self, is_wanted: bool) -> Scan {
-        self.0.merged.above_damage = is_wanted;
-        self
-    }
 }
 
 impl Iterator for Scan {
@@ -95,12 +89,6 @@ impl ScanHeads {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> ScanHeads {
         ScanHeads(Walk::new(inner, range))
     }
-
-    /// See [`super::PageRequest::above_damage`].
-    pub(super) fn above_damage(mut self, is_wanted: bool) -> ScanHeads {
-        self.0.merged.above_damage = is_wanted;
-        self
-    }
 }
 
 impl Iterator for ScanHeads {
@@ -112,10 +100,23 @@ impl Iterator for ScanHeads {
 }
 
 /// Loads bodies only where the heads alone do not tell.
-pub(super) fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Bytes>, Error> {
+fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Bytes>, Error> {
     match fold_heads_alone(key, &parts, fold) {
         Some(head) => Ok(head),
         None => Ok(fold_loaded(key, parts, fold)?.map(|record| record.head)),
+    }
+}
+
+/// The record that a page tells of a key.
+pub(super) fn fold_for_page(
+    key: &[u8],
+    parts: Fragments,
+    fold: &dyn Fold,
+    heads_only: bool,
+) -> Result<Option<Record>, Error> {
+    match heads_only {
+        true => Ok(fold_head(key, parts, fold)?.map(|head| Record { head, body: Bytes::new() })),
+        false => fold_loaded(key, parts, fold),
     }
 }
 

@@ -14,6 +14,7 @@ use super::reader::Table;
 use crate::encoding::{Reader, put_slice, put_varint};
 use crate::fragment::{Body, Fragment, Fragments, Kind, Value};
 use crate::limits::BODY_BYTES_MAX;
+use crate::loan::Loan;
 
 const ZSTD_BIT: u8 = 0x10;
 const APART_BIT: u8 = 0x20;
@@ -137,6 +138,22 @@ impl Block {
         (reader.remaining() == 0).then_some((key, fragments))
     }
 
+    /// Lends the groups from `first` on whose keys are wanted, while each is one fragment; the place of the first group that was not lent.
+    #[inline]
+    pub(crate) fn lend(&self, first: usize, is_wanted: impl Fn(&[u8]) -> bool, loan: &mut Loan) -> usize {
+        for at in first..self.count() {
+            let mut reader = Reader::new(self.groups.entry(at));
+            let (Some(key), Some(1)) = (reader.slice(), reader.u8()) else { return at };
+            let Some((Kind::Put | Kind::Merge, head, body)) = read_fragment(&mut reader) else { return at };
+            let body = if let StoredBody::Raw(body) = body { Some(body) } else { None };
+            if !(reader.remaining() == 0 && is_wanted(key) && loan.lend(key, head, body, &self.groups.bytes))
+            {
+                return at;
+            }
+        }
+        self.count()
+    }
+
     #[inline]
     fn share(&self, part: &[u8]) -> Bytes {
         self.groups.bytes.slice_ref(part)
@@ -144,27 +161,44 @@ impl Block {
 
     #[inline]
     fn fragment(&self, reader: &mut Reader<'_>, table: &Arc<Table>) -> Option<Fragment> {
-        let bits = reader.u8()?;
-        let kind = Kind::from_bits(bits & KIND_BITS)?;
-        if kind == Kind::Remove {
-            return Some(Fragment::remove());
-        }
-        let (zstd, apart) = (bits & ZSTD_BIT != 0, bits & APART_BIT != 0);
-        let head = self.share(reader.slice()?);
-        let value = if apart {
-            let offset = reader.varint()?;
-            let len = reader.len_up_to(BODY_BYTES_MAX)? as u32;
-            let raw_len = if zstd { reader.len_up_to(BODY_BYTES_MAX)? as u32 } else { len };
-            let frame = ValueFrame { offset, len, raw_len, zstd, checksum: reader.u64()? };
-            Value::At(table.clone(), frame)
-        } else {
-            let raw_len = if zstd { Some(reader.len_up_to(BODY_BYTES_MAX)? as u32) } else { None };
-            let stored = self.share(reader.slice()?);
-            Value::Held(match raw_len {
-                Some(raw_len) => Body { stored, raw_len, zstd },
-                None => Body::raw(stored),
-            })
+        let (kind, head, body) = read_fragment(reader)?;
+        let value = match body {
+            StoredBody::Raw(stored) => Value::Held(Body::raw(self.share(stored))),
+            StoredBody::Zstd { stored, raw_len } => {
+                Value::Held(Body { stored: self.share(stored), raw_len, zstd: true })
+            }
+            StoredBody::Apart(frame) => Value::At(table.clone(), frame),
         };
-        Some(Fragment { kind, head, value })
+        Some(Fragment { kind, head: self.share(head), value })
     }
+}
+
+/// A body as it lies in a block.
+enum StoredBody<'a> {
+    Raw(&'a [u8]),
+    Zstd { stored: &'a [u8], raw_len: u32 },
+    Apart(ValueFrame),
+}
+
+/// Kind, head and body. `None` on damage.
+#[inline(always)]
+fn read_fragment<'a>(reader: &mut Reader<'a>) -> Option<(Kind, &'a [u8], StoredBody<'a>)> {
+    let bits = reader.u8()?;
+    let kind = Kind::from_bits(bits & KIND_BITS)?;
+    if kind == Kind::Remove {
+        return Some((kind, &[], StoredBody::Raw(&[])));
+    }
+    let (zstd, apart) = (bits & ZSTD_BIT != 0, bits & APART_BIT != 0);
+    let head = reader.slice()?;
+    let body = if apart {
+        let offset = reader.varint()?;
+        let len = reader.len_up_to(BODY_BYTES_MAX)? as u32;
+        let raw_len = if zstd { reader.len_up_to(BODY_BYTES_MAX)? as u32 } else { len };
+        StoredBody::Apart(ValueFrame { offset, len, raw_len, zstd, checksum: reader.u64()? })
+    } else if zstd {
+        StoredBody::Zstd { raw_len: reader.len_up_to(BODY_BYTES_MAX)? as u32, stored: reader.slice()? }
+    } else {
+        StoredBody::Raw(reader.slice()?)
+    };
+    Some((kind, head, body))
 }

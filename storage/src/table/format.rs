@@ -5,7 +5,7 @@
 //! inside of data blocks and filters.
 
 use bytes::Bytes;
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::expiring::Expiring;
 use crate::compress;
@@ -86,22 +86,19 @@ impl EncodedBlock {
 
     /// Appends the block as it lies at `offset` of a table with this salt.
     pub(crate) fn put(&self, out: &mut Vec<u8>, salt: u64, offset: u64) {
-        let mut trailer = [0; TRAILER_BYTES];
+        let (begin, mut trailer) = (out.len(), [0; 8]);
         trailer[0] = self.encoding;
         trailer[1] = self.kind as u8;
         trailer[4..8].copy_from_slice(&self.raw_len.to_le_bytes());
-        let checksum = block_checksum(&self.payload, &trailer[..8], salt, offset);
-        trailer[8..].copy_from_slice(&checksum.to_le_bytes());
         out.extend_from_slice(&self.payload);
         out.extend_from_slice(&trailer);
+        out.extend_from_slice(&block_checksum(&out[begin..], salt, offset));
     }
 }
 
-fn block_checksum(payload: &[u8], trailer: &[u8], salt: u64, offset: u64) -> u64 {
-    let mut hasher = Xxh3::with_seed(salt ^ offset);
-    hasher.update(payload);
-    hasher.update(trailer);
-    hasher.digest()
+/// Of all that stands before the checksum in a block.
+fn block_checksum(checked: &[u8], salt: u64, offset: u64) -> [u8; 8] {
+    xxh3_64_with_seed(checked, salt ^ offset).to_le_bytes()
 }
 
 /// The raw payload of a block read from `offset`; the text says what is wrong with it.
@@ -113,7 +110,7 @@ pub(crate) fn decode_block(
 ) -> Result<Bytes, &'static str> {
     let payload_len = stored.len().checked_sub(TRAILER_BYTES).ok_or("a block shorter than its trailer")?;
     let (payload, trailer) = (stored.slice(..payload_len), &stored[payload_len..]);
-    if block_checksum(&payload, &trailer[..8], salt, offset).to_le_bytes() != trailer[8..] {
+    if block_checksum(&stored[..payload_len + 8], salt, offset) != trailer[8..] {
         return Err("a block with a bad checksum");
     }
     if trailer[1] != kind as u8 {

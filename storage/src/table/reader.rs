@@ -221,12 +221,17 @@ impl Table {
 
     /// The keys that a block spans.
     pub(crate) fn block_keys(&self, at: usize) -> KeySpan {
-        let whole = self.keys();
-        let separator = |at| Bytes::copy_from_slice(self.index.separator(at));
+        let (from, to) = self.block_edges(at);
         KeySpan {
-            from: if at == 0 { whole.from } else { separator(at) },
-            to: if at + 1 < self.index.len() { separator(at + 1) } else { whole.to },
+            from: Bytes::copy_from_slice(from),
+            to: to.map_or_else(|| self.keys().to, Bytes::copy_from_slice),
         }
+    }
+
+    /// Where the keys of a block begin, and where those of the next block do, if there is one.
+    pub(crate) fn block_edges(&self, at: usize) -> (&[u8], Option<&[u8]>) {
+        let from = if at == 0 { &self.meta.properties.first_key } else { self.index.separator(at) };
+        (from, (at + 1 < self.index.len()).then(|| self.index.separator(at + 1)))
     }
 
     pub(crate) fn meta(&self) -> &TableMeta {

@@ -8,6 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::error::Error;
+use crate::loan::Loan;
 use crate::merge::{Found, Source, is_after, is_before};
 use crate::table::Table;
 use crate::table::source::TableSource;
@@ -93,6 +94,14 @@ impl Source for RunSource {
             self.at += 1;
         }
         Ok(None)
+    }
+
+    fn lend(&mut self, limit: Option<&[u8]>, loan: &mut Loan) -> Result<(), Error> {
+        self.tables.get_mut(self.at).map_or(Ok(()), |(_, source)| source.lend(limit, loan))
+    }
+
+    fn is_whole(&self) -> bool {
+        self.is_whole
     }
 
     fn gave_up(&self, key: &[u8]) -> bool {

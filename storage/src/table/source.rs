@@ -14,6 +14,7 @@ use super::block::Block;
 use super::reader::Table;
 use crate::error::Error;
 use crate::key_span::{KeySpan, any_contains, successor};
+use crate::loan::{Loan, precedes};
 use crate::merge::{Found, Gap, Source, is_after, is_before};
 
 /// A long walk reads at most this much at once.
@@ -37,7 +38,7 @@ pub(crate) struct TableSource {
     read_ahead: u64,
     block: Option<Block>,
     next_group: usize,
-    /// The walk ends within this block, so its keys are held against `to`.
+    /// The walk may end within this block, so its keys are held against `to`.
     is_last_block: bool,
 }
 
@@ -68,11 +69,6 @@ impl TableSource {
         source
     }
 
-    /// Whether nothing of the table was given up when the walk began.
-    pub(super) fn is_whole(&self) -> bool {
-        self.excised.is_empty()
-    }
-
     /// Tells of what cannot be read, as far as the walk comes there and it was not given up.
     fn leave_out(&mut self, keys: KeySpan, error: &Error) {
         let left = keys.without(&self.skipped);
@@ -87,33 +83,34 @@ impl TableSource {
             self.end();
             return Ok(false);
         }
-        let keys = self.table.block_keys(at);
-        if is_after(&keys.from, &self.to) {
+        let (first_key, end) = self.table.block_edges(at);
+        let is_first_block = is_before(first_key, &self.from);
+        self.is_last_block = end.is_none_or(|end| is_after(end, &self.to));
+        if is_after(first_key, &self.to) {
             self.end();
             return Ok(false);
         }
         self.next_block += 1;
-        if !self.skipped.is_empty() && keys.without(&self.skipped).is_empty() {
+        if !self.skipped.is_empty() && self.table.block_keys(at).without(&self.skipped).is_empty() {
             return Ok(true);
         }
         let block = match self.read(at) {
             Ok(block) => block,
             Err(error) if error.hidden_keys().is_some() => {
-                self.leave_out(keys, &error);
+                self.leave_out(self.table.block_keys(at), &error);
                 return Ok(true);
             }
             Err(error) => return Err(error),
         };
-        self.is_last_block = is_after(&keys.to, &self.to);
         let first = match &self.from {
-            _ if !is_before(&keys.from, &self.from) => Some(0),
+            _ if !is_first_block => Some(0),
             Bound::Included(key) => block.seek(key).map(|(at, _)| at),
             Bound::Excluded(key) => block.seek(key).map(|(at, is_key)| at + usize::from(is_key)),
             Bound::Unbounded => Some(0),
         };
         match first {
             Some(first) => (self.next_group, self.block) = (first, Some(block)),
-            None => self.leave_out(keys, &self.table.undecodable(at)),
+            None => self.leave_out(self.table.block_keys(at), &self.table.undecodable(at)),
         }
         Ok(true)
     }
@@ -195,6 +192,29 @@ impl Source for TableSource {
             }
             return Ok(Some(Found::Group((key, fragments))));
         }
+    }
+
+    fn lend(&mut self, limit: Option<&[u8]>, loan: &mut Loan) -> Result<(), Error> {
+        while let Some(block) = self.block.as_ref().filter(|_| self.gaps.is_empty()) {
+            let to = if self.is_last_block { &self.to } else { &Bound::Unbounded };
+            let skipped = &self.skipped[..];
+            let is_wanted = |key: &[u8]| {
+                precedes(key, limit)
+                    && !is_after(key, to)
+                    && (skipped.is_empty() || !any_contains(skipped, key))
+            };
+            self.next_group = block.lend(self.next_group, is_wanted, loan);
+            if self.next_group < block.count() {
+                break;
+            }
+            self.block = None;
+            self.turn()?;
+        }
+        Ok(())
+    }
+
+    fn is_whole(&self) -> bool {
+        self.excised.is_empty()
     }
 
     fn gave_up(&self, key: &[u8]) -> bool {
