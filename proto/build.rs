@@ -24,7 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .codec_path("crate::codec::Codec")
-        .extern_path(".merganser.v1.ScanItem", "crate::v1::ScanItem")
+        .extern_path(".merganser.v1.ScanReply", "crate::v1::ScanReply")
         .compile_fds(descriptors)?;
     Ok(())
 }

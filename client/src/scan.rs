@@ -124,9 +124,8 @@ impl Scan {
         let item = |item: v1::ScanItem| {
             let key = whole_key(&item)?;
             let reply = match item.outcome {
-                Some(scan_item::Outcome::Reply(reply)) => *reply,
-                Some(scan_item::Outcome::Value(value)) => value.into(),
-                Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(*problem)),
+                Some(scan_item::Outcome::Reply(reply)) => reply,
+                Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(problem)),
                 None => return Err(Error::protocol("a key without what it holds")),
             };
             Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
@@ -236,7 +235,6 @@ impl Scan {
 fn shown_with<'a>((key, item): (&'a Bytes, &'a v1::ScanItem)) -> Option<(&'a Bytes, &'a Bytes)> {
     match &item.outcome {
         Some(scan_item::Outcome::Reply(reply)) => Some((key, &reply.context)),
-        Some(scan_item::Outcome::Value(value)) => Some((key, &value.context)),
         Some(scan_item::Outcome::Problem(_)) | None => None,
     }
 }

@@ -178,7 +178,7 @@ impl Node {
                     key: (*key).into(),
                     sort_key: (*sort_key).into(),
                     outcome: (scan.show() == v1::scan_request::Show::Values)
-                        .then(|| v1::scan_item::Outcome::Reply(Box::new(reply()))),
+                        .then(|| v1::scan_item::Outcome::Reply(reply())),
                 };
                 let wanted = keys.iter().filter(|(key, _)| scan.key.is_empty() || scan.key == *key);
                 let items = wanted.map(item).collect();

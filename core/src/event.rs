@@ -25,6 +25,7 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 
 pub use crate::record::{Durability, Record, WriteOp};
+pub use crate::rows::{Rows, RowsBuilder};
 
 /// Something happened.
 #[derive(Clone, Debug)]
@@ -131,6 +132,8 @@ pub struct PageWanted {
     pub above_damage: bool,
     /// A client waits for it; other pages are read off the path of clients.
     pub is_awaited: bool,
+    /// The records are wanted in [`ScanPage::rows`].
+    pub as_rows: bool,
 }
 
 /// Some records of a range, in the order that was asked for.
@@ -138,6 +141,8 @@ pub struct PageWanted {
 pub struct ScanPage {
     /// Storage keys and folded records; of scans for heads only, with empty bodies.
     pub entries: Vec<(Bytes, Record)>,
+    /// Instead of the entries, where [`PageWanted::as_rows`] says so.
+    pub rows: Rows,
     /// Where the next page begins, backwards: ends; None: the range is at its end.
     pub next: Option<Bytes>,
     /// Ranges (from, inclusive; to, exclusive) that are damaged: what is in them is not known.

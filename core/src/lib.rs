@@ -61,6 +61,7 @@ pub mod request;
 pub mod ring;
 #[cfg(test)]
 mod rooms_test;
+mod rows;
 pub mod scan;
 pub mod scrub;
 mod sight;

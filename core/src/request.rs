@@ -3,6 +3,8 @@
 //! In: typed requests from the gRPC shell (or from another node that forwarded them). Out: typed
 //! outcomes, each problem a decision for the caller. Absent: wire formats and gRPC codes.
 
+mod items;
+
 use crate::catalog::MissingRight;
 use crate::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
 use crate::key::SortRange;
@@ -12,6 +14,7 @@ use crate::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, Sealer};
 use bytes::Bytes;
 
 pub use crate::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
+pub use items::{Item, LoneValue, LoneValues, Piece};
 
 /// Longest content type in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
@@ -262,7 +265,7 @@ impl Outcome {
             Outcome::Got(reply) => reply.size_bytes(),
             Outcome::Wrote(reply) => reply.context.len(),
             Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
-            Outcome::Scanned(reply) => reply.items.iter().map(Item::size_bytes).sum(),
+            Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
             Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
         }
     }
@@ -489,8 +492,8 @@ pub struct Counts {
 /// Some keys of a keyspace.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScanReply {
-    /// Each as it was found at some moment since the question, none twice in a whole scan.
-    pub items: Vec<Item>,
+    /// Each key as it was found at some moment since the question, none twice in a whole scan.
+    pub pieces: Vec<Piece>,
     /// Where the next page begins; None: there are no more. There may be more though this page is short, or empty.
     pub next: Option<Bytes>,
     /// Where they were to be counted.
@@ -499,73 +502,17 @@ pub struct ScanReply {
     pub sort: SortRange,
 }
 
-/// A key that was found.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Item {
-    /// The whole key.
-    pub key: Bytes,
-    /// What it holds.
-    pub content: ItemContent,
-}
-
-/// What a scan says of a key.
-#[derive(Clone, Debug, PartialEq)]
-pub enum ItemContent {
-    /// Keys alone were wanted.
-    Unsaid,
-    /// One value of one write, as nearly every key has.
-    Value(LoneValue),
-    /// What a get would answer, without the replicas that did, or why it would not.
-    Got(Box<Result<GetReply, Problem>>),
-}
-
-/// All that a get of a key with one value answers; the fields are those of [`SiblingView`] and [`GetReply`].
-#[derive(Clone, Debug, PartialEq)]
-pub struct LoneValue {
-    /// The bytes.
-    pub value: Bytes,
-    /// The write that put them.
-    pub dot: Dot,
-    /// When, by the coordinator's hybrid clock.
-    pub stamp: crate::version::Stamp,
-    /// As the writer gave it.
-    pub content_type: Option<Bytes>,
-    /// When the value will be gone, if it will.
-    pub expires_at: Option<Millis>,
-    /// Covers everything that was seen.
-    pub context: Bytes,
-}
-
-impl From<Result<GetReply, Problem>> for ItemContent {
-    fn from(got: Result<GetReply, Problem>) -> ItemContent {
-        ItemContent::Got(Box::new(got))
-    }
-}
-
-impl Item {
-    /// What a get would answer, without the replicas that did, or why it would not. None: keys alone were wanted.
-    pub fn got(&self) -> Option<Result<GetReply, Problem>> {
-        let LoneValue { value, dot, stamp, content_type, expires_at, context } = match &self.content {
-            ItemContent::Unsaid => return None,
-            ItemContent::Got(got) => return Some((**got).clone()),
-            ItemContent::Value(lone) => lone.clone(),
-        };
-        let siblings =
-            vec![SiblingView { content_type, expires_at, ..SiblingView::of(value, vec![dot], stamp) }];
-        let (presence, resolution) = (Presence::Found, Resolution::NoneNeeded);
-        Some(Ok(GetReply { presence, siblings, context, resolution, acks: Acks::default() }))
-    }
-
-    /// About how many bytes it takes.
-    pub fn size_bytes(&self) -> usize {
-        let content = match &self.content {
-            ItemContent::Unsaid => 0,
-            ItemContent::Value(lone) => {
-                lone.value.len() + lone.context.len() + lone.content_type.as_ref().map_or(0, Bytes::len) + 100
+impl ScanReply {
+    /// The keys one by one.
+    pub fn items(&self) -> Vec<Item> {
+        let mut items = Vec::new();
+        for piece in &self.pieces {
+            match piece {
+                Piece::Item(item) => items.push(item.clone()),
+                Piece::Values(values) => values.for_each(|lone| items.push(values.item(lone))),
             }
-            ItemContent::Got(got) => (**got).as_ref().map_or(256, |reply| reply.size_bytes() + 16),
-        };
-        self.key.len() + 8 + content
+        }
+        items
     }
 }
 

@@ -144,6 +144,12 @@ pub(crate) fn into_key(mut storage_key: Bytes) -> Option<Bytes> {
     Some(storage_key)
 }
 
+/// As [`into_key`], where the storage key lies.
+#[inline]
+pub(crate) fn key_in(storage_key: &[u8]) -> Option<&[u8]> {
+    keyspace_of_object(storage_key).map(|_| &storage_key[PREFIX_BYTES..])
+}
+
 /// The token of an object's storage key; None of another's.
 pub fn token_of(storage_key: &[u8]) -> Option<Token> {
     let keyspace = u32::from_be_bytes(storage_key.get(..4)?.try_into().ok()?);

@@ -323,8 +323,8 @@ impl Cluster {
         let outcome = loop {
             match self.ask(node, level, Operation::Scan(scan.clone())) {
                 Outcome::Scanned(reply) => {
-                    assert!(reply.items.len() <= scan.limit as usize);
-                    items.extend(reply.items);
+                    assert!(reply.items().len() <= scan.limit as usize);
+                    items.extend(reply.items());
                     scan.page = reply.next;
                 }
                 Outcome::Failed(problem) => break Err(problem),
@@ -405,7 +405,15 @@ impl Cluster {
             }
             Effect::Scan { ticket, page } => {
                 let PageWanted {
-                    from, to, records_max, bytes_max, heads_only, backwards, above_damage, ..
+                    from,
+                    to,
+                    records_max,
+                    bytes_max,
+                    heads_only,
+                    backwards,
+                    above_damage,
+                    as_rows,
+                    ..
                 } = page;
                 let mut page = ScanPage::default();
                 let mut bytes = 0;
@@ -432,6 +440,9 @@ impl Cluster {
                 }
                 if heads_only {
                     *self.heads_read.entry((at, records_max)).or_default() += page.entries.len();
+                }
+                if as_rows {
+                    page.rows = page.entries.drain(..).collect();
                 }
                 self.queue.push_back((at, Event::ScanDone { ticket, result: Ok(page) }));
             }

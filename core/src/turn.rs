@@ -66,22 +66,28 @@ pub(crate) struct PageSize {
     bytes_max: usize,
     heads_only: bool,
     above_damage: bool,
+    as_rows: bool,
 }
 
 impl PageSize {
     /// Heads alone.
     pub(crate) fn heads(records_max: usize, bytes_max: usize) -> PageSize {
-        PageSize { records_max, bytes_max, heads_only: true, above_damage: false }
+        PageSize { records_max, bytes_max, heads_only: true, above_damage: false, as_rows: false }
     }
 
     /// Whole records.
     pub(crate) fn records(records_max: usize, bytes_max: usize) -> PageSize {
-        PageSize { records_max, bytes_max, heads_only: false, above_damage: false }
+        PageSize { records_max, bytes_max, heads_only: false, above_damage: false, as_rows: false }
     }
 
     /// See [`PageWanted::above_damage`].
     pub(crate) fn above_damage(self) -> PageSize {
         PageSize { above_damage: true, ..self }
+    }
+
+    /// See [`PageWanted::as_rows`].
+    pub(crate) fn in_rows(self) -> PageSize {
+        PageSize { as_rows: true, ..self }
     }
 
     /// The question for the first page of a range: from, inclusive, and to, exclusive.
@@ -95,8 +101,18 @@ impl PageSize {
     }
 
     fn wanted(self, Range { from, to, backwards }: Range, is_awaited: bool) -> PageWanted {
-        let PageSize { records_max, bytes_max, heads_only, above_damage } = self;
-        PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited }
+        let PageSize { records_max, bytes_max, heads_only, above_damage, as_rows } = self;
+        PageWanted {
+            from,
+            to,
+            records_max,
+            bytes_max,
+            heads_only,
+            backwards,
+            above_damage,
+            is_awaited,
+            as_rows,
+        }
     }
 }
 

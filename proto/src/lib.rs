@@ -10,9 +10,9 @@ mod codec;
 /// The public API.
 #[path = "."]
 pub mod v1 {
-    pub mod scan_item;
+    pub mod scan_reply;
 
-    pub use scan_item::ScanItem;
+    pub use scan_reply::ScanReply;
 
     tonic::include_proto!("merganser.v1");
 }

@@ -22,7 +22,7 @@ use merganser_core::event::{self, PageWanted, StorageFailure};
 use merganser_core::id::Ticket;
 use merganser_storage::{
     Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, KeySpan, Lookup, Op, Options,
-    PageRequest, Record, Step, Winner, Write,
+    Page, PageRequest, Record, Step, Winner, Write,
 };
 use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
@@ -142,9 +142,17 @@ pub(crate) fn to_core(record: Record) -> event::Record {
     event::Record { head: record.head, body: record.body }
 }
 
-fn page(page: merganser_storage::Page) -> event::ScanPage {
-    let entries = page.entries.into_iter().map(|(key, record)| (key, to_core(record))).collect();
-    event::ScanPage { entries, next: page.next, damaged: page.damaged, damage_seen: page.damage_seen }
+fn page(db: &Db, wanted: PageWanted) -> Result<event::ScanPage, Error> {
+    let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, as_rows, .. } =
+        wanted;
+    let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
+    let mut rows = event::RowsBuilder::new(records_max, bytes_max);
+    let Page { entries, next, damaged, damage_seen } = match as_rows {
+        true => db.lend_page(&request, &mut |key, head, body, holder| rows.push(key, head, body, holder))?,
+        false => db.page(&request)?,
+    };
+    let entries = entries.into_iter().map(|(key, record)| (key, to_core(record))).collect();
+    Ok(event::ScanPage { entries, rows: rows.finish(), next, damaged, damage_seen })
 }
 
 /// What a read without waiting found; None where it would have to wait.
@@ -172,7 +180,7 @@ fn read(db: &Db, door: &Door, ticket: Ticket, key: &Bytes) {
 
 /// What the thread for ranges does.
 enum ScanJob {
-    Page(Ticket, PageRequest),
+    Page(Ticket, PageWanted),
     Excise(KeySpan, u64),
     Remove(Ticket, Vec<KeySpan>),
 }
@@ -180,9 +188,9 @@ enum ScanJob {
 impl ScanJob {
     fn run(self, db: &Db, door: &Door, metrics: &Metrics) {
         match self {
-            ScanJob::Page(ticket, request) => {
+            ScanJob::Page(ticket, wanted) => {
                 let began = Instant::now();
-                let result = db.page(&request).map(page).map_err(|error| failure(&error));
+                let result = page(db, wanted).map_err(|error| failure(&error));
                 metrics.scans.note_time(began.elapsed());
                 door.put(Input::ScanDone { ticket, result });
             }
@@ -262,10 +270,8 @@ impl Readers {
     /// False: too many wait already.
     #[must_use]
     pub(crate) fn scan(&self, ticket: Ticket, page: PageWanted) -> bool {
-        let PageWanted { from, to, records_max, bytes_max, heads_only, backwards, above_damage, is_awaited } =
-            page;
-        let request = PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
-        self.put(ScanJob::Page(ticket, request), is_awaited)
+        let is_awaited = page.is_awaited;
+        self.put(ScanJob::Page(ticket, page), is_awaited)
     }
 
     /// False: too many wait already.

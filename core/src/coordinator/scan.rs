@@ -16,7 +16,7 @@ use crate::key::{self, SortRange};
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::request::{
-    Acks, Counts, GetReply, Item, ItemContent, KEY_BYTES_MAX, Level, LoneValue, Operation, Outcome, Presence,
+    Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, LoneValues, Operation, Outcome, Piece, Presence,
     Problem, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply,
     Segment, Show, Sloppiness, Want,
 };
@@ -26,17 +26,14 @@ use crate::sight::Sight;
 use crate::storage_key;
 use crate::target::Target;
 use crate::turn::Turn;
-use crate::version::codec::Lone;
 use crate::version::{BadToken, KeyState};
 use crate::view::{self, Shown, View};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Gets that one page may begin.
 const GETS_MAX: usize = 64;
-/// What the context of an item mostly takes.
-const CONTEXT_BYTES: usize = 48;
 
 /// A scan that was checked.
 pub(super) struct Asked {
@@ -66,7 +63,7 @@ pub(crate) struct Page {
     /// What of the range comes after the page; None: nothing.
     rest: Option<Range>,
     /// Those that are being got say nothing yet.
-    items: Vec<Item>,
+    pieces: Vec<Piece>,
     /// Gets that were begun and have not ended, and one for the page itself.
     awaited: usize,
     counts: Counts,
@@ -159,9 +156,9 @@ impl Coordinator {
             wall,
             deadline,
         };
-        let (rest, items, counts) = (None, Vec::new(), Counts::default());
+        let (rest, pieces, counts) = (None, Vec::new(), Counts::default());
         let made =
-            Page { origin, entry, alone, range, level, wall, deadline, rest, items, awaited: 1, counts };
+            Page { origin, entry, alone, range, level, wall, deadline, rest, pieces, awaited: 1, counts };
         self.pages.insert(page, made);
         self.asks.push(Ask::Scan(page, wanted));
     }
@@ -177,27 +174,30 @@ impl Coordinator {
             Ended::Failed(problem) => return self.refuse(turn, sight, page.origin, problem),
         };
         let mut gets = Vec::new();
-        let mut contexts = BytesMut::with_capacity(found.len() * CONTEXT_BYTES);
-        page.items.reserve(found.len());
-        for Found { storage_key, held } in found {
+        page.pieces.reserve(found.len());
+        for found in found {
+            let (storage_key, held) = match found {
+                Found::Key(storage_key, held) => (storage_key, held),
+                Found::Values(rows) => {
+                    let (keyspace, seal_key) = (page.entry.id, sight.keyspaces.sealer().key());
+                    page.pieces.push(Piece::Values(LoneValues { rows, keyspace, seal_key }));
+                    continue;
+                }
+            };
             let Some(key) = storage_key::into_key(storage_key) else { continue };
             let target = || Target::new(page.entry.clone(), &key);
-            let content = match held {
-                Held::Unsaid => Some(ItemContent::Unsaid),
-                Held::Lone(lone) => Some(Self::lone_value(sight, &page.entry, &key, lone, &mut contexts)),
-                Held::State(state) => {
-                    Self::shown_at_once(sight, &target(), &state, page.wall).map(|reply| Ok(reply).into())
-                }
-                Held::Apart => None,
+            let reply = match &held {
+                Held::State(state) => Self::shown_at_once(sight, &target(), state, page.wall),
+                Held::Unsaid | Held::Apart => None,
             };
-            if content.is_none() {
+            if reply.is_none() && !matches!(held, Held::Unsaid) {
                 if gets.len() >= GETS_MAX {
                     page.end_before(&target().storage_key);
                     break;
                 }
-                gets.push((page.items.len(), key.clone()));
+                gets.push((page.pieces.len(), key.clone()));
             }
-            page.items.push(Item { key, content: content.unwrap_or(ItemContent::Unsaid) });
+            page.pieces.push(Piece::Item(Item { key, got: reply.map(|reply| Ok(reply).into()) }));
         }
         page.awaited += gets.len();
         for (place, key) in &gets {
@@ -240,26 +240,6 @@ impl Coordinator {
         self.asks.push(Ask::Get { origin, request, deadline: page.deadline });
     }
 
-    /// What a get would answer whose replicas hold this one value. The contexts of a page share one buffer.
-    fn lone_value(
-        sight: &Sight,
-        entry: &KeyspaceEntry,
-        key: &[u8],
-        lone: Lone,
-        contexts: &mut BytesMut,
-    ) -> ItemContent {
-        let sealer = sight.keyspaces.sealer();
-        sealer.append(contexts, entry.id, key, lone.context_stamp(), |token| lone.put_seen(token));
-        ItemContent::Value(LoneValue {
-            dot: lone.dot,
-            stamp: lone.stamp,
-            content_type: lone.content_type(),
-            expires_at: lone.expires_at,
-            context: contexts.split().freeze(),
-            value: lone.record.body,
-        })
-    }
-
     /// What a get would answer whose replicas hold this; None: it would ask a plugin, or have more to do.
     fn shown_at_once(sight: &Sight, target: &Target, state: &KeyState, wall: Millis) -> Option<GetReply> {
         if matches!(state, KeyState::Lattice(fragments) if fragments.unjoined().next().is_some()) {
@@ -284,13 +264,12 @@ impl Coordinator {
         outcome: Outcome,
     ) {
         let Some(page) = self.pages.get_mut(&op) else { return };
-        page.items[place].content = match outcome {
-            Outcome::Got(reply) => Ok(GetReply { acks: Acks::default(), ..reply }).into(),
-            Outcome::Failed(problem) => Err(problem).into(),
+        let Piece::Item(item) = &mut page.pieces[place] else { unreachable!("only items are got") };
+        item.got = match outcome {
+            Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply }).into()),
+            Outcome::Failed(problem) => Some(Err(problem).into()),
             // Nothing else answers a get.
-            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => {
-                ItemContent::Unsaid
-            }
+            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
         };
         self.page_goes_on(turn, sight, op);
     }
@@ -303,26 +282,30 @@ impl Coordinator {
             return;
         }
         let Some(mut page) = self.pages.remove(&op) else { return };
-        let mut items = std::mem::take(&mut page.items);
-        items.retain(|item| match &item.content {
-            ItemContent::Got(got) => !matches!(&**got, Ok(reply) if reply.presence != Presence::Found),
-            ItemContent::Unsaid | ItemContent::Value(_) => true,
+        let mut pieces = std::mem::take(&mut page.pieces);
+        pieces.retain(|piece| match piece {
+            Piece::Item(item) => {
+                !matches!(item.got.as_deref(), Some(Ok(reply)) if reply.presence != Presence::Found)
+            }
+            Piece::Values(_) => true,
         });
         let (mut bytes, mut fitting) = (0, 0);
-        for item in &mut items {
-            let size = item.size_bytes();
+        for piece in &mut pieces {
+            let size = piece.size_bytes();
             if fitting > 0 && bytes + size > SCAN_PAGE_BYTES_MAX {
-                page.end_before(&storage_key::object(page.entry.id, &item.key));
+                page.end_before(&storage_key::object(page.entry.id, piece.first_key()));
                 break;
             }
-            if size > SCAN_PAGE_BYTES_MAX {
+            if size > SCAN_PAGE_BYTES_MAX
+                && let Piece::Item(item) = piece
+            {
                 let (size_bytes, limit_bytes) = (size as u64, SCAN_PAGE_BYTES_MAX as u64);
-                item.content = Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into();
+                item.got = Some(Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into());
             }
-            (bytes, fitting) = (bytes + item.size_bytes(), fitting + 1);
+            (bytes, fitting) = (bytes + piece.size_bytes(), fitting + 1);
         }
-        items.truncate(fitting);
-        let mut reply = ScanReply { items, counts: page.counts, ..ScanReply::default() };
+        pieces.truncate(fitting);
+        let mut reply = ScanReply { pieces, counts: page.counts, ..ScanReply::default() };
         if let Some(alone) = &page.alone {
             let (first, end) =
                 (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));

@@ -9,7 +9,7 @@ use crate::id::{Millis, NodeId};
 use crate::key::SortRange;
 use crate::moment::Moment;
 use crate::record::Durability;
-use crate::request::{ItemContent, OutcomeReply, Segment, WriteEffect, WriteId};
+use crate::request::{OutcomeReply, Piece, Segment, WriteEffect, WriteId};
 use crate::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::version::context::read_stamp;
 
@@ -295,10 +295,11 @@ pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
         }
         Outcome::Scanned(reply) => {
             b.put_u8(5);
-            b.varint(reply.items.len() as u64);
-            for item in &reply.items {
+            let items = reply.items();
+            b.varint(items.len() as u64);
+            for item in items {
                 b.bytes(&item.key);
-                match &item.got() {
+                match item.got.as_deref() {
                     None => b.put_u8(0),
                     Some(Ok(reply)) => {
                         b.put_u8(1);
@@ -366,19 +367,19 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             let count = r.count(2, "items")?;
             let item = |r: &mut Reader| {
                 let key = r.bytes("key")?;
-                let content = match r.u8("item")? {
-                    0 => ItemContent::Unsaid,
-                    1 => Ok(read_got(r)?).into(),
-                    2 => Err(read_problem(r)?).into(),
+                let got = match r.u8("item")? {
+                    0 => None,
+                    1 => Some(Ok(read_got(r)?).into()),
+                    2 => Some(Err(read_problem(r)?).into()),
                     _ => return Err(Malformed("item")),
                 };
-                Ok(Item { key, content })
+                Ok(Piece::Item(Item { key, got }))
             };
-            let items = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
+            let pieces = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
             let next = read_optional(r)?;
             let counts = Counts::read(r)?;
             let sort = SortRange { from: r.bytes("from")?, to: r.bytes("to")? };
-            Outcome::Scanned(ScanReply { items, next, counts, sort })
+            Outcome::Scanned(ScanReply { pieces, next, counts, sort })
         }
         _ => return Err(Malformed("outcome")),
     })

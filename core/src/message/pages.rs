@@ -3,8 +3,7 @@
 //! In: bytes of a peer, never trusted. Out: messages. Absent: what the records come to.
 
 use crate::id::OpId;
-use crate::record::Record;
-use crate::version::codec::{put_record, read_record};
+use crate::rows::Rows;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -29,7 +28,7 @@ pub enum Pages {
         /// Of the question.
         op: OpId,
         /// Storage keys, in the order that was asked for, with their records; without values unless they were wanted.
-        records: Vec<(Bytes, Record)>,
+        records: Rows,
         /// All of the range as far as this place is told.
         upto: Bytes,
         /// False: it may lack what it held before its disk was replaced (R17).
@@ -62,11 +61,6 @@ impl Range {
     /// Whether a place is in it, or at its end.
     pub(crate) fn reaches(&self, place: &Bytes) -> bool {
         *place >= self.from && *place <= self.to
-    }
-
-    /// Whether a storage key is in it.
-    pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
-        *storage_key >= self.from && *storage_key < self.to
     }
 
     /// Where whoever has been through all of it is.
@@ -110,11 +104,7 @@ impl Pages {
                 b.put_u8(if *in_full { 2 } else { 3 });
                 b.put_u64(op.0);
                 b.bytes(upto);
-                b.varint(records.len() as u64);
-                for (key, record) in records {
-                    b.bytes(key);
-                    put_record(b, record);
-                }
+                records.put(b);
             }
             Pages::Unable { op } => {
                 b.put_u8(4);
@@ -144,9 +134,7 @@ impl Pages {
             }
             2 | 3 => {
                 let upto = r.bytes("upto")?;
-                let count = r.count(3, "records")?;
-                let records = (0..count).map(|_| Ok((r.bytes("key")?, read_record(r)?)));
-                let records = records.collect::<Result<_, Malformed>>()?;
+                let records = Rows::read(r)?;
                 Pages::Held { op, records, upto, in_full: kind == 2 }
             }
             4 => Pages::Unable { op },
@@ -157,10 +145,7 @@ impl Pages {
     /// About how many bytes it takes.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
-            Pages::Held { records, .. } => records
-                .iter()
-                .map(|(key, record)| key.len() + record.head.len() + record.body.len() + 8)
-                .sum(),
+            Pages::Held { records, .. } => records.size_bytes(),
             Pages::Wanted { .. } | Pages::Unable { .. } => 64,
         }
     }
@@ -169,16 +154,17 @@ impl Pages {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Record;
 
     #[test]
     fn pages_come_back_and_truncated_ones_are_refused() {
         let (key, head) = (Bytes::from_static(b"key"), Bytes::from_static(b"head"));
         let held = |in_full| Pages::Held {
             op: OpId(2),
-            records: vec![
+            records: Rows::from_iter([
                 (key.clone(), Record { head: head.clone(), body: Bytes::from_static(b"value") }),
                 (key.clone(), Record { head: head.clone(), body: Bytes::new() }),
-            ],
+            ]),
             upto: key.clone(),
             in_full,
         };

@@ -3,14 +3,14 @@
 //! In: records in the order of their keys, one list of each replica. Out: what each key holds at all of them together, or what the keys come
 //! to. Absent: who is asked, and where a page ends.
 
-use super::{Answer, Held};
+use super::{Answer, Held, Range};
 use crate::event::Record;
 use crate::id::Millis;
 use crate::request::Counts;
+use crate::rows::{Cursor, Row, Rows};
 use crate::version::KeyState;
-use crate::version::codec::{self, Lone};
+use crate::version::codec;
 use bytes::Bytes;
-use std::cmp::Ordering;
 
 /// What replicas hold of one key.
 pub(super) struct Copies {
@@ -50,16 +50,13 @@ impl Copies {
 
     /// What the copies come to; None: nothing that is live.
     #[inline]
-    pub(super) fn joined(mut self, wall: Millis, with_values: bool) -> Option<Held> {
-        // As nearly always: all say the same, and one has sent all of it.
-        if with_values && self.other_heads.is_empty() {
-            self.record = match Lone::of(self.record) {
-                Ok(lone) => return lone.is_live(wall).then_some(Held::Lone(lone)),
-                Err(record) => record,
-            };
-            if let Ok(state) = codec::state(&self.record) {
-                return state.is_live(wall).then(|| Held::State(Box::new(state)));
-            }
+    pub(super) fn joined(self, wall: Millis, with_values: bool) -> Option<Held> {
+        // All say the same, and one has sent all of it.
+        if with_values
+            && self.other_heads.is_empty()
+            && let Ok(state) = codec::state(&self.record)
+        {
+            return state.is_live(wall).then(|| Held::State(Box::new(state)));
         }
         let mut state: Option<KeyState> = None;
         for head in self.heads() {
@@ -99,39 +96,122 @@ impl Copies {
 }
 
 /// The answers of replicas, key by key.
-pub(super) struct Joined {
-    answers: Vec<std::vec::IntoIter<(Bytes, Record)>>,
-    backwards: bool,
+pub(super) struct Joined<'a> {
+    /// Each replica's rows, and how far they were read.
+    answers: Vec<(&'a Rows, Cursor<'a>)>,
+    range: &'a Range,
+    /// The key that was given last. A peer whose records are in no order is taken at its word no further.
+    last: Option<&'a [u8]>,
 }
 
-impl Joined {
-    pub(super) fn new(answers: Vec<Answer>, backwards: bool) -> Joined {
-        Joined { answers: answers.into_iter().map(|answer| answer.records.into_iter()).collect(), backwards }
+impl<'a> Joined<'a> {
+    /// Only keys of `range` are given.
+    pub(super) fn new(answers: &'a [Answer], range: &'a Range) -> Joined<'a> {
+        let answers = answers.iter().map(|answer| (&answer.records, answer.records.iter())).collect();
+        Joined { answers, range, last: None }
+    }
+
+    /// The key that was given last.
+    pub(super) fn last_key(&self) -> Option<&'a [u8]> {
+        self.last
+    }
+
+    /// Goes past the keys ahead that have the same head at all replicas, for as long as `takes` takes them. Their rows are of a replica that
+    /// has sent values, if one has. None: there are no such keys.
+    #[inline]
+    pub(super) fn alike(&mut self, mut takes: impl FnMut(Row<'a>) -> bool) -> Option<Rows> {
+        let mean_bytes = |rows: &Rows| rows.size_bytes() / rows.count().max(1);
+        let fullest = (0..self.answers.len()).max_by_key(|at| mean_bytes(self.answers[*at].0))?;
+        let (rows, begin) = self.answers.remove(fullest);
+        let (mut place, mut last, mut count) = (begin, self.last, 0);
+        loop {
+            let mut behind = place;
+            let Some(row) = behind.next().filter(|row| is_ahead(self.range, last, row.key)) else { break };
+            if !(self.answers.iter().all(|(_, other)| other.is_at_like(row)) && takes(row)) {
+                break;
+            }
+            self.answers.iter_mut().for_each(|(_, other)| other.pass_like(row));
+            (place, last, count) = (behind, Some(row.key), count + 1);
+        }
+        self.answers.insert(fullest, (rows, place));
+        self.last = last;
+        (count > 0).then(|| begin.rows_before(place, count))
     }
 }
 
-impl Iterator for Joined {
+/// Whether a key is in what is left of a range behind the key `last`.
+#[inline(always)]
+fn is_ahead(range: &Range, last: Option<&[u8]>, key: &[u8]) -> bool {
+    match last {
+        None => *key >= range.from && *key < range.to,
+        Some(last) if range.backwards => *key >= range.from && key < last,
+        Some(last) => key > last && *key < range.to,
+    }
+}
+
+impl Iterator for Joined<'_> {
     type Item = (Bytes, Copies);
 
-    #[inline]
     fn next(&mut self) -> Option<(Bytes, Copies)> {
-        let backwards = self.backwards;
-        let order = |one: &[u8], other: &[u8]| if backwards { other.cmp(one) } else { one.cmp(other) };
-        let ahead = self.answers.iter_mut().filter(|records| !records.as_slice().is_empty());
-        let first = ahead.min_by(|one, other| order(&one.as_slice()[0].0, &other.as_slice()[0].0))?;
-        let (next, record) = first.next()?;
-        let mut copies = Copies { record, other_heads: Vec::new(), holders: 1 };
-        for records in &mut self.answers {
-            // A peer whose records are in no order is taken at its word no further.
-            while let Some(order) = records.as_slice().first().map(|(key, _)| order(key, &next))
-                && order != Ordering::Greater
-                && let Some((_, record)) = records.next()
-            {
-                if order == Ordering::Equal {
-                    copies.add(record);
-                }
+        let (range, last) = (self.range, self.last);
+        let ahead = self.answers.iter_mut().filter_map(|(rows, place)| {
+            while !is_ahead(range, last, place.peek()?.key) {
+                place.next();
             }
+            Some((place.peek()?.key, *rows))
+        });
+        let (key, rows) =
+            if range.backwards { ahead.max_by_key(|it| it.0) } else { ahead.min_by_key(|it| it.0) }?;
+        self.last = Some(key);
+        let holders =
+            self.answers.iter_mut().filter(|(_, place)| place.peek().is_some_and(|row| row.key == key));
+        let mut records = holders.filter_map(|(rows, place)| Some(rows.record(place.next()?)));
+        let mut copies = Copies { record: records.next()?, other_heads: Vec::new(), holders: 1 };
+        records.for_each(|record| copies.add(record));
+        Some((rows.share(key), copies))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a key; a capital has another head. What was alike comes in brackets, any other key with its holders.
+    fn told(replicas: &[&str], backwards: bool) -> String {
+        let row = |letter: u8| {
+            (
+                vec![letter.to_ascii_lowercase()].into(),
+                Record { head: vec![letter].into(), body: Bytes::new() },
+            )
+        };
+        let answers = Vec::from_iter(
+            replicas
+                .iter()
+                .map(|keys| Answer { records: keys.bytes().map(row).collect(), upto: Bytes::new() }),
+        );
+        let range = Range { from: "b".into(), to: "y".into(), backwards };
+        let (mut joined, mut told) = (Joined::new(&answers, &range), String::new());
+        loop {
+            if let Some(rows) = joined.alike(|_| true) {
+                told += &format!("[{}]", String::from_iter(rows.iter().map(|row| row.key[0] as char)));
+            }
+            let Some((key, copies)) = joined.next() else { return told };
+            told += &format!("{}{}", key[0] as char, copies.holders);
         }
-        Some((next, copies))
+    }
+
+    #[test]
+    fn keys_come_once_in_order_and_within_the_range_whatever_replicas_send() {
+        for (replicas, backwards, expected) in [
+            (&["bcd", "bcd"][..], false, "[bcd]"),
+            (&["bcde", "bCde", "bcde"], false, "[b]c3[de]"),
+            (&["bde", "bcd"], false, "[b]c1[d]e1"),
+            (&["edb", "dcb"], true, "e1[d]c1[b]"),
+            (&["bc", ""], false, "b1c1"),
+            (&["abddcey", "abddcey"], false, "b2[d]e2"),
+            (&["yedeba"], true, "e1[d]b1"),
+        ] {
+            assert_eq!(told(replicas, backwards), expected, "{replicas:?}");
+        }
     }
 }

@@ -12,12 +12,13 @@
 //! snapshot. What only stand-ins hold is not found. In: questions, records of replicas. Out: pages of states. Absent: what a reader is shown
 //! (`coordinator::scan`).
 
+mod fill;
 mod join;
 
 pub use crate::message::pages::{Pages, Range};
 
 use crate::catalog::KeyspaceEntry;
-use crate::event::{Record, ScanPage, StorageFailure};
+use crate::event::{Rows, ScanPage, StorageFailure};
 use crate::id::{Millis, NodeId, OpId, Ticket};
 use crate::message::Message;
 use crate::mutant::Mutant;
@@ -28,9 +29,7 @@ use crate::ring::{Primaries, Ring, Slot};
 use crate::storage_key;
 use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
 use crate::version::KeyState;
-use crate::version::codec::Lone;
 use bytes::Bytes;
-use join::Joined;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -38,14 +37,10 @@ use std::sync::Arc;
 const UNDER_WAY_MAX: usize = 64;
 /// Records that a replica tells at once, at most.
 const RECORDS_MAX: usize = 1_024;
-/// And at least, if there are so many.
-const RECORDS_MIN: usize = 16;
 /// The heads of a page in bytes.
 const HEADS_BYTES_MAX: usize = 128 << 10;
 /// A page with values, in bytes.
 const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
-/// Keys that one page has repaired. Anti-entropy sees to a replica that lags by more.
-const REPAIRS_MAX: usize = 16;
 /// After so long another replica is asked, too.
 const LATE_MS: u64 = 100;
 /// When somebody who was sent away should come back.
@@ -68,18 +63,18 @@ pub(crate) struct Wanted {
     pub(crate) deadline: Millis,
 }
 
-/// A key that holds something.
-pub(crate) struct Found {
-    pub(crate) storage_key: Bytes,
-    pub(crate) held: Held,
+/// Keys that hold something.
+pub(crate) enum Found {
+    /// By its storage key.
+    Key(Bytes, Held),
+    /// Objects of one live value each, alike at all R replicas.
+    Values(Rows),
 }
 
 /// What a key holds.
 pub(crate) enum Held {
     /// Nobody wants to know.
     Unsaid,
-    /// One value, alike at all R replicas.
-    Lone(Lone),
     /// This, at R replicas together.
     State(Box<KeyState>),
     /// No replica has sent all of it, or it does not decode: a get will tell.
@@ -93,7 +88,7 @@ pub(crate) enum Ended {
         found: Vec<Found>,
         /// Instead of them, where they were to be counted.
         counts: Counts,
-        /// Storage keys in which the replicas that answered differ, [`REPAIRS_MAX`] at most.
+        /// Storage keys in which the replicas that answered differ, a few at most.
         differing: Vec<Bytes>,
         /// What is left of the range; None: nothing.
         rest: Option<Range>,
@@ -128,6 +123,7 @@ struct Leg<W> {
     /// The part of the range that these slots hold.
     part: Range,
     found: Vec<Found>,
+    found_keys: usize,
     found_bytes: usize,
     differing: Vec<Bytes>,
     counts: Counts,
@@ -148,7 +144,7 @@ struct Leg<W> {
 
 /// What one replica holds.
 struct Answer {
-    records: Vec<(Bytes, Record)>,
+    records: Rows,
     /// It was not looked further than that.
     upto: Bytes,
 }
@@ -192,6 +188,7 @@ impl<W: Copy> Scans<W> {
             },
             wanted,
             found: Vec::new(),
+            found_keys: 0,
             found_bytes: 0,
             differing: Vec::new(),
             counts: Counts::default(),
@@ -322,14 +319,13 @@ impl<W: Copy> Scans<W> {
         match self.tasks.remove(ticket) {
             Some(Task::Own(op)) => {
                 let Some(end) = self.rounds.get(&op).map(|round| round.part.end().clone()) else { return };
-                let answer =
-                    page.map(|page| Answer { records: page.entries, upto: page.next.unwrap_or(end) });
+                let answer = page.map(|page| Answer { records: page.rows, upto: page.next.unwrap_or(end) });
                 self.answered(turn, place, (op, place.own), answer, in_full);
             }
             Some(Task::Peer { to, op, end }) => {
                 self.serving -= 1;
                 let reply = match page {
-                    Some(ScanPage { entries: records, next, .. }) => {
+                    Some(ScanPage { rows: records, next, .. }) => {
                         Pages::Held { op, records, upto: next.unwrap_or(end), in_full }
                     }
                     None => Pages::Unable { op },
@@ -394,73 +390,10 @@ impl<W: Copy> Scans<W> {
     }
 }
 
-impl<W> Leg<W> {
-    fn into_page(self) -> Ended {
-        let rest = Some(self.wanted.range).filter(|range| !range.is_empty());
-        Ended::Page { found: self.found, counts: self.counts, differing: self.differing, rest }
-    }
-
-    /// Takes what enough replicas hold; whether the page ends with that.
-    fn takes_in(&mut self, turn: &Turn) -> bool {
-        // What one of them has not looked at it may hold.
-        let mut upto = self.part.end().clone();
-        for answer in &self.answers {
-            upto = self.part.earlier(&upto, &answer.upto).clone();
-        }
-        if turn.mutant(Mutant::ListSkips) {
-            let far = self.answers.iter().map(|answer| &answer.upto);
-            upto = if self.part.backwards { far.min() } else { far.max() }.unwrap_or(&upto).clone();
-        }
-        let mut looked_at = self.part.clone();
-        if looked_at.backwards {
-            looked_at.from = upto.clone()
-        } else {
-            looked_at.to = upto.clone()
-        }
-        let (wall, show) = (self.wanted.wall, self.wanted.show);
-        let with_values = matches!(show, Show::Values { .. });
-        let (mut taken, replicas) = (0, self.answers.len());
-        let records = self.answers.iter().map(|answer| answer.records.len()).max().unwrap_or_default();
-        self.found.reserve(if show == Show::Counts { 0 } else { records });
-        for (storage_key, copies) in Joined::new(std::mem::take(&mut self.answers), looked_at.backwards) {
-            if !looked_at.holds(&storage_key) {
-                continue;
-            }
-            taken += 1;
-            if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {
-                self.differing.push(storage_key.clone());
-            }
-            if show == Show::Counts {
-                copies.count(wall, &mut self.counts);
-                continue;
-            }
-            let size_bytes = storage_key.len() + copies.size_bytes();
-            let Some(held) = copies.joined(wall, with_values) else { continue };
-            self.found_bytes += size_bytes;
-            let is_large =
-                matches!(show, Show::Values { bytes_max } if self.found_bytes >= bytes_max as usize);
-            let is_last = is_large || self.found.len() + 1 >= self.wanted.limit;
-            if is_last {
-                let is_backwards = looked_at.backwards;
-                let place = if is_backwards { storage_key.clone() } else { storage_key::after(&storage_key) };
-                self.wanted.range.go_to(place);
-            }
-            self.found.push(Found { storage_key, held });
-            if is_last {
-                return true;
-            }
-        }
-        self.wanted.range.go_to(upto);
-        // With values there are as many as their bytes allow, and heads of further ones would be read for nothing.
-        self.records_max =
-            (if with_values { taken.max(RECORDS_MIN) } else { self.records_max } * 2).min(RECORDS_MAX);
-        self.wanted.range.is_empty() || turn.now >= self.enough_at
-    }
-}
-
 fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
     let (records, bytes) = (records.clamp(1, RECORDS_MAX), bytes.clamp(1, VALUES_BYTES_MAX));
-    if with_values { PageSize::records(records, bytes) } else { PageSize::heads(records, bytes) }
+    let size = if with_values { PageSize::records } else { PageSize::heads };
+    size(records, bytes).in_rows()
 }
 
 /// Where the slots end that follow a place and whose keys the same nodes hold, and these nodes.

@@ -4,7 +4,7 @@ use crate::catalog::{KeyspaceEntry, Policy};
 use crate::id::RequestId;
 use crate::key::{self, SortRange};
 use crate::request::{
-    Acks, Basis, Counts, GetReply, Item, ItemContent, Level, Operation, Outcome, Problem, SCAN_BYTES_MAX,
+    Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Piece, Problem, SCAN_BYTES_MAX,
     SCAN_KEYS_MAX, Scan, ScanReply, Segment, Show, SiblingView,
 };
 use crate::storage_key;
@@ -204,7 +204,7 @@ fn partition(policy: Policy, sorts: usize) -> Cluster {
 fn shown(items: Vec<Item>) -> Vec<String> {
     let value = |sibling: SiblingView| String::from_utf8(sibling.content.unwrap().to_vec()).unwrap();
     let item = |item: Item| {
-        let reply = item.got().expect("values were wanted").expect("it was got");
+        let reply = item.got.clone().expect("values were wanted").expect("it was got");
         let values: Vec<String> = reply.siblings.into_iter().map(value).collect();
         format!("{}={}", String::from_utf8_lossy(key::parts(&item.key).1), values.join("|"))
     };
@@ -280,7 +280,7 @@ fn a_key_that_replicas_hold_apart_is_shown_as_a_get_shows_it() {
 fn what_was_deleted_is_in_no_scan_and_may_be_written_with_the_context_that_a_scan_gave() {
     let mut cluster = partition(Policy::Siblings, 3);
     let items = cluster.scan(1, Level::Quorum, "p", values()).unwrap();
-    let context = |item: &Item| item.got().unwrap().unwrap().context;
+    let context = |item: &Item| item.got.clone().unwrap().unwrap().context;
     cluster.key = items[1].key.clone();
     let delete =
         Operation::Delete { basis: Basis::Context(context(&items[1])), request_id: RequestId([9; 16]) };
@@ -297,7 +297,7 @@ fn keys_are_counted_with_their_versions_and_conflicts() {
         cluster.key = partition.into();
         let scan = Scan { show: Show::Counts, sort, limit: 1, ..Scan::default() };
         match cluster.ask(1, Level::Quorum, Operation::Scan(scan)) {
-            Outcome::Scanned(ScanReply { items, next: None, counts, .. }) if items.is_empty() => counts,
+            Outcome::Scanned(ScanReply { pieces, next: None, counts, .. }) if pieces.is_empty() => counts,
             other => panic!("{other:?}"),
         }
     };
@@ -384,11 +384,37 @@ fn an_item_says_all_that_a_get_of_its_key_says() {
             ttl_ms: Some(60_000),
         };
         assert!(matches!(cluster.ask(0, Level::All, put), Outcome::Wrote(_)));
+        cluster.key = "q".into();
+        let Outcome::Scanned(page) = cluster.ask(1, Level::Quorum, Operation::Scan(values())) else {
+            panic!("no page")
+        };
+        assert!(matches!(page.pieces[..], [Piece::Values(_)]), "{page:?}");
         for item in cluster.scan(1, Level::Quorum, "q", values()).unwrap() {
-            assert!(matches!(item.content, ItemContent::Value(_)), "{item:?}");
             cluster.key = item.key.clone();
             let got = GetReply { acks: Acks::default(), ..cluster.get(1, Level::Quorum) };
-            assert_eq!(item.got(), Some(Ok(got)));
+            assert_eq!(item.got, Some(Ok(got).into()));
         }
+    }
+}
+
+#[test]
+fn values_of_any_length_and_conflicts_between_them_are_each_shown_as_a_get_shows_them() {
+    let mut cluster = partition(Policy::Siblings, 0);
+    let mut expected = Vec::new();
+    for (sort, lengths) in
+        (1..).zip([&[0][..], &[600], &[3], &[600, 5], &[512], &[1 << 20], &[200_000], &[1 << 20], &[1]])
+    {
+        cluster.key = key::joined(b"p", &[sort]).unwrap();
+        for length in lengths {
+            cluster.wrote(0, Level::All, &sort.to_string().repeat(*length), Basis::Blind);
+        }
+        let got = GetReply { acks: Acks::default(), ..cluster.get(0, Level::All) };
+        expected.push(Item { key: cluster.key.clone(), got: Some(Ok(got).into()) });
+    }
+    for (node, limit) in [(0, 100), (1, 2), (2, 4), (3, 5)] {
+        assert!(
+            cluster.scan(node, Level::Quorum, "p", Scan { limit, ..values() }).unwrap() == expected,
+            "at {node}"
+        );
     }
 }

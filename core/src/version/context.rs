@@ -114,32 +114,14 @@ impl Sealer {
     pub fn seal(&self, keyspace: KeyspaceId, key: &[u8], context: &Context) -> Bytes {
         assert!(context.seen.spans().len() <= SPANS_MAX, "what is handed out is taken back");
         let mut token = BytesMut::with_capacity(3 + context.seen.spans().len() * 14 + 12 + SEAL_BYTES);
-        self.append(&mut token, keyspace, key, context.stamp, |token| put_dots(token, &context.seen));
+        self.key().append(&mut token, keyspace, key, context.stamp, |token| put_dots(token, &context.seen));
         token.freeze()
     }
 
-    /// Appends the token of this key that has the stamp, and the dots that `put_seen` writes.
-    pub(crate) fn append(
-        &self,
-        tokens: &mut BytesMut,
-        keyspace: KeyspaceId,
-        key: &[u8],
-        stamp: Option<Stamp>,
-        put_seen: impl FnOnce(&mut BytesMut),
-    ) {
-        let (begin, (id, seal_key)) = (tokens.len(), &self.keys[self.used]);
-        tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
-        if *id != 0 {
-            tokens.varint(u64::from(*id));
-        }
-        tokens.extend_from_slice(&[if stamp.is_some() { HAS_STAMP } else { 0 }]);
-        put_seen(tokens);
-        if let Some(stamp) = stamp {
-            tokens.varint(stamp.millis);
-            tokens.varint(u64::from(stamp.logical));
-        }
-        let mac = mac(seal_key, keyspace, key, &tokens[begin..]);
-        tokens.extend_from_slice(&mac);
+    /// The key that seals now.
+    pub(crate) fn key(&self) -> SealKey {
+        let (id, secret) = self.keys[self.used];
+        SealKey { id, secret }
     }
 
     /// What the token says, if it is one of this key.
@@ -192,6 +174,46 @@ impl Sealer {
         let id = reader.varint("place key").map_err(|_| BadToken::Malformed)?;
         self.check_seal(id, keyspace, &[], token)?;
         Ok(body.slice(body.len() - reader.remaining()..))
+    }
+}
+
+/// One key of a [`Sealer`], which makes tokens and opens none.
+#[derive(Clone, PartialEq)]
+pub(crate) struct SealKey {
+    id: u32,
+    secret: [u8; 32],
+}
+
+impl std::fmt::Debug for SealKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
+        f.debug_struct("SealKey").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl SealKey {
+    /// Appends the token of this key that has the stamp, and the dots that `put_seen` writes.
+    #[inline(always)]
+    pub(crate) fn append(
+        &self,
+        tokens: &mut BytesMut,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        stamp: Option<Stamp>,
+        put_seen: impl FnOnce(&mut BytesMut),
+    ) {
+        let (begin, SealKey { id, secret }) = (tokens.len(), self);
+        tokens.extend_from_slice(&[if *id == 0 { FORMAT_OF_SECRET } else { FORMAT }]);
+        if *id != 0 {
+            tokens.varint(u64::from(*id));
+        }
+        tokens.extend_from_slice(&[if stamp.is_some() { HAS_STAMP } else { 0 }]);
+        put_seen(tokens);
+        if let Some(stamp) = stamp {
+            tokens.varint(stamp.millis);
+            tokens.varint(u64::from(stamp.logical));
+        }
+        let mac = mac(secret, keyspace, key, &tokens[begin..]);
+        tokens.extend_from_slice(&mac);
     }
 }
 

@@ -11,12 +11,13 @@ use merganser_core::id::{ActorId, Dot, RequestId};
 use merganser_core::key::{self, SortRange};
 use merganser_core::moment::Moment;
 use merganser_core::request::{
-    Acks, Basis, Counts, GetReply, Item, ItemContent, Level, Operation, OutcomeReply, Presence, Problem,
-    QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
+    Acks, Basis, Counts, GetReply, Item, Level, LoneValues, Operation, OutcomeReply, Piece, Presence,
+    Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
     WriteEffect, WriteId, WriteReply,
 };
 use merganser_core::version::Stamp;
-use merganser_proto::v1::{self, quorum, resolution, sibling};
+use merganser_proto::v1::scan_reply::{self, EncodedItems};
+use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -346,33 +347,45 @@ pub(crate) fn queried(reply: QueryReply, directory: &Directory) -> v1::QueryRepl
     }
 }
 
-pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply {
-    use v1::scan_item::Outcome;
-    let item = |Item { mut key, content }: Item| {
-        let (partition, sort) = key::parts(&key);
-        let (partition, sort_key) = (partition.len(), key.slice(key.len() - sort.len()..));
-        key.truncate(partition);
-        let outcome = match content {
-            ItemContent::Unsaid => None,
-            ItemContent::Value(lone) => Some(Outcome::Value(v1::scan_item::Value {
-                value: lone.value,
-                context: lone.context,
-                dot: dot(lone.dot),
-                stamp: stamp(lone.stamp),
-                content_type: content_type(lone.content_type),
-            })),
-            ItemContent::Got(got) => Some(match *got {
-                Ok(reply) => Outcome::Reply(Box::new(got_of(reply))),
-                Err(problem) => Outcome::Problem(Box::new(problem::of(&problem, directory))),
-            }),
+fn item(Item { key, got }: Item, directory: &Directory) -> v1::ScanItem {
+    let (partition, sort) = key::parts(&key);
+    let outcome = got.map(|got| match *got {
+        Ok(reply) => scan_item::Outcome::Reply(got_of(reply)),
+        Err(problem) => scan_item::Outcome::Problem(problem::of(&problem, directory)),
+    });
+    v1::ScanItem { key: key.slice_ref(partition), sort_key: key.slice_ref(sort), outcome }
+}
+
+fn encode_values(values: &LoneValues, items: &mut EncodedItems) {
+    values.for_each(|lone| {
+        let (key, sort_key) = key::parts(lone.key);
+        let item = scan_reply::Value {
+            key,
+            sort_key,
+            value: lone.value,
+            context: lone.context,
+            dot: dot(lone.dot),
+            stamp: stamp(lone.stamp),
+            content_type: &lone.content_type.map_or("".into(), String::from_utf8_lossy),
         };
-        v1::ScanItem { key, sort_key, outcome }
-    };
+        items.push_value(item, |value| lone.holder.slice_ref(value));
+    });
+}
+
+pub(crate) fn scanned(reply: ScanReply, directory: &Directory) -> v1::ScanReply {
+    let mut encoded_items = EncodedItems::with_capacity(reply.pieces.iter().map(Piece::size_bytes).sum());
+    for piece in reply.pieces {
+        match piece {
+            Piece::Item(one) => encoded_items.push(&item(one, directory)),
+            Piece::Values(values) => encode_values(&values, &mut encoded_items),
+        }
+    }
     let Counts { keys, versions, value_bytes, conflicts, oldest_conflict, is_approximate: approximate } =
         reply.counts;
     let oldest_conflict_ms = oldest_conflict.map_or(0, |at| at.0);
     v1::ScanReply {
-        items: reply.items.into_iter().map(item).collect(),
+        items: Vec::new(),
+        encoded_items,
         sort_from: reply.sort.from,
         sort_to: reply.sort.to,
         next: reply.next.unwrap_or_default(),

@@ -16,7 +16,7 @@ use crate::properties::{
 };
 use bytes::Bytes;
 use merganser_core::event::{
-    Durability, Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure,
+    Durability, Effect, Effects, Event, Notice, PageWanted, Record, RowsBuilder, ScanPage, StorageFailure,
 };
 use merganser_core::id::{NodeId, Ticket};
 use merganser_core::message::Message;
@@ -114,6 +114,7 @@ impl World {
                         heads_only,
                         backwards,
                         above_damage,
+                        as_rows,
                         ..
                     } = page;
                     let is_short = self.options.page_keys_max > 0 && storage_key::keyspace_of(&from).0 != 0;
@@ -123,7 +124,7 @@ impl World {
                     };
                     let request =
                         PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
-                    let result = self.page_now(node, &request);
+                    let result = self.page_now(node, &request, as_rows);
                     let us = self.dice.between(1, 5_000) * self.machines[node].disk_slowness;
                     let boot = self.machines[node].process.as_ref().map_or(0, |process| process.boot);
                     self.schedule(
@@ -311,11 +312,29 @@ impl World {
         }
     }
 
-    fn page_now(&self, node: usize, request: &PageRequest) -> Result<ScanPage, StorageFailure> {
+    fn page_now(
+        &self,
+        node: usize,
+        request: &PageRequest,
+        as_rows: bool,
+    ) -> Result<ScanPage, StorageFailure> {
         let Some(process) = &self.machines[node].process else { return Ok(ScanPage::default()) };
-        let page = process.db.page(request).map_err(|error| to_failure(&error))?;
+        let mut rows = RowsBuilder::new(request.records_max, request.bytes_max);
+        let page = match as_rows {
+            true => process
+                .db
+                .lend_page(request, &mut |key, head, body, holder| rows.push(key, head, body, holder)),
+            false => process.db.page(request),
+        };
+        let page = page.map_err(|error| to_failure(&error))?;
         let entries = page.entries.into_iter().map(|(key, record)| (key, to_core(&record))).collect();
-        Ok(ScanPage { entries, next: page.next, damaged: page.damaged, damage_seen: page.damage_seen })
+        Ok(ScanPage {
+            entries,
+            rows: rows.finish(),
+            next: page.next,
+            damaged: page.damaged,
+            damage_seen: page.damage_seen,
+        })
     }
 
     pub(super) fn read(&mut self, node: usize, ticket: Ticket, key: &[u8]) -> Check {

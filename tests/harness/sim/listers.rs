@@ -166,11 +166,12 @@ impl World {
         if let Some(next) = &reply.next {
             *(if backwards { &mut from } else { &mut to }) = place_of(next);
         }
-        let keys: Vec<Bytes> = reply.items.iter().map(|item| item.key.clone()).collect();
+        let items = reply.items();
+        let keys: Vec<Bytes> = items.iter().map(|item| item.key.clone()).collect();
         let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
         c28_listings::on_sort_keys(&self.history, &page, &wanted.partition, &reply.sort)?;
         c28_listings::on_page(&self.history, &page)?;
-        reply.items.iter().try_for_each(|item| self.judge_item(&wanted, item, needed, begun_us))?;
+        items.iter().try_for_each(|item| self.judge_item(&wanted, item, needed, begun_us))?;
         match &reply.next.filter(|_| self.trouble) {
             Some(next) => self.ask_for_page(wanted.after(next)).map(drop),
             None => Ok(()),
@@ -179,7 +180,7 @@ impl World {
 
     /// Whoever reads a key in a scan is shown what a get would show.
     fn judge_item(&mut self, wanted: &Wanted, item: &Item, needed: u32, begun_us: u64) -> Check {
-        match &item.got() {
+        match item.got.as_deref() {
             None if wanted.scan.show == Show::Keys => Ok(()),
             Some(Ok(reply)) if wanted.scan.show != Show::Keys => {
                 let is_it = |key: &Key| {
@@ -249,7 +250,7 @@ impl World {
                         .map(|()| keys);
                 }
             };
-            keys.extend(reply.items.into_iter().map(|item| item.key));
+            keys.extend(reply.items().into_iter().map(|item| item.key));
             match reply.next {
                 Some(next) => wanted = wanted.after(&next),
                 None => return Ok(keys),

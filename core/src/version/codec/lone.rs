@@ -1,84 +1,66 @@
 //! The record of a key that holds one value and nothing else, read where it lies.
 //!
-//! Nearly every key that a scan meets is such a key, and building its state would cost more than all the rest of the scan. In: a record,
+//! Nearly every key that a scan meets is such a key, and building its state would cost more than all the rest of the scan. In: a head,
 //! never trusted. Out: what a reader is told of the value, without an allocation. Absent: every other record; [`super::state`] reads those.
 
 use super::{
     CAUSAL, DONE_MAX, EXPIRES, FORMAT, LWW, REQUESTED, TYPED, VALUE_DIGEST_BYTES, take_done, take_dot,
 };
 use crate::id::{Dot, Millis};
-use crate::record::Record;
 use crate::version::context::{SPANS_MAX, put_dots, take_span, take_stamp};
 use crate::version::{DotSet, Span, Stamp};
 use crate::wire::{take_array, take_varint};
-use bytes::{Bytes, BytesMut};
-use std::ops::Range;
+use bytes::BytesMut;
 
 /// The only version of a key. Its value is the record's body.
-pub(crate) struct Lone {
-    pub(crate) record: Record,
-    /// Where in the head the dots end that the key has seen. None: the key is a register.
-    seen_end: Option<u32>,
-    /// Where in the head the content type is.
-    content_type: Option<Range<u32>>,
+pub(crate) struct Lone<'a> {
+    /// The dots that the key has seen, encoded. None: the key is a register.
+    seen: Option<&'a [u8]>,
+    pub(crate) content_type: Option<&'a [u8]>,
     pub(crate) dot: Dot,
     pub(crate) stamp: Stamp,
     pub(crate) expires_at: Option<Millis>,
+    /// How long the body must be.
+    pub(crate) value_bytes: u64,
 }
 
 /// Format and kind stand before the dots.
 const SEEN_AT: usize = 2;
 
-impl Lone {
-    /// The record comes back if it holds siblings, a delete, a resolution or a lattice, lacks its body, or is malformed.
-    #[inline]
-    pub(crate) fn of(record: Record) -> Result<Lone, Record> {
-        match Lone::of_head(&record.head, record.body.len()) {
-            Some(lone) => Ok(Lone { record, ..lone }),
-            None => Err(record),
-        }
-    }
-
-    /// All but the record.
-    #[inline]
-    fn of_head(whole: &[u8], body_bytes: usize) -> Option<Lone> {
+impl<'a> Lone<'a> {
+    /// None if the head is of siblings, a delete, a resolution or a lattice, or is malformed.
+    #[inline(always)]
+    pub(crate) fn of(whole: &'a [u8]) -> Option<Lone<'a>> {
         let head = &mut &whole[..];
-        let place = |rest: &[u8]| u32::try_from(whole.len() - rest.len()).ok();
-        let (last_span, seen_end) = match take_array(head)? {
-            [FORMAT, CAUSAL] => (Some(take_last_span(head)?), Some(place(head)?)),
+        let (last_span, seen) = match take_array(head)? {
+            [FORMAT, CAUSAL] => {
+                (Some(take_last_span(head)?), Some(&whole[SEEN_AT..whole.len() - head.len()]))
+            }
             [FORMAT, LWW] => (None, None),
             _ => return None,
         };
         let ([1], dot, [flags]) = (take_array(head)?, take_dot(head)?, take_array(head)?) else {
             return None;
         };
-        let stamp = take_stamp(head)?;
-        if flags & !(TYPED | REQUESTED | EXPIRES) != 0 || take_varint(head)? != body_bytes as u64 {
+        if flags & !(TYPED | REQUESTED | EXPIRES) != 0 {
             return None;
         }
+        let (stamp, value_bytes) = (take_stamp(head)?, take_varint(head)?);
         take_array::<VALUE_DIGEST_BYTES>(head)?;
         let mut content_type = None;
         if flags & TYPED != 0 {
-            let (length, begin) = (usize::try_from(take_varint(head)?).ok()?, place(head)?);
-            head.split_off(..length)?;
-            content_type = Some(begin..place(head)?);
+            let length = usize::try_from(take_varint(head)?).ok()?;
+            content_type = Some(head.split_off(..length)?);
         }
         if flags & REQUESTED != 0 {
             take_array::<16>(head)?;
         }
         let expires_at = if flags & EXPIRES != 0 { Some(Millis(take_varint(head)?)) } else { None };
-        if let Some((last, end)) = last_span.zip(seen_end) {
-            (holds(last, dot) || has_dot(&whole[SEEN_AT..end as usize], dot)).then_some(())?;
+        if let Some((last, seen)) = last_span.zip(seen) {
+            (holds(last, dot) || has_dot(seen, dot)).then_some(())?;
             skip_done(head)?;
         }
-        head.is_empty().then(|| Lone {
-            record: Record::default(),
-            seen_end,
-            content_type,
-            dot,
-            stamp,
-            expires_at,
-        })
+        head.is_empty().then_some(Lone { seen, content_type, dot, stamp, expires_at, value_bytes })
     }
 
     /// Whether a reader is shown the value at `now`.
@@ -86,29 +68,23 @@ impl Lone {
         self.expires_at.is_none_or(|at| at > now)
     }
 
-    /// As the writer gave it.
-    pub(crate) fn content_type(&self) -> Option<Bytes> {
-        self.content_type
-            .as_ref()
-            .map(|place| self.record.head.slice(place.start as usize..place.end as usize))
-    }
-
     /// The stamp of the context that covers the key: only a register's has one.
     pub(crate) fn context_stamp(&self) -> Option<Stamp> {
-        self.seen_end.is_none().then_some(self.stamp)
+        self.seen.is_none().then_some(self.stamp)
     }
 
     /// Writes the dots of the context that covers the key.
+    #[inline(always)]
     pub(crate) fn put_seen(&self, buffer: &mut BytesMut) {
-        match self.seen_end {
-            Some(end) => buffer.extend_from_slice(&self.record.head[SEEN_AT..end as usize]),
+        match self.seen {
+            Some(seen) => buffer.extend_from_slice(seen),
             None => put_dots(buffer, &DotSet::single(self.dot, 0)),
         }
     }
 }
 
 /// Goes past a set of dots. None unless the set is in canonical form, and a context can hold all of it.
-#[inline]
+#[inline(always)]
 fn take_last_span(bytes: &mut &[u8]) -> Option<Span> {
     let count = take_varint(bytes).filter(|count| *count <= SPANS_MAX as u64)?;
     let mut last: Option<Span> = None;
@@ -129,7 +105,7 @@ fn holds(span: Span, dot: Dot) -> bool {
     span.actor == dot.actor && span.after < dot.counter && dot.counter <= span.upto
 }
 
-#[inline]
+#[inline(always)]
 fn skip_done(head: &mut &[u8]) -> Option<()> {
     if head.is_empty() {
         return Some(());
@@ -147,6 +123,7 @@ mod tests {
     use super::*;
     use crate::id::ActorId;
     use crate::version::{Content, Context, KeyState, Register, RequestMark, Siblings, Version, codec};
+    use bytes::Bytes;
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
@@ -201,12 +178,13 @@ mod tests {
             }
             record.head = head.into();
             let whole = codec::state(&record).ok();
-            let (lone, expected) = (Lone::of(record.clone()).ok(), whole.as_ref().and_then(only));
+            let lone = Lone::of(&record.head).filter(|lone| lone.value_bytes == record.body.len() as u64);
+            let expected = whole.as_ref().and_then(only);
             assert_eq!(lone.is_some(), expected.is_some(), "{record:?}");
             let (Some(lone), Some((dot, version)), Some(whole)) = (lone, expected, &whole) else { continue };
             assert_eq!((lone.dot, lone.stamp, lone.expires_at), (*dot, version.stamp, version.expires_at));
-            assert_eq!(lone.content_type(), version.content_type);
-            assert_eq!(Some(&lone.record.body), version.content.value());
+            assert_eq!(lone.content_type, version.content_type.as_deref());
+            assert_eq!(Some(&record.body), version.content.value());
             assert_eq!(lone.is_live(Millis(100)), whole.is_live(Millis(100)));
             let (context, mut told, mut written) =
                 (Context::of(&whole.seen(), whole), BytesMut::new(), BytesMut::new());
