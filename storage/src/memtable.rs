@@ -25,6 +25,8 @@ const SHARDS: usize = 16;
 const ENTRY_OVERHEAD_BYTES: usize = size_of::<(MapKey, Entry)>() * 2;
 /// Stacks of this height are folded while inserting, so that a hot key's reads stay cheap.
 const STACK_MAX: usize = 32;
+/// See [`touch`].
+const TOUCHED_AT_ONCE: usize = 16;
 
 /// Heads up to this length are offered to be folded at once.
 const SMALL_HEAD_BYTES_MAX: usize = 64;
@@ -197,9 +199,17 @@ impl Memtable {
         let bounds = (placed(&from), placed(&to));
         if let Some(beginning) = beginning {
             let shard = self.shard(beginning).read();
-            let visited =
-                shard.range::<dyn Placed, _>(bounds).take_while(|(key, entry)| goes_on(key.key(), entry));
-            return visited.last().map(|(key, _)| key.key().clone());
+            let (mut entries, mut last) = (shard.range::<dyn Placed, _>(bounds), None);
+            loop {
+                let batch: [_; TOUCHED_AT_ONCE] = std::array::from_fn(|_| entries.next());
+                touch(&batch);
+                for next in batch {
+                    match next {
+                        Some((key, entry)) if goes_on(key.key(), entry) => last = Some(key.key()),
+                        _ => return last.cloned(),
+                    }
+                }
+            }
         }
         let shards: Vec<RwLockReadGuard<'_, BTreeMap<MapKey, Entry>>> =
             self.shards.iter().map(|shard| shard.read()).collect();
@@ -223,6 +233,16 @@ impl Memtable {
         }
         last.cloned()
     }
+}
+
+/// Keys and heads lie all over the log's frames. A walk that reads a few bytes of many waits for memory once, and not once for each.
+#[inline]
+fn touch(entries: &[Option<(&MapKey, &Entry)>]) {
+    let bytes = entries.iter().flatten().flat_map(|(key, entry)| {
+        let head = &entry.newest.head;
+        [key.key().first(), head.get(head.len() / 2), head.last()]
+    });
+    std::hint::black_box(bytes.flatten().fold(0, |sum, byte| sum ^ byte));
 }
 
 /// The bytes of a bound that choose a shard, if it has so many. All keys between two bounds that agree in them lie in that shard.
