@@ -13,7 +13,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use futures::future::try_join_all;
-use merganser_client::{Entry, Error, Page, Quorum, Scan, add_counts, proto::Counts};
+use merganser_client::{Bare, Error, Page, Quorum, Scan, add_counts, proto::Counts};
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
@@ -114,12 +114,18 @@ pub(crate) async fn keys(args: ScanArgs, global: &Global, output: Output) -> Res
 pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Result<Exit> {
     let any_failed = std::cell::Cell::new(false);
     let page = async |scan: Scan, from| {
-        let page = scan.page(from).await?;
+        let page = if output.json {
+            let Page { items, next } = scan.page(from).await?;
+            Page { items: items.into_iter().map(|entry| Ok(Bare::Entry(Box::new(entry?)))).collect(), next }
+        } else {
+            scan.page_of_values(from).await?
+        };
         any_failed.set(any_failed.get() || page.items.iter().any(Result::is_err));
         Ok(page)
     };
-    let json = |item: &Result<Entry, Error>| match item {
-        Ok(entry) => {
+    let json = |item: &Result<Bare, Error>| match item {
+        Ok(Bare::Value { .. }) => unreachable!("pages for JSON are of entries"),
+        Ok(Bare::Entry(entry)) => {
             let mut json = entry_json(entry);
             json["key"] = bytes_json(entry.key());
             // Which replicas have answered is not said key by key.
@@ -221,9 +227,10 @@ fn age(ms_since_1970: u64) -> indicatif::HumanDuration {
 }
 
 /// A key, and what it holds as far as a line can show that.
-fn line(item: &Result<Entry, Error>) -> String {
+fn line(item: &Result<Bare, Error>) -> String {
     let entry = match item {
-        Ok(entry) => entry,
+        Ok(Bare::Value { key, value }) => return format!("{}\t{}", key::shown(key), shown(value)),
+        Ok(Bare::Entry(entry)) => entry,
         Err(error) => return format!("failed: {}", failure::tell(&anyhow::anyhow!(error.what())).message),
     };
     let held = match entry.value() {

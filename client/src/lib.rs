@@ -63,7 +63,7 @@ pub use merganser_core::request::{WriteEffect, WriteId};
 /// The messages of the wire, for the plain data that admin calls carry.
 pub use merganser_proto::v1 as proto;
 pub use routing::{Member, Topology};
-pub use scan::{Page, Scan, add_counts, key, key_parts};
+pub use scan::{Bare, Page, Scan, add_counts, key, key_parts};
 pub use tls::Tls;
 pub use token::Token;
 

@@ -58,6 +58,20 @@ pub struct Page<T> {
     pub next: Option<Bytes>,
 }
 
+/// A key of [`Scan::page_of_values`].
+#[derive(Debug)]
+pub enum Bare {
+    /// The key holds one value.
+    Value {
+        /// With its sort key.
+        key: Bytes,
+        /// The bytes.
+        value: Bytes,
+    },
+    /// All that a get says. Keys with siblings and keys of a lattice come so, and any other key may.
+    Entry(Box<Entry>),
+}
+
 impl Keyspace {
     /// All keys, partition after partition, in an order that only the cluster knows.
     pub fn scan(&self) -> Scan {
@@ -121,18 +135,10 @@ impl Scan {
     /// partition that is read in a session the page shows at least what was read and written through that before.
     pub async fn page(&self, from: Option<Bytes>) -> Result<Page<Result<Entry, Error>>, Error> {
         let page = self.ask(from, Show::Values).await?;
-        let item = |item: v1::ScanItem| {
-            let key = whole_key(&item)?;
-            let reply = match item.outcome {
-                Some(scan_item::Outcome::Reply(reply)) => reply,
-                Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(problem)),
-                None => return Err(Error::protocol("a key without what it holds")),
-            };
-            Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
-        };
         let keys = page.items.iter().map(whole_key).collect::<Result<Vec<_>, _>>()?;
         let known = self.known_in_session(&keys, &page);
-        let mut items: Vec<_> = keys.into_iter().zip(page.items.into_iter().map(item)).collect();
+        let mut items: Vec<_> =
+            keys.into_iter().zip(page.items.into_iter().map(|item| self.entry(item))).collect();
         if !known.is_empty() {
             let again = self.keyspace.batch_get(&known).await;
             items.retain(|(key, _)| !known.contains(key));
@@ -146,6 +152,37 @@ impl Scan {
             }
         }
         Ok(Page { items: items.into_iter().map(|(_, entry)| entry).collect(), next: next(page.next) })
+    }
+
+    /// As [`Scan::page`], for a reader who will not write: most keys come without a context, which is cheaper for node, network and client.
+    pub async fn page_of_values(&self, from: Option<Bytes>) -> Result<Page<Result<Bare, Error>>, Error> {
+        let whole = |entry: Result<Entry, Error>| entry.map(|entry| Bare::Entry(Box::new(entry)));
+        // A session judges a page by its contexts.
+        if self.keyspace.session().is_some() {
+            let page = self.page(from).await?;
+            return Ok(Page { items: page.items.into_iter().map(whole).collect(), next: page.next });
+        }
+        let mut scan = self.clone();
+        scan.request.bare = true;
+        let page = scan.ask(from, Show::Values).await?;
+        let item = |item: v1::ScanItem| match &item.outcome {
+            Some(scan_item::Outcome::Value(value)) => {
+                Ok(Bare::Value { key: whole_key(&item)?, value: value.clone() })
+            }
+            _ => whole(self.entry(item)),
+        };
+        Ok(Page { items: page.items.into_iter().map(item).collect(), next: next(page.next) })
+    }
+
+    fn entry(&self, item: v1::ScanItem) -> Result<Entry, Error> {
+        let key = whole_key(&item)?;
+        let reply = match item.outcome {
+            Some(scan_item::Outcome::Reply(reply)) => reply,
+            Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(problem)),
+            Some(scan_item::Outcome::Value(_)) => return Err(Error::protocol("a value without its context")),
+            None => return Err(Error::protocol("a key without what it holds")),
+        };
+        Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
     }
 
     /// Keys that a page stands for, and of which the session has seen something else than the page shows.
@@ -235,7 +272,7 @@ impl Scan {
 fn shown_with<'a>((key, item): (&'a Bytes, &'a v1::ScanItem)) -> Option<(&'a Bytes, &'a Bytes)> {
     match &item.outcome {
         Some(scan_item::Outcome::Reply(reply)) => Some((key, &reply.context)),
-        Some(scan_item::Outcome::Problem(_)) | None => None,
+        Some(scan_item::Outcome::Problem(_) | scan_item::Outcome::Value(_)) | None => None,
     }
 }
 

@@ -170,6 +170,8 @@ pub struct Scan {
     pub limit: u32,
     /// What of each key.
     pub show: Show,
+    /// The reader wants nothing but the value of a key that has one: see [`LoneValues::bare`].
+    pub is_bare: bool,
     /// Where the page before it ended, as that one said. None: the first page.
     pub page: Option<Bytes>,
 }

@@ -88,12 +88,7 @@ impl EncodedItems {
         let sibling_bytes =
             2 + dot_bytes + 2 + stamp_bytes + optional(content_type.as_bytes()) + delimited(value.len());
         let reply_bytes = FOUND.len() + optional(context) + delimited(sibling_bytes);
-        let item_bytes = optional(key) + optional(sort_key) + delimited(reply_bytes);
-        let is_long = value.len() >= LONG_VALUE_BYTES;
-        let mut out = self.room(delimited(item_bytes) - if is_long { value.len() } else { 0 });
-        out.header(ITEMS, item_bytes);
-        out.optional(1, key);
-        out.optional(2, sort_key);
+        let mut out = self.item((key, sort_key), delimited(reply_bytes), value, share);
         out.header(3, reply_bytes);
         out.put(&FOUND);
         out.optional(3, context);
@@ -107,11 +102,41 @@ impl EncodedItems {
         out.optional(5, content_type.as_bytes());
         // Fields may come in any order: the value comes last.
         out.header(1, value.len());
-        if is_long {
-            self.long_values.push((self.len, share(value)));
-        } else {
-            out.0.copy_from_slice(value);
+        debug_assert!(out.0.is_empty());
+    }
+
+    /// Appends an item with a bare value; as [`EncodedItems::push_value`].
+    #[inline(always)]
+    pub fn push_bare(
+        &mut self,
+        key_and_sort_key: (&[u8], &[u8]),
+        value: &[u8],
+        share: impl FnOnce(&[u8]) -> Bytes,
+    ) {
+        self.item(key_and_sort_key, delimited(value.len()), value, share).header(5, value.len());
+    }
+
+    /// Appends an item whose outcome has so many bytes and ends with `value`; gives the room for what stands before the value.
+    #[inline(always)]
+    fn item(
+        &mut self,
+        (key, sort_key): (&[u8], &[u8]),
+        outcome_bytes: usize,
+        mut value: &[u8],
+        share: impl FnOnce(&[u8]) -> Bytes,
+    ) -> Room<'_> {
+        let item_bytes = optional(key) + optional(sort_key) + outcome_bytes;
+        let front_bytes = delimited(item_bytes) - value.len();
+        if value.len() >= LONG_VALUE_BYTES {
+            self.long_values.push((self.len + front_bytes, share(std::mem::take(&mut value))));
         }
+        let (front, back) = self.room(front_bytes + value.len()).0.split_at_mut(front_bytes);
+        back.copy_from_slice(value);
+        let mut out = Room(front);
+        out.header(ITEMS, item_bytes);
+        out.optional(1, key);
+        out.optional(2, sort_key);
+        out
     }
 
     #[inline(always)]
@@ -268,7 +293,10 @@ mod tests {
             };
             let outcome = (number > 1).then(|| Outcome::Problem(Problem { code: 3, ..Problem::default() }));
             let other = ScanItem { outcome, ..generated(&value) };
-            meant.items.extend([generated(&value), other.clone()]);
+            let bare =
+                ScanItem { outcome: Some(Outcome::Value(value.value.to_vec().into())), ..other.clone() };
+            meant.items.extend([bare, generated(&value), other.clone()]);
+            sent.encoded_items.push_bare((value.key, value.sort_key), value.value, Bytes::copy_from_slice);
             sent.encoded_items.push_value(value, Bytes::copy_from_slice);
             sent.encoded_items.push(&other);
         }

@@ -3,7 +3,7 @@
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
 use futures::TryStreamExt as _;
-use merganser_client::{Entry, Quorum, key, key_parts};
+use merganser_client::{Bare, Entry, Quorum, key, key_parts};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use std::fmt::Write as _;
 
@@ -66,6 +66,14 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let listed = text(&merganser(&cluster, &nodes[..2], &["keys", "orders", "--parallel", "7"]).await);
     assert_eq!(listed.lines().count(), ORDERS);
     orders.put_blind(key("ada", sort(1)).unwrap(), "beside").await.unwrap();
+    let page = orders.scan_partition("ada").page_limit(3).page_of_values(None).await.unwrap();
+    let [_, Ok(Bare::Entry(conflict)), Ok(Bare::Value { key: third, value })] = &page.items[..] else {
+        panic!("{page:?}")
+    };
+    assert_eq!(
+        (conflict.siblings().len(), key_parts(third).1, &value[..]),
+        (2, &b"00002"[..], &b"order 2 xx"[..])
+    );
     let counted = text(&merganser(&cluster, &nodes[..2], &["count", "orders", "ada", "--exact"]).await);
     assert!(
         counted.starts_with(&format!("{ORDERS} keys")) && counted.contains("1 keys are in conflict"),

@@ -57,6 +57,7 @@ pub(crate) struct Page {
     alone: Option<Bytes>,
     /// What was left of the scan when the page began.
     range: Range,
+    is_bare: bool,
     level: Level,
     wall: Millis,
     deadline: Millis,
@@ -157,8 +158,20 @@ impl Coordinator {
             deadline,
         };
         let (rest, pieces, counts) = (None, Vec::new(), Counts::default());
-        let made =
-            Page { origin, entry, alone, range, level, wall, deadline, rest, pieces, awaited: 1, counts };
+        let made = Page {
+            origin,
+            entry,
+            alone,
+            range,
+            is_bare: scan.is_bare,
+            level,
+            wall,
+            deadline,
+            rest,
+            pieces,
+            awaited: 1,
+            counts,
+        };
         self.pages.insert(page, made);
         self.asks.push(Ask::Scan(page, wanted));
     }
@@ -180,7 +193,12 @@ impl Coordinator {
                 Found::Key(storage_key, held) => (storage_key, held),
                 Found::Values(rows) => {
                     let (keyspace, seal_key) = (page.entry.id, sight.keyspaces.sealer().key());
-                    page.pieces.push(Piece::Values(LoneValues { rows, keyspace, seal_key }));
+                    page.pieces.push(Piece::Values(LoneValues {
+                        rows,
+                        keyspace,
+                        seal_key,
+                        is_bare: page.is_bare,
+                    }));
                     continue;
                 }
             };

@@ -134,6 +134,8 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         6 => Operation::Scan(Scan {
             sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
             backwards: r.u8("direction")? != 0,
+            // A page that comes over a link says all of each key.
+            is_bare: false,
             limit: r.varint_u32("limit")?,
             show: match r.varint("show")? {
                 0 => Show::Keys,

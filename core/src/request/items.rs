@@ -50,6 +50,7 @@ pub struct LoneValues {
     pub(crate) rows: Rows,
     pub(crate) keyspace: KeyspaceId,
     pub(crate) seal_key: SealKey,
+    pub(crate) is_bare: bool,
 }
 
 /// All that a get of a key with one value answers; the fields are those of [`SiblingView`] and [`GetReply`].
@@ -75,6 +76,14 @@ pub struct LoneValue<'a> {
 impl LoneValues {
     /// A larger row is an item of its own.
     pub(crate) const ROW_BYTES_MAX: usize = 256 << 10;
+
+    /// Each whole key, its value, and bytes in which the value lies. None: the reader wants all that [`LoneValues::for_each`] shows.
+    #[inline]
+    pub fn bare(&self) -> Option<impl Iterator<Item = (&[u8], &[u8], &Bytes)>> {
+        let values =
+            self.rows.iter().filter_map(|row| Some((storage_key::key_in(row.key)?, row.body, row.holder)));
+        self.is_bare.then_some(values)
+    }
 
     /// Shows the keys in order. Their contexts are sealed now.
     #[inline]

@@ -127,6 +127,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
             sort.and(SortRange::of_prefix(&scan.sort_prefix))
         },
         backwards: scan.backwards,
+        is_bare: scan.bare,
         segment: Segment { index: scan.segment, count: said(scan.segments, 1) },
         limit: said(scan.limit, limit),
         show: match v1::scan_request::Show::try_from(scan.show) {
@@ -357,6 +358,11 @@ fn item(Item { key, got }: Item, directory: &Directory) -> v1::ScanItem {
 }
 
 fn encode_values(values: &LoneValues, items: &mut EncodedItems) {
+    if let Some(bare) = values.bare() {
+        return bare.for_each(|(key, value, holder)| {
+            items.push_bare(key::parts(key), value, |value| holder.slice_ref(value))
+        });
+    }
     values.for_each(|lone| {
         let (key, sort_key) = key::parts(lone.key);
         let item = scan_reply::Value {
