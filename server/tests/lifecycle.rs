@@ -14,6 +14,7 @@ async fn a_clean_stop_keeps_data_catalog_and_actor() {
     assert!(before.uptime_ms < 60_000);
     cluster.stop_node(0);
     cluster.start_node(0);
+    assert!(cluster.nodes[0].as_ref().unwrap().serves().await);
     let after = cluster.status(0).await;
     assert_eq!(before.incarnation, after.incarnation);
     let get = GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
