@@ -1,10 +1,9 @@
 //! One budget of memory for blocks and values that were read from tables.
 //!
 //! In: decoded blocks and bodies, by table and offset. Out: the same, for a while. Deliberately absent:
-//! reading. Tables decide what is admitted, and scans admit nothing.
+//! reading. Tables decide what is admitted, and of scans only pages that are read again (`reread`).
 
 use std::hash::{BuildHasher, Hasher};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use quick_cache::sync::{Cache as QuickCache, DefaultLifecycle};
@@ -18,7 +17,7 @@ type Place = (u64, u64);
 
 #[derive(Clone)]
 pub(crate) enum Cached {
-    Block(Arc<Block>),
+    Block(Block),
     Body(Bytes),
 }
 
@@ -95,7 +94,7 @@ impl Cache {
         self.entries.set_capacity(left.max(self.budget_bytes / DATA_SHARE));
     }
 
-    pub(crate) fn block(&self, table: u64, offset: u64) -> Option<Arc<Block>> {
+    pub(crate) fn block(&self, table: u64, offset: u64) -> Option<Block> {
         match self.entries.get(&(table, offset))? {
             Cached::Block(block) => Some(block),
             Cached::Body(_) => None,

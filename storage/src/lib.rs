@@ -27,6 +27,7 @@ mod metrics;
 mod names;
 mod options;
 mod record;
+mod reread;
 mod table;
 mod wal;
 

@@ -427,22 +427,3 @@ fn a_merge_without_room_is_left_until_there_is_some() {
     rest(&db);
     assert_eq!(db.metrics().compactions, 1);
 }
-
-#[test]
-fn no_page_pushes_anything_into_the_cache() {
-    let db = open_with(&SimFs::new(), Options { cache_bytes: 1 << 20, ..unmerged() }).unwrap().0;
-    db.write(vec![put("large", &"x".repeat(900)), put("small", "y")], Durability::Sync).unwrap();
-    db.flush().unwrap();
-    for (backwards, heads_only) in [(false, false), (false, true), (true, false), (true, true)] {
-        let (from, to, records_max, bytes_max) = ("a".into(), "z".into(), 9, 9_000);
-        let request =
-            PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage: false };
-        assert_eq!(
-            (db.page(&request).unwrap().entries.len(), db.metrics().cache_bytes),
-            (2, 0),
-            "{request:?}"
-        );
-    }
-    db.get(b"small").unwrap();
-    assert!(db.metrics().cache_bytes > 0, "a get does");
-}

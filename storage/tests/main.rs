@@ -2,6 +2,7 @@
 
 mod basics;
 mod bulk;
+mod cache;
 mod compatibility;
 mod corruption;
 mod crash;

@@ -17,6 +17,7 @@ use super::scan::{fold_for_page, unfolded};
 use super::{Db, Shape};
 use crate::error::Error;
 use crate::key_span::KeySpan;
+use crate::reread::PageReads;
 use crate::table::Table;
 
 /// Keys of a memtable in the first window, and blocks of a run in the last ones.
@@ -24,13 +25,17 @@ const WINDOW_KEYS_MIN: usize = 64;
 const WINDOW_BLOCKS_MAX: usize = 16;
 
 impl Db {
-    pub(super) fn page_backwards(&self, request: &PageRequest) -> Result<Page, Error> {
+    pub(super) fn page_backwards(
+        &self,
+        request: &PageRequest,
+        reads: Option<&PageReads>,
+    ) -> Result<Page, Error> {
         let (mut page, fold) = (Page::default(), self.inner.fold.as_ref());
         let (mut end, mut bytes, mut blocks) = (request.to.clone(), 0, 1);
         while request.from < end {
             let begin = self.inner.shape().window(&request.from, &end, blocks);
             let window = (Bound::Included(begin.to_vec()), Bound::Excluded(end.to_vec()));
-            for item in unfolded(self.inner.clone(), window).into_iter().rev() {
+            for item in unfolded(self.inner.clone(), window, reads).into_iter().rev() {
                 if page.entries.len() + page.damaged.len() >= request.records_max
                     || bytes >= request.bytes_max
                 {
@@ -38,7 +43,7 @@ impl Db {
                     return Ok(page);
                 }
                 let told = item.and_then(|(key, parts)| {
-                    let record = fold_for_page(&key, parts, fold, request.heads_only)?;
+                    let record = fold_for_page(&key, parts, fold, request.heads_only, reads)?;
                     Ok((key, record))
                 });
                 match told {

@@ -97,9 +97,11 @@ impl Export {
     fn next_key(&mut self) -> Result<Option<Group>, Error> {
         while let (Some(first), Some(last)) = (self.spans.front(), self.spans.back()) {
             let walk = self.walk.get_or_insert_with(|| {
-                self.inner
-                    .shape()
-                    .walk(&Bound::Included(first.from.to_vec()), &Bound::Excluded(last.to.to_vec()))
+                self.inner.shape().walk(
+                    &Bound::Included(first.from.to_vec()),
+                    &Bound::Excluded(last.to.to_vec()),
+                    None,
+                )
             });
             match walk.next()? {
                 Some(Found::Group(group)) => {

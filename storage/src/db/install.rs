@@ -271,7 +271,7 @@ impl Inner {
         let bottom = below == shape.runs.len();
         let sequences = (oldest.sequences().0, newest.sequences().1);
         let source = |run: &SortedRun| -> Box<dyn Source> {
-            Box::new(RunSource::new(run, &Bound::Unbounded, &Bound::Unbounded))
+            Box::new(RunSource::new(run, &Bound::Unbounded, &Bound::Unbounded, None))
         };
         let tables = || inputs.iter().flat_map(SortedRun::tables);
         let removed_before: Vec<_> = tables().map(|table| table.health().removed()).collect();

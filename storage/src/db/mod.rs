@@ -46,6 +46,7 @@ use crate::key_span::KeySpan;
 use crate::metrics::{Counters, Metrics};
 use crate::options::{Background, Options};
 use crate::record::{CommitSink, Durability, Fold, Lookup, Op, Record, Write};
+use crate::reread::Rereads;
 use crate::table::health::{Damage, DamageNumbers};
 
 pub use export::{Export, Exported};
@@ -122,13 +123,14 @@ struct Inner {
     /// Logs that are no longer needed and wait for reuse.
     spare_logs: Mutex<Vec<PathBuf>>,
     ballast: Ballast,
-    cache: Cache,
+    cache: Arc<Cache>,
+    rereads: Arc<Rereads>,
     damage_numbers: Arc<DamageNumbers>,
     hash_seed: u64,
     next_file: AtomicU64,
     /// The caller's clock, as it was told last.
     now_ms: AtomicU64,
-    counters: Counters,
+    counters: Arc<Counters>,
     poison: OnceLock<String>,
     closed: AtomicBool,
     _lock: Box<dyn Lock>,

@@ -12,6 +12,7 @@ use super::scan::{Walk, fold_for_page};
 use crate::error::Error;
 use crate::loan::{Borrower, Loan, Room};
 use crate::record::Record;
+use crate::reread::PageReads;
 
 /// What of a range is wanted at once.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +55,7 @@ impl Db {
     }
 
     /// As [`Db::page`], but `borrower` is shown the records, and the page has no entries. That is cheaper for whoever would copy them.
+    /// A page that is lent again soon goes through the cache; no other page does.
     pub fn lend_page(&self, request: &PageRequest, borrower: Borrower) -> Result<Page, Error> {
         let mut page = self.read_page(request, Some(borrower))?;
         // A page that goes backwards is gathered first.
@@ -64,22 +66,29 @@ impl Db {
     }
 
     fn read_page(&self, request: &PageRequest, borrower: Option<Borrower>) -> Result<Page, Error> {
+        let edge = if request.backwards { &request.to } else { &request.from };
+        let reads = borrower.is_some().then(|| self.inner.rereads.begin(edge));
         let page = if request.backwards {
-            self.page_backwards(request)
+            self.page_backwards(request, reads.as_ref())
         } else {
-            self.page_forwards(request, borrower)
+            self.page_forwards(request, borrower, reads.as_ref())
         }?;
         Ok(Page { damage_seen: self.damage_seen(), ..page })
     }
 
-    fn page_forwards(&self, request: &PageRequest, mut borrower: Option<Borrower>) -> Result<Page, Error> {
+    fn page_forwards(
+        &self,
+        request: &PageRequest,
+        mut borrower: Option<Borrower>,
+        reads: Option<&PageReads>,
+    ) -> Result<Page, Error> {
         let range = (Bound::Included(request.from.to_vec()), Bound::Excluded(request.to.to_vec()));
-        let (mut page, mut walk) = (Page::default(), Walk::new(self.inner.clone(), range));
+        let (mut page, mut walk) = (Page::default(), Walk::new(self.inner.clone(), range, reads));
         walk.merged.above_damage = request.above_damage;
         let (room, heads_only) =
             (&mut Room { records: request.records_max, bytes: request.bytes_max }, request.heads_only);
         while let Some(item) =
-            walk.next(|inner, key, parts| fold_for_page(key, parts, inner.fold.as_ref(), heads_only))
+            walk.next(|inner, key, parts| fold_for_page(key, parts, inner.fold.as_ref(), heads_only, reads))
         {
             match item {
                 // Damage alone may fill a page. The next page begins further on all the same.

@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::fragment::{Fragment, Fragments, Kind, Value, winner};
 use crate::metrics::Counters;
 use crate::record::{Fold, Lookup, Record};
+use crate::reread::PageReads;
 use crate::table::Patience;
 
 impl Inner {
@@ -159,19 +160,26 @@ pub(super) fn fold_heads_alone(key: &[u8], fragments: &[Fragment], fold: &dyn Fo
     }
 }
 
-/// Loads all bodies, waiting for the disk and past the cache, and folds: for walks.
+/// Loads the bodies that count, waiting for the disk, and folds: for walks. Without `reads` the cache is not used.
 pub(super) fn fold_loaded(
     key: &[u8],
     mut fragments: Fragments,
     fold: &dyn Fold,
+    reads: Option<&PageReads>,
 ) -> Result<Option<Record>, Error> {
-    if matches!(&fragments[..], [alone] if alone.kind != Kind::Remove) {
+    if let [Fragment { kind: Kind::Put | Kind::Merge, value: Value::Held(_), .. }] = &fragments[..] {
         return fragments.pop().map(|alone| alone.into_record(key)).transpose();
     }
+    let load = |part: &Fragment| {
+        let cached = match (&part.value, reads) {
+            (Value::At(table, frame), Some(reads)) => reads.value(table, key, frame)?,
+            _ => None,
+        };
+        Ok(Record { head: part.head.clone(), body: cached.map_or_else(|| part.load_body(key), Ok)? })
+    };
     if let Some(winner) = winner(key, visible(&fragments), fold) {
-        return Ok(Some(Record { head: winner.head.clone(), body: winner.load_body(key)? }));
+        return load(winner).map(Some);
     }
-    let load = |part: &Fragment| Ok(Record { head: part.head.clone(), body: part.load_body(key)? });
     let records = visible(&fragments).map(load).collect::<Result<Vec<_>, Error>>()?;
     fold_records(key, records, fold)
 }

@@ -27,6 +27,7 @@ use crate::metrics::Counters;
 use crate::names::{self, FileKind, file_kind};
 use crate::options::Options;
 use crate::record::{CommitSink, Fold};
+use crate::reread::Rereads;
 use crate::table::health::DamageNumbers;
 use crate::table::{SortedRun, Table, TableMeta};
 use crate::wal::format::HEADER_BYTES;
@@ -133,7 +134,8 @@ pub(super) fn open(
     let ballast = Ballast::new(make_ballast(fs.as_ref(), dir, &options, &mut spare_logs));
     recovery.full = options.ballast_bytes > 0 && !ballast.is_held();
 
-    let cache = Cache::new(options.cache_bytes);
+    let (cache, counters) = (Arc::new(Cache::new(options.cache_bytes)), Arc::new(Counters::default()));
+    let rereads = Arc::new(Rereads::new(cache.clone(), counters.clone(), options.cache_bytes));
     let shape = Shape { active: Arc::new(replayed.memtable), frozen: Vec::new(), runs };
     cache.reserve(shape.tables().map(|table| table.resident_bytes()).sum());
     tracing::info!(dir = %dir.display(), ?recovery, "storage opened");
@@ -158,10 +160,11 @@ pub(super) fn open(
         ballast,
         background: BackgroundState::default(),
         cache,
+        rereads,
         damage_numbers,
         next_file,
         now_ms: AtomicU64::new(0),
-        counters: Counters::default(),
+        counters,
         poison: OnceLock::new(),
         closed: AtomicBool::new(false),
         _lock: lock,

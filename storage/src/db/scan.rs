@@ -3,7 +3,7 @@
 //! In: bounds. Out: an iterator of folded records, or of heads, and of errors that say which keys could not be
 //! read; what is behind those follows. Tables are pinned when the walk begins, so a
 //! flush or compaction meanwhile takes nothing away. Deliberately absent: a snapshot in time of memtables
-//! (one record per key is kept there), and admission to the cache: a scan must not push out what is hot.
+//! (one record per key is kept there), and which walks may use the cache (`reread`).
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use crate::fragment::Fragments;
 use crate::memtable::Group;
 use crate::merge::{Found, Merged};
 use crate::record::{Fold, Record};
+use crate::reread::PageReads;
 
 /// Walks keys with their folded records. After an error with [`Error::hidden_keys`] the walk goes on behind those
 /// keys; keys among them are given too where their state is known all the same. Any other error ends the walk.
@@ -32,9 +33,12 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub(super) fn new(inner: Arc<Inner>, (from, to): KeyRange) -> Walk {
-        let merged =
-            if is_empty(&from, &to) { Merged::new(Vec::new()) } else { inner.shape().walk(&from, &to) };
+    pub(super) fn new(inner: Arc<Inner>, (from, to): KeyRange, reads: Option<&PageReads>) -> Walk {
+        let merged = if is_empty(&from, &to) {
+            Merged::new(Vec::new())
+        } else {
+            inner.shape().walk(&from, &to, reads)
+        };
         Walk { inner, merged, over: false }
     }
 
@@ -73,7 +77,7 @@ fn is_empty(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
 
 impl Scan {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> Scan {
-        Scan(Walk::new(inner, range))
+        Scan(Walk::new(inner, range, None))
     }
 }
 
@@ -81,13 +85,13 @@ impl Iterator for Scan {
     type Item = Result<(Bytes, Record), Error>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        self.0.next(|inner, key, parts| fold_loaded(key, parts, inner.fold.as_ref()))
+        self.0.next(|inner, key, parts| fold_loaded(key, parts, inner.fold.as_ref(), None))
     }
 }
 
 impl ScanHeads {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> ScanHeads {
-        ScanHeads(Walk::new(inner, range))
+        ScanHeads(Walk::new(inner, range, None))
     }
 }
 
@@ -103,7 +107,7 @@ impl Iterator for ScanHeads {
 fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Bytes>, Error> {
     match fold_heads_alone(key, &parts, fold) {
         Some(head) => Ok(head),
-        None => Ok(fold_loaded(key, parts, fold)?.map(|record| record.head)),
+        None => Ok(fold_loaded(key, parts, fold, None)?.map(|record| record.head)),
     }
 }
 
@@ -113,16 +117,21 @@ pub(super) fn fold_for_page(
     parts: Fragments,
     fold: &dyn Fold,
     heads_only: bool,
+    reads: Option<&PageReads>,
 ) -> Result<Option<Record>, Error> {
     match heads_only {
         true => Ok(fold_head(key, parts, fold)?.map(|head| Record { head, body: Bytes::new() })),
-        false => fold_loaded(key, parts, fold),
+        false => fold_loaded(key, parts, fold, reads),
     }
 }
 
 /// The keys of a short range that are not removed, with their fragments. No body is loaded; errors are those of [`Scan`].
-pub(super) fn unfolded(inner: Arc<Inner>, range: KeyRange) -> Vec<Result<Group, Error>> {
-    let mut walk = Walk::new(inner, range);
+pub(super) fn unfolded(
+    inner: Arc<Inner>,
+    range: KeyRange,
+    reads: Option<&PageReads>,
+) -> Vec<Result<Group, Error>> {
+    let mut walk = Walk::new(inner, range, reads);
     let is_there = |parts: &Fragments| visible(parts).next().is_some();
     std::iter::from_fn(|| walk.next(|_, _, parts| Ok(Some(parts).filter(is_there)))).collect()
 }

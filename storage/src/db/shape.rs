@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::memtable::Memtable;
 use crate::merge::{MemtableSource, Merged, Source};
+use crate::reread::PageReads;
 use crate::table::sorted_run::RunSource;
 use crate::table::{SortedRun, Table};
 
@@ -34,13 +35,18 @@ impl Shape {
     }
 
     /// All that is there of a range. Requires: the range is not empty.
-    pub(super) fn walk(&self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Merged {
+    pub(super) fn walk(
+        &self,
+        from: &Bound<Vec<u8>>,
+        to: &Bound<Vec<u8>>,
+        reads: Option<&PageReads>,
+    ) -> Merged {
         let mut sources: Vec<Box<dyn Source>> = Vec::new();
         for memtable in self.memtables() {
             sources.push(Box::new(MemtableSource::new(memtable.clone(), from.clone(), to.clone())));
         }
         for run in &self.runs {
-            sources.push(Box::new(RunSource::new(run, from, to)));
+            sources.push(Box::new(RunSource::new(run, from, to, reads)));
         }
         Merged::new(sources)
     }

@@ -88,7 +88,7 @@ impl BlockBuilder {
 }
 
 /// A decoded data block.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Block {
     groups: Positions,
 }
@@ -96,6 +96,19 @@ pub(crate) struct Block {
 impl Block {
     pub(crate) fn parse(raw: Bytes) -> Option<Block> {
         Some(Block { groups: Positions::parse(raw)? })
+    }
+
+    /// The same block in memory of its own.
+    pub(crate) fn copied(mut self) -> Block {
+        self.groups.bytes = Bytes::copy_from_slice(&self.groups.bytes);
+        self
+    }
+
+    /// Reads a few bytes of each group's key and head. A walk of a cached block then waits for memory once, and not once for each group.
+    pub(crate) fn touch(&self) {
+        let groups = (0..self.count()).map(|at| self.groups.entry(at));
+        let bytes = groups.flat_map(|group| [0, 64, 120].map(|at| group.get(at).copied().unwrap_or(0)));
+        std::hint::black_box(bytes.fold(0, |sum, byte| sum ^ byte));
     }
 
     /// Bytes held.

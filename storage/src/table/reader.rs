@@ -293,7 +293,7 @@ impl Table {
                 else {
                     return Ok(None);
                 };
-                let block = Arc::new(self.decode(at, stored)?);
+                let block = self.decode(at, stored)?;
                 cache.insert(self.meta.number, handle.offset, Cached::Block(block.clone()));
                 block
             }

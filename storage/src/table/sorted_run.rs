@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::error::Error;
 use crate::loan::Loan;
 use crate::merge::{Found, Source, is_after, is_before};
+use crate::reread::PageReads;
 use crate::table::Table;
 use crate::table::source::TableSource;
 
@@ -68,13 +69,19 @@ pub(crate) struct RunSource {
 }
 
 impl RunSource {
-    pub(crate) fn new(run: &SortedRun, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> RunSource {
+    pub(crate) fn new(
+        run: &SortedRun,
+        from: &Bound<Vec<u8>>,
+        to: &Bound<Vec<u8>>,
+        reads: Option<&PageReads>,
+    ) -> RunSource {
         let is_inside = |table: &&Arc<Table>| {
             let properties = &table.meta().properties;
             !is_before(&properties.last_key, from) && !is_after(&properties.first_key, to)
         };
-        let walk =
-            |table: &Arc<Table>| (table.clone(), TableSource::new(table.clone(), from.clone(), to.clone()));
+        let walk = |table: &Arc<Table>| {
+            (table.clone(), TableSource::new(table.clone(), from.clone(), to.clone(), reads.cloned()))
+        };
         let tables: Vec<_> = run.tables().iter().filter(is_inside).map(walk).collect();
         RunSource { is_whole: tables.iter().all(|(_, source)| source.is_whole()), tables, at: 0 }
     }

@@ -2,7 +2,7 @@
 //!
 //! In: bounds. Out: groups, and the gaps where a block could not be read. Neighbouring blocks are read together,
 //! more of them the longer the walk lasts; values that lie apart are not touched. What was given up or removed is passed
-//! over. Deliberately absent: the cache (a walk must not push out what is hot).
+//! over. Deliberately absent: which walks may use the cache (`reread`).
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -16,6 +16,7 @@ use crate::error::Error;
 use crate::key_span::{KeySpan, any_contains, successor};
 use crate::loan::{Loan, precedes};
 use crate::merge::{Found, Gap, Source, is_after, is_before};
+use crate::reread::PageReads;
 
 /// A long walk reads at most this much at once.
 const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;
@@ -33,9 +34,9 @@ pub(crate) struct TableSource {
     /// What could not be read and is yet to be told.
     gaps: VecDeque<Gap>,
     next_block: usize,
-    /// Stored bytes of neighbouring blocks and where they begin.
-    chunk: (u64, Bytes),
-    read_ahead: u64,
+    ahead: ReadAhead,
+    /// `None`: the walk is of no client.
+    reads: Option<PageReads>,
     block: Option<Block>,
     next_group: usize,
     /// The walk may end within this block, so its keys are held against `to`.
@@ -43,7 +44,12 @@ pub(crate) struct TableSource {
 }
 
 impl TableSource {
-    pub(crate) fn new(table: Arc<Table>, from: Bound<Vec<u8>>, to: Bound<Vec<u8>>) -> TableSource {
+    pub(crate) fn new(
+        table: Arc<Table>,
+        from: Bound<Vec<u8>>,
+        to: Bound<Vec<u8>>,
+        reads: Option<PageReads>,
+    ) -> TableSource {
         let next_block = match &from {
             Bound::Included(key) | Bound::Excluded(key) => table.index().block_for(key).unwrap_or(0),
             Bound::Unbounded => 0,
@@ -57,8 +63,8 @@ impl TableSource {
             from,
             to,
             next_block,
-            chunk: (0, Bytes::new()),
-            read_ahead: READ_AHEAD_BYTES_MIN,
+            ahead: ReadAhead::new(),
+            reads,
             block: None,
             next_group: 0,
             is_last_block: false,
@@ -118,38 +124,15 @@ impl TableSource {
     /// Nothing follows; what was read ahead is let go of, as the walk over the next table may be long.
     fn end(&mut self) {
         self.next_block = self.table.index().len();
-        (self.chunk, self.block) = ((0, Bytes::new()), None);
+        (self.ahead, self.block) = (ReadAhead::new(), None);
     }
 
     fn read(&mut self, at: usize) -> Result<Block, Error> {
-        let handle = self.table.index().handle(at);
-        let (start, held) = (self.chunk.0, self.chunk.1.len() as u64);
-        if handle.offset < start || handle.offset + handle.len > start + held {
-            match self.table.read_ahead(handle.offset, self.neighbours_len(at)) {
-                Ok(chunk) => self.chunk = (handle.offset, chunk),
-                // It may be a neighbour's place on the disk that refuses.
-                Err(_) => return self.table.read_block(at),
-            }
-            self.read_ahead = (self.read_ahead * 2).min(READ_AHEAD_BYTES_MAX);
+        let mut from_disk = || self.ahead.read(&self.table, at);
+        match &self.reads {
+            Some(reads) => reads.block(&self.table, at, from_disk),
+            None => from_disk(),
         }
-        let begin = (handle.offset - self.chunk.0) as usize;
-        let stored = self.chunk.1.slice(begin..begin + handle.len as usize);
-        self.table.decode(at, stored)
-    }
-
-    /// Bytes of a block and of those that follow it without a gap.
-    fn neighbours_len(&self, at: usize) -> u64 {
-        let index = self.table.index();
-        let first = index.handle(at);
-        let mut end = first.offset + first.len;
-        for at in at + 1..index.len() {
-            let handle = index.handle(at);
-            if handle.offset != end || end + handle.len - first.offset > self.read_ahead {
-                break;
-            }
-            end += handle.len;
-        }
-        end - first.offset
     }
 
     /// What a block holds from a group on cannot be told.
@@ -160,6 +143,50 @@ impl TableSource {
             keys.from = successor(previous);
         }
         self.leave_out(keys, &self.table.undecodable(at));
+    }
+}
+
+/// Reads neighbouring blocks together.
+struct ReadAhead {
+    /// Stored bytes of neighbouring blocks and where they begin.
+    chunk: (u64, Bytes),
+    next_bytes: u64,
+}
+
+impl ReadAhead {
+    fn new() -> ReadAhead {
+        ReadAhead { chunk: (0, Bytes::new()), next_bytes: READ_AHEAD_BYTES_MIN }
+    }
+
+    fn read(&mut self, table: &Table, at: usize) -> Result<Block, Error> {
+        let handle = table.index().handle(at);
+        let (start, held) = (self.chunk.0, self.chunk.1.len() as u64);
+        if handle.offset < start || handle.offset + handle.len > start + held {
+            match table.read_ahead(handle.offset, self.neighbours_len(table, at)) {
+                Ok(chunk) => self.chunk = (handle.offset, chunk),
+                // It may be a neighbour's place on the disk that refuses.
+                Err(_) => return table.read_block(at),
+            }
+            self.next_bytes = (self.next_bytes * 2).min(READ_AHEAD_BYTES_MAX);
+        }
+        let begin = (handle.offset - self.chunk.0) as usize;
+        let stored = self.chunk.1.slice(begin..begin + handle.len as usize);
+        table.decode(at, stored)
+    }
+
+    /// Bytes of a block and of those that follow it without a gap.
+    fn neighbours_len(&self, table: &Table, at: usize) -> u64 {
+        let index = table.index();
+        let first = index.handle(at);
+        let mut end = first.offset + first.len;
+        for at in at + 1..index.len() {
+            let handle = index.handle(at);
+            if handle.offset != end || end + handle.len - first.offset > self.next_bytes {
+                break;
+            }
+            end += handle.len;
+        }
+        end - first.offset
     }
 }
 
