@@ -63,7 +63,7 @@ impl Origin {
             }
             Origin::Peer { node, op, cost, .. } => {
                 if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
-                    && !sight.speaks_newest(node)
+                    && !sight.speaks_v4(node)
                 {
                     // The earlier release knows no context of an uncertain write.
                     context.clear();

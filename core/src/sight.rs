@@ -60,9 +60,9 @@ impl<'a> Sight<'a> {
         self.ring.version() != PlanVersion::FIRST && !self.holds(self.config.node, target)
     }
 
-    /// Whether this node and another one speak as this release does, and not as the one before it.
-    pub(crate) fn speaks_newest(&self, node: NodeId) -> bool {
-        self.config.protocol.min(self.membership.protocol_of(node)) >= Protocol::NEWEST
+    /// Whether both this node and `node` speak protocol 4 or a later one.
+    pub(crate) fn speaks_v4(&self, node: NodeId) -> bool {
+        self.config.protocol.min(self.membership.protocol_of(node)) >= Protocol::V4
     }
 
     /// Whether a key that this node lacks was never acknowledged here. A disk that is being refilled cannot say so (R17).

@@ -329,7 +329,7 @@ impl AntiEntropy {
 
     /// The cluster was finalized for this protocol.
     pub(crate) fn finalized_for(&mut self, protocol: Protocol) {
-        self.stores_tallies = protocol >= Protocol::NEWEST;
+        self.stores_tallies = protocol >= Protocol::V4;
     }
 
     fn stored_as(&self, leaf: LeafRecord) -> Record {

@@ -19,8 +19,11 @@ pub struct Protocol(pub u32);
 impl Protocol {
     /// The oldest that this release speaks and reads.
     pub const OLDEST: Protocol = Protocol(3);
-    /// The newest: principals, and contexts with keys of their own.
-    pub const NEWEST: Protocol = Protocol(4);
+    /// Adds principals, context keys, scans, conditional writes, dropped keyspaces and membership changes.
+    pub const V4: Protocol = Protocol(4);
+    /// The newest that this release speaks. Only for handshakes and finalization: a feature is gated on the
+    /// protocol that introduced it, so that it stays available when a later one is added.
+    pub const NEWEST: Protocol = Protocol::V4;
 }
 
 impl Default for Protocol {

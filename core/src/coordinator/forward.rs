@@ -81,7 +81,7 @@ impl Coordinator {
         let needed = admitted.need.among(&admitted.primaries);
         let (own, until_ms) = (turn.config.node, sight.membership.own_time_at(turn.now, deadline));
         let is_write = request.operation.is_write();
-        let understands = |node: &NodeId| !request.operation.is_new() || sight.speaks_newest(*node);
+        let understands = |node: &NodeId| !request.operation.is_new() || sight.speaks_v4(*node);
         // A write goes only to a member whose running time is known: the write may lie there until it is too late.
         let to = candidates
             .iter()

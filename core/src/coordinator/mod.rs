@@ -194,8 +194,7 @@ fn take_on(turn: &mut Turn, sight: &Sight, request: &Request) -> Result<(u32, Mi
     Ok((cost, now.after(patience)))
 }
 
-/// Whether this node, or one that is linked, speaks as the release before this one does.
+/// Whether this node, or one that is linked, does not speak protocol 4.
 fn knows_older_member(sight: &Sight) -> bool {
-    sight.config.protocol < Protocol::NEWEST
-        || sight.membership.linked().any(|node| !sight.speaks_newest(node))
+    sight.config.protocol < Protocol::V4 || sight.membership.linked().any(|node| !sight.speaks_v4(node))
 }

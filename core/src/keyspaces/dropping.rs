@@ -53,7 +53,7 @@ impl Keyspaces {
     }
 
     fn live(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
-        if self.catalog().protocol() < Protocol::NEWEST {
+        if self.catalog().protocol() < Protocol::V4 {
             let reason = "dropped keyspaces are kept in words that earlier releases do not read; once no node will go back to one, \
                           `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));

@@ -17,7 +17,7 @@ use crate::mutant::Mutant;
 impl Keyspaces {
     /// The wish to forget a member, if one was away for too long. An earlier release would not obey it.
     pub(super) fn forgetting(&self, config: &Config, membership: &Membership) -> Option<Wish> {
-        let is_obeyed = self.catalog().protocol() >= Protocol::NEWEST;
+        let is_obeyed = self.catalog().protocol() >= Protocol::V4;
         self.to_forget(config, membership).filter(|_| is_obeyed).map(|_| Wish::Forget)
     }
 

@@ -40,7 +40,7 @@ impl Keyspaces {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let basics = self.founding(config, membership, revision);
-        if basics.is_none() && self.catalog().protocol() < Protocol::NEWEST {
+        if basics.is_none() && self.catalog().protocol() < Protocol::V4 {
             let reason = "earlier releases know no change of members; once no node will go back to one, `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }

@@ -46,7 +46,7 @@ impl Membership {
         for node in layout.nodes().filter(|node| *node != own) {
             self.add_peer(turn, node, layout.admission(node));
         }
-        let are_apart = document.catalog.protocol() >= Protocol::NEWEST;
+        let are_apart = document.catalog.protocol() >= Protocol::V4;
         self.unkept |= std::mem::replace(&mut self.records.are_apart, are_apart) != are_apart;
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();

@@ -35,7 +35,7 @@ pub(crate) const BYTES_MAX: usize = 256 << 10;
 /// One message of an exchange.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
-    /// Do we hold the same of all keyspaces? Only the newest protocol knows it.
+    /// Do we hold the same of all keyspaces? Since protocol 4.
     All {
         /// To match the answer.
         op: OpId,

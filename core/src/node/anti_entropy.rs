@@ -16,9 +16,8 @@ impl Node {
     /// The members as this node takes them to be now.
     pub(super) fn members_now(&self) -> Members {
         let all = || self.desk.config.members.iter().map(|member| member.ring.id);
-        let is_earlier = |node: &NodeId| {
-            self.desk.config.protocol.min(self.membership.protocol_of(*node)) < Protocol::NEWEST
-        };
+        let is_earlier =
+            |node: &NodeId| self.desk.config.protocol.min(self.membership.protocol_of(*node)) < Protocol::V4;
         Members {
             reachable: self.membership.linked().filter(|node| self.is_reachable(*node)).collect(),
             forgotten: all().filter(|node| self.is_forgotten(*node)).collect(),

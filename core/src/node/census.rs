@@ -19,7 +19,7 @@ impl Node {
     ) {
         let mut members = self.members_now();
         // Those of the earlier release keep no counts.
-        members.reachable.retain(|node| self.sight().speaks_newest(*node));
+        members.reachable.retain(|node| self.sight().speaks_v4(*node));
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
         let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
         visit(&mut self.census, &mut self.desk.turn(now, effects), &place);

@@ -25,7 +25,7 @@ use std::time::Instant;
 const PRESSURE_MAX: f32 = 0.95;
 const SHED_RETRY_MS: u32 = 50;
 /// Older peers do not know the envelope in which a message names a span.
-const TRACED_SINCE: Protocol = Protocol(4);
+const TRACED_SINCE: Protocol = Protocol::V4;
 
 impl Driver {
     /// An input becomes events.

@@ -11,7 +11,7 @@ use merganser_core::message::{Agreement, Message};
 
 /// Whether the receiver's release does not know what this asks: it is as if nobody had asked.
 pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
-    speaks < Protocol::NEWEST && is_new(message)
+    speaks < Protocol::V4 && is_new(message)
 }
 
 /// Whether only the latest release knows it, and a sender sees to that.
@@ -26,7 +26,7 @@ fn is_new(message: &Message) -> bool {
 
 /// A node sends a message to a process that it was told of, and of what that speaks. It may be another by the time it arrives.
 pub fn on_sent(to: &str, speaks: Protocol, message: &Message) -> Check {
-    if speaks < Protocol::NEWEST && is_new(message) {
+    if speaks < Protocol::V4 && is_new(message) {
         let text = format!("{to} speaks protocol {speaks}, and is asked what its release does not know");
         return broken("C27", format!("{text}: {message:?}"));
     }

@@ -114,7 +114,7 @@ impl World {
         let remembers = &self.clients[client].remembers;
         let mut plan =
             workload::plan(&self.options, &mut self.client_dice, &self.history, (client, key), remembers);
-        let is_older = |machine: &Machine| machine.protocol() < Protocol::NEWEST;
+        let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
         if self.healthy && self.machines.iter().any(is_older) {
             // Whoever meets a node of the earlier release is told that too few know what this is.
             plan.at_least.clear();

@@ -216,7 +216,7 @@ impl World {
     /// C28, once replicas are equal: a scan names the keys that hold something, and no others.
     pub(super) fn judge_listings(&mut self, ends: &[Final]) -> Check {
         // Nodes of the earlier release know nothing of scans.
-        let is_older = |machine: &Machine| machine.protocol() < Protocol::NEWEST;
+        let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
         if self.options.list_period_us == 0 || self.machines.iter().any(is_older) {
             return Ok(());
         }
