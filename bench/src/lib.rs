@@ -11,7 +11,7 @@
 //! ```
 //!
 //! In: a point on the command line, or the table of `report`. Out: figures, for people, as JSON,
-//! or written into docs/performance.md. Compare **CPU of the servers per operation** first:
+//! or written into docs/reference/performance.md. Compare **CPU of the servers per operation** first:
 //! throughput mixes servers and generator, which share the machine. Absent: comparisons with
 //! other stores.
 

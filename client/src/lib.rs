@@ -22,7 +22,7 @@
 //!
 //! In: addresses of any nodes, keys, values. Out: entries, written contexts, and one [`Error`]
 //! whose variants say what to do. A request goes straight to a replica of its key, which the
-//! client finds with the ring of `merganser-core` (docs/decisions/client-imports-ring.md).
+//! client finds with the ring of `merganser-core` (docs/decisions/code-structure.md).
 //! Absent on purpose: caches, transactions, merging (siblings are shown, never settled here),
 //! and any way to make a causal context up.
 

@@ -1,4 +1,4 @@
-//! Hundreds and thousands of keyspaces, held to the table in `docs/performance.md` (E70).
+//! Hundreds and thousands of keyspaces, held to the table in `docs/reference/performance.md` (E70).
 //!
 //! Goal: repair costs what differs, and a change of the catalog what changes, however many keyspaces there are. Method: two production
 //! nodes, a key in each keyspace; every message and write is weighed. Absent: time on a CPU, memory.

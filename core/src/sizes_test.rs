@@ -1,4 +1,4 @@
-//! A row of 100 nodes, held to the table of sizes in `docs/performance.md`: nothing that a node sends grows with the square of the members.
+//! A row of 100 nodes, held to the table of sizes in `docs/reference/performance.md`: nothing that a node sends grows with the square of the members.
 //!
 //! Goal: a large cluster costs each node what the table says, and collects while a member is down. Method: production nodes with 256
 //! virtual nodes each and the periods of production; every message and write is weighed. Absent: links, faults, time on a CPU.

@@ -15,7 +15,7 @@ pub const BUDGET_MAX: u32 = 200;
 /// A call should use no more than one part in so many of its fuel: what samples show is less than what users store.
 const HEADROOM: u64 = 8;
 
-/// What a plugin may use. The defaults were measured with the built-in plugins, see `docs/plugins.md`.
+/// What a plugin may use. The defaults were measured with the built-in plugins, see `docs/reference/plugins.md`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Largest upload that is looked at. Checked before a single byte is parsed. The largest built-in plugin

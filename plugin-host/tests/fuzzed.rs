@@ -1,5 +1,5 @@
 //! The committed corpus of the fuzz targets, through the same functions, on stable and in seconds. What a fuzzer finds is
-//! put there, so it stays found: docs/testing.md.
+//! put there, so it stays found: docs/internals/testing.md.
 
 #[path = "../../fuzz/src/admission.rs"]
 #[expect(unreachable_pub, reason = "the fuzz targets call it from outside")]

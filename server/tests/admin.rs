@@ -100,13 +100,13 @@ async fn the_page_of_metrics_lists_what_a_node_tells() {
     let rows: String = types.iter().map(row).collect();
     let page = format!(
         "# Metrics\n\n{}\n\n| name | type | what it says |\n|---|---|---|\n{rows}",
-        "What `/metrics` of a node tells (see [operations.md](operations.md#figures) for what to make of it). Every series says `cluster` and `node`.\n\
-         Names and labels stay as they are from release to release; a test holds this page and the program together."
+        "These are all metrics at a node's `/metrics`; [Alerts](alerts.md) explains those that call for action. Every series has the labels `cluster` and `node`.\n\
+         Names and labels are stable across releases. This page is generated from a running node."
     );
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/metrics.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     if std::env::var_os("MERGANSER_BLESS").is_some() {
         std::fs::write(path, &page).unwrap();
     }
     let found = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(found == page, "docs/metrics.md is behind the program; run with MERGANSER_BLESS=1");
+    assert!(found == page, "docs/reference/metrics.md is behind the program; run with MERGANSER_BLESS=1");
 }

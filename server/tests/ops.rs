@@ -1,4 +1,4 @@
-//! What operators load into other programs, written from one table: the figures of docs/operations.md, the alarms and the
+//! What operators load into other programs, written from one table: the figures of docs/reference/alerts.md, the alarms and the
 //! dashboard in `ops/`. `MERGANSER_BLESS=1` writes them anew.
 
 use crate::admin::figures;
@@ -23,7 +23,7 @@ fn hold(path: &str, expected: &str) {
 
 #[test]
 fn the_figures_of_the_documentation_are_the_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/alerts.md");
     let document = std::fs::read_to_string(path).unwrap();
     let (begin, end) = ("<!-- figures -->\n", "<!-- end of figures -->");
     let from = document.find(begin).expect("the document has the mark") + begin.len();
@@ -33,7 +33,7 @@ fn the_figures_of_the_documentation_are_the_table() {
         let alarm = alarm.map_or_else(String::new, |alarm| format!("`Merganser{}`", alarm.name));
         writeln!(table, "| {names} | {good} | {if_not} | {alarm} |").unwrap();
     }
-    hold("docs/operations.md", &format!("{}{table}{}", &document[..from], &document[to..]));
+    hold("docs/reference/alerts.md", &format!("{}{table}{}", &document[..from], &document[to..]));
 }
 
 #[test]

@@ -13,7 +13,7 @@
 //!   bin/sim    many seeds, one seed with its trace, the known bugs
 //! ```
 //!
-//! How to run and read it: `docs/testing.md`. Absent: server, gRPC and Wasm, so that a run is one
+//! How to run and read it: `docs/internals/testing.md`. Absent: server, gRPC and Wasm, so that a run is one
 //! thread and one seed; real processes are tested apart.
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The rules of docs/dependencies.md: a part of `cargo deny check`, which takes minutes to build.
+//! The rules of docs/internals/dependencies.md: a part of `cargo deny check`, which takes minutes to build.
 
 use crate::file;
 use serde_json::Value;
@@ -54,5 +54,5 @@ fn wasmtime_is_of_a_line_that_gets_patches_for_two_years() {
     let wasmtime = packages().into_iter().find(|package| package["name"] == "wasmtime").unwrap();
     let version = wasmtime["version"].as_str().unwrap();
     let line: u32 = version.split('.').next().unwrap().parse().unwrap();
-    assert_eq!(line % 12, 0, "wasmtime {version}: see docs/dependencies.md");
+    assert_eq!(line % 12, 0, "wasmtime {version}: see docs/internals/dependencies.md");
 }

@@ -2,7 +2,7 @@
 //! algebra of states over random reachable histories.
 //!
 //! One binary. A longer run, one seed with its trace, and what to do with a failure: see
-//! `docs/testing.md`. Absent: real processes.
+//! `docs/internals/testing.md`. Absent: real processes.
 
 mod algebra;
 mod balance;
@@ -18,7 +18,7 @@ use merganser_tests::sim::options::Profile;
 use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::{Options, Report, run};
 
-/// 4-testing.md: what every submission runs.
+/// docs/internals/testing.md: what every submission runs.
 const SEEDS: u64 = 3_000;
 const OPS: u64 = 200;
 /// A known bug must be noticed within so many seeds.

@@ -6,7 +6,7 @@
 //!   after        3 0          1          2
 //! ```
 //!
-//! The model is of the rules in `docs/decisions/tombstone-fence.md`, not of the code: the simulator runs that (`--profile scopes`). Each
+//! The model is of the rules in `docs/decisions/tombstone-gc.md`, not of the code: the simulator runs that (`--profile scopes`). Each
 //! node goes by its own document. Copy, Join and Switch are one phase here, since collection rests in all of them. One message may be
 //! late, and one node may crash. Absent: that no write is lost, which the phases are for; disks that are lost.
 

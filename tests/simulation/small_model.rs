@@ -1,5 +1,5 @@
 //! The small model, whole: the rules hold in every order of its steps, and each known bug in them
-//! shows. Larger bounds take longer: `sim --model`, see `docs/testing.md`.
+//! shows. Larger bounds take longer: `sim --model`, see `docs/internals/testing.md`.
 
 use merganser_tests::small_model::{Bounds, SPACES, Variant, search};
 

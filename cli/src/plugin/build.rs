@@ -54,7 +54,7 @@ pub(super) fn run(args: BuildArgs, output: Output) -> Result<Exit> {
 /// What a node would say to these bytes.
 pub(super) fn load(module: &[u8]) -> Result<Loaded> {
     let loaded = super::host()?.load(module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/plugins.md";
+        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
         Failure::new("refused", format!("a node would refuse it: {error}"), hint)
     });
     Ok(loaded?)

@@ -1,7 +1,7 @@
 //! `plugin new`: a project that builds and passes its tests at once.
 //!
 //! In: a name, a world. Out: a directory with the template of that world and the SDK beside it, so
-//! that the project needs nothing of this repository. Absent: other languages; docs/plugins.md tells
+//! that the project needs nothing of this repository. Absent: other languages; docs/reference/plugins.md tells
 //! what they need.
 
 use crate::{

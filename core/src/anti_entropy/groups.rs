@@ -7,7 +7,7 @@
 //!
 //! A keyspace adds a hash of its id and its root, also without keys: so two nodes that know other keyspaces differ, and a key counts in
 //! its own keyspace only. In: the keyspaces of a round, a peer's sums. Out: proofs. Absent: a tree over all keyspaces
-//! (`docs/decisions/one-sum-over-keyspaces.md`).
+//! (`docs/decisions/anti-entropy.md`).
 
 use super::AntiEntropy;
 use super::round::{About, send};

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A partition lies in one slot, however many keys the partition has. Replicas need not agree on twigs: a write ends the twig at the node
-//! that stores the write, and the next round of that node finds the difference (`docs/decisions/twigs.md`). In: pages, writes. Out: which
+//! that stores the write, and the next round of that node finds the difference (`docs/decisions/anti-entropy.md`). In: pages, writes. Out: which
 //! range to read next. Absent: the disk; a node reads a large slot once after its boot, when the slot first differs.
 
 use super::leaf::{Share, Total};

@@ -1,5 +1,5 @@
 //! The fence: what deletes and dead actors leave behind is collected only when nothing older can be
-//! anywhere (R9, R14). See `docs/decisions/tombstone-fence.md` for why this holds.
+//! anywhere (R9, R14). See `docs/decisions/tombstone-gc.md` for why this holds.
 //!
 //! ```text
 //!   write path, walk ─▶ ranges with something to collect                     index, walk

@@ -1,4 +1,4 @@
-//! The bytes of what a layout holds once its members have changed (docs/formats.md). A layout of founders has none of them.
+//! The bytes of what a layout holds once its members have changed (docs/internals/formats.md). A layout of founders has none of them.
 //!
 //! In: bytes that are never trusted. Out: a layout whose change names only members, and leaves somebody who holds keys. Absent: the bytes
 //! of members and voters (`codec`).

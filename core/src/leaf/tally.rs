@@ -1,7 +1,7 @@
 //! What the keys of a leaf come to for somebody who counts: keys, versions, bytes, conflicts.
 //!
 //! A tally is additive as a sum is, so a write adds (new − old) and reads nothing. A tally depends on no clock: a value that has expired
-//! counts until its key is collected or written. Replicas never compare tallies (`docs/decisions/counts-in-leaves.md`).
+//! counts until its key is collected or written. Replicas never compare tallies (`docs/decisions/scans.md`).
 //!
 //! In: states, bytes of a disk. Out: tallies, their bytes. Absent: who asks (`census`).
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! In: active keys that hold operands, answers that did not come, reads that saw operands. Out: an active key's next call of the
-//! plugin. Absent: what an answer makes of the state (`join`), how long a key rests (`rests`). See `docs/decisions/standings.md`.
+//! plugin. Absent: what an answer makes of the state (`join`), how long a key rests (`rests`). See `docs/decisions/lattices.md`.
 
 use super::active::{About, ActiveKey, Call, Grace};
 use super::join::set_aside;

@@ -6,7 +6,7 @@
 //! `(0, n]` for each actor, the version vector of the semantics (§3). But a set never claims a dot
 //! that it does not hold (R13): not when a client saw its own put and not the sibling before it,
 //! not when a fragment could not be joined with the one before it (R5).
-//! See `docs/decisions/contexts-as-spans.md`.
+//! See `docs/decisions/causal-contexts.md`.
 //!
 //! In: dots. Out: coverage. Absent: values.
 

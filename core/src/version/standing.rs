@@ -2,7 +2,7 @@
 //!
 //! A put whose validation was not answered is kept, and joined with nothing before the plugin called it valid. An operand
 //! that the plugin refuses, or that no join takes in, is set aside with the reason: it stays in the state, visible, until
-//! a delete that saw it, and the others are joined without it. See `docs/decisions/standings.md`.
+//! a delete that saw it, and the others are joined without it. See `docs/decisions/lattices.md`.
 //!
 //! A verdict holds for the policy epoch that it was given in. Under a later epoch (another module, another configuration) an
 //! operand that was set aside is asked about anew. So verdicts are ordered: of two replicas' verdicts on one fragment

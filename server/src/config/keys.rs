@@ -1,5 +1,5 @@
 //! Every key of the configuration, with its default and what it is for: the reference that
-//! `docs/operations.md` prints, and the list against which unknown keys are told.
+//! `docs/reference/configuration.md` prints, and the list against which unknown keys are told.
 //!
 //! A test holds this table, the structs beside it and the document together.
 

@@ -1,7 +1,7 @@
 //! Uploads and scans of whole keyspaces give way to clients that read and write keys.
 //!
 //! Compiling a module, or putting a page together, holds a CPU for milliseconds, and a get that comes meanwhile waits. So while
-//! clients are at work, each upload and each page is followed by a rest (`docs/decisions/repair-yields.md`). In: requests as they come.
+//! clients are at work, each upload and each page is followed by a rest (`docs/decisions/anti-entropy.md`). In: requests as they come.
 //! Out: smaller pages, rests. Absent: scans of one partition, which are queries like any other.
 
 use merganser_core::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show};

@@ -1,6 +1,6 @@
 //! Frames on a link's socket: four bytes of length, big-endian, and so many bytes of a `Frame`.
 //!
-//! One task reads and writes, so a message passes no other on its way (`docs/decisions/links-without-grpc.md`). In: a socket, and the
+//! One task reads and writes, so a message passes no other on its way (`docs/decisions/transport.md`). In: a socket, and the
 //! link's outbox. Out: the frames of the other side, or why there are no more. Pings and farewells end here. Absent: what frames mean.
 
 use super::FRAME_BYTES_MAX;

@@ -1,5 +1,5 @@
 //! The bytes of a table file around its data: header, block trailers, index, properties, footer.
-//! `docs/formats.md` draws them; this file alone knows them.
+//! `docs/internals/formats.md` draws them; this file alone knows them.
 //!
 //! In: fields, or bytes that may be damaged. Out: the other of the two. Deliberately absent: files, and the
 //! inside of data blocks and filters.

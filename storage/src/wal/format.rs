@@ -1,4 +1,4 @@
-//! The bytes of a log file. `docs/formats.md` draws them; this file alone knows them.
+//! The bytes of a log file. `docs/internals/formats.md` draws them; this file alone knows them.
 //!
 //! In: header fields, staged operations, or bytes that may be damaged. Out: the other of the two.
 //! Deliberately absent: files.

@@ -38,7 +38,7 @@ sim: the cluster in one thread, from one seed
                    --trace, those that are not noticed are shown
   --all            seeds, scenarios, small model, and all known bugs over the whole budget, as tables
   --model BOUNDS   the small model: puts,deletes,crashes,losses,late (4,1,0,0,0), its whole space
-  --anti-entropy-cost N  what repair costs over N keys (10000000 is the figure of docs/performance.md)
+  --anti-entropy-cost N  what repair costs over N keys (10000000 is the figure of docs/reference/performance.md)
   --replay N       run the first N seeds twice, once more in another process, compare their traces
   --hash           with --seed: print the hash of the trace and nothing else
   --threads N      default: one for each processor

@@ -3,7 +3,7 @@
 //!
 //! In: OKs, and what a read's context covers. Only where no stand-in was counted on either side. A replica whose disk was
 //! replaced does not vote before it was refilled (R17), so that the loss of a disk is no excuse; an old copy
-//! of a disk is, from within a boot (docs/decisions/old-disks-by-sessions-and-ticks.md), and so is rot. So is a read that only
+//! of a disk is, from within a boot (docs/decisions/disk-identity.md), and so is rot. So is a read that only
 //! members answered which were given up behind a cut, and whose keys have moved since.
 
 use super::{Check, broken};

@@ -8,7 +8,7 @@
 //!
 //! In: the `merganser` binary, and what this machine lets us do. Out: a report to look at, and an
 //! exit code. It knows the cluster as any program does, through the client library; nothing of
-//! core or server is in it. How to run and read it: docs/testing.md.
+//! core or server is in it. How to run and read it: docs/internals/testing.md.
 
 mod check;
 mod cluster;
