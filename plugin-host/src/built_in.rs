@@ -41,6 +41,25 @@ static BUILT_IN: LazyLock<Vec<BuiltIn>> = LazyLock::new(|| {
     artifacts.into_iter().map(built_in).collect()
 });
 
+macro_rules! artifact_of_7e2c27e {
+    ($name:literal, $world:ident) => {{
+        let wasm = include_bytes!(concat!("../../plugins/artifacts/7e2c27e/", $name, ".wasm")).as_slice();
+        BuiltIn { name: $name, world: World::$world, wasm, hash: PluginHash::of(wasm) }
+    }};
+}
+
+/// The plugins that release 7e2c27e shipped. Keyspaces of that release keep them, because they alone read the stored states.
+pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
+    [
+        artifact_of_7e2c27e!("automerge", ReplicatedType),
+        artifact_of_7e2c27e!("lww", Resolver),
+        artifact_of_7e2c27e!("lww-map", ReplicatedType),
+        artifact_of_7e2c27e!("mv-register", Resolver),
+        artifact_of_7e2c27e!("or-set", ReplicatedType),
+        artifact_of_7e2c27e!("pn-counter", ReplicatedType),
+    ]
+}
+
 /// All plugins that ship with the host, by name.
 pub fn built_in() -> &'static [BuiltIn] {
     &BUILT_IN

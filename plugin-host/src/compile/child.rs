@@ -5,9 +5,9 @@ use std::io::{self, Read as _, Write as _};
 use rustix::process::{Resource, Rlimit, setrlimit};
 
 use super::{compile, frame};
-use crate::built_in;
 use crate::engine;
 use crate::error::Error;
+use crate::{built_in, built_in_of_7e2c27e};
 
 /// Private memory that compiling may take. What a debug build takes for Automerge, the largest, fits.
 pub(super) const MEMORY_BYTES_MAX: u64 = 256 << 20;
@@ -42,9 +42,9 @@ pub(super) fn cpu_s_max(wasm: &[u8]) -> u64 {
     if ships(wasm) { SHIPPED_CPU_S_MAX } else { CPU_S_MAX }
 }
 
-/// Whether this module is one of those that are built in.
+/// Whether this module is one of those that are built in, in this release or in 7e2c27e.
 pub(super) fn ships(wasm: &[u8]) -> bool {
-    built_in().iter().any(|plugin| plugin.wasm == wasm)
+    built_in().iter().chain(&built_in_of_7e2c27e()).any(|plugin| plugin.wasm == wasm)
 }
 
 /// The limits hold from here on, whatever the module makes the compiler do.
