@@ -107,7 +107,10 @@ impl Config {
 
     /// Plaintext stays within this machine, unless somebody says that it is meant.
     fn check_openness(&self) -> Result<(), ConfigError> {
-        let ports = [("listen.client", self.client_address()?), ("listen.peer", self.peer_address()?)];
+        let client =
+            self.listen.client.as_ref().map_or("cluster.members.client_address", |_| "listen.client");
+        let peer = self.listen.peer.as_ref().map_or("cluster.members.peer_address", |_| "listen.peer");
+        let ports = [(client, self.client_address()?), (peer, self.peer_address()?)];
         let open = ports.iter().find(|(_, address)| !address.ip().is_loopback());
         match open {
             Some((key, address)) if self.tls.dir.is_none() && !self.tls.insecure => invalid(
@@ -191,14 +194,32 @@ impl Config {
 
     /// Where to listen for clients.
     pub(crate) fn client_address(&self) -> Result<SocketAddr, ConfigError> {
-        let default = &self.this_member()?.client_address;
-        listen_address("listen.client", self.listen.client.as_ref().unwrap_or(default))
+        match &self.listen.client {
+            Some(address) => listen_address("listen.client", address),
+            None => self.member_address("client", &self.this_member()?.client_address),
+        }
     }
 
     /// Where to listen for peers.
     pub(crate) fn peer_address(&self) -> Result<SocketAddr, ConfigError> {
-        let default = &self.this_member()?.peer_address;
-        listen_address("listen.peer", self.listen.peer.as_ref().unwrap_or(default))
+        match &self.listen.peer {
+            Some(address) => listen_address("listen.peer", address),
+            None => self.member_address("peer", &self.this_member()?.peer_address),
+        }
+    }
+
+    /// Without a `listen` key the node listens at its own entry among the members. `port` is `client` or `peer`.
+    fn member_address(&self, port: &str, address: &str) -> Result<SocketAddr, ConfigError> {
+        socket_address(address).ok_or_else(|| ConfigError::Invalid {
+            key: format!("cluster.members.{port}_address"),
+            problem: format!("of {:?} is {address:?}, at which this node cannot listen", self.node.name),
+            fix: match address.split_once("://") {
+                Some((scheme, _)) => format!("write HOST:PORT without {scheme}://"),
+                None => {
+                    format!("write an IP of this machine there, or add `listen.{port}`, such as 0.0.0.0:PORT")
+                }
+            },
+        })
     }
 
     /// Where to listen for whoever watches this node, if that is said.
@@ -272,8 +293,18 @@ fn given(key: &str, value: &str, fix: &str) -> Result<(), ConfigError> {
     if value.is_empty() { invalid(key, "is not given", fix) } else { Ok(()) }
 }
 
+/// IP:PORT or localhost:PORT.
+fn socket_address(address: &str) -> Option<SocketAddr> {
+    match address.trim().rsplit_once(':')? {
+        (host, port) if host.eq_ignore_ascii_case("localhost") => {
+            Some((std::net::Ipv4Addr::LOCALHOST, port.parse::<u16>().ok()?).into())
+        }
+        _ => address.trim().parse().ok(),
+    }
+}
+
 fn listen_address(key: &str, address: &str) -> Result<SocketAddr, ConfigError> {
-    address.parse().map_err(|_| ConfigError::Invalid {
+    socket_address(address).ok_or_else(|| ConfigError::Invalid {
         key: key.into(),
         problem: format!("is {address:?}"),
         fix: "write an IP of this machine and a port, such as 0.0.0.0:7401".into(),

@@ -78,7 +78,17 @@ fn each_mistake_is_told_with_its_key_and_the_fix() {
     check("weight = 2", "weight = -1", &["`cluster.members.weight` of \"b\" is -1"]);
     check("weight = 2", "weight = nan", &["`cluster.members.weight`"]);
     check("127.0.0.1:7501", "127.0.0.1", &["`cluster.members.peer_address` of \"a\"", "HOST:PORT"]);
-    check("127.0.0.1:7401", "localhost:7401", &["`listen.client`", "write an IP"]);
+    check(
+        "127.0.0.1:7401",
+        "a.example:7401",
+        &["`cluster.members.client_address` of \"a\"", "add `listen.client`"],
+    );
+    check(
+        "127.0.0.1:7401",
+        "http://127.0.0.1:7401",
+        &["`cluster.members.client_address`", "without http://"],
+    );
+    check("127.0.0.1:7501", "10.0.0.1:7501", &["`cluster.members.peer_address` (10.0.0.1:7501) is open"]);
     check("dir = \"data\"", "", &["`storage.dir` is not given"]);
     check("dir = \"data\"", "dir = \"~/data\"", &["`storage.dir` is ~/data", "in full"]);
     check("[storage]", "[storrage]", &["`storrage.dir`", "`storage.dir`"]);
@@ -178,7 +188,7 @@ fn every_key_of_the_table_is_taken_and_has_the_default_that_the_table_says() {
 /// `MERGANSER_BLESS=1` writes the tables anew.
 #[test]
 fn the_reference_in_the_documentation_is_this_table() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
     let document = std::fs::read_to_string(path).unwrap();
     let table = |keys: &[Key]| -> String {
         let rows = keys.iter().map(|key| format!("| `{}` | {} | {} |\n", key.name, key.default, key.help));
@@ -196,5 +206,8 @@ fn the_reference_in_the_documentation_is_this_table() {
         std::fs::write(path, &expected).unwrap();
     }
     let document = std::fs::read_to_string(path).unwrap();
-    assert!(document == expected, "docs/operations.md is behind the table; run with MERGANSER_BLESS=1");
+    assert!(
+        document == expected,
+        "docs/reference/configuration.md is behind the table; run with MERGANSER_BLESS=1"
+    );
 }

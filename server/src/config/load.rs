@@ -5,13 +5,12 @@
 //! without a `__` are other programs' and not looked at.
 
 use super::keys::{KEYS, Key, MEMBER_KEYS, nearest};
-use super::{Config, ConfigError, Origin, Origins, Secret};
+use super::{Config, ConfigError, Origin, Origins, read_secret};
 use ::config::{Environment, File, FileFormat, Value, ValueKind};
+use merganser_text::SMALL_FILE_BYTES_MAX;
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-
-/// Longest secret file that is read.
-const SECRET_FILE_BYTES_MAX: u64 = 4096;
 
 impl Config {
     /// Reads `file`, then `MERGANSER_SECTION__KEY` variables, then `overrides` (`section.key`,
@@ -19,12 +18,13 @@ impl Config {
     pub fn load(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Config, ConfigError> {
         let text = match file {
             Some(path) => Some(
-                std::fs::read_to_string(path)
+                merganser_text::read(path, SMALL_FILE_BYTES_MAX)
                     .map_err(|error| ConfigError::Unreadable(format!("{}: {error}", path.display())))?,
             ),
             None => None,
         };
-        let mut config = read(text.as_deref(), std::env::vars().collect(), overrides)?;
+        let mut config = read(text.as_deref(), variables(std::env::vars_os())?, overrides)?;
+        config.check_paths().map_err(|error| config.with_origin(error))?;
         let base = file.and_then(Path::parent).unwrap_or(Path::new(""));
         if let Some(secret_file) = config.cluster.secret_file.take() {
             if !config.cluster.secret.0.is_empty() {
@@ -53,9 +53,58 @@ impl Config {
         }
         config.audit.file = config.audit.file.map(|file| base.join(file));
         config.traces.ca_file = config.traces.ca_file.map(|file| base.join(file));
-        config.check()?;
+        config.check().map_err(|error| config.with_origin(error))?;
         Ok(config)
     }
+
+    /// Reads the certificates that the configuration names, and fails where the start of the node would.
+    pub fn check_certificates(&self) -> Result<(), ConfigError> {
+        crate::tls::Tls::open(self)?;
+        crate::traces::collector_authority(self).map(|_| ())
+    }
+
+    /// An empty path would name the directory of the configuration file.
+    fn check_paths(&self) -> Result<(), ConfigError> {
+        let paths = [
+            ("cluster.secret_file", &self.cluster.secret_file),
+            ("audit.file", &self.audit.file),
+            ("traces.ca_file", &self.traces.ca_file),
+        ];
+        match paths.iter().find(|(_, path)| path.as_ref().is_some_and(|path| path.as_os_str().is_empty())) {
+            Some((key, _)) => Err(ConfigError::Invalid {
+                key: (*key).into(),
+                problem: "is empty".into(),
+                fix: "name a file, or leave the key out".into(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds where a wrong value came from, if the reader would look for it in the file in vain.
+    fn with_origin(&self, mut error: ConfigError) -> ConfigError {
+        if let ConfigError::Invalid { key, problem, .. } = &mut error
+            && let Some(origin @ (Origin::Environment(_) | Origin::Flag)) = self.origins.of(key)
+        {
+            *problem = format!("{problem} (set by {origin})");
+        }
+        error
+    }
+}
+
+fn is_ours(variable: &str) -> bool {
+    variable.starts_with("MERGANSER_") && variable.contains("__")
+}
+
+/// The variables that configure a node. Those of other programs need not be text.
+pub(super) fn variables(
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<HashMap<String, String>, ConfigError> {
+    let named = environment.map(|(name, value)| (name.to_string_lossy().into_owned(), value));
+    let as_text = |(name, value): (String, OsString)| match value.into_string() {
+        Ok(value) => Ok((name, value)),
+        Err(_) => Err(ConfigError::Unreadable(format!("the value of {name} is not UTF-8"))),
+    };
+    named.filter(|(name, _)| is_ours(name)).map(as_text).collect()
 }
 
 /// Merges the sources and types them; nothing is checked yet.
@@ -64,8 +113,7 @@ pub(super) fn read(
     environment: HashMap<String, String>,
     overrides: &[(String, String)],
 ) -> Result<Config, ConfigError> {
-    let ours = |name: &String| name.starts_with("MERGANSER_") && name.contains("__");
-    let environment: HashMap<_, _> = environment.into_iter().filter(|(name, _)| ours(name)).collect();
+    let environment: HashMap<_, _> = environment.into_iter().filter(|(name, _)| is_ours(name)).collect();
     let origins = origins(text.unwrap_or(""), &environment, overrides)?;
     let variables = Environment::with_prefix("MERGANSER").prefix_separator("_").separator("__");
     let mut builder = ::config::Config::builder()
@@ -149,24 +197,4 @@ fn known_member(member: &Value) -> Result<(), ConfigError> {
 
 fn unreadable(error: ::config::ConfigError) -> ConfigError {
     ConfigError::Unreadable(error.to_string())
-}
-
-/// Reads the cluster's secret, and the former one, if the file still has it.
-pub(crate) fn read_secret(path: &Path) -> Result<Secret, ConfigError> {
-    let invalid = |problem: String, fix: &str| ConfigError::Invalid {
-        key: "cluster.secret_file".into(),
-        problem,
-        fix: fix.into(),
-    };
-    let size = std::fs::metadata(path).map_or(0, |file| file.len());
-    if size > SECRET_FILE_BYTES_MAX {
-        return Err(invalid(
-            format!("names {}, which has {size} bytes", path.display()),
-            "is that the secret? 16 to 4096 bytes are one",
-        ));
-    }
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| invalid(format!("names {}: {error}", path.display()), "make it readable text"))?;
-    let secret = Secret(text.trim_end_matches(['\r', '\n']).to_owned());
-    secret.check().map(|()| secret)
 }

@@ -8,11 +8,13 @@
 mod check;
 mod keys;
 mod load;
+mod secret_file;
 mod settings;
+mod warnings;
 
 pub(crate) use check::is_address;
 pub use keys::{KEYS, Key};
-pub(crate) use load::read_secret;
+pub(crate) use secret_file::read_secret;
 pub use settings::{LIVE, Origin, Origins, Setting};
 
 use serde::{Deserialize, Serialize};
@@ -101,6 +103,7 @@ pub struct Cluster {
     /// Shared by all nodes.
     pub secret: Secret,
     /// Or a file that holds it.
+    #[serde(serialize_with = "settings::optional_path")]
     pub secret_file: Option<PathBuf>,
     /// Virtual nodes for each unit of weight.
     pub vnodes: u32,
@@ -199,6 +202,7 @@ impl Default for Listen {
 #[serde(default)]
 pub struct Tls {
     /// Holds this node's certificate, its key and the authority's certificate; None: plaintext.
+    #[serde(serialize_with = "settings::optional_path")]
     pub dir: Option<PathBuf>,
     /// Whether clients need a certificate.
     pub anonymous_clients: bool,
@@ -211,6 +215,7 @@ pub struct Tls {
 #[serde(default)]
 pub struct Storage {
     /// Of this node alone.
+    #[serde(serialize_with = "settings::path")]
     pub dir: PathBuf,
     /// Written data held before it becomes a table.
     pub memtable_mb: u64,
@@ -365,6 +370,7 @@ impl Default for Log {
 #[serde(default)]
 pub struct Audit {
     /// None: `audit.log` in `storage.dir`.
+    #[serde(serialize_with = "settings::optional_path")]
     pub file: Option<PathBuf>,
     /// Size at which another file is begun.
     pub file_mb: u64,
@@ -385,6 +391,7 @@ pub struct Traces {
     /// Of a collector that speaks OTLP over gRPC; None: no traces.
     pub endpoint: Option<String>,
     /// Holds the certificate of the collector's authority, for https.
+    #[serde(serialize_with = "settings::optional_path")]
     pub ca_file: Option<PathBuf>,
     /// Of the requests whose client records none, the share that is recorded.
     pub ratio: f64,
@@ -399,7 +406,7 @@ impl Default for Traces {
 }
 
 /// How log lines are written.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// For people.
@@ -409,5 +416,18 @@ pub enum LogFormat {
     Json,
 }
 
+impl<'de> Deserialize<'de> for LogFormat {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<LogFormat, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        match text.trim().to_ascii_lowercase().as_str() {
+            "text" => Ok(LogFormat::Text),
+            "json" => Ok(LogFormat::Json),
+            _ => Err(serde::de::Error::custom(format!("expected `text` or `json`, not {text:?},"))),
+        }
+    }
+}
+
 #[cfg(test)]
 mod config_test;
+#[cfg(test)]
+mod typed_test;

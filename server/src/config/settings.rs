@@ -9,7 +9,7 @@ use serde::{Serialize as _, Serializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Who said a value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +97,7 @@ impl Config {
         let invalid =
             |problem: String, fix: String| ConfigError::Invalid { key: key.to_owned(), problem, fix };
         let number =
-            value.parse().map_err(|_| invalid(format!("is {value:?}"), "give a whole number".into()));
+            value.trim().parse().map_err(|_| invalid(format!("is {value:?}"), "give a whole number".into()));
         let mut changed = self.clone();
         match key {
             "repair.mb_per_s" => changed.repair.mb_per_s = number?,
@@ -133,5 +133,14 @@ fn text(value: &Value, default: &str) -> String {
 
 /// How a secret is shown.
 pub(super) fn hidden<S: Serializer>(secret: &str, serializer: S) -> Result<S::Ok, S::Error> {
-    format!("<{} bytes>", secret.len()).serialize(serializer)
+    format!("<{} bytes>", secret.trim_start_matches(merganser_text::MARK).len()).serialize(serializer)
+}
+
+/// Shows a path even if it is not UTF-8.
+pub(super) fn path<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+    path.to_string_lossy().serialize(serializer)
+}
+
+pub(super) fn optional_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
+    path.as_deref().map(Path::to_string_lossy).serialize(serializer)
 }

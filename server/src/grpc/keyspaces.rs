@@ -49,10 +49,12 @@ impl KeyspacesService {
         }
     }
 
-    /// `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`.
+    /// `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, in any letter case.
     async fn policy(&self, text: &str) -> Result<Policy, Status> {
-        let (kind, plugin) = text.split_once(':').map_or((text, None), |(kind, name)| (kind, Some(name)));
-        match (kind, plugin) {
+        let lower = text.to_ascii_lowercase();
+        let (kind, plugin) =
+            lower.split_once(':').map_or((lower.as_str(), None), |(kind, name)| (kind, Some(name.trim())));
+        match (kind.trim(), plugin) {
             ("siblings", None) => Ok(Policy::Siblings),
             ("lww", None) => Ok(Policy::Lww),
             ("resolver" | "lattice", Some(plugin)) if !plugin.is_empty() => {
@@ -60,10 +62,19 @@ impl KeyspacesService {
                 let plugin = PluginRef { name: view.entry.name, hash: view.entry.hash };
                 Ok(if kind == "lattice" { Policy::Lattice(plugin) } else { Policy::Resolver(plugin) })
             }
-            _ => Err(problem::invalid(
-                "policy",
-                format!("{text:?} is none; say siblings, lww, resolver:<plugin> or lattice:<plugin>"),
-            )),
+            _ => {
+                let reason = match self.plugin(lower.trim()).await.map(|view| view.entry) {
+                    Ok(plugin) => {
+                        let is_resolver = plugin.world == merganser_core::plugin::World::Resolver;
+                        let kind = if is_resolver { "resolver" } else { "lattice" };
+                        format!("{text:?} is a plugin; say {kind}:{}", plugin.name)
+                    }
+                    Err(_) => {
+                        format!("{text:?} is none; say siblings, lww, resolver:<plugin> or lattice:<plugin>")
+                    }
+                };
+                Err(problem::invalid("policy", reason))
+            }
         }
     }
 

@@ -34,8 +34,7 @@ const DOMAIN: &[u8] = b"merganser.peer.proof.v1";
 pub(crate) struct Credentials {
     pub(crate) cluster: String,
     pub(crate) node: String,
-    /// The newest first.
-    keys: RwLock<Vec<[u8; 32]>>,
+    keys: RwLock<Keys>,
     rosters: watch::Receiver<Arc<Roster>>,
     /// Of the configuration.
     layout: Layout,
@@ -44,6 +43,15 @@ pub(crate) struct Credentials {
     /// The newest that this node speaks.
     protocol: Protocol,
     finalized: Arc<Finalized>,
+}
+
+/// What a node derives from the cluster's secret.
+#[derive(PartialEq)]
+struct Keys {
+    /// It proves with these, the newest first.
+    own: Vec<[u8; 32]>,
+    /// It accepts a proof with any of these.
+    accepted: Vec<[u8; 32]>,
 }
 
 /// The protocol that the cluster was finalized for, as the driver learns of it: no earlier one is spoken any more.
@@ -228,7 +236,7 @@ impl Credentials {
 
     /// Answers the other side's nonce.
     pub(crate) fn prove(&self, to: &Hello) -> Proof {
-        let macs = self.macs(&self.node, &to.node, &to.nonce);
+        let macs = self.macs(&self.keys.read().own, &self.node, &to.node, &to.nonce);
         Proof { macs: macs.iter().map(|mac| bytes::Bytes::copy_from_slice(mac.as_bytes())).collect() }
     }
 
@@ -242,7 +250,7 @@ impl Credentials {
         if proof.macs.len() > MACS_MAX {
             return Err(Refusal::Malformed("a proof is of one secret or two"));
         }
-        let ours = self.macs(&from.node, &self.node, nonce);
+        let ours = self.macs(&self.keys.read().accepted, &from.node, &self.node, nonce);
         for mac in &proof.macs {
             let given: [u8; 32] =
                 mac[..].try_into().map_err(|_| Refusal::Malformed("a proof has 32 bytes"))?;
@@ -254,8 +262,8 @@ impl Credentials {
         Err(Refusal::Secret { theirs: from.node.clone() })
     }
 
-    /// One for each secret that this node holds. The former one comes last: an earlier release looks at that alone.
-    fn macs(&self, prover: &str, verifier: &str, nonce: &[u8]) -> Vec<blake3::Hash> {
+    /// One for each key. The former one comes last: an earlier release looks at that alone.
+    fn macs(&self, keys: &[[u8; 32]], prover: &str, verifier: &str, nonce: &[u8]) -> Vec<blake3::Hash> {
         let mac = |key: &[u8; 32]| {
             let mut hasher = blake3::Hasher::new_keyed(key);
             for part in [DOMAIN, self.cluster.as_bytes(), prover.as_bytes(), verifier.as_bytes(), nonce] {
@@ -264,12 +272,16 @@ impl Credentials {
             }
             hasher.finalize()
         };
-        self.keys.read().iter().map(mac).collect()
+        keys.iter().map(mac).collect()
     }
 }
 
-fn keys(secret: &Secret) -> Vec<[u8; 32]> {
-    secret.each().map(|secret| blake3::derive_key(KEY_CONTEXT, secret.as_bytes())).collect()
+fn keys(secret: &Secret) -> Keys {
+    let key = |secret: &str| blake3::derive_key(KEY_CONTEXT, secret.as_bytes());
+    Keys {
+        own: secret.each().map(key).collect(),
+        accepted: secret.accepted().map(|secret| key(&secret)).collect(),
+    }
 }
 
 /// What both sides know: the newest protocol of another node, as far as this one speaks it.
@@ -325,6 +337,13 @@ mod tests {
         assert_eq!(mine.verify(&Proof { macs: Vec::new() }, &from, &nonce), secret);
     }
 
+    /// A released node compares the proof with that of its own file, byte order mark included.
+    #[test]
+    fn a_secret_with_a_byte_order_mark_is_proven_as_released_nodes_expect() {
+        let released = blake3::derive_key("merganser 2026-11 peer link v1", b"\xef\xbb\xbfsecret");
+        assert_eq!(keys(&Secret("\u{feff}secret".into())).own, [released]);
+    }
+
     #[test]
     fn while_the_secret_is_replaced_nodes_with_either_or_both_know_one_another() {
         let (low, high) = pair();
@@ -336,6 +355,11 @@ mod tests {
             ("new", "new\nold", true),
             ("new", "old", false),
             ("newer\nnew", "old", false),
+            ("\u{feff}old", "old", true),
+            ("\u{feff}new\nold", "\u{feff}old", true),
+            ("\u{feff}new\nold", "new", true),
+            ("\u{feff}new", "\u{feff}old", false),
+            ("old ", "old", false),
         ];
         for (mine, theirs, holds) in rows {
             let (mine, theirs) = (node(low, mine), node(high, theirs));

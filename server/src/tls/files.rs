@@ -18,10 +18,8 @@ use webpki::{EndEntityCert, KeyUsage};
 const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
-/// A file that is larger is none of these.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 
-/// What is in the files, as it is there. Equal files give equal values.
+/// The PEM text of the files. Equal files give equal values.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Files {
     pub(super) authority: Vec<u8>,
@@ -41,11 +39,7 @@ impl Files {
     pub(super) fn read(dir: &Path) -> Result<Files, BadFile> {
         let read = |name| {
             let path = dir.join(name);
-            let bytes = std::fs::metadata(&path).and_then(|file| match file.len() {
-                ..=FILE_BYTES_MAX => std::fs::read(&path),
-                _ => Err(std::io::ErrorKind::FileTooLarge.into()),
-            });
-            bytes.map_err(|error| BadFile { path, problem: error.to_string() })
+            merganser_text::read_pem(&path).map_err(|error| BadFile { path, problem: error.to_string() })
         };
         Ok(Files { authority: read(AUTHORITY)?, certificate: read(CERTIFICATE)?, key: read(KEY)? })
     }

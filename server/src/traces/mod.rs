@@ -48,17 +48,22 @@ pub(crate) struct Span {
     pub(crate) attributes: Vec<KeyValue>,
 }
 
+/// The PEM text of `traces.ca_file`, if traces are sent and that key is given.
+pub(crate) fn collector_authority(config: &Config) -> Result<Option<Vec<u8>>, ConfigError> {
+    let (Some(_), Some(file)) = (&config.traces.endpoint, &config.traces.ca_file) else { return Ok(None) };
+    merganser_text::read_pem(file).map(Some).map_err(|error| ConfigError::Invalid {
+        key: "traces.ca_file".into(),
+        problem: format!("is {}: {error}", file.display()),
+        fix: "name a file with the certificate of the collector's authority".into(),
+    })
+}
+
 impl Traces {
     /// None: nobody wants traces. Requires: within the runtime that sends them.
     pub(crate) fn start(config: &Config) -> Result<Option<Traces>, ConfigError> {
         let Some(endpoint) = &config.traces.endpoint else { return Ok(None) };
         let mut exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint);
-        if let Some(file) = &config.traces.ca_file {
-            let certificates = std::fs::read(file).map_err(|error| ConfigError::Invalid {
-                key: "traces.ca_file".into(),
-                problem: format!("is {}: {error}", file.display()),
-                fix: "name a file with the certificate of the collector's authority".into(),
-            })?;
+        if let Some(certificates) = collector_authority(config)? {
             let trusted = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(certificates));
             exporter = exporter.with_tls_config(trusted);
         }
