@@ -398,12 +398,12 @@ impl Error {
         }
     }
 
-    /// What to do next.
+    /// What to do next. Empty where [`Error::what`] says it already.
     pub fn hint(&self) -> &'static str {
         match self {
-            Error::Unavailable { .. } => {
-                "check that a node runs at that address and whether it speaks TLS, or name others"
-            }
+            Error::Unavailable { reason, .. } => tls::advice(reason).unwrap_or(
+                "check that a node runs at that address and whether it speaks TLS, or name others",
+            ),
             Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or ask for a smaller quorum",
             Error::NoMajority { .. } => {
                 "keys are read and written as before; start the other voters, or if they are gone for good see `merganser cluster recover --help`"
@@ -440,7 +440,7 @@ impl Error {
             Error::InvalidContext { .. } => "get the key again and write with the context of that reply",
             Error::UnknownSeal => "try again; if it stays so, the token is of another cluster: read anew",
             Error::UnknownKeyspace { .. } => {
-                "create it with `merganser keyspace create`, or list those there are"
+                "create it with `merganser keyspace create NAME`; if it was dropped, `merganser keyspace restore NAME` brings it back"
             }
             Error::Overloaded { .. } => "try again later, or send less at once",
             Error::DiskFull { .. } => {
@@ -467,7 +467,7 @@ impl Error {
             Error::NotFound { .. } => "list those there are",
             Error::Conflict { .. } => "look at it as it is now, and change it again if that is still wanted",
             Error::LimitReached { .. } => "remove some that nobody uses",
-            Error::Refused { .. } => "remove the reason first",
+            Error::Refused { .. } => "",
             Error::Server { .. } => "look into the node's log",
         }
     }
@@ -581,7 +581,10 @@ impl Error {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.what(), self.hint())
+        match self.hint() {
+            "" => f.write_str(&self.what()),
+            hint => write!(f, "{}; {hint}", self.what()),
+        }
     }
 }
 

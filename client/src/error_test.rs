@@ -202,7 +202,8 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
         for error in [Error::from_status("n", &status_with(&problem)), Error::from_problem(problem.clone())] {
             assert_eq!(error.code(), code);
             assert_eq!(error.what(), what);
-            assert_eq!(error.to_string(), format!("{what}; {}", error.hint()));
+            let told = if code == "refused" { what.to_owned() } else { format!("{what}; {}", error.hint()) };
+            assert_eq!(error.to_string(), told);
         }
     }
 }

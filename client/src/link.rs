@@ -82,7 +82,18 @@ impl Link {
         connect_timeout: Duration,
         connect: &Connect,
     ) -> Result<Link, Error> {
-        let plain = address.strip_prefix("http://").unwrap_or(&address);
+        let plain = match address.strip_prefix("https://") {
+            Some(_) if connect.tls.is_none() => {
+                return Err(Error::InvalidArgument {
+                    field: "address".into(),
+                    reason: format!(
+                        "`{address}` asks for TLS, and this client has no certificates (--tls DIR)"
+                    ),
+                });
+            }
+            Some(plain) => plain,
+            None => address.strip_prefix("http://").unwrap_or(&address),
+        };
         check_address(plain).map_err(|reason| Error::InvalidArgument {
             field: "address".into(),
             reason: format!("`{address}` is not HOST:PORT ({reason})"),

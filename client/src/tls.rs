@@ -5,12 +5,19 @@
 
 use crate::error::Error;
 use std::{error::Error as StdError, io, path::Path};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 use tokio_rustls::rustls::{CertificateError, Error as TlsError};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
+
+const FOREIGN_NODE: &str = "its certificate is signed by another authority than this client's `ca.crt`";
+const NO_TLS: &str = "it does not speak TLS, and this client does";
+const NO_CERTIFICATE: &str = "it wants a certificate, and this client has none";
+const REFUSED: &str = "it refuses this client's certificate";
+const NEW_CERTIFICATE: &str = "make a certificate with `merganser cert client NAME` where the cluster's authority is, and use it (--tls DIR)";
 
 /// What a client needs to speak TLS with the nodes of a cluster.
 #[derive(Clone, Debug)]
@@ -22,7 +29,8 @@ impl Tls {
     pub fn read(dir: impl AsRef<Path>) -> Result<Tls, Error> {
         let read = |name: &str| {
             let path = dir.as_ref().join(name);
-            std::fs::read(&path).map_err(|error| (error.kind(), invalid(&path, &error)))
+            let pem = merganser_text::read_pem(&path).and_then(|pem| check(name, &pem).map(|()| pem));
+            pem.map_err(|error| (error.kind(), invalid(&path, &error)))
         };
         let authority = read(AUTHORITY).map_err(|(_, error)| error)?;
         let certificate = match read(CERTIFICATE) {
@@ -35,9 +43,10 @@ impl Tls {
 
     /// From PEM texts: the authority's certificate; the client's own, and its key.
     pub fn from_pem(authority: &[u8], own: Option<(&[u8], &[u8])>) -> Tls {
-        let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority));
+        let pem = merganser_text::decode_pem;
+        let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem(authority)));
         Tls(match own {
-            Some((certificate, key)) => config.identity(Identity::from_pem(certificate, key)),
+            Some((certificate, key)) => config.identity(Identity::from_pem(pem(certificate), pem(key))),
             None => config,
         })
     }
@@ -54,6 +63,20 @@ impl Tls {
     }
 }
 
+/// Refuses a file that the TLS library would take for an empty one, after which a handshake would fail for a misleading reason.
+fn check(name: &str, pem: &[u8]) -> io::Result<()> {
+    let problem = match name {
+        KEY if PrivateKeyDer::from_pem_slice(pem).is_err() => {
+            "it holds no unencrypted private key in PEM form"
+        }
+        AUTHORITY | CERTIFICATE if CertificateDer::from_pem_slice(pem).is_err() => {
+            "it holds no certificate in PEM form"
+        }
+        _ => return Ok(()),
+    };
+    Err(io::Error::new(io::ErrorKind::InvalidData, problem))
+}
+
 fn invalid(path: &Path, error: &io::Error) -> Error {
     Error::InvalidArgument { field: "tls".into(), reason: format!("{}: {error}", path.display()) }
 }
@@ -65,9 +88,9 @@ pub(crate) fn explain(error: &(dyn StdError + 'static)) -> Option<String> {
     Some(match error {
         // Two authorities may have one name.
         TlsError::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            "its certificate is signed by another authority than this client's `ca.crt`".into()
+            FOREIGN_NODE.into()
         }
-        TlsError::InvalidMessage(_) => "it does not speak TLS, and this client does".into(),
+        TlsError::InvalidMessage(_) => NO_TLS.into(),
         TlsError::AlertReceived(alert) => refused(&format!("{alert:?}")),
         other => other.to_string(),
     })
@@ -80,7 +103,21 @@ pub(crate) fn explain_words(words: &str) -> Option<String> {
 
 fn refused(alert: &str) -> String {
     match alert {
-        "CertificateRequired" => "it wants a certificate, and this client has none".into(),
-        alert => format!("it refuses this client's certificate: {alert}"),
+        "CertificateRequired" => NO_CERTIFICATE.into(),
+        // A signature fails to verify where two authorities have the same name.
+        "UnknownCA" | "DecryptError" => format!("{REFUSED}: the cluster's authority did not sign it"),
+        "CertificateExpired" => format!("{REFUSED}: it has expired, or is not valid yet"),
+        alert => format!("{REFUSED}: {alert}"),
     }
+}
+
+/// What to do about a connection that failed for this reason, if TLS is the cause.
+pub(crate) fn advice(reason: &str) -> Option<&'static str> {
+    let rows = [
+        (FOREIGN_NODE, "use the certificates of this cluster (--tls DIR), or check the address"),
+        (NO_TLS, "connect without certificates (--tls none), or check the address"),
+        (NO_CERTIFICATE, NEW_CERTIFICATE),
+        (REFUSED, NEW_CERTIFICATE),
+    ];
+    rows.into_iter().find(|(cause, _)| reason.contains(cause)).map(|(_, advice)| advice)
 }

@@ -25,7 +25,7 @@ pub struct Token(MetadataValue<Ascii>);
 impl Token {
     /// From its text; blanks around it do not count.
     pub fn new(text: &str) -> Result<Token, Error> {
-        let text = text.trim();
+        let text = text.trim_start_matches(merganser_text::MARK).trim();
         let is_one =
             !text.is_empty() && text.len() <= TOKEN_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic());
         let value = is_one.then(|| MetadataValue::try_from(format!("Bearer {text}")).ok()).flatten();
@@ -38,14 +38,19 @@ impl Token {
     /// From a file that holds nothing else.
     pub fn read(file: impl AsRef<Path>) -> Result<Token, Error> {
         let file = file.as_ref();
-        let text = std::fs::read_to_string(file);
-        Token::new(&text.map_err(|error| invalid(&format!("{}: {error}", file.display())))?)
+        let in_file = |problem: &dyn fmt::Display| invalid(&format!("{}: {problem}", file.display()));
+        let text = merganser_text::read(file, merganser_text::SMALL_FILE_BYTES_MAX);
+        Token::new(&text.map_err(|error| in_file(&error))?)
+            .map_err(|_| in_file(&"the file must hold one token, as `merganser user add` prints it"))
     }
 
-    /// From `MERGANSER_TOKEN`. None: it is not set.
+    /// From `MERGANSER_TOKEN`. None: it is not set, or empty.
     pub fn from_env() -> Result<Option<Token>, Error> {
         match std::env::var(VARIABLE) {
             Ok(text) if !text.is_empty() => Token::new(&text).map(Some),
+            Err(std::env::VarError::NotUnicode(_)) => {
+                Err(invalid("the value of MERGANSER_TOKEN is not UTF-8"))
+            }
             _ => Ok(None),
         }
     }
@@ -89,6 +94,17 @@ mod tests {
         for text in [format!("{token:?}"), format!("{shown:?}")] {
             assert!(!text.contains("00ff"), "{text}");
         }
+    }
+
+    #[test]
+    fn a_token_file_may_be_saved_by_powershell_or_notepad() {
+        let file = std::env::temp_dir().join(format!("merganser-token-{}", std::process::id()));
+        let text = "\u{feff}\r\nmerganser_00ff\r\n";
+        for bytes in [text.into(), text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(Token::read(&file).unwrap().0, "Bearer merganser_00ff");
+        }
+        std::fs::remove_file(file).unwrap();
     }
 
     #[test]
