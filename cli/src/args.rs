@@ -3,9 +3,15 @@
 //! In: nothing but clap's attributes. Out: [`Cli`]. The arguments of a command stand beside the
 //! command. Absent: what they do.
 
+mod parse;
+mod values;
+
+pub(crate) use parse::matches;
+pub(crate) use values::{duration, keep, list_item, ttl, write_back_delay};
+
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
 use clap::{Args, Parser, Subcommand};
 use merganser_client::{Quorum, Strictness};
-use merganser_core::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
 use std::{path::PathBuf, time::Duration};
 
 /// A key-value store that lets you say how conflicts end.
@@ -25,19 +31,21 @@ Exit codes: 0 done · 1 failed · 2 wrong arguments · 3 not found · 4 siblings
 /// For every command.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
-    /// A node of the cluster; several may be given.
+    /// A node of the cluster, as HOST or HOST:PORT; separate several with commas.
     #[arg(
         long = "node",
         alias = "nodes",
         value_name = "ADDRESS",
         env = "MERGANSER_NODE",
         value_delimiter = ',',
+        value_parser = values::node_address,
         default_value = "127.0.0.1:7401",
         global = true
     )]
     pub(crate) addresses: Vec<String>,
     /// Directory with this client's certificates; `none`: plaintext [default: those of a `merganser dev` that was started here].
-    #[arg(long, value_name = "DIR", env = "MERGANSER_TLS", global = true)]
+    // An empty variable is refused when a command connects, so that it does not stop the others.
+    #[arg(long, value_name = "DIR", env = "MERGANSER_TLS", global = true, value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls: Option<PathBuf>,
     /// File with the token that shows who you are [default: MERGANSER_TOKEN, if it is set].
     #[arg(long, value_name = "FILE", global = true)]
@@ -45,7 +53,7 @@ pub(crate) struct Global {
     /// One JSON document on stdout, for programs.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Time for a request with all its retries, such as 500ms, 10s, 2m [default: 10s; admin: 30s].
+    /// Time for a request with all its retries, such as 500ms, 10s or 1m30s [default: 10s; admin: 30s].
     #[arg(long, value_name = "TIME", value_parser = duration, global = true)]
     pub(crate) timeout: Option<Duration>,
     /// Have the nodes record where the request spends its time; the trace's id is told on stderr. In the span that TRACEPARENT names, if
@@ -155,57 +163,8 @@ impl StandIns {
     }
 }
 
-/// A year: far from where adding to the clock could overflow.
-const YEAR_MS: u64 = 365 * DAY_MS;
-const DAY_MS: u64 = 86_400_000;
-
-/// `500ms`, `10s`, `2m`, `12h`, `30d`: for how long somebody waits.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    match duration_up_to(text, YEAR_MS)? {
-        Duration::ZERO => Err("it must be more than 0".into()),
-        duration => Ok(duration),
-    }
-}
-
-/// When values are gone, a hundred years at most; `never` and `0` are zero, which is never everywhere.
-pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
-    match text {
-        "never" | "0" => Ok(Duration::ZERO),
-        text => duration_up_to(text, TTL_MS_MAX).map_err(|why| format!("{why}, or never")),
-    }
-}
-
-/// How long a dropped keyspace can be restored, a year at most.
-pub(crate) fn keep(text: &str) -> Result<Duration, String> {
-    match text {
-        "0" => Ok(Duration::ZERO),
-        text => duration_up_to(text, 365 * DAY_MS).map_err(|why| format!("{why}, or 0")),
-    }
-}
-
-/// How long an owner waits with a resolution.
-pub(crate) fn write_back_delay(text: &str) -> Result<Duration, String> {
-    duration_up_to(text, WRITE_BACK_DELAY_MS_MAX.into())
-}
-
-/// The one reader of durations; each field has its bound.
-fn duration_up_to(text: &str, most_ms: u64) -> Result<Duration, String> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => DAY_MS,
-        _ => return Err("say it as 500ms, 10s, 2m, 12h or 30d".into()),
-    };
-    match number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_ms)) {
-        Some(ms) if ms <= most_ms => Ok(Duration::from_millis(ms)),
-        _ => Err(format!("it must be a number, and at most {} d", most_ms / DAY_MS)),
-    }
-}
-
 #[cfg(test)]
 #[path = "args_test.rs"]
 mod args_test;
+#[cfg(test)]
+mod suggestions_test;

@@ -1,11 +1,12 @@
 //! Tests of `args`, as tables: a line in, what it means or that it is refused out.
 
 use super::*;
-use clap::CommandFactory;
+use clap::{CommandFactory, FromArgMatches as _};
 
 fn parse(line: &str) -> Result<Cli, String> {
-    // Words of a line; quotes are not needed here.
-    Cli::try_parse_from(line.split(' ')).map_err(|error| error.to_string())
+    // Words of a line; `''` is an empty one, and `␣` a space within one.
+    let words = line.split(' ').map(|word| word.replace("''", "").replace('␣', " "));
+    matches(words).and_then(|matches| Cli::from_arg_matches(&matches)).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -152,4 +153,88 @@ fn every_field_has_its_bound_and_none_wraps() {
         assert_eq!(ttl(never), Ok(Duration::ZERO), "{never}");
     }
     assert!(ttl("36500d").is_ok() && ttl("36501d").is_err());
+}
+
+#[test]
+fn durations_may_be_combined_and_in_any_letter_case() {
+    let rows =
+        [("1h30m", 5_400_000), ("1H30M", 5_400_000), ("1h 30 min", 5_400_000), ("1d1s5MS", 86_401_005)];
+    for (text, ms) in rows {
+        assert_eq!(duration(text), Ok(Duration::from_millis(ms)), "{text}");
+    }
+    for wrong in ["1h30", "30m1h", "1h1h", "1h m", "365d1s", "1d18446744073709551615ms", "1h-5m", "1é"] {
+        assert!(duration(wrong).is_err(), "{wrong}");
+    }
+    assert!(ttl("6M").unwrap_err().contains("minutes or months"));
+    assert_eq!(ttl("Never"), Ok(Duration::ZERO));
+}
+
+#[test]
+fn an_address_may_have_a_scheme_or_spaces_and_may_lack_its_port() {
+    let line = "merganser keyspace list --node localhost,␣b:2␣,[::1],HTTPS://c/,http://d:4,7401";
+    let expected = ["localhost:7401", "b:2", "[::1]:7401", "https://c:7401", "http://d:4", "7401"];
+    assert_eq!(parse(line).unwrap().global.addresses, expected);
+}
+
+#[test]
+fn choices_are_accepted_in_any_letter_case() {
+    let lines = [
+        "merganser keyspace create c --durability SYNC --delete Delete-Wins --quorums STRICT --on-unvalidated Keep",
+        "merganser plugin new cart --world LATTICE",
+        "merganser completions Bash",
+        "merganser bench --policy LWW",
+        "merganser user grant ada READ:carts,␣Write:carts Metrics",
+    ];
+    for line in lines {
+        assert_eq!(parse(line).err(), None, "{line}");
+    }
+}
+
+#[test]
+fn no_list_keeps_the_spaces_around_its_items() {
+    fn lists(command: &clap::Command) -> Vec<clap::Arg> {
+        let own = command.get_arguments().filter(|arg| arg.get_value_delimiter().is_some()).cloned();
+        own.chain(command.get_subcommands().flat_map(lists)).collect()
+    }
+    let lists = lists(&Cli::command());
+    assert!(lists.len() > 5);
+    for list in lists {
+        let alone = clap::Arg::new("item").value_parser(list.get_value_parser().clone());
+        let found =
+            clap::Command::new("test").arg(alone).try_get_matches_from(["test", " metrics "]).unwrap();
+        assert!(!found.get_one::<String>("item").unwrap().contains(' '), "{}", list.get_id());
+    }
+}
+
+#[test]
+fn an_empty_argument_is_not_taken_for_an_absent_one() {
+    let refused = [
+        ("merganser del carts ada --sort '' --read-first", "--sort"),
+        ("merganser scan carts ''", "PARTITION"),
+        ("merganser count carts ada --to ''", "--to"),
+        ("merganser get carts ''", "KEY"),
+        ("merganser keyspace set carts --if-revision ''", "--if-revision"),
+        ("merganser keyspace set carts --policy ''", "--policy"),
+        ("merganser plugin push --name ''", "--name"),
+        ("merganser plugin remove ''", "PLUGIN"),
+        ("merganser cluster commit --plan ''", "--plan"),
+        ("merganser cluster topology --keyspace carts --key ''", "--key"),
+        ("merganser node flush ''", "NODE"),
+        ("merganser --tls '' keyspace list", "--tls"),
+        ("merganser keyspace list --node a:1,", "--node"),
+    ];
+    for (line, name) in refused {
+        let error = parse(line).expect_err(line);
+        let first = error.lines().next().unwrap();
+        assert!(first.contains(name) && first.contains("is empty"), "{line}: {error}");
+    }
+    let meaningful = [
+        "merganser put carts ada '' --blind --content-type ''",
+        "merganser query hits home ''",
+        "merganser scan carts ada --prefix '' --from ''",
+        "merganser cluster invite d --zone ''",
+    ];
+    for line in meaningful {
+        assert_eq!(parse(line).err(), None, "{line}");
+    }
 }

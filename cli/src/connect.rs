@@ -4,6 +4,7 @@
 //! commands.
 
 use crate::args::{Global, Read, Write};
+use crate::failure::Failure;
 use anyhow::Result;
 use merganser_client::{Builder, Client, Keyspace, Tls, Token};
 use std::{io::Write as _, net::SocketAddr, path::Path};
@@ -46,6 +47,10 @@ impl Global {
     }
 
     pub(crate) fn builder(&self) -> Result<Builder> {
+        if self.addresses.iter().any(String::is_empty) {
+            let hint = "set it to HOST:PORT of one node or several, separated by commas, or unset it";
+            return Err(Failure::usage("MERGANSER_NODE has an empty address", hint).into());
+        }
         let mut builder = Client::builder();
         if let Some(timeout) = self.timeout {
             builder = builder.timeout(timeout);
@@ -55,7 +60,7 @@ impl Global {
         }
         let token = match &self.token_file {
             Some(file) => Some(Token::read(file)?),
-            None => Token::from_env()?,
+            None => token_of_environment()?,
         };
         if let Some(token) = token {
             builder = builder.token(token);
@@ -64,12 +69,18 @@ impl Global {
     }
 
     pub(crate) fn tls(&self) -> Result<Option<Tls>> {
-        let is_local =
-            |address: &String| address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
+        let are_local = self.addresses.iter().all(|address| is_local(address));
         let dir = match &self.tls {
             Some(given) if given == Path::new(PLAINTEXT) => return Ok(None),
+            Some(given) if given.as_os_str().eq_ignore_ascii_case(PLAINTEXT) && !given.is_dir() => {
+                return Ok(None);
+            }
+            Some(given) if given.as_os_str().is_empty() => {
+                let hint = "set it to a directory of certificates, or to `none` for plaintext, or unset it";
+                return Err(Failure::usage("MERGANSER_TLS is empty", hint).into());
+            }
             Some(given) => given,
-            None if Path::new(OF_DEV).is_dir() && self.addresses.iter().all(is_local) => Path::new(OF_DEV),
+            None if Path::new(OF_DEV).is_dir() && are_local => Path::new(OF_DEV),
             None => return Ok(None),
         };
         Ok(Some(Tls::read(dir)?))
@@ -85,6 +96,26 @@ impl Global {
             None => admin,
         })
     }
+}
+
+/// Whether the address is on this machine, without asking a resolver.
+fn is_local(address: &str) -> bool {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
+        || address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
+}
+
+/// An empty variable is a common way to send no token, and also what a failed `$(cat FILE)` leaves: the user is told, once.
+fn token_of_environment() -> Result<Option<Token>> {
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    if std::env::var_os("MERGANSER_TOKEN").is_some_and(|token| token.is_empty()) {
+        WARNED.call_once(|| {
+            // Whoever closed stderr does not want to know.
+            let _ =
+                writeln!(std::io::stderr().lock(), "warning: MERGANSER_TOKEN is empty, so no token is sent");
+        });
+    }
+    Ok(Token::from_env()?)
 }
 
 /// A span that is recorded, below the outer one or in a trace of its own, which is told.

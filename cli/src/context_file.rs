@@ -10,14 +10,14 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use merganser_client::Context;
-use std::{fs, io::Write, path::Path};
+use std::{io::Write, path::Path};
 
 const MAGIC: &str = "merganser-context";
 const VERSION: &str = "1";
 
 /// Reads the context of this key.
 pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
-    let text = fs::read_to_string(path).map_err(|error| {
+    let text = merganser_text::read(path, merganser_text::SMALL_FILE_BYTES_MAX).map_err(|error| {
         Failure::new(
             "context_file",
             format!("context file {}: {error}", path.display()),
@@ -31,8 +31,8 @@ pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
             "get the key again with --context-file",
         )
     };
-    let line = text.strip_suffix('\n').ok_or_else(|| damaged("it ends in the middle"))?;
-    let (body, crc) = line.rsplit_once(' ').ok_or_else(|| damaged("it is not a context file"))?;
+    let parts = text.trim().rsplit_once(' ').filter(|(body, _)| body.starts_with(MAGIC));
+    let (body, crc) = parts.ok_or_else(|| damaged("it is not a context file"))?;
     if crc != checksum(body) {
         return Err(damaged("its checksum does not match").into());
     }
@@ -69,6 +69,7 @@ fn checksum(body: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
 
     fn refusal(text: &str, keyspace: &str, key: &[u8]) -> String {
         let directory = tempfile::tempdir().unwrap();
@@ -90,6 +91,20 @@ mod tests {
     }
 
     #[test]
+    fn a_context_file_survives_editors_and_shells() {
+        let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
+        let context = Context::from_bytes("c");
+        write(&file, "carts", b"alice", &context).unwrap();
+        let line = fs::read_to_string(&file).unwrap().trim_end().to_owned();
+        for text in [format!("{line}\r\n"), format!("\u{feff}{line}\n"), format!("\n{line}  \n\n"), line] {
+            for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
+                fs::write(&file, bytes).unwrap();
+                assert_eq!(read(&file, "carts", b"alice").unwrap(), context);
+            }
+        }
+    }
+
+    #[test]
     fn a_file_of_another_key_or_a_damaged_one_is_refused_with_the_reason() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("context");
@@ -97,7 +112,10 @@ mod tests {
         let text = fs::read_to_string(&path).unwrap();
         assert!(refusal(&text, "carts", b"bob").contains("another key"));
         assert!(refusal(&text, "orders", b"alice").contains("another key"));
-        assert!(refusal(text.trim_end(), "carts", b"alice").contains("middle"));
+        for end in 0..text.trim_end().len() {
+            let refusal = refusal(&text[..end], "carts", b"alice");
+            assert!(refusal.contains("checksum") || refusal.contains("not a context file"), "{refusal}");
+        }
         assert!(refusal(&text.replacen('1', "2", 1), "carts", b"alice").contains("checksum"));
         assert!(refusal("hello\n", "carts", b"alice").contains("not a context file"));
         let missing = read(&directory.path().join("none"), "carts", b"alice").unwrap_err();

@@ -9,7 +9,7 @@ use crate::{
     output::{Output, hex, table},
     watch::Watch,
 };
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use merganser_client::KeyspaceUpdate;
 use merganser_client::proto::{self, DeleteSemantics, Durability, KeyspaceSettings, OnUnvalidated, Quorums};
@@ -36,7 +36,7 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
         /// Set back to the default: siblings-max, delete, durability, write-back-delay, quorums, ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget.
-        #[arg(long, value_name = "SETTING", value_delimiter = ',')]
+        #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = crate::args::list_item)]
         reset: Vec<String>,
         /// Only if this is still its revision, as `keyspace show` prints it.
         #[arg(long, value_name = "REVISION", default_value = "")]
@@ -85,7 +85,7 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Settings {
-    /// Replicas of each key [default: 3, or as many as there are nodes].
+    /// Replicas of each key; fixed at creation. A smaller cluster keeps one on each node until it grows [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     n: Option<u32>,
     /// Replicas that must answer a read [default: a majority].
@@ -166,11 +166,9 @@ enum Stored {
 }
 
 impl Settings {
-    fn into_wire(self, new: bool) -> Result<KeyspaceSettings> {
+    fn into_wire(self, new: bool, output: Output) -> Result<KeyspaceSettings> {
         let plugin_config = match &self.plugin_config {
-            Some(path) => {
-                std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?
-            }
+            Some(path) => crate::plugin::read_input(path, output)?,
             None => Vec::new(),
         };
         let policy = match self.policy {
@@ -217,7 +215,7 @@ impl Settings {
 
     /// Fields to set back: those named, and those given with the value that on the wire means "as it is".
     fn resets(&self, named: &[String]) -> Vec<String> {
-        let wire = |name: &String| match name.as_str() {
+        let wire = |name: &String| match name.to_ascii_lowercase().as_str() {
             "delete" => "delete_semantics".to_owned(),
             "write-back-delay" | "write-back-never" => "write_back_delay_ms".into(),
             "ttl" => "ttl_ms".into(),
@@ -237,10 +235,16 @@ impl Settings {
 pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let keyspace = match args.action {
-        Action::Create { name, settings } => admin.create_keyspace(&name, settings.into_wire(true)?).await?,
+        Action::Create { name, settings } => {
+            admin.create_keyspace(&name, settings.into_wire(true, output)?).await?
+        }
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
-            let reset = settings.resets(&reset);
-            let settings = settings.into_wire(false)?;
+            let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
+            let settings = settings.into_wire(false, output)?;
+            // In a request an empty configuration means "unchanged".
+            if names_config && settings.plugin_config.is_empty() {
+                reset.push("plugin_config".into());
+            }
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
             admin.change_keyspace(&name, update).await?

@@ -21,6 +21,7 @@ use merganser_client::{
 };
 use serde_json::{Value, json};
 use std::{
+    ffi::OsString,
     io::{IsTerminal, Read as _},
     path::{Path, PathBuf},
 };
@@ -50,7 +51,7 @@ pub(crate) struct GetArgs {
 pub(crate) struct Source {
     /// The value; without it and without --file, standard input. After `--` it may begin with a dash.
     #[arg(allow_negative_numbers = true)]
-    value: Option<String>,
+    value: Option<OsString>,
     /// Read the value from this file.
     #[arg(long, value_name = "FILE", conflicts_with = "value")]
     file: Option<PathBuf>,
@@ -212,6 +213,7 @@ fn pick(entry: &Entry, number: usize, output: Output) -> Result<Exit> {
 
 pub(crate) async fn put(args: PutArgs, global: &Global, output: Output) -> Result<Exit> {
     let value = read_bytes("value", &args.bytes)?;
+    let encoding = merganser_text::encoding_note(&value);
     let (name, key) = (&args.at.keyspace, args.at.key()?);
     let key = key.as_slice();
     let context = context_of(&args.based, name, key)?;
@@ -232,7 +234,13 @@ pub(crate) async fn put(args: PutArgs, global: &Global, output: Output) -> Resul
         (Based { blind: true, .. }, None) => keys.put_blind(key, value).await,
         (_, None) => keys.join(key, value).await,
     };
-    finish(written.map_err(|error| explain(error, "put"))?, &args.based, name, key, output)
+    finish(
+        written.map_err(|error| with_encoding(explain(error, "put"), encoding))?,
+        &args.based,
+        name,
+        key,
+        output,
+    )
 }
 
 pub(crate) async fn del(args: DelArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -277,11 +285,12 @@ pub(crate) async fn apply(args: ApplyArgs, global: &Global, output: Output) -> R
         (None, true) => Some(keys.get_siblings(&key).await?.context().clone()),
         (context, _) => context.filter(|context| !context.is_empty()),
     };
+    let encoding = merganser_text::encoding_note(&op);
     let written = match context {
-        Some(context) => keys.apply_after(&key, op, &context).await?,
-        None => keys.apply(&key, op).await?,
+        Some(context) => keys.apply_after(&key, op, &context).await,
+        None => keys.apply(&key, op).await,
     };
-    finish(written, &based, name, &key, output)
+    finish(written.map_err(|error| with_encoding(error.into(), encoding))?, &based, name, &key, output)
 }
 
 pub(crate) async fn query(args: QueryArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -373,12 +382,22 @@ fn explain(error: Error, verb: &str) -> anyhow::Error {
     }
 }
 
+/// Adds the likely cause to a plugin's refusal: the user cannot see it in an editor, and the plugin does not name it.
+fn with_encoding(error: anyhow::Error, note: Option<&str>) -> anyhow::Error {
+    match (note, error.downcast_ref()) {
+        (Some(note), Some(Error::InvalidValue { .. })) => {
+            error.context(format!("the input is sent unchanged, and {note}"))
+        }
+        _ => error,
+    }
+}
+
 /// At most one byte more than a value may have, so that the limit is told and not memory spent.
 fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
     let limit = VALUE_BYTES_MAX as u64 + 1;
     let mut read = Vec::new();
     match (&bytes.value, &bytes.file) {
-        (Some(value), _) => return Ok(Bytes::from(value.clone())),
+        (Some(value), _) => return Ok(Bytes::from(value.clone().into_encoded_bytes())),
         (None, Some(path)) if path.as_path() != Path::new("-") => {
             let file = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut read));
             file.map_err(|error| {

@@ -34,7 +34,7 @@ mod watch;
 mod whole_file;
 
 use args::{Cli, Command};
-use clap::Parser;
+use clap::FromArgMatches as _;
 use failure::Exit;
 use output::Output;
 use std::process::ExitCode;
@@ -46,11 +46,12 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     // What a node runs as a child: no command for people, so that none of its own is spent on arguments.
-    if std::env::args().nth(1).as_deref() == Some(merganser_server::COMPILE_COMMAND) {
+    if std::env::args_os().nth(1).is_some_and(|word| word == merganser_server::COMPILE_COMMAND) {
         return merganser_plugin_host::child_main().into();
     }
     // Wrong arguments end here, with exit code 2.
-    let cli = Cli::parse();
+    let matches = args::matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = Output { json: cli.global.json, ..Output::default() };
     let exit = match run(cli, output) {
         Ok(exit) => exit,

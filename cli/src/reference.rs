@@ -36,6 +36,6 @@ pub(crate) fn manual(args: &ManualArgs, output: Output) -> Result<Exit> {
     fs::create_dir_all(&args.dir).with_context(|| format!("failed to make {dir}"))?;
     clap_mangen::generate_to(Cli::command(), &args.dir)
         .with_context(|| format!("failed to write man pages to {dir}"))?;
-    output.result(|| format!("man pages are in {dir}"), || json!({ "dir": args.dir }))?;
+    output.result(|| format!("man pages are in {dir}"), || json!({ "dir": dir.to_string() }))?;
     Ok(Exit::Ok)
 }

@@ -38,7 +38,7 @@ pub(crate) struct ServeArgs {
     /// Set a key of the configuration, such as listen.client=0.0.0.0:7401.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
-    /// Only say whether the configuration is right.
+    /// Only say whether the configuration, the secret and the certificates are right.
     #[arg(long)]
     check_config: bool,
     /// Only list the keys of the configuration.
@@ -58,8 +58,13 @@ pub(crate) fn run(args: ServeArgs, output: Output) -> Result<Exit> {
         return keys(output);
     }
     let config = Config::load(config_file(&args, output)?.as_deref(), &args.settings).map_err(failure)?;
+    config.warnings().iter().for_each(|warning| output.note(format!("warning: {warning}")));
     if args.check_config {
-        output.result(|| "the configuration is right".into(), || json!({ "config": "right" }))?;
+        config.check_certificates().map_err(failure)?;
+        output.result(
+            || "the configuration is right".into(),
+            || json!({ "config": "right", "warnings": config.warnings() }),
+        )?;
         return Ok(Exit::Ok);
     }
     merganser_server::serve(config).map_err(stopped)?;
@@ -105,7 +110,8 @@ fn config_file(args: &ServeArgs, output: Output) -> Result<Option<PathBuf>> {
 
 fn join(token: &str, args: &ServeArgs, output: Output) -> Result<PathBuf> {
     let token = match token.strip_prefix('@') {
-        Some(file) => std::fs::read_to_string(file).with_context(|| format!("failed to read {file}"))?,
+        Some(file) => merganser_text::read(file, merganser_text::SMALL_FILE_BYTES_MAX)
+            .with_context(|| format!("failed to read {file}"))?,
         None => token.to_owned(),
     };
     let token: InviteToken = token.parse().map_err(charter::refusal)?;

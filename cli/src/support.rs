@@ -97,7 +97,7 @@ pub(crate) fn run(args: &SupportArgs, global: &Global, output: Output) -> Result
             };
             format!("{}{lacks}", to.display())
         },
-        || json!({ "file": to, "bytes": bytes.len(), "failed": silent }),
+        || json!({ "file": to.to_string_lossy(), "bytes": bytes.len(), "failed": silent }),
     )?;
     Ok(Exit::Ok)
 }

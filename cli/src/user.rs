@@ -37,7 +37,7 @@ enum Command {
         /// 1 to 64 letters, digits or - _ . @; of a certificate's holder, as in `cert client`; `anyone` is everybody.
         name: String,
         /// What he may do, such as read:carts.
-        #[arg(value_name = "RIGHT", value_parser = right)]
+        #[arg(value_name = "RIGHT", value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
         /// The token ends after this time [default: never].
         #[arg(long, value_name = "TIME", value_parser = duration)]
@@ -52,14 +52,14 @@ enum Command {
     #[command(after_help = RIGHTS)]
     Grant {
         name: String,
-        #[arg(value_name = "RIGHT", required = true, value_parser = right)]
+        #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
     },
     /// Let somebody do less.
     Revoke {
         name: String,
         /// As it was granted.
-        #[arg(value_name = "RIGHT", required = true, value_parser = right)]
+        #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
     },
     /// Print another token for somebody. The former one ends.
@@ -80,7 +80,12 @@ enum Command {
 
 /// The same text, if it grants something.
 fn right(text: &str) -> Result<String, String> {
-    text.parse::<Grant>().map(|grant| grant.to_string()).map_err(|error| error.to_string())
+    // Rights and the names of keyspaces are all in lower case.
+    text.trim()
+        .to_ascii_lowercase()
+        .parse::<Grant>()
+        .map(|grant| grant.to_string())
+        .map_err(|error| error.to_string())
 }
 
 pub(crate) async fn run(args: UserArgs, global: &Global, output: Output) -> Result<Exit> {

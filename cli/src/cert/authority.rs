@@ -53,9 +53,11 @@ impl Certificates {
     }
 }
 
-pub(super) fn read(dir: &Path, name: &str) -> Result<String> {
+fn read(dir: &Path, name: &str) -> Result<String> {
     let path = dir.join(name);
-    fs::read_to_string(&path).with_context(|| format!("failed to read {}", path.display()))
+    let pem =
+        merganser_text::read_pem(&path).with_context(|| format!("failed to read {}", path.display()))?;
+    Ok(String::from_utf8(pem)?)
 }
 
 impl Authority {

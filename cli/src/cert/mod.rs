@@ -56,7 +56,7 @@ enum Command {
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         /// Where clients reach it, by name or IP; this machine's own addresses are always among them.
-        #[arg(long = "address", value_name = "HOST", value_delimiter = ',')]
+        #[arg(long = "address", value_name = "HOST", value_delimiter = ',', value_parser = crate::args::list_item)]
         addresses: Vec<String>,
         #[arg(long, default_value_t = Certificates::DAYS_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=3_650))]
         days: u32,
@@ -99,11 +99,8 @@ pub(crate) fn run(args: CertArgs, output: Output) -> Result<Exit> {
             (vec![home], next)
         }
     };
-    let text = || {
-        let made: Vec<String> = made.iter().map(|dir| dir.display().to_string()).collect();
-        format!("made {}\n{next}", made.join(", "))
-    };
-    output.result(text, || json!({ "made": made }))?;
+    let made: Vec<String> = made.iter().map(|dir| dir.display().to_string()).collect();
+    output.result(|| format!("made {}\n{next}", made.join(", ")), || json!({ "made": made }))?;
     Ok(Exit::Ok)
 }
 
@@ -118,9 +115,9 @@ pub(crate) fn create(dir: &Path, cluster: &str, days: u32) -> Result<()> {
     whole_file::replace(&dir.join(SECRET), new_secret().as_bytes(), For::Owner)
 }
 
-/// The secret beside an authority.
+/// The secret beside an authority, exactly as a node reads it.
 pub(crate) fn secret_in(dir: &Path) -> Result<String> {
-    authority::read(dir, SECRET)
+    Ok(merganser_server::Secret::read(&dir.join(SECRET))?.0)
 }
 
 /// A cluster's secret: 32 random bytes in hexadecimal digits.

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
     /// Nodes that are stopped, and whose disks never come back. Leave out nodes that run again on a new disk.
-    #[arg(long, value_delimiter = ',', value_name = "NAMES")]
+    #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = crate::args::list_item)]
     lost: Vec<String>,
     /// Do it: keys and changes that only the lost disks held are given up.
     #[arg(long)]

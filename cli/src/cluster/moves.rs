@@ -22,10 +22,10 @@ use std::collections::BTreeMap;
 #[derive(Debug, Args)]
 pub(super) struct Edits {
     /// These nodes have joined, and are to hold keys.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     add: Vec<String>,
     /// These give their keys away, and end.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     leave: Vec<String>,
     /// NEW has joined, and takes exactly the keys of OLD, which leaves.
     #[arg(long, value_name = "OLD=NEW", value_parser = setting)]
@@ -37,7 +37,7 @@ pub(super) struct Edits {
     #[arg(long, value_name = "NAME=ZONE", value_parser = setting)]
     zone: Vec<(String, String)>,
     /// These are stopped, and their disks never come back: nobody waits for them. What they alone held is given up.
-    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     lose: Vec<String>,
     /// After the changes that are under way or wait, if there are any.
     #[arg(long)]

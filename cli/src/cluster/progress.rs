@@ -84,7 +84,7 @@ pub(super) fn of_members(members: &Members) -> String {
     let kinds = [
         ("invited", members.invited.as_slice(), "start with `merganser serve --join TOKEN`"),
         ("joined, without keys", candidates, "next: `merganser cluster preview`"),
-        ("lost", &members.lost, "start with an empty directory, or `merganser cluster preview --leave`"),
+        ("lost", &members.lost, "start with an empty directory, or `merganser cluster preview --leave NAME`"),
     ];
     let kinds = kinds.into_iter().filter(|(_, names, _)| !names.is_empty());
     kinds.map(|(kind, names, next)| format!("\n{kind}: {}; {next}", names.join(", "))).collect()

@@ -72,7 +72,7 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
         _ if allowed.is_empty() => Err(format!("a cluster of {} cannot {word} here", nodes.len())),
         _ => Err(format!("`{word}` needs a number of nodes, {} to {}", allowed.start, allowed.end - 1)),
     };
-    match word {
+    match word.to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "status" => alone(Command::Status),
         "cut" => cut(rest, nodes).map(Some),

@@ -119,7 +119,7 @@ impl Directory {
         let path = path.canonicalize().with_context(|| format!("failed to open {}", path.display()))?;
         let lock = lock(&path)?;
         let file = path.join("dev.toml");
-        let found = match fs::read_to_string(&file) {
+        let found = match merganser_text::read(&file, merganser_text::SMALL_FILE_BYTES_MAX) {
             Ok(text) => Some(Plan::parse(&text).map_err(|error| {
                 let what = format!("{} is damaged: {error}", file.display());
                 Failure::new("dev_directory", what, "mend it, or choose another --dir; the data is untouched")

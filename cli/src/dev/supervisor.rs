@@ -413,8 +413,11 @@ async fn sees(client: Builder, place: &Place) -> anyhow::Result<Sees> {
 fn read_lines() -> mpsc::Receiver<String> {
     let (send, lines) = mpsc::channel(LINES);
     std::thread::spawn(move || {
-        for line in std::io::stdin().lock().lines() {
+        for line in std::io::stdin().lock().split(b'\n') {
             let Ok(line) = line else { return };
+            // A line that is not text is answered as an unknown command, and the console goes on.
+            let line =
+                merganser_text::decode(&line).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.to_string());
             if send.blocking_send(line).is_err() {
                 return;
             }

@@ -52,14 +52,14 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
         Failure::new("refused", format!("a node would refuse {}: {error}", path.display()), hint)
     })?;
     let config = match &args.plugin_config {
-        Some(file) => read(file)?,
+        Some(file) => read(file, output)?,
         None => Bytes::new(),
     };
     let corpus = Corpus {
         key: KeyInfo { config, budget: args.plugin_budget, ..KeyInfo::default() },
-        values: samples(&args.sample)?,
+        values: samples(&args.sample, output)?,
         conflicts: Vec::new(),
-        operations: samples(&args.operation)?,
+        operations: samples(&args.operation, output)?,
     };
     let report = laws::check(&host, &loaded.hash, &corpus, args.seed, args.cases);
     output.result(
@@ -98,11 +98,11 @@ pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
 }
 
 /// Files as they are, directories as the files in them, in the order of their names.
-fn samples(paths: &[PathBuf]) -> Result<Vec<Bytes>> {
+fn samples(paths: &[PathBuf], output: Output) -> Result<Vec<Bytes>> {
     let mut samples = Vec::new();
     for path in paths {
         if !path.is_dir() {
-            samples.push(read(path)?);
+            samples.push(read(path, output)?);
             continue;
         }
         let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
@@ -114,15 +114,14 @@ fn samples(paths: &[PathBuf]) -> Result<Vec<Bytes>> {
             .collect();
         files.sort();
         for file in files {
-            samples.push(read(&file)?);
+            samples.push(read(&file, output)?);
         }
     }
     Ok(samples)
 }
 
-fn read(path: &Path) -> Result<Bytes> {
-    let read = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
-    Ok(Bytes::from(read))
+fn read(path: &Path, output: Output) -> Result<Bytes> {
+    super::read_input(path, output).map(Bytes::from)
 }
 
 fn report_json(report: &Report) -> Value {
@@ -180,8 +179,8 @@ mod tests {
             std::fs::write(directory.path().join(name), text).unwrap();
         }
         let alone = directory.path().join("b");
-        let read = samples(&[directory.path().to_owned(), alone]).unwrap();
+        let read = samples(&[directory.path().to_owned(), alone], Output::default()).unwrap();
         assert_eq!(read, ["1", "2", "2"]);
-        assert!(samples(&[directory.path().join("none")]).is_err());
+        assert!(samples(&[directory.path().join("none")], Output::default()).is_err());
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     output::{Output, hex, size, table},
     watch::Watch,
 };
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
 use merganser_client::{Error, proto};
 use merganser_plugin_host::{Compiler, Host, Limits};
@@ -92,6 +92,18 @@ fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
         Failure::new("file", what, "name a .wasm file, or the directory of a plugin project")
     })?;
     Ok((artifact, module))
+}
+
+/// Reads a sample, an operation or a configuration. A plugin gets the bytes unchanged, so the user is told of an unlikely encoding.
+pub(crate) fn read_input(path: &Path, output: Output) -> Result<Vec<u8>> {
+    let bytes = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
+    if let Some(note) = merganser_text::encoding_note(&bytes) {
+        output.note(format!(
+            "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it as UTF-8 without a mark",
+            path.display()
+        ));
+    }
+    Ok(bytes)
 }
 
 /// The engine of a node; it compiles in a child process too, so that no module takes this program with it.

@@ -1,0 +1,97 @@
+//! Parsers for durations, addresses and list items, in the forms in which people type them.
+
+use crate::serve::PORT_DEFAULT;
+use merganser_core::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
+use std::{convert::Infallible, time::Duration};
+
+/// A year: far from where adding to the clock could overflow.
+const YEAR_MS: u64 = 365 * DAY_MS;
+const DAY_MS: u64 = 86_400_000;
+
+/// `500ms`, `10s`, `2m`, `12h`, `30d`: for how long somebody waits.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    match duration_up_to(text, YEAR_MS)? {
+        Duration::ZERO => Err("it must be more than 0".into()),
+        duration => Ok(duration),
+    }
+}
+
+/// When values are gone, a hundred years at most; `never` and `0` are zero, which is never everywhere.
+pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "never" | "0" => Ok(Duration::ZERO),
+        _ => duration_up_to(text, TTL_MS_MAX).map_err(|why| format!("{why}, or never")),
+    }
+}
+
+/// How long a dropped keyspace can be restored, a year at most.
+pub(crate) fn keep(text: &str) -> Result<Duration, String> {
+    match text.trim() {
+        "0" => Ok(Duration::ZERO),
+        text => duration_up_to(text, 365 * DAY_MS).map_err(|why| format!("{why}, or 0")),
+    }
+}
+
+/// How long an owner waits with a resolution.
+pub(crate) fn write_back_delay(text: &str) -> Result<Duration, String> {
+    duration_up_to(text, WRITE_BACK_DELAY_MS_MAX.into())
+}
+
+/// Parses whole numbers with units, the largest unit first, such as `90s`, `1h30m` or `1H 30min`.
+fn duration_up_to(text: &str, most_ms: u64) -> Result<Duration, String> {
+    let malformed = || "say it as 500ms, 10s, 2m, 12h or 30d, or combined as 1h30m".to_owned();
+    let too_long = || format!("it must be at most {} d", most_ms / DAY_MS);
+    let (mut rest, mut total_ms, mut larger_unit_ms) = (text.trim(), 0_u64, u64::MAX);
+    loop {
+        let (number, after) = split_while(rest, |c| c.is_ascii_digit());
+        let (unit, after) = split_while(after, |c| c.is_ascii_alphabetic());
+        // Read as minutes, a time to live of six months would expire almost at once.
+        if unit == "M" && larger_unit_ms != 3_600_000 && after.is_empty() {
+            return Err("M could mean minutes or months; say m for minutes, or d for days".into());
+        }
+        let unit_ms = match unit.to_ascii_lowercase().as_str() {
+            "ms" => 1,
+            "s" | "sec" => 1000,
+            "m" | "min" => 60_000,
+            "h" => 3_600_000,
+            "d" => DAY_MS,
+            _ => return Err(malformed()),
+        };
+        if number.is_empty() || unit_ms >= larger_unit_ms {
+            return Err(malformed());
+        }
+        let sum =
+            number.parse::<u64>().ok().and_then(|number| number.checked_mul(unit_ms)?.checked_add(total_ms));
+        total_ms = sum.filter(|ms| *ms <= most_ms).ok_or_else(too_long)?;
+        if after.is_empty() {
+            return Ok(Duration::from_millis(total_ms));
+        }
+        (rest, larger_unit_ms) = (after, unit_ms);
+    }
+}
+
+/// Splits off the leading characters of one kind, and drops the spaces after them.
+fn split_while(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
+    let (head, rest) = text.split_at(text.find(|c| !is_of_kind(c)).unwrap_or(text.len()));
+    (head, rest.trim_start())
+}
+
+/// An item of a list such as `a, b`.
+pub(crate) fn list_item(text: &str) -> Result<String, Infallible> {
+    Ok(text.trim().to_owned())
+}
+
+/// Completes an address to `HOST:PORT`, with its scheme if it has one.
+///
+/// A wrong address is refused when a command connects: `MERGANSER_NODE` is also parsed for commands that never do.
+pub(super) fn node_address(text: &str) -> Result<String, Infallible> {
+    let text = text.trim();
+    let (scheme, address) = match text.split_once("://") {
+        Some((scheme, rest)) => (format!("{}://", scheme.to_ascii_lowercase()), rest.trim_end_matches('/')),
+        None => (String::new(), text),
+    };
+    // A number alone is more likely a port than a host.
+    let is_host =
+        address.ends_with(']') || !(address.contains(':') || address.bytes().all(|b| b.is_ascii_digit()));
+    Ok(if is_host { format!("{scheme}{address}:{PORT_DEFAULT}") } else { format!("{scheme}{address}") })
+}
