@@ -1,9 +1,8 @@
 //! The only `bindgen!` on the host: the contract of `plugin-sdk/wit/plugin.wit` as Rust types.
 //!
-//! In comes the WIT package; out go the types of the boundary and, for each exported interface, a typed way in.
-//! One world of our own exports every interface, so that the types exist once and a component is asked which of
-//! the interfaces it has, rather than being matched against each world in turn.
-#![allow(missing_docs, unreachable_pub)]
+//! One world of our own exports every interface, so that each type exists once. Only the types are used: `exports`
+//! makes the calls, because they depend on the revision of the contract that a plugin was built for.
+#![allow(dead_code, missing_docs, unreachable_pub)]
 
 wasmtime::component::bindgen!({
     path: "../plugin-sdk/wit",

@@ -12,18 +12,17 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError, RwLock};
 use std::time::Instant;
 
 use bytes::Bytes;
-use wasmtime::component::{Instance, Linker};
+use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
-use crate::bindings::exports::merganser::plugin::{merge, operations, plugin, resolve};
 use crate::call::{Answer, Call, Failure, Stats};
 use crate::compile::{Cache, Compiler};
-use crate::convert;
 use crate::engine::{self, Slots, Watchdog};
 use crate::error::Error;
+use crate::exports::Running;
 use crate::limits::{BUDGET_MAX, Limits};
 use crate::load::{self, Compiled};
-use crate::plugin::{Description, Loaded, PluginHash};
+use crate::plugin::{Description, Loaded, PluginHash, World};
 use crate::sandbox::Guest;
 use crate::text::printable;
 
@@ -97,14 +96,12 @@ impl Host {
         let compiled = self.compiled(&hash, wasm)?;
         let compile_ms = started.elapsed().as_millis() as u64;
 
-        let (description, _) = self.run(&hash, &compiled, 1, 0, |store, instance| {
-            let guest = compiled.plugin.load(&mut *store, &instance)?;
-            guest.call_describe(store)
-        });
+        let (description, _) = self.run(&hash, &compiled, 1, 0, |running| running.describe());
         let description = description.map_err(Error::Describe)?;
         let loaded = Loaded {
             hash,
-            world: compiled.world,
+            world: compiled.exports.world,
+            revision: compiled.exports.revision,
             description: Description {
                 name: printable(&description.name, 64),
                 version: printable(&description.version, 64),
@@ -189,9 +186,7 @@ impl Host {
         let compiled = &plugin.compiled;
         let budget = call.key().budget.unwrap_or(plugin.loaded.description.budget);
         let (answer, stats) =
-            self.run(&plugin.loaded.hash, compiled, budget, call.input_bytes(), |store, instance| {
-                ask(compiled, store, instance, &call)
-            });
+            self.run(&plugin.loaded.hash, compiled, budget, call.input_bytes(), |running| running.ask(&call));
         (answer.and_then(|answer| self.within_limits(answer)), stats)
     }
 
@@ -202,9 +197,8 @@ impl Host {
         };
         let compiled = &plugin.compiled;
         let (hash, budget) = (&plugin.loaded.hash, plugin.loaded.description.budget);
-        let (value, stats) = self.run(hash, compiled, budget, seed.len() as u64, |store, instance| {
-            compiled.plugin.load(&mut *store, &instance)?.call_generate(store, seed)
-        });
+        let (value, stats) =
+            self.run(hash, compiled, budget, seed.len() as u64, |running| running.generate(seed));
         (value.map(|value| value.map(Bytes::from)), stats)
     }
 
@@ -218,13 +212,12 @@ impl Host {
             return (Err(Failure::Missing), Stats::default());
         };
         let compiled = &plugin.compiled;
-        let Some(operations) = &compiled.operations else {
+        if plugin.loaded.world != World::ReplicatedType {
             return (Ok(None), Stats::default());
-        };
+        }
         let (hash, budget) = (&plugin.loaded.hash, plugin.loaded.description.budget);
-        let (op, stats) = self.run(hash, compiled, budget, seed.len() as u64, |store, instance| {
-            operations.load(&mut *store, &instance)?.call_generate_operation(store, seed)
-        });
+        let (op, stats) =
+            self.run(hash, compiled, budget, seed.len() as u64, |running| running.generate_operation(seed));
         (op.map(|op| op.map(Bytes::from)), stats)
     }
 
@@ -239,7 +232,7 @@ impl Host {
         compiled: &Compiled,
         budget: u32,
         input_bytes: u64,
-        body: impl FnOnce(&mut Store<Guest>, Instance) -> wasmtime::Result<T>,
+        body: impl FnOnce(Running<'_>) -> wasmtime::Result<T>,
     ) -> (Result<T, Failure>, Stats) {
         let _slot = self.slots.take();
         let started = Instant::now();
@@ -262,7 +255,8 @@ impl Host {
 
         // A panic of the engine is the node's fault and ends this call, not the thread that runs others.
         let outcome = catch_unwind(AssertUnwindSafe(|| match compiled.pre.instantiate(&mut store) {
-            Ok(instance) => body(&mut store, instance).map_err(|error| store.data().failure(&error)),
+            Ok(instance) => body(Running { exports: &compiled.exports, store: &mut store, instance })
+                .map_err(|error| store.data().failure(&error)),
             Err(error) => Err(store.data().failure_to_start(&error)),
         }));
         let outcome = outcome.unwrap_or_else(|_| Err(Failure::Host("the engine panicked".into())));
@@ -317,54 +311,5 @@ impl Drop for Alone<'_> {
     fn drop(&mut self) {
         self.loading.hashes.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.hash);
         self.loading.over.notify_all();
-    }
-}
-
-/// Requires: the call suits the plugin's world.
-fn ask(
-    compiled: &Compiled,
-    store: &mut Store<Guest>,
-    instance: Instance,
-    call: &Call,
-) -> wasmtime::Result<Answer> {
-    let merge = |store: &mut Store<Guest>| -> wasmtime::Result<merge::Guest> {
-        compiled.merge.as_ref().expect("the world has merge").load(store, &instance)
-    };
-    let operations = |store: &mut Store<Guest>| -> wasmtime::Result<operations::Guest> {
-        compiled.operations.as_ref().expect("the world has operations").load(store, &instance)
-    };
-    match call {
-        Call::Validate { key, value } => {
-            let guest: plugin::Guest = compiled.plugin.load(&mut *store, &instance)?;
-            let answer = guest.call_validate(store, convert::key(key), value)?;
-            Ok(answer.map_or_else(convert::rejected, |()| Answer::Valid))
-        }
-        Call::Resolve { key, siblings } => {
-            let indices = compiled.resolve.as_ref().expect("the world has resolve");
-            let guest: resolve::Guest = indices.load(&mut *store, &instance)?;
-            let dots = convert::dots(siblings);
-            let siblings = convert::siblings(siblings, &dots);
-            guest.call_resolve(store, convert::key(key), &siblings).map(convert::verdict)
-        }
-        Call::Merge { key, states } => {
-            let states: Vec<&[u8]> = states.iter().map(|state| &state[..]).collect();
-            merge(store)?.call_merge(store, convert::key(key), &states).map(convert::value)
-        }
-        Call::Fingerprint { key, state } => {
-            let answer = merge(store)?.call_fingerprint(store, convert::key(key), state)?;
-            Ok(answer.map_or_else(convert::rejected, |print| Answer::Fingerprint(print.map(Bytes::from))))
-        }
-        Call::Apply { key, state, operation } => {
-            let (guest, seen) = (operations(store)?, convert::spans(operation));
-            let operation = convert::operation(operation, seen.as_deref());
-            let answer = guest.call_apply(store, convert::key(key), state.as_deref(), operation);
-            answer.map(convert::value)
-        }
-        Call::Retire { key, state, actors } => {
-            operations(store)?.call_retire(store, convert::key(key), state, actors).map(convert::value)
-        }
-        Call::Query { key, state, path } => {
-            operations(store)?.call_query(store, convert::key(key), state, path).map(convert::value)
-        }
     }
 }

@@ -11,7 +11,7 @@
 //! value here or anywhere (R7). Deliberately absent: threads to run calls on, files, the network, and the knowledge
 //! of keyspaces, quorums and causality: the server has those.
 //!
-//! Reading order: [`Limits`], [`Call`], [`Host`], then `admission`, `compile`, `engine`, `load`, `sandbox`; then [`laws`].
+//! Reading order: [`Limits`], [`Call`], [`Host`], then `admission`, `revision`, `compile`, `engine`, `load`, `exports`, `sandbox`; then [`laws`].
 
 mod admission;
 mod bindings;
@@ -22,12 +22,14 @@ mod compile;
 mod convert;
 mod engine;
 mod error;
+mod exports;
 mod host;
 pub mod laws;
 mod limits;
 mod load;
 mod log_rate;
 mod plugin;
+mod revision;
 mod sandbox;
 mod text;
 
@@ -39,4 +41,5 @@ pub use error::Error;
 pub use host::Host;
 pub use limits::{BUDGET_MAX, Limits};
 pub use plugin::{Description, Loaded, NotAHash, PluginHash, World};
+pub use revision::Revision;
 pub use text::printable;

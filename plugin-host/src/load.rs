@@ -15,18 +15,16 @@ use wasmtime::Engine;
 use wasmtime::component::{Component, InstancePre, Linker};
 use wit_component::StringEncoding;
 
-use crate::bindings::exports::merganser::plugin::{merge, operations, plugin, resolve};
 use crate::error::Error;
+use crate::exports::Exports;
 use crate::log_rate::LogRate;
 use crate::plugin::World;
+use crate::revision::Revision;
 use crate::sandbox::{self, Guest};
 use crate::text::printable;
 
 /// Interfaces a plugin may import: the log, and the types, which hold no function.
 const ALLOWED_IMPORTS: [&str; 2] = ["merganser:plugin/log@", "merganser:plugin/types@"];
-
-/// The only contract, from the crate that owns it.
-pub(crate) const CONTRACT: &str = include_str!("../../plugin-sdk/wit/plugin.wit");
 
 /// Bytes of a reason that quotes what the upload says.
 pub(crate) const REASON_BYTES_MAX: usize = 1 << 10;
@@ -51,16 +49,13 @@ pub(crate) fn import_allowed(name: &str) -> Result<(), Error> {
     }
 }
 
-const ONE_WORLD: &str = "exports must be those of one world: resolve, or merge, or merge and operations";
+pub(crate) const ONE_WORLD: &str =
+    "exports must be those of one world: resolve, or merge, or merge and operations";
 
 /// A component, ready to be instantiated, and the ways into it.
 pub(crate) struct Compiled {
     pub(crate) pre: InstancePre<Guest>,
-    pub(crate) world: World,
-    pub(crate) plugin: plugin::GuestIndices,
-    pub(crate) resolve: Option<resolve::GuestIndices>,
-    pub(crate) merge: Option<merge::GuestIndices>,
-    pub(crate) operations: Option<operations::GuestIndices>,
+    pub(crate) exports: Exports,
     /// The upload was a core module.
     pub(crate) wrapped: bool,
     /// What reaches the node's log of all its calls.
@@ -95,21 +90,9 @@ pub(crate) unsafe fn load(
     let wrong = |text: String| Error::WrongExports(printable(&text, REASON_BYTES_MAX));
     let pre = linker.instantiate_pre(&component).map_err(|e| wrong(format!("{e:#}")))?;
 
-    let plugin = plugin::GuestIndices::new(&pre)
-        .map_err(|e| wrong(format!("no interface merganser:plugin/plugin@1: {e:#}")))?;
-    let resolve = resolve::GuestIndices::new(&pre).ok();
-    let merge = merge::GuestIndices::new(&pre).ok();
-    let operations = operations::GuestIndices::new(&pre).ok();
-    let world = match (resolve.is_some(), merge.is_some(), operations.is_some()) {
-        (true, false, false) => World::Resolver,
-        (false, true, false) => World::Lattice,
-        (false, true, true) => World::ReplicatedType,
-        _ => {
-            return Err(Error::WrongExports(ONE_WORLD.into()));
-        }
-    };
+    let exports = Exports::find(&component)?;
     let log_rate = Arc::new(LogRate::new(Instant::now()));
-    Ok(Compiled { pre, world, plugin, resolve, merge, operations, wrapped, log_rate })
+    Ok(Compiled { pre, exports, wrapped, log_rate })
 }
 
 /// A core module and a component share the magic and differ in the version field.
@@ -123,10 +106,10 @@ pub(crate) fn is_core_module(wasm: &[u8]) -> Result<bool, Error> {
 
 /// Makes a component of a core module that exports the functions of a world under their canonical names.
 ///
-/// The metadata that `wit-bindgen` left in the module is *not* used: decoding it recurses as deep as it says, and a
-/// forged one (packages that need each other) overflows our stack. Which world it is, its exports tell; the metadata
-/// we put in its place is our own.
-pub(crate) fn wrap(module: &[u8]) -> Result<Vec<u8>, Error> {
+/// The encoder does not get the metadata that `wit-bindgen` left in the module: decoding it recurses as deep as it says,
+/// and a forged one (packages that need each other) overflows our stack. It gets our own encoding of `revision`, for the
+/// world that the module's exports tell.
+pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> {
     let (mut bare, exports) = take_apart(module)?;
     let exports_of = |interface: &str| {
         let prefix = format!("merganser:plugin/{interface}@1.0.0#");
@@ -142,7 +125,7 @@ pub(crate) fn wrap(module: &[u8]) -> Result<Vec<u8>, Error> {
     // The encoder is a build tool at heart: a module that is valid and yet odd may well reach an `unwrap` of it.
     let wrapped = catch_unwind(AssertUnwindSafe(|| {
         let mut wit = wit_parser::Resolve::default();
-        let package = wit.push_str("plugin.wit", CONTRACT)?;
+        let package = wit.push_str("plugin.wit", revision.wit())?;
         let world = wit.select_world(&[package], Some(world.name()))?;
         wit_component::embed_component_metadata(&mut bare, &wit, world, StringEncoding::UTF8)?;
         wit_component::ComponentEncoder::default().validate(true).module(&bare)?.encode()

@@ -5,6 +5,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::revision::Revision;
+
 /// BLAKE3 of the uploaded bytes: a plugin's identity in metadata, metrics, receipts and the conflict log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PluginHash(pub [u8; 32]);
@@ -99,6 +101,8 @@ pub struct Loaded {
     pub hash: PluginHash,
     /// The contract it fulfils.
     pub world: World,
+    /// The revision of the contract by which it is called.
+    pub revision: Revision,
     /// What it says of itself.
     pub description: Description,
     /// Size of the upload.

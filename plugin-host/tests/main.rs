@@ -10,3 +10,4 @@ mod guests;
 mod hostile;
 mod laws;
 mod log;
+mod released;

@@ -18,6 +18,7 @@ use wasmtime::Engine;
 
 use crate::error::Error;
 use crate::plugin::PluginHash;
+use crate::revision::Revision;
 
 const KEY_FILE: &str = "key";
 /// What files of native code end in, and while they are written.
@@ -142,7 +143,7 @@ fn fingerprint(engine: &Engine) -> blake3::Hash {
     let mut into = Into(blake3::Hasher::new());
     engine.precompile_compatibility_hash().hash(&mut into);
     into.write(env!("CARGO_PKG_VERSION").as_bytes());
-    into.write(crate::load::CONTRACT.as_bytes());
+    Revision::ALL.iter().for_each(|revision| into.write(revision.wit().as_bytes()));
     into.0.finalize()
 }
 

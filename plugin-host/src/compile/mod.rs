@@ -25,7 +25,7 @@ pub use cache::Cache;
 pub use child::main as child_main;
 
 use crate::error::Error;
-use crate::{admission, load};
+use crate::{admission, load, revision};
 
 /// Who compiles.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,11 +65,9 @@ impl Compiler {
 pub fn admit(wasm: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let is_core_module = load::is_core_module(wasm)?;
     admission::scan(wasm)?;
-    wasmparser::Validator::new_with_features(admission::for_validation())
-        .validate_all(wasm)
-        .map_err(load::malformed)?;
+    let revision = revision::validate(wasm, is_core_module)?;
     match is_core_module {
-        true => load::wrap(wasm).map(Cow::Owned),
+        true => load::wrap(wasm, revision).map(Cow::Owned),
         false => Ok(Cow::Borrowed(wasm)),
     }
 }

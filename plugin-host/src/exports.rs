@@ -1,0 +1,201 @@
+//! Calls the functions that a plugin exports, in the form that its [`Revision`] of the contract gives them.
+//!
+//! This is the only place that adapts the first revision. Its plugins get the arguments that they were built for,
+//! and their answers are completed with the defaults of the second revision.
+
+use bytes::Bytes;
+use wasmtime::Store;
+use wasmtime::component::types::{ComponentItem, Type};
+use wasmtime::component::{
+    Component, ComponentExportIndex, ComponentNamedList, ComponentType, Instance, Lift, Lower,
+};
+
+use crate::bindings::merganser::plugin::types::{Description, Kept, Rejection, Verdict};
+use crate::call::{Answer, Call};
+use crate::convert;
+use crate::error::Error;
+use crate::load::ONE_WORLD;
+use crate::plugin::World;
+use crate::revision::Revision;
+use crate::sandbox::Guest;
+
+/// The budget of every plugin of the first revision: the least that gives each call the fuel that 7e2c27e gave it.
+const FIRST_BUDGET: u32 = 10;
+
+#[derive(ComponentType, Lift)]
+#[component(record)]
+struct FirstDescription {
+    name: String,
+    version: String,
+    summary: String,
+}
+
+#[derive(ComponentType, Lift)]
+#[component(variant)]
+enum FirstVerdict {
+    #[component(name = "keep")]
+    Keep(Vec<u8>),
+    #[component(name = "delete")]
+    Delete,
+    #[component(name = "unresolved")]
+    Unresolved(String),
+}
+
+/// None where the plugin's world or revision lacks the function.
+type Function = Option<ComponentExportIndex>;
+
+/// The functions of a compiled plugin.
+pub(crate) struct Exports {
+    pub(crate) world: World,
+    pub(crate) revision: Revision,
+    describe: Function,
+    validate: Function,
+    generate: Function,
+    resolve: Function,
+    merge: Function,
+    fingerprint: Function,
+    apply: Function,
+    retire: Function,
+    query: Function,
+    generate_operation: Function,
+}
+
+impl Exports {
+    /// Looks up all functions of the component's world. Admission has checked that they are of one revision.
+    pub(crate) fn find(component: &Component) -> Result<Exports, Error> {
+        let interface =
+            |name: &str| component.get_export_index(None, format!("merganser:plugin/{name}@1.0.0").as_str());
+        let function = |of: &str, name: &str| {
+            let Some(interface) = interface(of) else { return Ok(None) };
+            match component.get_export(Some(&interface), name) {
+                Some((ComponentItem::ComponentFunc(function), index)) => Ok(Some((function, index))),
+                _ => Err(Error::WrongExports(format!(
+                    "interface merganser:plugin/{of}@1 has no function `{name}`"
+                ))),
+            }
+        };
+        let index = |of, name| function(of, name).map(|found| found.map(|(_, index)| index));
+
+        let Some((describe_type, describe)) = function("plugin", "describe")? else {
+            return Err(Error::WrongExports("no interface merganser:plugin/plugin@1".into()));
+        };
+        let revision = match describe_type.results().next() {
+            Some(Type::Record(record)) if record.fields().any(|field| field.name == "budget") => {
+                Revision::Second
+            }
+            _ => Revision::First,
+        };
+        let world = match ["resolve", "merge", "operations"].map(|name| interface(name).is_some()) {
+            [true, false, false] => World::Resolver,
+            [false, true, false] => World::Lattice,
+            [false, true, true] => World::ReplicatedType,
+            _ => return Err(Error::WrongExports(ONE_WORLD.into())),
+        };
+        Ok(Exports {
+            world,
+            revision,
+            describe: Some(describe),
+            validate: index("plugin", "validate")?,
+            generate: index("plugin", "generate")?,
+            resolve: index("resolve", "resolve")?,
+            merge: index("merge", "merge")?,
+            fingerprint: index("merge", "fingerprint")?,
+            apply: index("operations", "apply")?,
+            retire: if revision == Revision::First { None } else { index("operations", "retire")? },
+            query: index("operations", "query")?,
+            generate_operation: index("operations", "generate-operation")?,
+        })
+    }
+}
+
+/// An instance of a plugin, which lives for one call.
+pub(crate) struct Running<'a> {
+    pub(crate) exports: &'a Exports,
+    pub(crate) store: &'a mut Store<Guest>,
+    pub(crate) instance: Instance,
+}
+
+impl Running<'_> {
+    pub(crate) fn describe(mut self) -> wasmtime::Result<Description> {
+        match self.exports.revision {
+            Revision::First => {
+                let FirstDescription { name, version, summary } = self.call(self.exports.describe, ())?;
+                Ok(Description { name, version, summary, budget: FIRST_BUDGET })
+            }
+            Revision::Second => self.call(self.exports.describe, ()),
+        }
+    }
+
+    pub(crate) fn generate(mut self, seed: &[u8]) -> wasmtime::Result<Option<Vec<u8>>> {
+        self.call(self.exports.generate, (seed,))
+    }
+
+    pub(crate) fn generate_operation(mut self, seed: &[u8]) -> wasmtime::Result<Option<Vec<u8>>> {
+        self.call(self.exports.generate_operation, (seed,))
+    }
+
+    /// Answers a call, which must suit the plugin's world.
+    pub(crate) fn ask(mut self, call: &Call) -> wasmtime::Result<Answer> {
+        let (exports, key) = (self.exports, convert::key(call.key()));
+        match call {
+            Call::Validate { value, .. } => {
+                let answer: Result<(), Rejection> = self.call(exports.validate, (key, &value[..]))?;
+                Ok(answer.map_or_else(convert::rejected, |()| Answer::Valid))
+            }
+            Call::Resolve { siblings, .. } => {
+                let dots = convert::dots(siblings);
+                let siblings = convert::siblings(siblings, &dots);
+                let arguments = (key, &siblings[..]);
+                Ok(convert::verdict(match exports.revision {
+                    Revision::First => match self.call(exports.resolve, arguments)? {
+                        FirstVerdict::Keep(value) => Verdict::Keep(Kept { value, content_type: None }),
+                        FirstVerdict::Delete => Verdict::Delete,
+                        FirstVerdict::Unresolved(reason) => Verdict::Unresolved(reason),
+                    },
+                    Revision::Second => self.call(exports.resolve, arguments)?,
+                }))
+            }
+            Call::Merge { states, .. } => {
+                let states: Vec<&[u8]> = states.iter().map(|state| &state[..]).collect();
+                self.call(exports.merge, (key, &states[..])).map(convert::value)
+            }
+            Call::Fingerprint { state, .. } => {
+                let answer: Result<Option<Vec<u8>>, Rejection> =
+                    self.call(exports.fingerprint, (key, &state[..]))?;
+                Ok(answer.map_or_else(convert::rejected, |print| Answer::Fingerprint(print.map(Bytes::from))))
+            }
+            Call::Apply { state, operation, .. } => {
+                let seen = convert::spans(operation);
+                let (state, operation) = (state.as_deref(), convert::operation(operation, seen.as_deref()));
+                let answer = match exports.revision {
+                    Revision::First => {
+                        self.call(exports.apply, (key, state, operation.body, operation.dot, operation.op_id))
+                    }
+                    Revision::Second => self.call(exports.apply, (key, state, operation)),
+                };
+                answer.map(convert::value)
+            }
+            Call::Retire { state, actors, .. } => match exports.revision {
+                // Folding is optional: the unchanged state is a lawful answer, and the SDK's default.
+                Revision::First => Ok(Answer::Value(state.clone())),
+                Revision::Second => {
+                    self.call(exports.retire, (key, &state[..], &actors[..])).map(convert::value)
+                }
+            },
+            Call::Query { state, path, .. } => {
+                self.call(exports.query, (key, &state[..], &path[..])).map(convert::value)
+            }
+        }
+    }
+
+    /// The engine checks the Rust types against the component's before it calls.
+    fn call<A, R>(&mut self, function: Function, arguments: A) -> wasmtime::Result<R>
+    where
+        A: ComponentNamedList + Lower,
+        R: Lift,
+    {
+        let function = function.ok_or_else(|| wasmtime::Error::msg("the plugin lacks the function"))?;
+        let function = self.instance.get_typed_func::<A, (R,)>(&mut *self.store, function)?;
+        function.call(&mut *self.store, arguments).map(|(answer,)| answer)
+    }
+}
