@@ -83,7 +83,9 @@ impl SortRange {
             (_, true) => self.to,
             _ => self.to.min(other.to),
         };
-        SortRange { from: self.from.max(other.from), to }
+        let from = self.from.max(other.from);
+        // Ranges that do not overlap give an empty range, not a reversed one.
+        SortRange { from: if to.is_empty() { from } else { from.min(to.clone()) }, to }
     }
 
     /// Whether a sort key is in it.

@@ -630,7 +630,7 @@ pub enum Problem {
     #[error(transparent)]
     MissingRight(#[from] MissingRight),
     /// No such keyspace on this node.
-    #[error("there is no keyspace {keyspace:?}; create it, or list those that there are")]
+    #[error("there is no keyspace {keyspace:?}; create it, or restore it if it was dropped")]
     UnknownKeyspace {
         /// As asked.
         keyspace: String,

@@ -113,7 +113,7 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     if !key::parts(partition).1.is_empty() {
         return invalid("key", "must be a partition key alone; say which sort keys beside it".into());
     }
-    if scan.sort.is_empty() {
+    if scan.sort.is_empty() && scan.sort.from != scan.sort.to {
         return invalid("sort_to", "the range ends before it begins".into());
     }
     super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
@@ -130,6 +130,10 @@ impl Coordinator {
     /// A checked scan.
     pub(super) fn scan(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, asked: Asked) {
         let Asked { entry, partition, scan, level, need, deadline } = asked;
+        if scan.sort.is_empty() {
+            let reply = ScanReply { sort: scan.sort, ..ScanReply::default() };
+            return self.answer(turn, sight, origin, Outcome::Scanned(reply));
+        }
         let alone = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
         let (from, to) = match &alone {
             Some(alone) => scan.sort.storage_keys(alone),

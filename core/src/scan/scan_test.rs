@@ -172,7 +172,6 @@ fn scans_that_cannot_be_are_refused_by_name() {
         ("", Scan { backwards: true, ..scan() }, "key"),
         ("", Scan { sort: sort(b"a", b""), ..scan() }, "key"),
         ("p", Scan { sort: sort(b"b", b"a"), ..scan() }, "sort_to"),
-        ("p", Scan { sort: sort(b"b", b"b"), ..scan() }, "sort_to"),
         ("p", Scan { sort: sort(&[7; 257], b""), ..scan() }, "sort key"),
         ("", Scan { page: Some(forged), ..scan() }, "page"),
         ("", Scan { page: Some(Bytes::new()), ..scan() }, "page"),
@@ -184,6 +183,28 @@ fn scans_that_cannot_be_are_refused_by_name() {
     cluster.key = pair;
     let refused = cluster.ask(0, Level::One, Operation::Scan(scan()));
     assert!(matches!(refused, Outcome::Failed(Problem::InvalidArgument { field: "key", .. })), "{refused:?}");
+}
+
+#[test]
+fn a_prefix_outside_the_range_gives_an_empty_last_page() {
+    let mut cluster = partition(Policy::Siblings, 30);
+    cluster.key = "p".into();
+    let range = SortRange { from: "10".into(), to: "20".into() };
+    for prefix in ["0", "2", "20", "3"] {
+        for backwards in [false, true] {
+            let sort = range.clone().and(SortRange::of_prefix(prefix.as_bytes()));
+            let scan = Scan { sort, backwards, limit: 100, ..Scan::default() };
+            match cluster.ask(0, Level::Quorum, Operation::Scan(scan)) {
+                Outcome::Scanned(page) => {
+                    assert!(
+                        page.pieces.is_empty() && page.next.is_none() && page.sort.is_empty(),
+                        "{page:?}"
+                    );
+                }
+                other => panic!("prefix {prefix}: {other:?}"),
+            }
+        }
+    }
 }
 
 /// A partition `p` with sort keys from `00` on, and the value of each; other partitions around it.
