@@ -75,6 +75,14 @@ pub enum Error {
         /// The newest version known here.
         supported: u32,
     },
+    /// Bytes that pass their checksum do not decode, so a program with another format wrote them. This is not damage.
+    #[error("{path} holds data in an unknown format: {what}")]
+    UnknownFormat {
+        /// The file, or the directory.
+        path: PathBuf,
+        /// What could not be read.
+        what: String,
+    },
     /// A key, head, body or write is beyond what the formats hold. The caller's mistake.
     #[error("{what} of {len} bytes is larger than {max}")]
     TooLarge {
@@ -138,6 +146,11 @@ impl Error {
     /// A failed write of something whose effect must be known: the same.
     pub(crate) fn failed_write(file: &Path, source: &io::Error) -> Error {
         Error::Poisoned { cause: format!("failed to write {}: {source}", file.display()) }
+    }
+
+    /// Names what passes its checksum at a place and does not decode.
+    pub(crate) fn unknown_format(file: &Path, offset: u64, what: &str) -> Error {
+        Error::UnknownFormat { path: file.to_owned(), what: format!("{what} at offset {offset}") }
     }
 
     /// Names damage at a place.

@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use crate::db::FormatCheck;
+
 /// Who does the background work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
@@ -77,6 +79,8 @@ pub struct Options {
     pub manifest_bytes_max: u64,
     /// Sorted runs at which writers are slowed as far as they ever are.
     pub runs_max: usize,
+    /// Lets the caller refuse the database before the open changes any file.
+    pub format_check: Option<FormatCheck>,
 }
 
 impl Default for Options {
@@ -105,6 +109,7 @@ impl Default for Options {
             table_sync_bytes: 16 << 20,
             tier_fanout: 4,
             runs_max: 32,
+            format_check: None,
             garbage_percent: 60,
             garbage_percent_idle: 20,
             idle_looks: 30,

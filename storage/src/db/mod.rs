@@ -18,6 +18,7 @@ mod backwards;
 mod ballast;
 mod commit;
 mod export;
+mod format_check;
 mod ingest;
 mod install;
 mod page;
@@ -50,6 +51,7 @@ use crate::reread::Rereads;
 use crate::table::health::{Damage, DamageNumbers};
 
 pub use export::{Export, Exported};
+pub use format_check::FormatCheck;
 pub use ingest::StagedTable;
 pub use page::{Page, PageRequest};
 pub use recovery::Recovery;

@@ -16,7 +16,7 @@ use super::ballast::{self, Ballast};
 use super::commit::LogState;
 use super::install::Ledger;
 use super::queue::Queue;
-use super::replay::{FoundLog, Replay, find_logs};
+use super::replay::{FoundLog, Replay, find_logs, read_all};
 use super::shape::Shape;
 use crate::cache::Cache;
 use crate::error::Error;
@@ -31,7 +31,7 @@ use crate::reread::Rereads;
 use crate::table::health::DamageNumbers;
 use crate::table::{SortedRun, Table, TableMeta};
 use crate::wal::format::HEADER_BYTES;
-use crate::wal::reader::frame_at;
+use crate::wal::reader::{LogContents, frame_at};
 
 /// What an open found and did.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -75,7 +75,6 @@ pub(super) fn open(
     let files: Vec<FileKind> = found.iter().filter_map(|name| file_kind(name)).collect();
     let next_file = files.iter().map(FileKind::number).max().unwrap_or(0);
     let mut recovery = Recovery::default();
-    let files = remove_unfinished(fs.as_ref(), dir, files, &mut recovery)?;
     let mut levels = match manifest::current(fs.as_ref(), dir)? {
         Some(number) => {
             let contents = manifest::load(fs.as_ref(), dir, number)?;
@@ -108,6 +107,12 @@ pub(super) fn open(
 
     let logs = find_logs(fs.as_ref(), dir, &files, levels.log_floor)?;
     check_logs(dir, &files, &logs, &levels, recovery.created)?;
+    let logs = read_all(logs, &mut recovery)?;
+    if let Some(check) = &options.format_check {
+        check.run(dir, &logs, &runs)?;
+    }
+    // Up to here no file was changed.
+    let files = remove_unfinished(fs.as_ref(), dir, files, &mut recovery)?;
     // Before the new log is written: it may need the room.
     let spare = free_room(fs.as_ref(), dir, &files, &levels, &logs, &mut recovery)?;
     let plan = Replay {
@@ -120,7 +125,7 @@ pub(super) fn open(
         spare,
     };
     let log_number = plan.log_number;
-    let replayed_logs: Vec<PathBuf> = logs.iter().map(|log| log.path.clone()).collect();
+    let replayed_logs: Vec<PathBuf> = logs.iter().map(|(log, _)| log.path.clone()).collect();
     let replayed = plan.run(logs, &mut recovery)?;
     // The new log stands for all older ones already; the manifest follows.
     levels.log_floor = log_number;
@@ -226,16 +231,16 @@ fn free_room(
     dir: &Path,
     files: &[FileKind],
     levels: &Levels,
-    logs: &[FoundLog],
+    logs: &[(FoundLog, LogContents)],
     recovery: &mut Recovery,
 ) -> Result<Option<u64>, Error> {
-    let is_needed = |number: u64| logs.iter().any(|log| log.header.number == number);
+    let is_needed = |number: u64| logs.iter().any(|(log, _)| log.header.number == number);
     let unneeded = |kind: &FileKind| match kind {
         FileKind::Log(number) if !is_needed(*number) => Some(*number),
         _ => None,
     };
     let spare = files.iter().filter_map(unneeded).max();
-    if logs.first().is_some_and(|first| first.header.restart) && spare.is_some() {
+    if logs.first().is_some_and(|(first, _)| first.header.restart) && spare.is_some() {
         // What stands for older logs must have its name for good before they go.
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
     }

@@ -123,8 +123,11 @@ impl Replay<'_> {
     /// gets its name, and which from then on stands for all of them.
     ///
     /// A failed replay leaves the disk no fuller than it was.
-    pub(super) fn run(&self, logs: Vec<FoundLog>, recovery: &mut Recovery) -> Result<Replayed, Error> {
-        let contents = read_all(logs, recovery)?;
+    pub(super) fn run(
+        &self,
+        contents: Vec<(FoundLog, LogContents)>,
+        recovery: &mut Recovery,
+    ) -> Result<Replayed, Error> {
         let durable_len = HEADER_BYTES
             + contents.iter().flat_map(|(_, read)| &read.frames).map(|f| f.header.frame_len()).sum::<u64>();
         let copy = |spare, recovery: &mut Recovery| {
@@ -227,7 +230,10 @@ impl Replay<'_> {
 }
 
 /// Reads the frames of all logs. A log with a successor must be whole, up to the length that it was left with.
-fn read_all(logs: Vec<FoundLog>, recovery: &mut Recovery) -> Result<Vec<(FoundLog, LogContents)>, Error> {
+pub(super) fn read_all(
+    logs: Vec<FoundLog>,
+    recovery: &mut Recovery,
+) -> Result<Vec<(FoundLog, LogContents)>, Error> {
     let sealed_lens: Vec<Option<u64>> =
         (0..logs.len()).map(|at| logs.get(at + 1).map(|next| next.header.previous_len)).collect();
     let mut contents = Vec::new();

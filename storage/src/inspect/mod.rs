@@ -227,7 +227,7 @@ pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
                 }
                 report.edits.push(EditReport { offset, changes: changes.iter().map(in_words).collect() });
             }
-            None => report.damage.push(damage(path, offset, "an edit that does not decode")),
+            None => return Err(Error::unknown_format(path, offset, "the edit")),
         }
         offset = next;
     }

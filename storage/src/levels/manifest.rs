@@ -233,8 +233,8 @@ pub(crate) fn load(fs: &dyn Fs, dir: &Path, number: u64) -> Result<ManifestConte
     let mut contents = ManifestContents { levels: Levels::default(), edits: 0, dropped_tail_bytes: 0 };
     let mut offset = HEADER_BYTES;
     while let Some((payload, next)) = frame_at(&bytes, number, offset) {
-        let changes = edit::decode(&payload)
-            .ok_or_else(|| Error::corruption(&path, offset, "an edit that does not decode"))?;
+        let changes =
+            edit::decode(&payload).ok_or_else(|| Error::unknown_format(&path, offset, "the edit"))?;
         contents.levels.apply(&changes).map_err(|what| Error::corruption(&path, offset, what))?;
         contents.edits += 1;
         offset = next;

@@ -22,11 +22,10 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// The writes in it. The checksum held, so bytes that do not decode are damage of another kind.
+    /// The writes in it. The checksum held, so bytes that do not decode are of another format.
     pub(crate) fn writes(&self, path: &Path) -> Result<Vec<Vec<(Bytes, Fragment)>>, Error> {
-        decode_payload(&self.payload, self.header.writes).ok_or_else(|| {
-            Error::corruption(path, self.offset, "a frame with a good checksum does not decode")
-        })
+        decode_payload(&self.payload, self.header.writes)
+            .ok_or_else(|| Error::unknown_format(path, self.offset, "the frame"))
     }
 }
 
