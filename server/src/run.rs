@@ -65,20 +65,18 @@ pub fn serve(mut config: Config) -> Result<(), Error> {
     let _telemetry = telemetry::start(&config.log)?;
     resolve::compile_in_children(&config.storage.dir, config.limits.plugin_threads)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    {
+    // Before recovery: as process 1 of a container, the node would lose a signal for which it has no handler.
+    let mut stop = {
         let _within = runtime.enter();
         signals::survive()?;
-    }
+        signals::Stop::listen()?
+    };
     descriptors::leave_room(&mut config, descriptors::raise());
-    let mut stop = None;
     loop {
-        let mut running = start(config.clone())?;
+        let Some(mut running) = runtime.block_on(start_unless_stopped(config.clone(), &mut stop))? else {
+            return Ok(());
+        };
         runtime.block_on(async {
-            // Until the first start is over, a signal ends the process at once: nothing is served yet.
-            let stop = match &mut stop {
-                Some(stop) => stop,
-                none => none.insert(signals::Stop::listen()?),
-            };
             let (clients, peers, admin) =
                 (running.client_address, running.peer_address, running.admin_address);
             let mut serving = running.serving.clone();
@@ -97,12 +95,25 @@ pub fn serve(mut config: Config) -> Result<(), Error> {
                 }
                 _ = &mut running.ended => {}
             }
-            Ok::<(), Error>(())
-        })?;
+        });
         match running.stop() {
             // Bounded: it is set aside a few times a day, and then no more.
             Err(error @ Error::SetAside { .. }) => tracing::error!(%error, "starting_empty"),
             ended => return ended,
+        }
+    }
+}
+
+/// None: a signal came first. The start is then abandoned, which is as safe as a crash during it.
+async fn start_unless_stopped(config: Config, stop: &mut signals::Stop) -> Result<Option<Running>, Error> {
+    let (sender, started) = oneshot::channel();
+    std::thread::Builder::new().name("start".into()).spawn(move || drop(sender.send(start(config))))?;
+    tokio::select! {
+        biased;
+        started = started => started.unwrap_or(Err(Error::Panicked)).map(Some),
+        signal = stop.told() => {
+            tracing::info!(signal, "told_to_stop");
+            Ok(None)
         }
     }
 }
