@@ -16,7 +16,6 @@
 
 use crate::owner::{self, sync_dir};
 use merganser_storage::is_database_file;
-use rustix::fs::FallocateFlags;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
@@ -209,8 +208,12 @@ fn give_back_zeros(path: &Path) -> io::Result<()> {
         end = from;
     }
     if end < bytes {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        rustix::fs::fallocate(&file, flags, end, bytes - end)?;
+        // Only Linux punches holes this way. Elsewhere the zeros keep their disk space.
+        #[cfg(target_os = "linux")]
+        {
+            use rustix::fs::{FallocateFlags, fallocate};
+            fallocate(&file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, end, bytes - end)?;
+        }
     }
     Ok(())
 }
