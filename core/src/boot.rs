@@ -194,7 +194,7 @@ pub(crate) fn add<T: PartialEq + Copy>(
     list.truncate(max);
 }
 
-fn decode(record: &Record, owner: &Owner) -> Result<(Identity, bool), Malformed> {
+pub(crate) fn decode(record: &Record, owner: &Owner) -> Result<(Identity, bool), Malformed> {
     let mut r = Reader::new(record.head.clone());
     let format = r.u8("identity format")?;
     if !matches!(format, FORMAT | FORMAT_4 | FORMAT_3 | FORMAT_2) {

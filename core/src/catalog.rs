@@ -76,11 +76,16 @@ impl KeyspaceEntry {
         KeyspaceId(u32::from_be_bytes(first).max(1))
     }
 
+    /// Whether a stored keyspace may have this name. Release 7e2c27e also allowed dots alone, and a leading hyphen.
+    fn is_stored_name(name: &str) -> bool {
+        let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.');
+        (1..=64).contains(&name.len()) && name.chars().all(allowed)
+    }
+
     /// What is wrong with a name, if anything.
     pub fn check_name(name: &str) -> Result<(), String> {
-        let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.');
         let is_dots = name.chars().all(|c| c == '.');
-        if name.len() > 64 || !name.chars().all(allowed) || is_dots || name.starts_with('-') {
+        if !KeyspaceEntry::is_stored_name(name) || is_dots || name.starts_with('-') {
             return Err("must be 1 to 64 of a-z 0-9 - _ ., not dots alone, and not begin with -".into());
         }
         Ok(())
@@ -265,7 +270,7 @@ impl Catalog {
     fn read_with_lost(r: &mut Reader) -> Result<(Catalog, Option<Lost>), Malformed> {
         let format = r.u8("catalog format")?;
         if !(FORMAT_OLDEST..=FORMAT).contains(&format) {
-            return Err(Malformed("catalog format, which is that of a later release"));
+            return Err(Malformed("catalog format"));
         }
         let (mut catalog, mut lost) = (Catalog::default(), None);
         for _ in 0..bounded(r.count(16, "keyspaces")?, 2 * KEYSPACES_MAX, "keyspaces")? {

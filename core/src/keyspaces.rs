@@ -27,6 +27,7 @@ use std::sync::Arc;
 mod basics;
 mod dropping;
 mod held;
+mod inherited;
 mod learn;
 mod lost;
 mod members;
@@ -94,6 +95,8 @@ pub(crate) struct Keyspaces {
     copies: BTreeSet<usize>,
     /// With the keys that the catalog names.
     sealer: Sealer,
+    /// The document that this node migrated to, until its entries are chosen.
+    inherited: Option<Box<Document>>,
     tasks: Tasks<Task>,
 }
 
@@ -110,6 +113,7 @@ impl Keyspaces {
             replanning: None,
             steward: steward::Steward::default(),
             sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
+            inherited: None,
             tasks: Tasks::default(),
             by_name: BTreeMap::new(),
             by_id: BTreeMap::new(),
@@ -197,6 +201,9 @@ impl Keyspaces {
         if let Some(decree) = self.ledger.accepted() {
             // The decree's proposer may be gone.
             return (idle_ms >= ORPHANED_MS).then(|| Wish::Decide(decree.id()));
+        }
+        if self.inherited.is_some() {
+            return Some(Wish::Inherit);
         }
         let admission =
             self.admission(turn.config, membership).or_else(|| self.stewardship(turn.config, membership));
@@ -318,7 +325,9 @@ impl Keyspaces {
     /// its hash. More than one: `plugin` is the beginning of several hashes.
     fn plugins_of(&self, plugin: &str) -> Vec<&PluginEntry> {
         let latest = |of: &dyn Fn(&PluginEntry) -> bool| {
-            self.plugins().filter(|entry| of(entry)).max_by_key(|entry| entry.revision.counter)
+            // Plugins that were pushed under 7e2c27e all have the counter 0.
+            let age = |entry: &&PluginEntry| (entry.revision.counter, entry.revision.stamp);
+            self.plugins().filter(|entry| of(entry)).max_by_key(age)
         };
         let whole = latest(&|entry| entry.hash.to_string() == plugin);
         if let Some(entry) = whole.or_else(|| latest(&|entry| entry.name == plugin)) {

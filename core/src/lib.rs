@@ -43,6 +43,7 @@ pub mod maintenance;
 mod many_keyspaces_test;
 pub mod membership;
 pub mod message;
+pub mod migrate;
 pub mod moment;
 pub mod mutant;
 mod node;

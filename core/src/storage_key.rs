@@ -3,7 +3,7 @@
 //! ```text
 //!   objects   keyspace u32 │ token u64 │ key      big-endian: ranges of tokens are contiguous, and so is a partition (`key`)
 //!   own       0 u32 │ tag u8 │ …
-//!     1 identity   2 document, and 2 1 journal   3 module: hash
+//!     1 identity   2 document, 2 1 journal, 2 2 inherited   3 module: hash
 //!     4 all members, or 4 │ node u64 one of them and 4 0 the bound of stamps
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
 //!     7 evidence: an object's storage key         8 barrier: never there
@@ -194,6 +194,11 @@ pub fn document() -> Bytes {
 /// Where the decrees since that document are, and this node's votes.
 pub fn journal() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 2, 1])
+}
+
+/// Where the catalog of a migrated node is kept until the cluster has agreed on its entries.
+pub fn inherited() -> Bytes {
+    Bytes::from_static(&[0, 0, 0, 0, 2, 2])
 }
 
 /// Where a module's bytes are.

@@ -5,7 +5,7 @@
 
 use crate::config::Config;
 use crate::error::Error;
-use crate::{owner, resolve, store};
+use crate::{migrate, owner, resolve, store};
 use bytes::Bytes;
 use merganser_core::config::Config as CoreConfig;
 use merganser_core::event::Record;
@@ -22,6 +22,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     let (identity, _) = own_record(config, db, storage_key::identity(), "who this node is")?;
     let (identity, op) = boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
         .map_err(|refusal| owner::refused(config, &refusal))?;
+    migrate::run(config, db, identity.disk)?;
     let (document, document_is_lost) = own_record(config, db, storage_key::document(), "the catalog")?;
     let (journal, journal_is_lost) = own_record(config, db, storage_key::journal(), "the catalog")?;
     let (members, catalog_is_lost) = (config.core_members(), document_is_lost || journal_is_lost);
@@ -80,6 +81,10 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         ..CoreConfig::new(this, config.core_members(), secret.as_bytes().to_vec())
     };
     let mut node = Node::new(core, identity, ledger, random.random());
+    if let (Some(record), _) = own_record(config, db, storage_key::inherited(), "the catalog")? {
+        let inherited = merganser_core::migrate::inherited(record);
+        node.inherit(inherited.map_err(|error| migrate::unknown_format(config, error))?);
+    }
     if catalog_is_lost {
         node.lacks_catalog();
     }

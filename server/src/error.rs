@@ -10,6 +10,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+/// Peers can refill only what they hold, so the advice names its condition.
+const AFTER_DAMAGE: &str = "if the other nodes are healthy and hold copies of its keys, move the contents of `storage.dir` away, keep \
+     them, and start the node again under its name: its peers fill it; otherwise restore the directory from a backup";
+
 /// Each variant is another thing for the operator to do.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -39,15 +43,22 @@ pub enum Error {
         /// The system's words.
         source: io::Error,
     },
-    /// What this node wrote about itself does not decode: restore the directory, or start empty.
-    #[error(
-        "{what} on disk is damaged: {reason}; start with an empty `storage.dir` and let the peers fill it"
-    )]
+    /// One of the node's own records fails its checksum, or is missing.
+    #[error("{what} on disk is damaged: {reason}")]
     Damaged {
         /// Which record.
         what: &'static str,
         /// Why.
         reason: String,
+    },
+    /// The configuration does not match a directory of release 7e2c27e. Its records were left as they are.
+    #[error(
+        "{} was written by release 7e2c27e for another `node.name` or other `cluster.members`, and was not migrated; \
+         start the node with the name and the members that it had under that release", dir.display()
+    )]
+    NotMigrated {
+        /// `storage.dir`.
+        dir: PathBuf,
     },
     /// The data directory is not this node's; nothing of it was changed.
     #[error(
@@ -132,23 +143,22 @@ impl Error {
     pub fn advice(&self) -> &'static str {
         match self {
             Error::Path { source, .. } => of_the_system(source),
+            Error::Damaged { .. } => AFTER_DAMAGE,
             Error::Left { .. } => {
                 "delete the directory; `merganser cluster invite` brings the machine back as a new member"
             }
             Error::Storage(error) => match error {
                 Storage::Locked { .. } => "stop that process, or give this node a `storage.dir` of its own",
                 Storage::Io { source, .. } => of_the_system(source),
-                Storage::Corruption { .. } => {
-                    "move the contents of `storage.dir` away and start the node again under its name: its peers fill it"
-                }
+                Storage::Corruption { .. } => AFTER_DAMAGE,
                 Storage::Poisoned { .. } => {
                     "check the disk, then start the node again: it recovers what is durable"
                 }
                 Storage::NoSpace { .. } => {
                     "make room on the file system of `storage.dir` and start the node again"
                 }
-                Storage::UnsupportedVersion { .. } => {
-                    "start a program at least as new as the one that wrote it"
+                Storage::UnsupportedVersion { .. } | Storage::UnknownFormat { .. } => {
+                    "keep the directory, in which nothing was changed, and start the release that wrote it, or a newer one"
                 }
                 _ => "look into the node's log",
             },

@@ -31,6 +31,7 @@ mod error;
 mod grpc;
 mod invitations;
 mod metrics;
+mod migrate;
 mod niceness;
 mod owner;
 mod peers;

@@ -31,6 +31,9 @@ pub(crate) fn of(config: &Config) -> Owner {
 
 /// What an operator is told of a directory that is not this node's.
 pub(crate) fn refused(config: &Config, reason: &NotThisNodes) -> Error {
+    if let NotThisNodes::Later { .. } = reason {
+        return crate::migrate::unknown_format(config, reason);
+    }
     Error::NotThisNodes {
         dir: config.storage.dir.clone(),
         node: config.node.name.clone(),

@@ -56,6 +56,7 @@ pub(crate) fn options(config: &config::Storage, background: Background, hash_see
         ballast_bytes: mb(config.ballast_mb),
         sync_interval: Duration::from_millis(config.sync_interval_ms),
         hash_seed,
+        format_check: Some(crate::migrate::format_check()),
         ..Options::default()
     }
 }

@@ -96,7 +96,9 @@ fn manifest(path: &Path, output: Output) -> Result<Exit> {
 
 fn failure(error: Error) -> Failure {
     let hint = match &error {
-        Error::UnsupportedVersion { .. } => "use the merganser that wrote it, or a newer one",
+        Error::UnsupportedVersion { .. } | Error::UnknownFormat { .. } => {
+            "use the merganser that wrote it, or a newer one"
+        }
         _ => "list a data directory with `merganser inspect files DIR`",
     };
     Failure::new("inspect", error.to_string(), hint)

@@ -35,6 +35,9 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::copy_progress() {
         return "(progress of copying)".into();
     }
+    if stored == storage_key::inherited() {
+        return "(inherited catalog)".into();
+    }
     if stored == storage_key::journal() {
         return "(journal)".into();
     }
@@ -167,6 +170,8 @@ fn version_json(dot: &str, version: &Version) -> Value {
         "bytes": version.content.size_bytes(),
         "stamp": { "millis": version.stamp.millis, "logical": version.stamp.logical },
         "request_mark": version.request.map(|request| hex(&request.0)),
+        // Deprecated: the name that this field has in release 7e2c27e.
+        "request_id": version.request.map(|request| hex(&request.0)),
         "expires_at_ms": version.expires_at.map(|at| at.0),
         "receipt": version.receipt.as_ref().map(|receipt| json!({
             "merged_from": receipt.merged_from.iter().map(ToString::to_string).collect::<Vec<_>>(),

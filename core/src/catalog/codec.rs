@@ -77,7 +77,9 @@ fn read_plugin_ref(r: &mut Reader) -> Result<PluginRef, Malformed> {
 
 pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> {
     let name = r.string("keyspace name")?;
-    KeyspaceEntry::check_name(&name).map_err(|_| Malformed("keyspace name"))?;
+    if !KeyspaceEntry::is_stored_name(&name) {
+        return Err(Malformed("keyspace name"));
+    }
     let mut numbers = [0u32; 4];
     for number in &mut numbers {
         *number = u32::try_from(r.varint("settings")?).map_err(|_| Malformed("settings"))?;

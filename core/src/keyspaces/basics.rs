@@ -31,6 +31,7 @@ impl Keyspaces {
             self.protocol_of(config, membership, node).is_some_and(|protocol| protocol >= Protocol::NEWEST)
         };
         let founds = *self.catalog() == Catalog::default()
+            && self.inherited.is_none()
             && config.protocol == Protocol::NEWEST
             && membership.linked().all(speaks_newest);
         founds.then(|| Basics {

@@ -30,7 +30,8 @@ impl Keyspaces {
         let uploads = self.loading.iter().filter(|(_, loading)| loading.is_upload()).map(|(hash, _)| *hash);
         // An uncertain push may yet be chosen.
         let accepted = self.ledger.accepted().into_iter().flat_map(|decree| decree.entries.live_plugins());
-        uploads.chain(self.proposals.pushes()).chain(accepted.map(|plugin| plugin.hash))
+        let inherited = self.inherited.iter().flat_map(|document| document.catalog.live_plugins());
+        uploads.chain(self.proposals.pushes()).chain(accepted.chain(inherited).map(|plugin| plugin.hash))
     }
 
     /// Lets go of modules that are needed no more.

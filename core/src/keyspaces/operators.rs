@@ -197,6 +197,9 @@ impl Keyspaces {
         wish: &Wish,
         entries: &Catalog,
     ) {
+        if let Wish::Inherit = wish {
+            self.inheritance_chosen(turn);
+        }
         let Some(ticket) = ticket else { return };
         let dropped = entries.dropped.values().map(|dropped| &dropped.entry);
         let keyspace = entries.keyspaces.values().chain(dropped).next();

@@ -62,7 +62,9 @@ impl Keyspaces {
                     })
             }
         };
-        if !is_judged || !agrees {
+        // A migrated node may not know that its disk was forgotten. Its decree would list that disk again.
+        let would_return = self.inherited.is_some() && membership.is_forgotten(from);
+        if !is_judged || !agrees || would_return {
             return;
         }
         let Some(vote) = self.ledger.answer(question, turn.config.planted()) else { return };

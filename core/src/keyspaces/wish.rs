@@ -92,6 +92,8 @@ pub(super) enum Wish {
     },
     /// The node's own: a member's disk may not come back.
     Forget,
+    /// The node's own: the entries that it had under release 7e2c27e become part of the chain.
+    Inherit,
     /// The node's own: its disk is to vote.
     Admit,
     /// The node's own: the keys of keyspaces go that cannot be restored at this time.
@@ -160,6 +162,7 @@ impl Keyspaces {
             Wish::FallBack { plan, away } => self.plan_fall_back(*plan, *away, now),
             Wish::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
             Wish::Forget => self.plan_forgetting(config, membership),
+            Wish::Inherit => Ok(self.plan_inheritance(membership)),
             Wish::Admit => Ok(self.plan_admission(config, membership)),
             Wish::Expire { at } => Ok(self.plan_expiry(*at, revision)),
         }?;
@@ -178,7 +181,7 @@ impl Keyspaces {
 
     /// The id of a new keyspace. An earlier release reads only ids that follow from names.
     pub(super) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
-        let is_read = self.catalog().protocol() >= Protocol::NEWEST;
+        let is_read = self.catalog().protocol() >= Protocol::V4;
         self.catalog().new_id(name, revision, if is_read { self.document().head.generation } else { 1 })
     }
 

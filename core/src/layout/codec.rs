@@ -153,7 +153,7 @@ impl Document {
 
     pub(crate) fn read(r: &mut Reader) -> Result<Document, Malformed> {
         if r.u8("document format")? != DOCUMENT_FORMAT {
-            return Err(Malformed("document format, which is that of a later release"));
+            return Err(Malformed("document format"));
         }
         let head = Head::read(r)?;
         let count = Some(r.count(16, "history")?).filter(|count| *count <= HISTORY_MAX);

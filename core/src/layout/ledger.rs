@@ -85,7 +85,7 @@ impl Ledger {
         r.end("document")?;
         let mut r = Reader::new(journal);
         if r.u8("journal format")? != JOURNAL_FORMAT {
-            return Err(Malformed("journal format, which is that of a later release"));
+            return Err(Malformed("journal format"));
         }
         let mut ledger = Ledger::new(document, DiskId(r.u64("voting disk")?));
         for decree in Decree::read_all(&mut r)? {

@@ -27,6 +27,11 @@ impl Node {
         self.carry_out_of_membership(now, effects);
     }
 
+    /// Gives a migrated node the document whose entries it has yet to propose (see [`crate::migrate`]).
+    pub fn inherit(&mut self, document: Document) {
+        self.keyspaces.inherit(document);
+    }
+
     /// The latest document of the chain that this node knows.
     pub fn document(&self) -> &Document {
         self.keyspaces.document()

@@ -34,7 +34,8 @@ pub(crate) use lone::Lone;
 const FORMAT: u8 = 1;
 const CAUSAL: u8 = 1;
 const LWW: u8 = 2;
-/// 3 were fragments without hollow dots.
+/// Written by release 7e2c27e: fragments without hollow dots and without a standing. Only read.
+const OLD_LATTICE: u8 = 3;
 const LATTICE: u8 = 4;
 
 const TOMBSTONE: u8 = 1;
@@ -176,7 +177,10 @@ enum Values<'a> {
 
 /// Whether a record's values are those that the digests in its head are of.
 pub fn is_sound(record: &Record) -> bool {
-    state(record).is_ok_and(|state| self::record(&state).head == record.head)
+    let Ok(state) = state(record) else { return false };
+    let head = self::record(&state).head;
+    // An old head is written back in other bytes, with the same lengths and digests of values.
+    head == record.head || (record.head[1] == OLD_LATTICE && sized(&head) == sized(&record.head))
 }
 
 /// The digest of what is stored, of the head alone: values by their own digests, and all that was said of them.
@@ -211,7 +215,7 @@ pub fn content_digest(head: &Bytes) -> Result<Option<Digest>, Malformed> {
 fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> {
     let mut head = Reader::new(head.clone());
     if head.u8("state format")? != FORMAT {
-        return Err(Malformed("state format"));
+        return Err(Malformed("state: its format is unknown to this release"));
     }
     let state = match head.u8("state kind")? {
         CAUSAL => {
@@ -230,15 +234,18 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
             1 => Register { winner: Some(read_version(&mut head, values, &[])?) },
             _ => return Err(Malformed("register")),
         }),
-        LATTICE => {
+        kind @ (LATTICE | OLD_LATTICE) => {
             let epoch = head.varint("epoch")?;
             let removed = read_dots(&mut head)?;
             let stamp = read_stamp(&mut head)?;
             let count = head.count(5, "fragments")?;
             let mut fragments = Vec::with_capacity(count);
             for _ in 0..count {
-                let (claim, hollow) = (read_dots(&mut head)?, read_dots(&mut head)?);
-                let standing = read_standing(&mut head)?;
+                let claim = read_dots(&mut head)?;
+                let (hollow, standing) = match kind {
+                    OLD_LATTICE => (DotSet::new(), Standing::valid(0)),
+                    _ => (read_dots(&mut head)?, read_standing(&mut head)?),
+                };
                 let value = read_value(&mut head, values)?;
                 fragments.push(Fragment { claim, hollow, value, standing });
             }
@@ -246,7 +253,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
                 Fragments::from_parts(epoch, removed, stamp, fragments).ok_or(Malformed("fragment order"))?,
             )
         }
-        _ => return Err(Malformed("state kind")),
+        _ => return Err(Malformed("state: its kind is unknown to this release")),
     };
     head.end("state head")?;
     Ok(state)
@@ -257,7 +264,7 @@ pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
     match head {
         [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
         [FORMAT, LWW, ..] => Ok(Kind::Lww),
-        [FORMAT, LATTICE, ..] => Ok(Kind::Lattice),
+        [FORMAT, LATTICE | OLD_LATTICE, ..] => Ok(Kind::Lattice),
         _ => Err(Malformed("state kind")),
     }
 }
