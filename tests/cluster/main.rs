@@ -20,6 +20,7 @@ mod spans;
 mod support;
 mod trace;
 mod tree;
+mod tutorials;
 mod unread;
 mod upgrade;
 mod watched;

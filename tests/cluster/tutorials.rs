@@ -1,0 +1,117 @@
+//! Runs the `console` blocks of the README and the tutorials against one real cluster.
+//!
+//! A line that starts with `$ ` is a shell command, and the lines after it are its expected output, standard error
+//! included. `…` matches any text, and runs of white space count as one space.
+
+use crate::{eventually, executable};
+use anyhow::ensure;
+use merganser_examples::local::LocalCluster;
+use std::path::Path;
+use tokio::process::Command;
+
+const PAGES: [&str; 3] = ["README.md", "docs/tutorials/first-plugin.md", "docs/tutorials/first-cluster.md"];
+
+/// What the plugin tutorial tells readers without a Wasm toolchain to type instead.
+const WITHOUT_WASM_TARGET: [(&str, &str); 2] = [
+    ("plugin check my-cart", "plugin check plugins/artifacts/template-cart.wasm"),
+    ("plugin push my-cart", "plugin push plugins/artifacts/template-cart.wasm --name my-cart"),
+];
+
+/// Commands that change nothing, and may be repeated until the cluster has caught up.
+const READS: [&str; 3] = ["merganser get ", "merganser query ", "merganser cluster status"];
+
+struct Step {
+    command: String,
+    expected: String,
+}
+
+fn steps(page: &str) -> Vec<Step> {
+    let mut steps: Vec<Step> = Vec::new();
+    for block in page.split("```console\n").skip(1) {
+        for line in block.lines().take_while(|line| *line != "```") {
+            if let Some(command) = line.strip_prefix("$ ") {
+                steps.push(Step { command: command.to_owned(), expected: String::new() });
+            } else {
+                let step = steps.last_mut().expect("a block starts with a command");
+                step.expected.extend([line, "\n"]);
+            }
+        }
+    }
+    steps
+}
+
+fn matches(expected: &str, output: &str) -> bool {
+    let squeeze = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (expected, output) = (squeeze(expected), squeeze(output));
+    let parts: Vec<&str> = expected.split('…').map(str::trim).collect();
+    let [first, middle @ .., last] = &parts[..] else { return expected == output };
+    let inner = output.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    inner
+        .and_then(|inner| middle.iter().try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)))
+        .is_some()
+}
+
+async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
+    let programs = executable().parent().expect("the program is in a directory");
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
+    // The longer timeout lets a busy machine compile a plugin.
+    let command = match step.command.strip_prefix("merganser ") {
+        Some(arguments) if !arguments.starts_with("dev ") => format!("merganser --timeout 60s {arguments}"),
+        _ => step.command.clone(),
+    };
+    let output = Command::new("sh")
+        .args(["-c", &format!("{command} 2>&1")])
+        .current_dir(directory)
+        .env_clear()
+        .envs([("PATH", path.as_str()), ("MERGANSER_NODE", node)])
+        .output()
+        .await?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let shows_an_error = step.expected.starts_with("merganser: ");
+    ensure!(output.status.success() != shows_an_error, "{}:\n{text}", output.status);
+    ensure!(matches(&step.expected, &text), "expected:\n{}\ngot:\n{text}", step.expected);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_commands_of_the_readme_and_the_tutorials_print_what_the_pages_show() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    std::os::unix::fs::symlink(root.join("plugins"), directory.join("plugins")).unwrap();
+    let cluster = LocalCluster::start_in(executable(), &directory.join("merganser-data"), 3).await.unwrap();
+    let addresses = cluster.addresses();
+
+    for name in PAGES {
+        let mut page = std::fs::read_to_string(root.join(name)).unwrap();
+        for (port, address) in (7401..).zip(&addresses) {
+            page = page.replace(&format!("127.0.0.1:{port}"), address);
+        }
+        for (with_target, without) in WITHOUT_WASM_TARGET {
+            page = page.replace(with_target, without);
+        }
+        let steps = steps(&page);
+        assert!(!steps.is_empty(), "{name} has no commands");
+        for step in steps {
+            let what = format!("{name}: {}", step.command);
+            let attempt = async || run(&step, directory, &addresses[0]).await;
+            if READS.iter().any(|read| step.command.starts_with(read)) {
+                eventually(&what, attempt).await;
+            } else if let Err(error) = attempt().await {
+                panic!("{what}: {error:#}");
+            }
+        }
+    }
+    cluster.stop().await.unwrap();
+}
+
+#[test]
+fn only_an_ellipsis_and_white_space_may_differ_from_the_output() {
+    assert!(matches("a  b\n", "a b"));
+    assert!(matches("a …; c\n…", "a b; c\nd\ne"));
+    assert!(matches("…\nb\n…", "b"));
+    assert!(!matches("", "a"));
+    assert!(!matches("a", "a b"));
+    assert!(!matches("a…a", "a"));
+    assert!(!matches("…b…a…", "a b"));
+}
