@@ -1,4 +1,4 @@
-//! The bytes of documents, decrees and votes, for disks and peers (docs/formats.md).
+//! The bytes of documents, decrees and votes, for disks and peers (docs/internals/formats.md).
 //!
 //! In: bytes that are never trusted. Out: values of which the rest of `layout` may assume that their numbers can be raised, their voters
 //! are members, and their decrees have the base that is named beside them. Absent: the bytes of the catalog's entries.

@@ -1,10 +1,10 @@
 //! What an operator should know of a figure: what is good, what to do if it is not, and when to wake somebody.
 //!
 //! ```text
-//!   this table ─▶ docs/operations.md, ops/alarms.yaml, ops/dashboard.json
+//!   this table ─▶ docs/reference/alerts.md, ops/alarms.yaml, ops/dashboard.json
 //! ```
 //!
-//! A test holds these files and the table together. Absent: figures that only explain others; docs/metrics.md has them all.
+//! A test holds these files and the table together. Absent: figures that only explain others; docs/reference/metrics.md has them all.
 
 /// A line of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +77,19 @@ pub const FIGURES: &[Figure] = &[
             "1m",
             "critical",
             "{{ $labels.member }} is down; others stand in for it.",
+        )),
+    ),
+    figure(
+        "`uptime_seconds`",
+        "reported by every node",
+        "Prometheus reaches no node: all are down, or the network to them is. Start them, and check that the scrape targets are their `listen.admin` addresses",
+        Some(alarm(
+            "ClusterDown",
+            // A failed scrape leaves no series with a `cluster` label, so the names of clusters come from the past day.
+            "group by (cluster) (last_over_time(merganser_ready[1d])) unless group by (cluster) (merganser_ready) or absent_over_time(merganser_ready[1d])",
+            "1m",
+            "critical",
+            "No node{{ with $labels.cluster }} of the cluster {{ . }}{{ end }} answers Prometheus.",
         )),
     ),
     figure(
@@ -180,13 +193,13 @@ pub const FIGURES: &[Figure] = &[
     figure(
         "`certificate_remaining_seconds`",
         "> 14 days",
-        "make a new one with `merganser cert` before the others refuse this node; it is read without a restart",
+        "a certificate of the node's chain expires soon: `merganser doctor` names it and says how to renew it; no restart is needed",
         Some(alarm(
             "CertificateExpires",
             "merganser_certificate_remaining_seconds < 1209600",
             "0m",
             "warning",
-            "The certificate of {{ $labels.node }} holds for {{ $value | humanizeDuration }} more.",
+            "On {{ $labels.node }}, {{ $labels.certificate }} expires in {{ $value | humanizeDuration }}.",
         )),
     ),
     figure(

@@ -1,5 +1,5 @@
 //! The manifest file: checksummed edits, appended and synced one by one, and the pointer to the one in use.
-//! `docs/formats.md` draws its bytes; this file alone knows them.
+//! `docs/internals/formats.md` draws its bytes; this file alone knows them.
 //!
 //! In: edits to append; a directory to read. Out: durable edits; the levels they add up to. A bad edit that
 //! good ones follow is damage, since each edit is durable before the next is written; a bad last one is a
