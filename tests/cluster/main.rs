@@ -21,6 +21,7 @@ mod support;
 mod trace;
 mod tree;
 mod tutorials;
+mod typed;
 mod unread;
 mod upgrade;
 mod watched;
