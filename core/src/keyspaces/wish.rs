@@ -199,7 +199,8 @@ impl Keyspaces {
         }
         if self.catalog().restorable(name, at).is_some() {
             let reason = format!(
-                "{name:?} was dropped and can be restored still: `merganser keyspace restore {name}`, or drop it once more with `--keep 0`"
+                "{name:?} was dropped and can be restored still: `merganser keyspace restore {name}`, or delete its keys for good with \
+                 `merganser keyspace drop {name} --yes {name} --keep 0`"
             );
             return Err(AdminProblem::Refused(reason));
         }
@@ -244,7 +245,11 @@ impl Keyspaces {
             return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
         }
         if settings.n != before.n {
-            let reason = format!("is fixed when a keyspace is created ({})", before.n);
+            let reason = format!(
+                "is fixed when a keyspace is created ({}); create a keyspace with the new n, stop the writers, and copy the keys with \
+                 `merganser export - --keyspace {name} | merganser import - --keyspace NEW`",
+                before.n
+            );
             return Err(AdminProblem::InvalidArgument { field: "n", reason });
         }
         let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
