@@ -150,6 +150,17 @@ pub(crate) fn metric(name: &str, help: &str, value: f64) -> Metric {
     Metric { name: name.into(), help: help.into(), value }
 }
 
+/// Former names that dashboards may still use, each with the name of the metric whose value it reports.
+const DEPRECATED: [(&str, &str); 1] = [("keys_purged", "keyspaces_purged")];
+
+/// Repeats metrics under their deprecated names.
+pub(crate) fn add_deprecated(metrics: &mut Vec<Metric>) {
+    for (alias, name) in DEPRECATED {
+        let value = metrics.iter().find(|metric| metric.name == name).map(|metric| metric.value);
+        metrics.extend(value.map(|value| metric(alias, &format!("Deprecated alias of {name}."), value)));
+    }
+}
+
 /// What the storage engine counts.
 pub(crate) fn of_storage(m: &merganser_storage::Metrics, pressure: f32) -> Vec<Metric> {
     let appends = if m.log_syncs == 0 { 0.0 } else { m.writes as f64 / m.log_syncs as f64 };

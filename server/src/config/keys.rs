@@ -237,6 +237,10 @@ pub const KEYS: &[Key] = &[
     ),
 ];
 
+/// Keys of earlier releases that are accepted, with a warning, and have no effect.
+pub(crate) const DEPRECATED_KEYS: &[Key] =
+    &[key("limits.module_mb", "none", "A plugin may have at most 8 MiB.")];
+
 /// Keys of an entry of `cluster.members`.
 pub(crate) const MEMBER_KEYS: &[Key] = &[
     key("name", "—", "Unique."),

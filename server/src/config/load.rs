@@ -4,7 +4,7 @@
 //! refused, with the nearest known one, before any type is looked at. Environment variables
 //! without a `__` are other programs' and not looked at.
 
-use super::keys::{KEYS, Key, MEMBER_KEYS, nearest};
+use super::keys::{DEPRECATED_KEYS, KEYS, Key, MEMBER_KEYS, nearest};
 use super::{Config, ConfigError, Origin, Origins, read_secret};
 use ::config::{Environment, File, FileFormat, Value, ValueKind};
 use merganser_text::SMALL_FILE_BYTES_MAX;
@@ -170,11 +170,11 @@ fn origins(
         };
         Some((key.name.to_owned(), origin))
     };
-    Ok(Origins(KEYS.iter().filter_map(origin).collect()))
+    Ok(Origins(KEYS.iter().chain(DEPRECATED_KEYS).filter_map(origin).collect()))
 }
 
 fn known(key: &str) -> Result<(), ConfigError> {
-    if KEYS.iter().any(|known| known.name == key) {
+    if KEYS.iter().chain(DEPRECATED_KEYS).any(|known| known.name == key) {
         return Ok(());
     }
     let nearest = nearest(key, KEYS.iter().map(|key| key.name)).map(str::to_owned);

@@ -1,6 +1,7 @@
 //! Settings with which a node starts, but which are unlikely to be meant.
 
 use super::Config;
+use super::keys::DEPRECATED_KEYS;
 use tracing::level_filters::LevelFilter;
 
 impl Config {
@@ -21,6 +22,9 @@ impl Config {
             warnings.push(format!(
                 "`log.level` is {level:?}, which is not a level, so the node logs nothing; use error, warn, info, debug or trace"
             ));
+        }
+        for key in DEPRECATED_KEYS.iter().filter(|key| self.origins.of(key.name).is_some()) {
+            warnings.push(format!("`{}` is deprecated and has no effect. {}", key.name, key.help));
         }
         warnings
     }

@@ -497,6 +497,7 @@ impl Driver {
         let of_storage = self.db.metrics();
         metrics.extend(metrics::of_storage(&of_storage, self.db.pressure()));
         metrics.extend(status.metrics.iter().map(|(name, help, value)| metric(name, help, *value)));
+        metrics::add_deprecated(&mut metrics);
         let (layout, mut members) = (self.node.document().layout.clone(), self.node.members(now));
         members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
         Snapshot {
