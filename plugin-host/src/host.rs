@@ -16,7 +16,7 @@ use wasmtime::component::Linker;
 use wasmtime::{Engine, Store};
 
 use crate::call::{Answer, Call, Failure, Stats};
-use crate::compile::{Cache, Compiler};
+use crate::compile::{Cache, Compiler, Priority};
 use crate::engine::{self, Slots, Watchdog};
 use crate::error::Error;
 use crate::exports::Running;
@@ -78,6 +78,11 @@ impl Host {
     /// Admits a plugin: a component, or a core module with embedded metadata. Loading the same bytes again is a
     /// look-up. Compiling takes CPU in proportion to the size, some 1.5 s for a megabyte.
     pub fn load(&self, wasm: &[u8]) -> Result<Loaded, Error> {
+        self.load_with(wasm, Priority::Background)
+    }
+
+    /// Admits a plugin like [`Host::load`], and compiles it at the given priority.
+    pub fn load_with(&self, wasm: &[u8], priority: Priority) -> Result<Loaded, Error> {
         if wasm.len() > self.limits.module_bytes_max {
             return Err(Error::TooLarge { bytes: wasm.len(), limit: self.limits.module_bytes_max });
         }
@@ -93,7 +98,7 @@ impl Host {
         let started = Instant::now();
         // Until the plugin has said who it is: loading native code and a first call may end the process as well.
         let _mark = self.cache.as_ref().map(|cache| cache.mark(&hash)).transpose()?;
-        let compiled = self.compiled(&hash, wasm)?;
+        let compiled = self.compiled(&hash, wasm, priority)?;
         let compile_ms = started.elapsed().as_millis() as u64;
 
         let (description, _) = self.run(&hash, &compiled, 1, 0, |running| running.describe());
@@ -119,7 +124,7 @@ impl Host {
     }
 
     /// Native code from the cache, or compiled now.
-    fn compiled(&self, hash: &PluginHash, wasm: &[u8]) -> Result<Compiled, Error> {
+    fn compiled(&self, hash: &PluginHash, wasm: &[u8], priority: Priority) -> Result<Compiled, Error> {
         let wrapped = load::is_core_module(wasm)?;
         if let Some(native) = self.cache.as_ref().and_then(|cache| cache.get(&self.engine, hash)) {
             // SAFETY: this node wrote the file from what its own compiler made of this very module for an engine of
@@ -129,7 +134,7 @@ impl Host {
                 Err(error) => tracing::warn!(plugin = %hash, %error, "cached_plugin_compiled_anew"),
             }
         }
-        let native = self.compiler.compile(&self.engine, wasm)?;
+        let native = self.compiler.compile(&self.engine, wasm, priority)?;
         // SAFETY: the bytes come from the compiler of this program, here or in a child of ours, through a pipe that
         // nobody else holds, in a frame that was whole.
         let compiled = unsafe { load::load(&self.engine, &self.linker, &native, wrapped) }?;

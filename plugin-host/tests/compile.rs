@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, built_in};
+use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, Priority, built_in};
 
 use crate::guests::resolver;
 
@@ -55,8 +55,9 @@ fn the_next_start_reads_native_code_that_its_own_key_vouches_for_and_no_other() 
 
 #[test]
 fn a_compiler_that_says_nothing_is_the_nodes_fault_and_passes() {
-    for program in ["/bin/true", "/bin/false"] {
-        let compiler = Compiler::Child { program: PathBuf::from(program), args: Vec::new() };
+    for script in ["exit 0", "exit 1"] {
+        let compiler =
+            Compiler::Child { program: PathBuf::from("/bin/sh"), args: vec!["-c".into(), script.into()] };
         let host = Host::with(Limits::default(), compiler, None).unwrap();
         let error = host.load(&resolver("(unreachable)")).unwrap_err();
         assert!(error.is_passing(), "{error:?}");
@@ -74,4 +75,15 @@ fn an_upload_is_compiled_at_the_lowest_priority_and_at_the_nodes_own_where_that_
     let began = std::time::Instant::now();
     host.load(&wasm).unwrap();
     assert!(began.elapsed().as_secs() >= 1, "no child of the lowest priority was waited for");
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_upload_that_a_keyspace_waits_for_is_not_compiled_at_the_lowest_priority() {
+    let script = r#"[ "$(nice)" = 19 ] && exit 1; exec "$0""#;
+    let args = ["-c", script, env!("CARGO_BIN_EXE_compile-plugin")].map(String::from).into();
+    let compiler = Compiler::Child { program: PathBuf::from("/bin/sh"), args };
+    let (host, wasm) = (Host::with(Limits::default(), compiler, None).unwrap(), resolver("(unreachable)"));
+    assert!(host.load_with(&wasm, Priority::Background).is_err());
+    host.load_with(&wasm, Priority::Caller).unwrap();
 }

@@ -15,12 +15,12 @@ mod convert;
 mod lanes;
 mod loads;
 mod poison;
+mod priority;
 mod worker;
 
 use crate::driver::{Door, Input};
 use crate::error::Error;
 use crate::metrics::Metrics;
-use crate::niceness;
 use bytes::Bytes;
 use claims::Claims;
 use lanes::{Job, Lanes, Taken};
@@ -33,6 +33,7 @@ use merganser_plugin_host::{
 };
 use parking_lot::Mutex;
 use poison::{Poison, Subject};
+use priority::Priorities;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
@@ -61,6 +62,7 @@ struct Shared {
     breakers: Mutex<BTreeMap<Lane, Breaker>>,
     poison: Mutex<Poison>,
     claims: Claims,
+    priorities: Priorities,
     started: Instant,
     door: Door,
     metrics: Arc<Metrics>,
@@ -80,6 +82,7 @@ impl Plugins {
             breakers: Mutex::default(),
             poison: Mutex::default(),
             claims: Claims::new(),
+            priorities: Priorities::start()?,
             started: Instant::now(),
             door: door.clone(),
             metrics: Arc::clone(metrics),
@@ -91,7 +94,6 @@ impl Plugins {
         let (loader, loads) = mpsc::channel();
         let of_loader = Arc::clone(&shared);
         std::thread::Builder::new().name("plugin-load".into()).spawn(move || {
-            niceness::yield_to_others();
             loads::run(&loads, loads::AGAIN, |load| of_loader.load(load));
         })?;
         Ok(Plugins { shared, loader })
@@ -132,8 +134,9 @@ impl Plugins {
         let _ = self.loader.send(Load::Keep(hashes));
     }
 
-    /// Compiles a built-in module that a keyspace refers to, before it is asked for.
+    /// Notes that a keyspace refers to a module. A built-in one is compiled before it is asked for.
     pub(crate) fn prepare(&self, hash: PluginHash) {
+        self.shared.priorities.note_awaited(hash);
         let _ = self.loader.send(Load::BuiltIn(hash));
     }
 
@@ -208,7 +211,8 @@ impl Shared {
             Load::Uploaded(hash, module) => {
                 self.metrics.plugin_loads.add(1);
                 self.claims.add(convert::hash(*hash));
-                let result = self.host.load(module);
+                let (host, module) = (Arc::clone(&self.host), module.clone());
+                let result = self.priorities.load(*hash, move |priority| host.load_with(&module, priority));
                 let hash = *hash;
                 let result = match result {
                     Err(error) if error.is_passing() => {
@@ -226,6 +230,7 @@ impl Shared {
             }
             Load::BuiltIn(hash) => return self.load_built_in(&convert::hash(*hash)),
             Load::Keep(hashes) => {
+                self.priorities.keep(hashes);
                 let built_in =
                     |hash: &PluginHash| host::built_in().iter().any(|known| known.hash.0 == hash.0);
                 self.breakers.lock().retain(|(_, hash), _| hashes.contains(hash) || built_in(hash));
@@ -245,7 +250,8 @@ impl Shared {
             return true;
         };
         self.metrics.plugin_loads.add(1);
-        let result = self.host.load(built_in.wasm);
+        let host = Arc::clone(&self.host);
+        let result = self.priorities.load_now(move |priority| host.load_with(built_in.wasm, priority));
         if let Err(error) = &result
             && error.is_passing()
         {

@@ -42,6 +42,15 @@ pub enum Compiler {
     },
 }
 
+/// Whether a compilation may give way to the node's other work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// Nothing uses the plugin yet, so a child process first tries at the lowest priority.
+    Background,
+    /// A keyspace waits for the plugin, so it is compiled at the priority of the calling thread.
+    Caller,
+}
+
 impl Compiler {
     /// A child that runs the very program that runs now, with this hidden command.
     pub fn this_program(command: &str) -> std::io::Result<Compiler> {
@@ -52,10 +61,10 @@ impl Compiler {
     }
 
     /// Native code for the engine's settings. Blocks until it is there or a limit ended the attempt.
-    pub(crate) fn compile(&self, engine: &Engine, wasm: &[u8]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn compile(&self, engine: &Engine, wasm: &[u8], priority: Priority) -> Result<Vec<u8>, Error> {
         match self {
             Compiler::ThisProcess => compile(engine, wasm),
-            Compiler::Child { program, args } => parent::compile(program, args, wasm),
+            Compiler::Child { program, args } => parent::compile(program, args, wasm, priority),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The parent's side: starts the child, feeds it, waits no longer than a deadline, and reads how it ended.
 //!
-//! An upload is first compiled at the lowest priority, which clients do not feel. A busy machine starves such a child, so
+//! An upload that nothing waits for is first compiled at the lowest priority, which clients do not feel. A busy machine starves such a child, so
 //! the child is ended after a second, and another one runs at the caller's priority. An unprivileged process cannot raise its
 //! priority again.
 
@@ -12,7 +12,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use super::child::{MEMORY_BYTES_MAX, cpu_s_max, ships};
-use super::frame;
+use super::{Priority, frame};
 use crate::error::Error;
 
 /// How long the child may take by the clock, as a multiple of its CPU: the node goes before it.
@@ -26,10 +26,16 @@ const SIGABRT: i32 = 6;
 const SIGSEGV: i32 = 11;
 const SIGXCPU: i32 = 24;
 
-pub(super) fn compile(program: &Path, args: &[String], wasm: &[u8]) -> Result<Vec<u8>, Error> {
+pub(super) fn compile(
+    program: &Path,
+    args: &[String],
+    wasm: &[u8],
+    priority: Priority,
+) -> Result<Vec<u8>, Error> {
     let mut command = Command::new(program);
     command.args(args).env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     if cfg!(target_os = "linux")
+        && priority == Priority::Background
         && !ships(wasm)
         && let Some(native) = attempt(spawn_yielding(&mut command), wasm, YIELDING)?
     {
