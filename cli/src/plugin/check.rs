@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use merganser_plugin_host::{
-    BUDGET_MAX, KeyInfo,
+    BUDGET_MAX, KeyInfo, Loaded, Revision,
     laws::{self, Corpus, Counterexample, Finding, Report, Verdict},
 };
 use serde_json::{Value, json};
@@ -51,6 +51,7 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
         let hint = "begin from `merganser plugin new`, or read docs/plugins.md";
         Failure::new("refused", format!("a node would refuse {}: {error}", path.display()), hint)
     })?;
+    note_revision(&loaded, output);
     let config = match &args.plugin_config {
         Some(file) => read(file, output)?,
         None => Bytes::new(),
@@ -73,6 +74,16 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     Ok(if report.refused() { Exit::Error } else { Exit::Ok })
 }
 
+fn note_revision(loaded: &Loaded, output: Output) {
+    if loaded.revision == Revision::First {
+        output.note(format!(
+            "it was built for the plugin contract of release 7e2c27e, or has no WIT metadata that says otherwise: \
+             its budget is {}, and it names no content types",
+            loaded.description.budget
+        ));
+    }
+}
+
 /// Cases for each law before an upload: enough for what is plainly unlawful, in a second or two.
 const CASES_BEFORE_PUSH: u32 = 50;
 
@@ -83,6 +94,7 @@ pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
         let hint = "begin from `merganser plugin new`, or read docs/plugins.md";
         Failure::new("refused", format!("a node would refuse it: {error}"), hint)
     })?;
+    note_revision(&loaded, output);
     let report = laws::check(&host, &loaded.hash, &Corpus::default(), 1, CASES_BEFORE_PUSH);
     if report.refused() {
         let hint = "correct it with `merganser plugin check`; `--unchecked` uploads it all the same";
