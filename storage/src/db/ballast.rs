@@ -4,7 +4,7 @@
 //! While the ballast is gone, only writes that keep the node alive or make room are taken: removes, and records of a
 //! head alone, such as what a delete leaves. Deliberately absent: which work may ask (`commit`, `install`, `recovery`).
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,9 +12,12 @@ use parking_lot::Mutex;
 
 use super::Inner;
 use crate::error::Error;
-use crate::fs::Fs;
+use crate::fs::{File, Fs};
 use crate::names;
 use crate::record::Op;
+
+/// A ballast that has to be written is written in pieces of this size.
+const PIECE_BYTES: u64 = 1 << 20;
 
 /// Whether there is a ballast.
 pub(super) struct Ballast {
@@ -53,11 +56,12 @@ pub(super) fn make(fs: &dyn Fs, dir: &Path, bytes: u64) -> Result<bool, Error> {
         give_up(fs, dir)?;
         return make(fs, dir, bytes);
     }
-    if len == bytes {
+    if occupies(file.as_ref(), bytes).map_err(|e| Error::io("read", &path, e))? && len == bytes {
         return Ok(true);
     }
     // Synced, so that the room is still there after a power loss.
-    let made = file.allocate(bytes).and_then(|()| file.sync_data()).and_then(|()| fs.sync_dir(dir));
+    let made =
+        reserve(file.as_ref(), &path, bytes).and_then(|()| file.sync_data()).and_then(|()| fs.sync_dir(dir));
     match made.map_err(|e| Error::io("allocate", &path, e)) {
         Ok(()) => Ok(true),
         Err(Error::NoSpace { .. }) => {
@@ -66,6 +70,28 @@ pub(super) fn make(fs: &dyn Fs, dir: &Path, bytes: u64) -> Result<bool, Error> {
         }
         Err(error) => Err(error),
     }
+}
+
+/// Whether the file takes about so much disk space. File systems count in different ways, so a tenth may be missing.
+fn occupies(file: &dyn File, bytes: u64) -> io::Result<bool> {
+    Ok(file.occupied_bytes()? >= bytes - bytes / 10)
+}
+
+/// Makes the file take so much disk space. Some file systems, such as ZFS, report an allocation as done and reserve nothing.
+/// There the file is filled with bytes that can be neither compressed nor shared with another node's ballast.
+fn reserve(file: &dyn File, path: &Path, bytes: u64) -> io::Result<()> {
+    file.allocate(bytes)?;
+    if occupies(file, bytes)? {
+        return Ok(());
+    }
+    let mut noise = blake3::Hasher::new().update(path.as_os_str().as_encoded_bytes()).finalize_xof();
+    let mut buffer = vec![0; PIECE_BYTES as usize];
+    for offset in (0..bytes).step_by(buffer.len()) {
+        let piece = &mut buffer[..(bytes - offset).min(PIECE_BYTES) as usize];
+        noise.fill(piece);
+        file.write_at(&[IoSlice::new(piece)], offset)?;
+    }
+    Ok(())
 }
 
 /// Gives the ballast's room back to the file system; whether there was any.
@@ -145,5 +171,23 @@ impl Inner {
     /// What may still be written; where nobody can tell, anything.
     pub(super) fn available_bytes(&self) -> u64 {
         self.fs.available_bytes(&self.dir).unwrap_or(u64::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fs::os::OsFs;
+
+    #[test]
+    fn a_sparse_ballast_is_filled_with_bytes_that_do_not_compress() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let (path, bytes) = (names::ballast(dir.path()), 2 * PIECE_BYTES + 5_000);
+        // What an allocation leaves on ZFS.
+        std::fs::File::create(&path).and_then(|file| file.set_len(bytes)).expect("a sparse file");
+        assert!(make(&OsFs, dir.path(), bytes).expect("there is disk space"));
+        let content = std::fs::read(&path).expect("read");
+        assert_eq!(content.len() as u64, bytes);
+        assert!(zstd::bulk::compress(&content, 3).expect("compressed").len() >= content.len());
     }
 }

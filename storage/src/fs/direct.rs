@@ -4,14 +4,14 @@
 //! (`docs/decisions/log-past-the-cache.md`). Direct I/O takes whole blocks: an append repeats the bytes before it in its first block, as a
 //! write-back would, and fills its last block with zeros.
 //!
+//! Both ways rewrite a sector that holds acknowledged records. They assume that a power loss during a write leaves the bytes
+//! intact that the write does not change. Direct I/O is used on Linux only.
+//!
 //! In: appends. Out: whether an append was written; the caller writes the others through the page cache. Absent: syncs.
 
 use std::fs;
 use std::io::{self, IoSlice};
-use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
-
-use rustix::fs::OFlags;
+use std::os::unix::fs::FileExt;
 
 /// Offsets, lengths and addresses of direct writes are multiples of this.
 pub(super) const BLOCK_BYTES: usize = 4096;
@@ -77,12 +77,23 @@ fn refused(error: &io::Error) -> Way {
     Way::Refused
 }
 
+/// Opens a file a second time, for direct writes.
+#[cfg(target_os = "linux")]
+fn open_direct(file: &fs::File) -> io::Result<fs::File> {
+    use std::os::{fd::AsRawFd, unix::fs::OpenOptionsExt};
+    // A log changes its name while it is open.
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    fs::OpenOptions::new().write(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn open_direct(_file: &fs::File) -> io::Result<fs::File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 impl Blocks {
     fn open(file: &fs::File) -> io::Result<Blocks> {
-        // A log changes its name while it is open.
-        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let file =
-            fs::OpenOptions::new().write(true).custom_flags(OFlags::DIRECT.bits() as i32).open(path)?;
+        let file = open_direct(file)?;
         Ok(Blocks { file, memory: vec![0; APPEND_BYTES_MAX + 2 * BLOCK_BYTES], holds_up_to: None })
     }
 

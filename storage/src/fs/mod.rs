@@ -58,6 +58,10 @@ pub trait File: Send + Sync {
     fn allocate(&self, len: u64) -> io::Result<()>;
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
+    /// The disk space that the file takes, which is less than its length if it is sparse or compressed.
+    fn occupied_bytes(&self) -> io::Result<u64> {
+        self.len()
+    }
     /// Whether there is nothing in it.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

@@ -1,22 +1,22 @@
 //! The real file system.
 //!
-//! In: the seam's calls. Out: Linux system calls through std and rustix. Appends to a log may go past the page cache
+//! In: the seam's calls. Out: system calls through std and rustix. Appends to a log may go past the page cache
 //! (`direct`). Deliberately absent: memory maps, and any buffering of our own.
 
 use std::fs;
-use std::io::{self, IoSlice, IoSliceMut};
-use std::os::unix::fs::FileExt;
+use std::io::{self, IoSlice};
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, FlockOperation};
-use rustix::io::{Errno, ReadWriteFlags};
+use rustix::io::Errno;
 
 use super::direct::Appends;
 use super::{File, Fs, Lock};
 
-/// Linux allows 1024 slices in one vectored write.
+/// Linux and macOS allow 1024 slices in one vectored write.
 const SLICES_PER_CALL_MAX: usize = 1024;
 
 /// The operating system's files.
@@ -129,10 +129,17 @@ impl File for OsFile {
         Ok(done)
     }
 
+    /// Other systems cannot promise that a read does not wait for the disk.
+    #[cfg(not(target_os = "linux"))]
+    fn try_read_at(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<Option<usize>> {
+        Ok(None)
+    }
+
+    #[cfg(target_os = "linux")]
     fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {
         let wanted = buffer.len();
-        let slices = &mut [IoSliceMut::new(buffer)];
-        match rustix::io::preadv2(&self.file, slices, offset, ReadWriteFlags::NOWAIT) {
+        let slices = &mut [io::IoSliceMut::new(buffer)];
+        match rustix::io::preadv2(&self.file, slices, offset, rustix::io::ReadWriteFlags::NOWAIT) {
             Ok(n) if n == wanted => Ok(Some(n)),
             // A short read is either the end of the file or a page that is not there: the blocking read tells.
             Ok(_) | Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR | Errno::NOSYS) => Ok(None),
@@ -183,13 +190,19 @@ impl File for OsFile {
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
             // Not every file system can reserve room; a sparse file behaves the same, only later.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => self.file.set_len(len),
+            Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&errno) => {
+                self.file.set_len(len)
+            }
             Err(errno) => Err(errno.into()),
         }
     }
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn occupied_bytes(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.blocks().saturating_mul(512))
     }
 }
 
