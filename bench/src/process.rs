@@ -117,6 +117,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn this_process_has_used_something_and_a_dead_one_is_an_error() {
         let mine = usage(&[std::process::id()]).expect("our own files can be read");
         assert!(mine.cpu_us >= 0.0 && !mine.threads_us.is_empty());

@@ -210,11 +210,13 @@ pub(crate) async fn observe(
     let tasks = load.start();
     tokio::time::sleep(Duration::from_secs(times.warm_up)).await;
     let counted_before = counted().await?;
-    let before = look(pids)?;
+    // Only Linux tells what processes use, and a cluster that runs elsewhere is measured without that.
+    let look = || (!pids.is_empty()).then(|| look(pids)).transpose();
+    let before = look()?;
     let began = Instant::now();
     load.open_tally();
     tokio::time::sleep(Duration::from_secs(times.seconds)).await;
-    let after = look(pids)?;
+    let after = look()?;
     let seconds = began.elapsed().as_secs_f64();
     let tally = load.close_tally();
     let counted_after = counted().await?;
@@ -227,7 +229,7 @@ pub(crate) async fn observe(
         (Some(before), Some(after)) => Some(Counted::between(&before, &after, operations)),
         _ => None,
     };
-    let costs = (!pids.is_empty()).then(|| costs(&before, &after, operations));
+    let costs = before.zip(after).map(|(before, after)| costs(&before, &after, operations));
     figures(load.point(), tally, seconds, costs, nodes)
 }
 

@@ -5,27 +5,30 @@
 
 use crate::config::{Config, Origin};
 use crate::peers;
-use rustix::process::{Resource, getrlimit, setrlimit};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Tables, logs and manifest of storage, its reads of directories, and the runtime's own.
 const STORAGE: u64 = 128;
 /// Clients get at least one in so many, however few there are.
 const CLIENTS_SHARE_MIN: u64 = 4;
+/// What macOS always grants (`OPEN_MAX`). Its hard limit reads "unlimited", and it may refuse that as the soft one.
+const OPEN_MAX: u64 = 10_240;
 
 /// Raises the process's limit of open files to what it may be; answers it.
 pub(crate) fn raise() -> u64 {
-    let limit = getrlimit(Resource::Nofile);
+    raise_from(getrlimit(Resource::Nofile), |raised| setrlimit(Resource::Nofile, raised))
+}
+
+fn raise_from(limit: Rlimit, set: impl Fn(Rlimit) -> rustix::io::Result<()>) -> u64 {
     // `None` is no limit.
     let Some(now) = limit.current else { return u64::MAX };
-    let mut raised = limit;
-    raised.current = limit.maximum;
-    match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => raised.current.unwrap_or(u64::MAX),
-        Err(error) => {
-            tracing::debug!(%error, "the limit of open files stays");
-            now
+    for current in [limit.maximum, Some(OPEN_MAX.max(now))] {
+        match set(Rlimit { current, ..limit }) {
+            Ok(()) => return current.unwrap_or(u64::MAX),
+            Err(error) => tracing::debug!(%error, ?current, "this limit of open files is refused"),
         }
     }
+    now
 }
 
 /// Bounds the client connections of a configuration so that, with `limit` open files, storage and peers find theirs.
@@ -54,6 +57,22 @@ pub(crate) fn clients(limit: u64, members: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_limit_is_raised_as_far_as_the_system_allows() {
+        let raised = |maximum, allowed: u64| {
+            raise_from(Rlimit { current: Some(256), maximum }, |limit| {
+                if limit.current.unwrap_or(u64::MAX) <= allowed {
+                    Ok(())
+                } else {
+                    Err(rustix::io::Errno::INVAL)
+                }
+            })
+        };
+        assert_eq!(raised(Some(524_288), 524_288), 524_288);
+        assert_eq!(raised(None, 24_576), OPEN_MAX);
+        assert_eq!(raised(None, 256), 256);
+    }
 
     #[test]
     fn clients_never_take_what_storage_and_peers_need() {

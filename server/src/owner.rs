@@ -12,7 +12,6 @@
 use crate::config::Config;
 use crate::error::Error;
 use merganser_core::boot::{NotThisNodes, Owner};
-use rustix::fs::{Mode, OFlags};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
@@ -102,8 +101,8 @@ fn parse(text: &str) -> Option<Owner> {
 
 /// Makes names in a directory durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
-    let dir = rustix::fs::open(dir, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty())?;
-    Ok(rustix::fs::fsync(dir)?)
+    // On macOS this is F_FULLFSYNC; a bare `fsync` there leaves the data in the drive's cache.
+    fs::File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

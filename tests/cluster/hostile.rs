@@ -16,7 +16,8 @@ const GROWTH_KIB_MAX: u64 = 64 << 10;
 #[tokio::test]
 async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
+    // macOS has no hard limit, and may refuse a soft one above this.
+    let raised = rustix::process::Rlimit { current: limit.maximum.or(Some(10_240)), ..limit };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).unwrap();
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let client = direct(&cluster, &cluster.addresses()[0]).await;
@@ -24,6 +25,11 @@ async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
     let [a, ..] = cluster.nodes() else { panic!("there are three") };
     let (a, pid) = (a.clone(), std::fs::read_to_string(a.home.join("pid")).unwrap());
     let resident_kib = || -> u64 {
+        if !cfg!(target_os = "linux") {
+            let ps =
+                std::process::Command::new("ps").args(["-o", "rss=", "-p", pid.trim()]).output().unwrap();
+            return String::from_utf8_lossy(&ps.stdout).trim().parse().unwrap();
+        }
         let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().trim_end_matches(" kB").parse().unwrap()

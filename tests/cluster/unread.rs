@@ -25,7 +25,11 @@ async fn a_node_serves_on_where_nobody_takes_its_output_and_a_hang_up_stops_it_i
     );
     std::fs::write(&config, text).unwrap();
     // Not a byte can be written there: a disk of logs that is full, on both streams.
-    let full = || Stdio::from(OpenOptions::new().write(true).open("/dev/full").unwrap());
+    // Only Linux has such a device; elsewhere a pipe without a reader fails every write.
+    let full = || match OpenOptions::new().write(true).open("/dev/full") {
+        Ok(device) => Stdio::from(device),
+        Err(_) => Stdio::from(std::io::pipe().unwrap().1),
+    };
     let mut node = Command::new(executable());
     let node = node.arg("serve").arg("--config").arg(&config).current_dir(directory.path());
     let mut node = node.stdout(full()).stderr(full()).kill_on_drop(true).spawn().unwrap();

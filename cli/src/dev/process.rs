@@ -190,11 +190,20 @@ impl Process {
     }
 
     /// The process in the pid file, if it is still this very node: process ids are used again.
-    /// Where there is no `/proc` to tell, none; then the storage's own lock speaks.
     fn orphan(&self, config: &Path) -> Option<Pid> {
         let pid: i32 = fs::read_to_string(self.home.join("pid")).ok()?.trim().parse().ok()?;
-        let command = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let ours = command.split(|byte| *byte == 0).any(|word| word == config.as_os_str().as_encoded_bytes());
+        let config = config.as_os_str().as_encoded_bytes();
+        let ours = if cfg!(target_os = "linux") {
+            fs::read(format!("/proc/{pid}/cmdline")).ok()?.split(|byte| *byte == 0).any(|word| word == config)
+        } else {
+            // `ps` separates the arguments with spaces, which a path may also contain.
+            let ps = std::process::Command::new("ps")
+                .args(["-ww", "-o", "command=", "-p", &pid.to_string()])
+                .output();
+            let (command, word) =
+                ([ps.ok()?.stdout.trim_ascii_end(), b" "].concat(), [b" ", config, b" "].concat());
+            command.windows(word.len()).any(|part| part == word)
+        };
         if ours { Pid::from_raw(pid) } else { None }
     }
 

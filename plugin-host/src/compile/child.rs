@@ -53,7 +53,10 @@ fn bound(cpu_s_max: u64) -> Result<(), Error> {
         setrlimit(resource, Rlimit { current: Some(current), maximum: Some(maximum) })
             .map_err(|error| Error::Engine(format!("failed to limit the compiler's {resource:?}: {error}")))
     };
-    limit(Resource::Data, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+    // macOS counts all address space against this limit, and refuses one that a process is already beyond.
+    if cfg!(target_os = "linux") {
+        limit(Resource::Data, MEMORY_BYTES_MAX, MEMORY_BYTES_MAX)?;
+    }
     limit(Resource::Cpu, cpu_s_max, cpu_s_max + 1)?;
     limit(Resource::Core, 0, 0)
 }

@@ -23,6 +23,11 @@ pub(crate) fn remove(base: &Path) -> Vec<u32> {
 
 /// Whether that process is one like this.
 fn is_alive(pid: u32) -> bool {
+    if !cfg!(target_os = "linux") {
+        // Without `/proc`, any process with that id may be a run that still needs its files.
+        let pid = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw);
+        return pid.is_some_and(|pid| rustix::process::test_kill_process(pid).is_ok());
+    }
     let name = |pid: &str| fs::read_to_string(format!("/proc/{pid}/comm")).ok();
     let (theirs, ours) = (name(&pid.to_string()), name("self"));
     theirs.is_some() && theirs == ours
