@@ -118,6 +118,7 @@ fn got(value: Bytes) -> v1::GetReply {
         content_type: String::new(),
         receipt: None,
         apart: String::new(),
+        expires_at_ms: Some(0),
         context: Bytes::new(),
     };
     v1::GetReply {

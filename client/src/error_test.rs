@@ -5,7 +5,7 @@ use super::*;
 use v1::problem::Detail;
 
 fn problem(code: Code, detail: Detail) -> v1::Problem {
-    v1::Problem { code: code as u32, message: "as told".into(), detail: Some(detail) }
+    v1::Problem { code: code as u32, message: "as told".into(), detail: Some(detail), ..Default::default() }
 }
 
 fn missing(principal: &str, right: &str, keyspace: &str) -> Detail {

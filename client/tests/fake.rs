@@ -230,7 +230,7 @@ pub(crate) fn sibling(value: &'static str) -> v1::Sibling {
 }
 
 fn problem(code: Code, detail: Detail) -> v1::Problem {
-    v1::Problem { code: code as u32, message: "scripted".into(), detail: Some(detail) }
+    v1::Problem { code: code as u32, message: "scripted".into(), detail: Some(detail), ..Default::default() }
 }
 
 fn status(problem: &v1::Problem) -> Status {

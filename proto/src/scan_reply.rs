@@ -39,6 +39,8 @@ pub struct Value<'a> {
     pub dot: Dot,
     pub stamp: Stamp,
     pub content_type: &'a str,
+    /// 0: never.
+    pub expires_at_ms: u64,
 }
 
 const ITEMS: u32 = 1;
@@ -82,11 +84,11 @@ impl EncodedItems {
     /// Appends an item with one value. `share` gives a long value without a copy.
     #[inline(always)]
     pub fn push_value(&mut self, item: Value, share: impl FnOnce(&[u8]) -> Bytes) {
-        let Value { key, sort_key, value, context, dot, stamp, content_type } = item;
+        let Value { key, sort_key, value, context, dot, stamp, content_type, expires_at_ms } = item;
         let dot_bytes = 9 + 1 + encoded_len_varint(dot.counter);
         let stamp_bytes = 2 + encoded_len_varint(stamp.millis) + encoded_len_varint(stamp.logical.into());
-        let sibling_bytes =
-            2 + dot_bytes + 2 + stamp_bytes + optional(content_type.as_bytes()) + delimited(value.len());
+        let optional_bytes = optional(content_type.as_bytes()) + 1 + encoded_len_varint(expires_at_ms);
+        let sibling_bytes = 2 + dot_bytes + 2 + stamp_bytes + optional_bytes + delimited(value.len());
         let reply_bytes = FOUND.len() + optional(context) + delimited(sibling_bytes);
         let mut out = self.item((key, sort_key), delimited(reply_bytes), value, share);
         out.header(3, reply_bytes);
@@ -100,6 +102,7 @@ impl EncodedItems {
         out.number(1, stamp.millis);
         out.number(2, stamp.logical.into());
         out.optional(5, content_type.as_bytes());
+        out.number(9, expires_at_ms);
         // Fields may come in any order: the value comes last.
         out.header(1, value.len());
         debug_assert!(out.0.is_empty());
@@ -256,6 +259,7 @@ mod tests {
             dots: vec![item.dot],
             stamp: Some(item.stamp),
             content_type: item.content_type.into(),
+            expires_at_ms: Some(item.expires_at_ms),
             ..Sibling::default()
         };
         let reply = GetReply {
@@ -290,6 +294,7 @@ mod tests {
                 dot: Dot { actor: number, counter: number / 3 },
                 stamp: Stamp { millis: number, logical: number as u32 },
                 content_type: &"t".repeat(long % 256),
+                expires_at_ms: number,
             };
             let outcome = (number > 1).then(|| Outcome::Problem(Problem { code: 3, ..Problem::default() }));
             let other = ScanItem { outcome, ..generated(&value) };

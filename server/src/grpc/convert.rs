@@ -284,6 +284,7 @@ fn sibling(sibling: SiblingView) -> v1::Sibling {
         receipt,
         apart: sibling.apart.unwrap_or_default(),
         context: sibling.context,
+        expires_at_ms: Some(sibling.expires_at.map_or(0, |at| at.0)),
     }
 }
 
@@ -373,6 +374,7 @@ fn encode_values(values: &LoneValues, items: &mut EncodedItems) {
             dot: dot(lone.dot),
             stamp: stamp(lone.stamp),
             content_type: &lone.content_type.map_or("".into(), String::from_utf8_lossy),
+            expires_at_ms: lone.expires_at.map_or(0, |at| at.0),
         };
         items.push_value(item, |value| lone.holder.slice_ref(value));
     });

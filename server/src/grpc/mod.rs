@@ -13,6 +13,7 @@
 //! unary calls, batches, pipelines and forwarded requests are judged alike.
 
 mod admit;
+mod advice;
 mod cluster;
 mod convert;
 mod directory;

@@ -4,6 +4,7 @@
 //! as a detail of the status (`google.rpc.Status` in `grpc-status-details-bin`), which grpcurl
 //! prints and client libraries decode. Absent: any text that core has not written.
 
+use super::advice::Advice;
 use super::convert;
 use super::directory::Directory;
 use merganser_core::admin::AdminProblem;
@@ -15,6 +16,13 @@ use tonic::{Code, Status};
 
 /// What `details` name it.
 pub(crate) const TYPE_URL: &str = "type.googleapis.com/merganser.v1.Problem";
+
+/// A problem with its advice.
+pub(super) fn new(code: Code, message: String, detail: Option<Detail>) -> v1::Problem {
+    let Advice { effect, retry, .. } = Advice::of(code, detail.as_ref());
+    let (effect, retry) = (effect.into(), retry.into());
+    v1::Problem { code: code as u32, message, detail, effect, retry, context_omitted: false }
+}
 
 /// As it travels.
 pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
@@ -136,7 +144,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         ),
         Problem::Storage { .. } => (Code::Internal, None),
     };
-    v1::Problem { code: code as u32, message: problem.to_string(), detail }
+    new(code, problem.to_string(), detail)
 }
 
 /// Whoever asks lacks a right.
@@ -149,16 +157,14 @@ pub(crate) fn denied(missing: &MissingRight) -> v1::Problem {
         right: right.name().into(),
         keyspace: keyspace.clone(),
     };
-    let message = missing.to_string();
-    v1::Problem { code: code as u32, message, detail: Some(Detail::MissingRight(detail)) }
+    new(code, missing.to_string(), Some(Detail::MissingRight(detail)))
 }
 
 /// Nobody knows who asks. `right`: what he would need.
 pub(crate) fn unknown(why: &str, right: Option<Right>) -> v1::Problem {
     let right = right.map_or("", Right::name).to_owned();
     let detail = v1::MissingRight { right, ..v1::MissingRight::default() };
-    let code = Code::Unauthenticated as u32;
-    v1::Problem { code, message: why.into(), detail: Some(Detail::MissingRight(detail)) }
+    new(Code::Unauthenticated, why.into(), Some(Detail::MissingRight(detail)))
 }
 
 /// The status of a unary call.
@@ -169,7 +175,8 @@ pub(crate) fn status(problem: v1::Problem) -> Status {
         message: problem.message.clone(),
         details: vec![prost_types::Any { type_url: TYPE_URL.into(), value: problem.encode_to_vec() }],
     };
-    Status::with_details(code, problem.message, details.encode_to_vec().into())
+    let trailers = Advice::of(code, problem.detail.as_ref()).trailers();
+    Status::with_details_and_metadata(code, problem.message, details.encode_to_vec().into(), trailers)
 }
 
 /// The status of an operator's call.
@@ -206,17 +213,13 @@ pub(crate) fn admin_status(problem: AdminProblem) -> Status {
             Some(Detail::LimitReached(v1::LimitReached { what: what.into(), limit, unused })),
         ),
     };
-    status(v1::Problem { code: code as u32, message, detail })
+    status(new(code, message, detail))
 }
 
 /// Too much of this node's memory is taken just now.
 pub(crate) fn overloaded(message: &str, retry_after_ms: u32) -> Status {
     let detail = Detail::Overloaded(v1::Overloaded { retry_after_ms });
-    status(v1::Problem {
-        code: Code::ResourceExhausted as u32,
-        message: message.into(),
-        detail: Some(detail),
-    })
+    status(new(Code::ResourceExhausted, message.into(), Some(detail)))
 }
 
 /// An argument of an operator's call that cannot be.
@@ -228,5 +231,5 @@ pub(crate) fn invalid(field: &'static str, reason: impl Into<String>) -> Status 
 pub(crate) fn too_large(what: &str, size_bytes: u64, limit_bytes: u64) -> Status {
     let message = format!("{what} has {size_bytes} bytes, the limit is {limit_bytes}");
     let detail = Detail::TooLarge(v1::TooLarge { what: what.into(), size_bytes, limit_bytes });
-    status(v1::Problem { code: Code::InvalidArgument as u32, message, detail: Some(detail) })
+    status(new(Code::InvalidArgument, message, Some(detail)))
 }
