@@ -9,13 +9,15 @@
 //! In: a configuration, what the system says, a look at the node. Out: a finding for each thing that was looked at, sound ones too.
 //! Absent: what only several nodes together can tell, which is the command line's.
 
+mod memory;
+
 use crate::config::{Config, Origin};
 use crate::descriptors;
 use crate::driver::Snapshot;
 use crate::grpc::Directory;
 use crate::metrics::machine::Machine;
 use crate::owner;
-use crate::tls::Tls;
+use crate::tls::{Role, Tls};
 use merganser_core::admin::ChainView;
 use merganser_core::membership::MemberState;
 use rustix::fs::{Access, access};
@@ -174,7 +176,7 @@ fn files(config: &Config) -> Finding {
 }
 
 fn memory(config: &Config) -> Option<Finding> {
-    let total_mb = memory_mb()?;
+    let total_mb = memory::available_mb()?;
     let Config { storage, limits, cluster, .. } = config;
     let wanted_mb = MEMTABLES * storage.memtable_mb
         + storage.cache_mb
@@ -190,27 +192,30 @@ fn memory(config: &Config) -> Option<Finding> {
     Some(sound("memory", what))
 }
 
-/// What the machine has, or less where the process's group may not have all of it.
-fn memory_mb() -> Option<u64> {
-    let machine = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let kib = machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"))?;
-    let machine_mb = kib.trim().parse::<u64>().ok()? >> 10;
-    let group = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok();
-    let group_mb = group.and_then(|bytes| bytes.trim().parse::<u64>().ok()).map(|bytes| bytes >> 20);
-    Some(group_mb.map_or(machine_mb, |group_mb| group_mb.min(machine_mb)))
-}
-
 fn certificates(tls: Option<&Tls>) -> Vec<Finding> {
     let Some(tls) = tls else {
         let what = "plaintext: whoever reaches the ports reads and writes everything";
         let advice = "make certificates with `merganser cert`, and name them in `tls.dir`";
         return vec![finding("certificates", Verdict::Warning, what, advice)];
     };
-    let left_s = tls.expires_in_s();
-    let what = format!("the certificate holds for {} more days", left_s / 86_400);
+    let expiry = tls.expiry();
+    let (certificate, left_s) = (&expiry.certificate, expiry.remaining_s());
+    let what = format!(
+        "the certificate holds for {} more days; the first to expire is {certificate}",
+        left_s / 86_400
+    );
+    let advice = match expiry.role {
+        Role::Node => RENEW,
+        Role::Intermediate => {
+            "renew the intermediate certificate and replace it in every tls.crt; nodes need no restart"
+        }
+        Role::Authority => {
+            "make a new authority and append it to ca.crt on all nodes and clients, then replace their certificates; nodes need no restart"
+        }
+    };
     let mut findings = vec![match left_s {
-        0 => finding("certificates", Verdict::Broken, "the certificate has expired", RENEW),
-        1..EXPIRES_S => finding("certificates", Verdict::Warning, what, RENEW),
+        0 => finding("certificates", Verdict::Broken, format!("{certificate} has expired"), advice),
+        1..EXPIRES_S => finding("certificates", Verdict::Warning, what, advice),
         _ => sound("certificates", what),
     }];
     if let Err(error) = tls.check_files() {

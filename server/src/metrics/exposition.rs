@@ -63,10 +63,12 @@ pub(crate) fn render(
     families.gauge("build", "1, by version: the release that the node runs.", [(version, 1.0)]);
     families.one("ready", "1 while the node takes requests of clients, as `/readyz` says.", ready.into());
     families.one("uptime_seconds", "Since the node started.", directory.started.elapsed().as_secs_f64());
-    let certificate = directory.tls.iter().map(|tls| (vec![], tls.expires_in_s() as f64));
+    let expiry = directory.tls.iter().map(|tls| tls.expiry());
+    let certificate =
+        expiry.map(|expiry| (of("certificate", &expiry.certificate), expiry.remaining_s() as f64));
     families.gauge(
         "certificate_remaining_seconds",
-        "For how long the node's certificate still holds; then nobody lets the node in any more.",
+        "Time until the first certificate of the node's chain expires, the authority included; the label `certificate` names it.",
         certificate,
     );
     families.figures(snapshot);

@@ -12,11 +12,13 @@
 //! new connections; what is open stays open. Files that cannot be used leave the former ones in force. Absent: sockets, and what
 //! an identity may do.
 
+mod expiry;
 mod files;
 mod handshakes;
 mod identity;
 mod judge;
 
+pub(crate) use expiry::{Expiry, Role};
 pub(crate) use handshakes::aside;
 pub use identity::{Holder, Identity};
 pub(crate) use judge::explain;
@@ -44,8 +46,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// How often the log says that a certificate is about to expire.
 const WARN_EVERY: Duration = Duration::from_secs(86_400);
-/// And from when on, unless that is more than a fifth of the time for which it holds.
-const WARN_BEFORE: Duration = Duration::from_secs(30 * 86_400);
 const HTTP2: &[u8] = b"h2";
 
 /// What a node needs for its handshakes.
@@ -64,8 +64,7 @@ struct Keys {
     clients: TlsAcceptor,
     peers: TlsAcceptor,
     authorities: Arc<RootCertStore>,
-    from: Duration,
-    until: Duration,
+    expiry: Expiry,
 }
 
 /// Why the files cannot be used.
@@ -130,9 +129,9 @@ impl Tls {
         aside(async move { TlsConnector::from(Arc::new(config)).connect(name, socket).await }).await
     }
 
-    /// For how many more seconds this node's certificate holds.
-    pub(crate) fn expires_in_s(&self) -> u64 {
-        self.keys.read().until.saturating_sub(now()).as_secs()
+    /// The certificate of this node's chain that expires first.
+    pub(crate) fn expiry(&self) -> Expiry {
+        self.keys.read().expiry.clone()
     }
 
     /// Looks at the files now and then, for as long as the node runs.
@@ -140,12 +139,11 @@ impl Tls {
         let mut told = None;
         let mut warned: Option<tokio::time::Instant> = None;
         loop {
-            if self.keys.read().is_about_to_expire(now())
-                && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)
-            {
+            let expiry = self.expiry();
+            if expiry.is_near(now()) && warned.is_none_or(|at| at.elapsed() >= WARN_EVERY) {
                 warned = Some(tokio::time::Instant::now());
-                let days = self.expires_in_s() / 86_400;
-                tracing::warn!(days, dir = %self.dir.display(), "certificate_expires");
+                let (days, certificate) = (expiry.remaining_s() / 86_400, expiry.certificate);
+                tracing::warn!(days, certificate, dir = %self.dir.display(), "certificate_expires");
             }
             tokio::time::sleep(LOOK_EVERY).await;
             let this = Arc::clone(&self);
@@ -154,7 +152,7 @@ impl Tls {
                 Ok(Ok(false)) => told = None,
                 Ok(Ok(true)) => {
                     (told, warned) = (None, None);
-                    tracing::info!(days = self.expires_in_s() / 86_400, "certificates_read");
+                    tracing::info!(days = self.expiry().remaining_s() / 86_400, "certificates_read");
                 }
                 Ok(Err(error)) => {
                     let error = error.to_string();
@@ -198,8 +196,9 @@ impl Keys {
     ) -> Result<Keys, Unusable> {
         let refused = |error: &dyn std::error::Error| Unusable::Refused(error.to_string());
         let mut authorities = RootCertStore::empty();
-        for certificate in files.authorities(dir)? {
-            authorities.add(certificate).map_err(|error| refused(&error))?;
+        let roots = files.authorities(dir)?;
+        for certificate in &roots {
+            authorities.add(certificate.clone()).map_err(|error| refused(&error))?;
         }
         let authorities = Arc::new(authorities);
         let chain = files.chain(dir)?;
@@ -207,7 +206,7 @@ impl Keys {
         if theirs.as_ref() != Some(this) {
             return Err(Unusable::OtherNodes { theirs, this: this.clone() });
         }
-        let (from, until) = files::validity(&chain[0]).unwrap_or((Duration::ZERO, Duration::MAX));
+        let (_, until) = files::validity(&chain[0]).unwrap_or((Duration::ZERO, Duration::MAX));
         if until < now() {
             return Err(Unusable::Expired { days: (now() - until).as_secs() / 86_400 });
         }
@@ -219,6 +218,7 @@ impl Keys {
         let at = UnixTime::since_unix_epoch(now());
         verify_server_cert_signed_by_trust_anchor(&own, &authorities, &chain[1..], at, algorithms)
             .map_err(|error| Unusable::Refused(judge::words(&error)))?;
+        let expiry = Expiry::of_chain(&chain[0], &chain[1..], &roots);
         let own = CertifiedKey::from_der(chain, files.private_key(dir)?, &provider)
             .map_err(|error| refused(&error))?;
         let own = Arc::new(SingleCertAndKey::from(own));
@@ -238,12 +238,7 @@ impl Keys {
         let cluster = this.cluster.clone();
         let clients = acceptor(Expected::Anybody { cluster: cluster.clone() }, anonymous_clients, &[HTTP2])?;
         let peers = acceptor(Expected::AnyNode { cluster }, false, &[])?;
-        Ok(Keys { files, own, clients, peers, authorities, from, until })
-    }
-
-    fn is_about_to_expire(&self, now: Duration) -> bool {
-        let before = WARN_BEFORE.min(self.until.saturating_sub(self.from) / 5);
-        now + before >= self.until
+        Ok(Keys { files, own, clients, peers, authorities, expiry })
     }
 }
 

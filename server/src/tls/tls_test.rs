@@ -207,7 +207,7 @@ fn new_files_are_taken_while_the_node_runs_and_bad_ones_leave_the_former_in_forc
     let ours = Authority::new();
     let (tls, dir) = open("a", &ours.issue("merganser://shop/a", 2040), false);
     let tls = tls.unwrap();
-    let years = || (now() + Duration::from_secs(tls.expires_in_s())).as_secs() / 31_556_952;
+    let years = || (now() + Duration::from_secs(tls.expiry().remaining_s())).as_secs() / 31_556_952;
     assert_eq!((years(), tls.look().unwrap()), (2041 - 1970 - 1, false));
     write(&ours.issue("merganser://shop/a", 2050), dir.path());
     assert!(tls.look().unwrap());
@@ -215,31 +215,4 @@ fn new_files_are_taken_while_the_node_runs_and_bad_ones_leave_the_former_in_forc
     write(&ours.issue("merganser://shop/b", 2060), dir.path());
     assert!(tls.look().is_err());
     assert_eq!(years(), 2050 - 1970);
-}
-
-#[test]
-fn a_certificate_is_about_to_expire_a_month_before_or_a_fifth_of_its_time() {
-    let day = Duration::from_secs(86_400);
-    let ours = Authority::new();
-    let (tls, _dir) = open("a", &ours.issue("merganser://shop/a", HOLDS), false);
-    let tls = tls.unwrap();
-    let keys = |from, until| {
-        let keys = tls.keys.read();
-        let (clients, peers) = (keys.clients.clone(), keys.peers.clone());
-        let authorities = Arc::clone(&keys.authorities);
-        Keys {
-            files: keys.files.clone(),
-            own: keys.own.clone(),
-            clients,
-            peers,
-            authorities,
-            from: from * day,
-            until: until * day,
-        }
-    };
-    for (until, now, expected) in
-        [(365, 334, false), (365, 335, true), (10, 7, false), (10, 8, true), (10, 11, true)]
-    {
-        assert_eq!(keys(0, until).is_about_to_expire(now * day), expected, "day {now} of {until}");
-    }
 }
