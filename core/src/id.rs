@@ -109,6 +109,21 @@ impl fmt::Display for PluginHash {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub [u8; 16]);
 
+impl RequestId {
+    /// The session of ids that nodes assign.
+    const ASSIGNED: u64 = u64::from_be_bytes(*b"\xffno-id\x00\xff");
+
+    /// The id that a node assigns to a write that came without one.
+    pub fn assigned(number: u64) -> RequestId {
+        RequestId((u128::from(Self::ASSIGNED) << 64 | u128::from(number)).to_be_bytes())
+    }
+
+    /// Whether a node assigned this id. No client knows it, so no retry can carry it.
+    pub fn is_assigned(self) -> bool {
+        self.0[..8] == Self::ASSIGNED.to_be_bytes()
+    }
+}
+
 /// By which the shell finds the client that waits for a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientTicket(pub u64);

@@ -1,7 +1,7 @@
 //! What an operator tells one node to do.
 //!
 //! ```text
-//!   Drain ─▶ requests of clients are refused, with the advice to ask others ─▶ hints go home, or to the other primaries
+//!   Drain ─▶ clients are sent to other nodes, or their requests are forwarded ─▶ hints go home, or to the other primaries
 //!   Serve ─▶ as before
 //!   Repair ─▶ rounds of anti-entropy without a pause between them      Rearm ─▶ conflicts that were given up are settled again
 //!   Pace  ─▶ repair, hints, scrub and transfers keep to it from now on
@@ -16,7 +16,7 @@ use crate::id::NodeId;
 /// Something that an operator wants of one node, now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Take no more requests of clients, and keep no hints: the process is about to be stopped.
+    /// Leave the requests of clients to other nodes, and keep no hints: the process is about to be stopped.
     Drain,
     /// Go on as before a drain.
     Serve,

@@ -14,6 +14,10 @@
 //! In: the shell's word for how long the process has run, by a clock that nobody sets and that goes on while
 //! the process stands still; what members tell of theirs. Out: moments, verdicts. Absent: wall clocks (`membership::clocks`).
 
+mod pauses;
+
+pub use pauses::{HEARTBEAT_MS, Pauses};
+
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 

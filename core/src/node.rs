@@ -78,7 +78,8 @@ impl Node {
         config.gossip_period_ms = config.gossip_period_ms.max(1);
         let mut desk = Desk::new(config, seed);
         desk.plan = ledger.document().layout.plan;
-        let session = desk.numbers.random();
+        // Clients echo the session, and a JavaScript number holds only 53 bits.
+        let session = desk.numbers.random() >> 11;
         Node {
             keyspaces: Keyspaces::new(ledger, &desk.config),
             coordinator: Coordinator::default(),

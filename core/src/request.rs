@@ -656,7 +656,7 @@ pub enum Problem {
     RequestIdReused,
     /// Whoever asked has given it up, or would have by the time of an earlier boot; nothing was done.
     #[error(
-        "the write came too late, its sender waits no more; nothing was done; ask for this node's time and send it anew"
+        "the write came too late, or may have waited past its timeout while this node was paused; nothing was done; send it again, with a new `until` if it had one"
     )]
     Late,
     /// More is asked of this key than its keyspace's `key_rate_max` allows; nothing was done.

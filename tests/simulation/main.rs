@@ -142,6 +142,15 @@ fn all_properties_hold_where_a_collection_asks_only_some_members() {
 }
 
 #[test]
+fn all_properties_hold_for_clients_that_send_neither_until_nor_a_request_id() {
+    let sum = seeds::sweep(200, threads(), 3, |index| Profile::Stubs.options(index + 1, OPS), |_, _| {});
+    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    for what in ["write of a stub outlasted by a pause", "write of a stub at a drained node"] {
+        assert!(sum.coverage.get(what).is_some_and(|times| *times > 20), "{what}: {:?}", sum.coverage);
+    }
+}
+
+#[test]
 fn every_known_bug_is_noticed_in_a_run_that_holds_without_the_bug() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all() {

@@ -57,7 +57,14 @@ pub(super) fn candidates(
     // A peer that cannot reach a primary has asked this node to stand in.
     let is_asked = is_forwarded && stand_ins.contains(&own);
     let is_first = primaries_up == 0 && stand_ins.first() == Some(&own);
-    if is_primary || is_asked || is_first {
+    // A drained node is about to stop, so it coordinates for its own clients only if no other primary can.
+    let is_up = |node: &NodeId| {
+        *node != own && sight.is_reachable(*node) && sight.membership.state_of(*node) == MemberState::Up
+    };
+    let passes_on = sight.membership.drain.is_on()
+        && matches!(origin, Origin::Client { .. })
+        && primaries.iter().any(is_up);
+    if (is_primary && !passes_on) || is_asked || is_first {
         return Ok(None);
     }
     let mut candidates = primaries.to_vec();

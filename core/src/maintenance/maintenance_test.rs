@@ -5,7 +5,7 @@ use crate::catalog::Policy;
 use crate::event::{Event, Notice};
 use crate::handoff::handoff_test::Scene;
 use crate::id::Dot;
-use crate::request::{Basis, Level, Outcome, Problem};
+use crate::request::{Basis, Level};
 use crate::storage_key;
 use crate::story::*;
 use crate::version::{KeyState, Receipt, Siblings, Version, codec};
@@ -16,20 +16,31 @@ fn order(cluster: &mut Cluster, node: usize, order: Order) {
 }
 
 #[test]
-fn a_drained_node_sends_clients_elsewhere_and_stays_a_replica() {
+fn a_drained_node_forwards_requests_and_stays_a_replica() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     assert_eq!(cluster.nodes[0].drain(cluster.now), None);
     order(&mut cluster, 0, Order::Drain);
-    let refused = Outcome::Failed(Problem::NotServing { node: "n0".into() });
-    assert_eq!(cluster.put(0, Level::One, "v", Basis::Blind), refused);
-    assert_eq!(cluster.get_outcome(0, Level::One), refused);
-    assert!(!cluster.nodes[0].takes_requests());
-    assert_eq!(cluster.wrote(1, Level::All, "v", Basis::Blind).acks.replicas.len(), 3);
+    assert!(cluster.nodes[0].is_drained() && !cluster.nodes[0].takes_requests());
+    // Gossip tells the others' running time, without which no write is forwarded.
+    cluster.live(2_000);
+    let wrote = cluster.wrote(0, Level::All, "v", Basis::Blind);
+    assert_eq!(wrote.acks.replicas.len(), 3);
+    assert_ne!(wrote.dot.actor, cluster.nodes[0].last_dot().actor);
+    assert_eq!(values(&cluster.get(0, Level::One)), ["v"]);
     let drain = cluster.nodes[0].drain(cluster.now);
     assert_eq!(drain, Some(DrainView { hints: 0, hints_for: Vec::new(), settled: true }));
     order(&mut cluster, 0, Order::Serve);
     assert_eq!(values(&cluster.get(0, Level::All)), ["v"]);
+}
+
+#[test]
+fn a_drained_node_coordinates_where_no_other_primary_can() {
+    let mut cluster = Cluster::new(1);
+    cluster.keyspace("k", Policy::Siblings);
+    order(&mut cluster, 0, Order::Drain);
+    cluster.wrote(0, Level::One, "v", Basis::Blind);
+    assert_eq!(values(&cluster.get(0, Level::One)), ["v"]);
 }
 
 #[test]

@@ -289,16 +289,9 @@ impl Membership {
         turn.effects.retain(|effect| !matches!(effect, Effect::Send { .. } | Effect::Write { .. }));
     }
 
-    /// Whether a node that is drained, or does not serve, lets this event in; clients and operators are told to come
+    /// Whether a node that does not serve lets this event in; clients and operators are told to come
     /// back.
     pub(crate) fn admits(&mut self, turn: &mut Turn, event: &Event) -> bool {
-        if let Event::Client { ticket, .. } = event
-            && self.drain.is_on()
-        {
-            let outcome = Outcome::Failed(Problem::NotServing { node: turn.config.own_name() });
-            turn.effects.push(Effect::Reply { ticket: *ticket, outcome });
-            return false;
-        }
         if self.is_serving() || turn.mutant(Mutant::ServesWhileJoining) {
             return true;
         }

@@ -31,6 +31,11 @@ impl Node {
         self.membership.is_serving() && !self.membership.drain.is_on()
     }
 
+    /// Whether this node is drained. The shell then refuses clients that can ask another node; the requests of others are forwarded.
+    pub fn is_drained(&self) -> bool {
+        self.membership.drain.is_on()
+    }
+
     /// None: it is not drained.
     pub fn drain(&self, now: Millis) -> Option<DrainView> {
         if !self.membership.drain.is_on() {

@@ -71,7 +71,9 @@ impl Writes {
         let call = match (&write.change, state) {
             (Change::Op(body), state) => {
                 let Issued { dot, previous, stamp } = issued;
-                let op_id = write.request_id.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
+                // A replicated type stores ids to recognise retries, and an assigned id has none.
+                let retried_by = write.request_id.filter(|id| !id.is_assigned());
+                let op_id = retried_by.map(|id| Bytes::copy_from_slice(&id.0)).unwrap_or_default();
                 let seen = write.context.as_ref().map(|context| context.seen.clone());
                 let operation = PluginOperation { body: body.clone(), dot, previous, stamp, op_id, seen };
                 PluginCall::Apply { key: key_info(&draft.target), state, operation }

@@ -28,6 +28,7 @@ sim: the cluster in one thread, from one seed
                    pipelines (clients send several requests at a time), repeats (of what was acknowledged),
                    crashes (again and again, of replicas of lattices), operators (many changes amid long faults),
                    moves (members come, go and change their weights), scopes (a collection asks only some members),
+                   stubs (clients without `until` or request ids, and long pauses),
                    calm (members change, and nothing fails)
   --seed S         run this seed alone
   --options LINE   run this line of expanded options alone

@@ -17,12 +17,15 @@ pub enum Bug {
     AnothersDiskStarts,
     /// The shell tells core that a write is done when it is in the log but not synced.
     WriteDoneBeforeSync,
+    /// The shell counts the timeout of a write without `until` from when it reads the write, even after a pause.
+    PauseUnnoticed,
 }
 
 impl Bug {
     /// All of them.
     pub fn all() -> Vec<Bug> {
-        let shell = [Bug::MarkerNotSynced, Bug::WriteDoneBeforeSync, Bug::AnothersDiskStarts];
+        let shell =
+            [Bug::MarkerNotSynced, Bug::WriteDoneBeforeSync, Bug::AnothersDiskStarts, Bug::PauseUnnoticed];
         Mutant::ALL.into_iter().map(Bug::Core).chain(shell).collect()
     }
 
@@ -40,6 +43,7 @@ impl std::fmt::Debug for Bug {
             Bug::MarkerNotSynced => f.write_str("MarkerNotSynced"),
             Bug::WriteDoneBeforeSync => f.write_str("WriteDoneBeforeSync"),
             Bug::AnothersDiskStarts => f.write_str("AnothersDiskStarts"),
+            Bug::PauseUnnoticed => f.write_str("PauseUnnoticed"),
         }
     }
 }

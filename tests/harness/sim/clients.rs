@@ -1,5 +1,6 @@
 //! Clients: each sends one request at a time, remembers what it was shown, and repeats what it
-//! does not know the outcome of, with the same id, through any node.
+//! does not know the outcome of, with the same id, through any node. Plain gRPC stubs send no id, so whatever
+//! they send next is a new request.
 //!
 //! In: replies of nodes, or none. Out: requests, the history. Absent: what to ask (`workload.rs`), what a reply means (`answers.rs`).
 
@@ -71,6 +72,11 @@ impl World {
             self.clients[client].finished = false;
             self.schedule(client as u64, Due::Client { client });
         }
+    }
+
+    /// Whether a client is a plain gRPC stub. The id in its requests stands for the one that a node assigns.
+    pub(super) fn is_stub(&self, client: Option<usize>) -> bool {
+        client.is_some_and(|client| (client as u64) < self.options.stubs)
     }
 
     pub(super) fn clients_are_done(&self) -> bool {
@@ -203,7 +209,8 @@ impl World {
         let Attempt { op, client: Some(client), .. } = self.attempts[ticket as usize] else { return };
         let (permille, solo) =
             (self.options.repeat_permille, self.history.keys[self.history.ops[op].key].solo);
-        if permille > 0 && self.trouble && solo.is_none() && self.client_dice.chance(permille) {
+        let may = self.trouble && solo.is_none() && !self.is_stub(Some(client));
+        if permille > 0 && may && self.client_dice.chance(permille) {
             let after = self.client_dice.below(REPEAT_US_MAX);
             self.schedule(after, Due::Repeat { client, ticket });
         }
@@ -267,8 +274,11 @@ impl World {
                 let boot = process.boot;
                 let session = process.node.moment().session;
                 let running_ms = (until_us - process.begun_us) / 1000;
-                request.until = Some(Moment { session, running_ms });
+                let is_stub = self.is_stub(client);
+                request.until = (!is_stub).then_some(Moment { session, running_ms });
+                // Only `until` protects against a delay in the network.
                 let late = self.trouble
+                    && !is_stub
                     && self.options.late_request_permille > 0
                     && self.client_dice.chance(self.options.late_request_permille);
                 let mut after_us = 1;
@@ -329,7 +339,8 @@ impl World {
         }
         self.clients[client].waits_for = None;
         let tries = self.history.ops[op].attempts;
-        let again = try_again && tries < ATTEMPTS_MAX && self.client_dice.chance(self.options.retry_permille);
+        let may = try_again && tries < ATTEMPTS_MAX && !self.is_stub(Some(client));
+        let again = may && self.client_dice.chance(self.options.retry_permille);
         if again {
             let request = self.attempts[ticket as usize].request.clone();
             self.clients[client].again = Some((op, request));

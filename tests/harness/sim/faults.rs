@@ -185,6 +185,7 @@ impl World {
                 self.trace
                     .note(self.now_us, "PA", [node as u64, lasts, 0], || format!("n{node} for {lasts} us"));
                 self.machines[node].paused_until_us = Some(self.now_us + lasts);
+                self.pause_heartbeat(node, lasts);
                 self.schedule(lasts, Due::Undo(Undo::Resume { node }));
                 self.links_down(node);
             }

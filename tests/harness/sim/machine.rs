@@ -6,6 +6,7 @@
 
 use super::bug::Bug;
 use super::chunks::Staged;
+use super::front::Heartbeat;
 use super::options::Options;
 use super::rot::Rot;
 use crate::properties::c12_disk::Promises;
@@ -94,6 +95,7 @@ pub(super) struct Process {
     pub(super) boot: u64,
     /// When it was started.
     pub(super) begun_us: u64,
+    pub(super) heartbeat: Heartbeat,
     /// It serves.
     pub(super) joined: bool,
     /// The deadline for which a timer is set.
@@ -303,6 +305,7 @@ impl Machine {
             done,
             boot: self.boots,
             begun_us: now_us,
+            heartbeat: Heartbeat::default(),
             joined: false,
             armed: None,
             timer: 0,

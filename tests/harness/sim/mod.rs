@@ -23,6 +23,7 @@ mod clocks;
 pub mod dice;
 mod effects;
 pub mod faults;
+mod front;
 mod judging;
 mod listers;
 mod machine;

@@ -157,6 +157,8 @@ options! {
     stand_ins,
     /// 1: nothing fails in this run, so clients must not notice its changes of members (C33).
     calm,
+    /// So many of the clients are plain gRPC stubs: they send neither `until` nor a request id, and stay with a drained node.
+    stubs,
 }
 
 /// Runs of one sort, for `sim --profile`.
@@ -178,11 +180,13 @@ pub enum Profile {
     Scopes,
     /// Members change, and nothing fails.
     Calm,
+    /// Some clients are plain gRPC stubs, nodes pause for longer than they wait, and in some runs members come and go.
+    Stubs,
 }
 
 impl Profile {
     /// All of them.
-    pub const ALL: [Profile; 8] = [
+    pub const ALL: [Profile; 9] = [
         Profile::Windows,
         Profile::Pipelines,
         Profile::Repeats,
@@ -191,6 +195,7 @@ impl Profile {
         Profile::Moves,
         Profile::Scopes,
         Profile::Calm,
+        Profile::Stubs,
     ];
 
     /// The sort that prints as `name`, in lower case.
@@ -213,6 +218,12 @@ impl Profile {
                 options.queue_permille = dice.between(0, 300);
             }
             Profile::Calm => options.becomes_calm(dice),
+            Profile::Stubs => {
+                options.becomes_stubs(dice);
+                if dice.chance(400) {
+                    options.becomes_moves(dice);
+                }
+            }
             Profile::Scopes => {
                 options.becomes_scopes(dice);
                 if dice.chance(600) {
@@ -392,6 +403,18 @@ impl Options {
         self.hint_period_ms = 20;
         self.loss_permille = self.loss_permille.min(20);
         self.think_us_max = [10_000, 40_000][dice.below(2) as usize];
+    }
+
+    /// Plain gRPC stubs write to registers, among other keys, while nodes pause for longer than a client waits.
+    pub(super) fn becomes_stubs(&mut self, dice: &mut Dice) {
+        self.stubs = dice.between(1, self.clients);
+        self.keyspaces |= 1 << 3;
+        self.faults |= FaultKind::Pause.bit();
+        if dice.chance(500) {
+            self.faults = FaultKind::Pause.bit();
+        }
+        self.fault_us_max = dice.between(500_000, 2_000_000);
+        self.fault_period_us = dice.between(100_000, 600_000);
     }
 
     /// One or two nodes at least are outside of each key's scope.

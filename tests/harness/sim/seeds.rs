@@ -241,6 +241,9 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
     if bug == Bug::Core(Mutant::ExciseBeforeRefill) {
         options.faults |= FaultKind::BitRot.bit();
     }
+    if bug == Bug::PauseUnnoticed {
+        options.becomes_stubs(&mut Dice::new(options.seed).fork(9));
+    }
     if bug == Bug::Core(Mutant::FlapsOnOwnPause) {
         // A pause is to be long beside the period of gossip.
         options.gossip_period_ms = 25;

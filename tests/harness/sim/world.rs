@@ -330,6 +330,7 @@ impl World {
             }
             Due::Tell { node, boot, event } if self.is_boot(node, boot) => match *event {
                 Event::Link { peer, up } => self.link_changes(node, peer, up),
+                Event::Client { ticket, request } => self.read_request(node, ticket, request),
                 event => self.feed(node, event),
             },
             Due::Read { node, boot, ticket, key } if self.is_boot(node, boot) => {

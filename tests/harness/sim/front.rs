@@ -1,0 +1,67 @@
+//! What the server does with a client's request before core sees it: it refuses clients with failover while the node is drained,
+//! and gives an `until` to writes of plain gRPC stubs, which send none.
+
+use super::bug::Bug;
+use super::world::World;
+use crate::properties::Check;
+use merganser_core::event::Event;
+use merganser_core::id::ClientTicket;
+use merganser_core::moment::{HEARTBEAT_MS, Moment, Pauses};
+use merganser_core::request::{Outcome, Problem, Request};
+
+/// The server's heartbeat task. Its beats are made up for when they are needed, so they cost no events.
+#[derive(Default)]
+pub(super) struct Heartbeat {
+    pauses: Pauses,
+    next_ms: u64,
+}
+
+impl Heartbeat {
+    /// As [`Pauses::observe`].
+    fn observe(&mut self, running_ms: u64) -> u64 {
+        while self.next_ms <= running_ms {
+            self.pauses.observe(self.next_ms);
+            self.next_ms += HEARTBEAT_MS;
+        }
+        self.pauses.observe(running_ms)
+    }
+}
+
+impl World {
+    /// A node's heartbeat stops for so long.
+    pub(super) fn pause_heartbeat(&mut self, node: usize, lasts_us: u64) {
+        let Some(process) = &mut self.machines[node].process else { return };
+        let running_us = self.now_us - process.begun_us;
+        process.heartbeat.observe(running_us / 1000);
+        process.heartbeat.next_ms = (running_us + lasts_us) / 1000;
+    }
+
+    /// A node reads a request from its socket.
+    pub(super) fn read_request(&mut self, node: usize, ticket: ClientTicket, mut request: Request) -> Check {
+        let attempt = self.attempts.get(ticket.0 as usize);
+        let is_stub = attempt.is_some_and(|attempt| self.is_stub(attempt.client));
+        let machine = &mut self.machines[node];
+        let Some(process) = &mut machine.process else { return Ok(()) };
+        let is_drained = process.node.is_drained();
+        if is_drained && !is_stub {
+            let problem = Problem::NotServing { node: machine.member.clone() };
+            return self.reply(node, ticket, Outcome::Failed(problem));
+        }
+        if let Some(timeout_ms) = request.timeout_ms.filter(|_| is_stub && request.operation.is_write()) {
+            let running_ms = (self.now_us - process.begun_us) / 1000;
+            let waited_ms = match self.options.bug {
+                Some(Bug::PauseUnnoticed) => 0,
+                _ => process.heartbeat.observe(running_ms),
+            };
+            let now = Moment { running_ms, ..process.node.moment() };
+            request.until = Some(now.implied_until(waited_ms, timeout_ms));
+            if waited_ms > timeout_ms {
+                self.count("write of a stub outlasted by a pause");
+            }
+            if is_drained {
+                self.count("write of a stub at a drained node");
+            }
+        }
+        self.feed(node, Event::Client { ticket, request })
+    }
+}
