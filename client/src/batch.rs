@@ -16,7 +16,7 @@ use crate::{
     context::Context,
     entry::{Entry, Written},
     error::Error,
-    link::{Link, is_reply_too_large, until_of},
+    link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, until_of},
     retry::{self, Fate},
 };
 use bytes::Bytes;
@@ -287,14 +287,21 @@ async fn say(
     }
     assert!(gets.is_empty() || writes.is_empty(), "a batch is of one kind");
     if writes.is_empty() {
-        let reply = link.kv().batch_get(v1::BatchGetRequest { items: gets }).await;
+        let reply = link.kv().batch_get(taking_large_reply(v1::BatchGetRequest { items: gets })).await;
         let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
         return Ok(items.into_iter().map(got).collect());
     }
     let items = writes.into_iter().map(|write| v1::WriteItem { write: Some(write) }).collect();
-    let reply = link.kv().batch_write(v1::BatchWriteRequest { items }).await;
+    let reply = link.kv().batch_write(taking_large_reply(v1::BatchWriteRequest { items })).await;
     let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
     Ok(items.into_iter().map(written).collect())
+}
+
+/// A call that says how large a reply this client takes.
+fn taking_large_reply<T>(batch: T) -> tonic::Request<T> {
+    let mut call = tonic::Request::new(batch);
+    call.metadata_mut().insert(merganser_proto::metadata::MAX_REPLY_BYTES, MESSAGE_BYTES_MAX.into());
+    call
 }
 
 fn got(item: v1::GetOutcome) -> Result<Outcome, Error> {

@@ -4,6 +4,7 @@
 //! nodes say.
 
 use crate::error::Error;
+use merganser_proto::metadata;
 use std::{fmt, path::Path};
 use tonic::{
     Request, Status,
@@ -78,6 +79,8 @@ impl Interceptor for Shows {
         if let Some(Token(value)) = &self.0 {
             request.metadata_mut().insert("authorization", value.clone());
         }
+        // A drained node is to refuse this client, which then asks another, instead of forwarding for it.
+        request.metadata_mut().insert(metadata::FAILOVER, tonic::metadata::MetadataValue::from_static("1"));
         Ok(request)
     }
 }

@@ -36,6 +36,11 @@ impl Clock {
         with_offset((self.wall)(), self.offset_ms)
     }
 
+    /// When this clock was made.
+    pub(crate) fn began(&self) -> Instant {
+        self.began
+    }
+
     /// Milliseconds since this clock was made, by the monotonic one: it goes on while the process stands still.
     pub(crate) fn running_ms(&self) -> u64 {
         self.began.elapsed().as_millis() as u64

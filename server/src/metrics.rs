@@ -57,6 +57,7 @@ counters! {
     reads_blocked: "Of these, reads that had to wait for the disk.",
     reads_refused: "Of those, reads refused because too many waited.",
     requests: "Client requests.",
+    requests_random_id: "Operations whose request id looks random. Such ids enlarge a key's state and shorten its retry protection.",
     requests_refused_slow: "Requests refused because they had not come whole in time.",
     requests_refused_right: "Requests refused because whoever asked lacked a right, or showed nothing that anybody knows.",
     requests_shed: "Writes refused at the door because storage was behind.",

@@ -12,6 +12,7 @@
 
 use crate::accept::{self, Gate, Port};
 use crate::access::{Access, Audit};
+use crate::addresses::AddressBook;
 use crate::admin::{self, Admin};
 use crate::boot::boot;
 use crate::clock::Clock;
@@ -25,6 +26,7 @@ use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use crate::owner;
 use crate::peers::{self, Credentials, Peers};
+use crate::readiness::Readiness;
 use crate::resolve::{self, Plugins};
 use crate::roster::Roster;
 use crate::service_manager;
@@ -79,16 +81,16 @@ pub fn serve(mut config: Config) -> Result<(), Error> {
         runtime.block_on(async {
             let (clients, peers, admin) =
                 (running.client_address, running.peer_address, running.admin_address);
-            let mut serving = running.serving.clone();
+            let mut is_ready = running.ready.clone();
             let ready = async {
-                if serving.wait_for(|serving| *serving).await.is_ok() {
+                if is_ready.wait_for(|is_ready| *is_ready).await.is_ok() {
                     telemetry::say(format!("ready: clients {clients}, peers {peers}, admin {admin}"));
                 }
                 std::future::pending::<()>().await
             };
             tokio::select! {
                 () = ready => {}
-                () = service_manager::follow(running.serving.clone()) => {}
+                () = service_manager::follow(running.ready.clone()) => {}
                 signal = stop.told() => {
                     tracing::info!(signal, "told_to_stop");
                     service_manager::tell("STOPPING=1\nSTATUS=stopping: requests in flight are answered");
@@ -124,6 +126,7 @@ pub struct Running {
     peer_address: SocketAddr,
     admin_address: SocketAddr,
     serving: watch::Receiver<bool>,
+    ready: watch::Receiver<bool>,
     stop: Option<oneshot::Sender<()>>,
     ended: oneshot::Receiver<()>,
     thread: Option<JoinHandle<Result<(), Error>>>,
@@ -204,7 +207,7 @@ pub fn start(config: Config) -> Result<Running, Error> {
         tokio::net::TcpListener::from_std(watchers)?
     });
     owner::note(&parts.config)?;
-    let serving = parts.driver.serving.subscribe();
+    let (serving, ready) = (parts.driver.serving.subscribe(), parts.ready.subscribe());
     let thread = std::thread::Builder::new().name(name).spawn(move || {
         let result = runtime.block_on(parts.run(stopped, set_aside::set_aside));
         drop(end);
@@ -214,7 +217,7 @@ pub fn start(config: Config) -> Result<Running, Error> {
     })?;
     tracing::info!(clients = %client_address, peers = %peer_address, admin = %admin_address, "listening");
     let (stop, thread) = (Some(stop), Some(thread));
-    Ok(Running { client_address, peer_address, admin_address, serving, stop, ended, thread })
+    Ok(Running { client_address, peer_address, admin_address, serving, ready, stop, ended, thread })
 }
 
 /// A node on the caller's runtime, in surroundings of his making, until `stop` is sent or dropped: for
@@ -253,6 +256,8 @@ struct Parts<N: Network> {
     peers: N::Listener,
     /// For those who watch the node; None in tests that simulate the network.
     watchers: Option<tokio::net::TcpListener>,
+    /// Whether the node serves and its wait after the start is over.
+    ready: watch::Sender<bool>,
     random: StdRng,
     door: Door,
     inputs: mpsc::UnboundedReceiver<Input>,
@@ -300,7 +305,8 @@ impl<N: Network> Parts<N> {
                 (inline, None, None)
             }
         };
-        let directory = Arc::new(Directory::new(&config, &node, tls));
+        let real_dir = (background != Background::Stepped).then_some(config.storage.dir.as_path());
+        let directory = Arc::new(Directory::new(&config, &node, tls, AddressBook::open(&config, real_dir)));
         let audit = match background {
             Background::Threads { .. } => {
                 Some(Audit::start(&config.audit, &config.storage.dir, &config.node.name)?)
@@ -335,6 +341,7 @@ impl<N: Network> Parts<N> {
             clients,
             peers,
             watchers: None,
+            ready: watch::Sender::new(false),
             random,
             door,
             inputs,
@@ -356,8 +363,11 @@ impl<N: Network> Parts<N> {
         stop: oneshot::Receiver<()>,
         set_aside: impl FnOnce(&Path) -> Result<PathBuf, NotSetAside>,
     ) -> Result<(), Error> {
-        let db = self.db.clone();
-        match self.serve(stop).await? {
+        let (db, addresses) = (self.db.clone(), Arc::clone(&self.directory.addresses));
+        tokio::spawn(Arc::clone(&addresses).keep_saved());
+        let stopped = self.serve(stop).await;
+        addresses.save();
+        match stopped? {
             Stopped::Clean(marker) => {
                 db.write(vec![store::op(marker)], Durability::Sync)?;
                 tracing::info!("stopped clean");
@@ -423,6 +433,7 @@ impl<N: Network> Parts<N> {
         let shared = grpc::Shared {
             invitations: Arc::clone(&invitations),
             door: door.clone(),
+            clock: grpc::RequestClock::start(&config, session, self.driver.clock.began()),
             give_way: Arc::default(),
             directory: Arc::clone(&directory),
             access: Arc::clone(&access),
@@ -436,12 +447,15 @@ impl<N: Network> Parts<N> {
         let (router, health) = grpc::server(&config, shared, ids_seed);
         let (serving_seen, told) = (self.driver.serving.subscribe(), health.clone());
         let health_follows = tokio::spawn(follow(serving_seen, told));
+        let readiness = Arc::new(Readiness::new(Arc::clone(&directory)));
+        tokio::spawn(Arc::clone(&readiness).publish(self.driver.serving.subscribe(), self.ready));
         if let Some(listener) = self.watchers {
             let (serving, stopping) = (self.driver.serving.subscribe(), stopping_seen.clone());
             let drained = self.driver.drained.subscribe();
             let (door, directory) = (door.clone(), Arc::clone(&directory));
             let (metrics, storage) = (Arc::clone(&metrics), config.storage.dir.clone());
-            let admin = Admin { door, directory, metrics, access, serving, drained, stopping, storage };
+            let admin =
+                Admin { door, directory, metrics, access, serving, readiness, drained, stopping, storage };
             tokio::spawn(admin::serve(listener, admin));
         }
 

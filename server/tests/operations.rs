@@ -44,9 +44,17 @@ async fn clients_of_a_drained_node_go_elsewhere_and_come_back_after_its_restart(
     let drained = last(node.drain(DrainRequest {}).await).await;
     assert!(drained.done && drained.requests == 0 && drained.hints == 0, "{drained:?}");
 
-    let refused = cluster.kv(1).await.put(put(b"a", "1")).await.unwrap_err();
+    let mut failing_over = tonic::Request::new(put(b"a", "1"));
+    failing_over.metadata_mut().insert(merganser_proto::metadata::FAILOVER, "1".parse().unwrap());
+    let refused = cluster.kv(1).await.put(failing_over).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(matches!(problem(&refused).detail, Some(Detail::NotServing(it)) if it.node == "node-1"));
+    // A plain channel stays where it is, so the node forwards for it.
+    let mut plain = cluster.kv(1).await;
+    plain.put(put(b"plain", "1")).await.unwrap();
+    let get =
+        merganser_proto::v1::GetRequest { keyspace: "k".into(), key: "plain".into(), ..Default::default() };
+    assert_eq!(plain.get(get).await.unwrap().into_inner().siblings.len(), 1);
     let mut health = HealthClient::new(cluster.channel(1).await);
     let request = HealthCheckRequest { service: "merganser.v1.Kv".into() };
     let status = health.check(request.clone()).await.unwrap().into_inner().status();

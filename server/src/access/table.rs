@@ -89,6 +89,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("grpc.health.v1.Health/Check", Nothing),
     ("grpc.health.v1.Health/Watch", Nothing),
     ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Nothing),
+    ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Nothing),
 ];
 
 /// The row of a path, `/package.Service/Method`.
@@ -110,6 +111,7 @@ mod tests {
             merganser_proto::DESCRIPTORS,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
             tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+            tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
         ];
         let mut methods = BTreeSet::new();
         for set in sets {

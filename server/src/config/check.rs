@@ -139,6 +139,7 @@ impl Config {
             ("limits.connections", limits.connections.into(), 1, 1_000_000),
             ("limits.streams", limits.streams.into(), 1, 1_000_000),
             ("limits.pipelined", limits.pipelined.into(), 1, 1_000_000),
+            ("limits.batch_reply_mb", limits.batch_reply_mb, 4, 64),
             ("limits.timeout_ms", limits.timeout_ms, 1, limits.timeout_ms_max),
             ("limits.timeout_ms_max", limits.timeout_ms_max, 1, 3_600_000),
             ("limits.hedge_ms", limits.hedge_ms, 1, 60_000),
@@ -188,7 +189,7 @@ impl Config {
         found.ok_or_else(|| ConfigError::Invalid {
             key: "cluster.members".into(),
             problem: format!("has no entry named {name:?}, which `node.name` says this is"),
-            fix: "add it, with its addresses, on all nodes".into(),
+            fix: "list a founder, with its addresses, on all nodes; start a later node with `--join --address HOST`".into(),
         })
     }
 

@@ -135,6 +135,11 @@ pub const KEYS: &[Key] = &[
         "512",
         "Requests in flight on one pipeline stream; further ones are not read yet.",
     ),
+    key(
+        "limits.batch_reply_mb",
+        "4",
+        "Largest reply to a batch, unless the call says how much it takes. Most gRPC libraries take 4 MiB by default.",
+    ),
     key("limits.timeout_ms", "2000", "Patience of requests that do not say theirs."),
     key("limits.timeout_ms_max", "60000", "Longest patience that a request may ask for."),
     key("limits.hedge_ms", "20", "After so long without an answer a read asks one more replica."),

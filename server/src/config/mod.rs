@@ -70,6 +70,9 @@ pub struct Config {
     /// Who said what of all this.
     #[serde(skip)]
     pub origins: Origins,
+    /// This node as the file lists it, if the command line has given it other addresses.
+    #[serde(skip)]
+    pub moved_from: Option<Member>,
     /// Where it keeps who changed what, and who was refused.
     pub audit: Audit,
     /// Where requests spend their time, for a collector.
@@ -86,7 +89,7 @@ pub struct Node {
     pub zone: Option<String>,
     /// If given, as in the members' list.
     pub weight: Option<f64>,
-    /// The version that has invited it; None of a founder.
+    /// The version that has invited it; None of a founder. 0: any version that lists it.
     pub invited_at: Option<u64>,
     /// Added to the machine's clock.
     pub clock_offset_ms: i64,
@@ -264,6 +267,8 @@ pub struct Limits {
     pub streams: u32,
     /// Requests in flight on one pipeline stream.
     pub pipelined: u32,
+    /// Largest reply to a batch, in MiB, unless the call asks for more.
+    pub batch_reply_mb: u64,
     /// Default patience.
     pub timeout_ms: u64,
     /// Longest patience.
@@ -291,6 +296,7 @@ impl Default for Limits {
             connections: 1_024,
             streams: 1_024,
             pipelined: 512,
+            batch_reply_mb: 4,
             timeout_ms: 2_000,
             timeout_ms_max: 60_000,
             hedge_ms: 20,

@@ -4,6 +4,7 @@
 //! connections and streams, and core sheds beyond its own bound in the very next turn; peers by
 //! frames that wait; storage and plugins by what was asked of them.
 
+use crate::addresses::Announcement;
 use crate::peers::Outbox;
 use crate::traces::{Parent, TraceParent};
 use bytes::Bytes;
@@ -34,8 +35,8 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 /// Something for the driver.
 pub(crate) enum Input {
-    /// A client asked, at this time, perhaps in a trace of its own.
-    Client { request: Request, reply: ReplyTo, at: Instant, trace: Option<TraceParent> },
+    /// A client asked, at this time, perhaps in a trace of its own. `fails_over`: it asks another node when it is refused.
+    Client { request: Request, reply: ReplyTo, at: Instant, trace: Option<TraceParent>, fails_over: bool },
     /// An operator wants something of this node alone.
     Order(Order),
     /// An operator wants to know how far a drain is.
@@ -52,6 +53,10 @@ pub(crate) enum Input {
     LinkUp { peer: NodeId, session: u64, protocol: Protocol, link: u64, outbox: Arc<Outbox> },
     /// That link is gone.
     LinkDown { peer: NodeId, link: u64 },
+    /// A peer has said where members are.
+    Announced { from: NodeId, link: u64, addresses: Vec<(NodeId, Announcement)> },
+    /// A node that is not the member has answered at a member's address.
+    AddressInDoubt,
     /// All messages of one frame. `parents`: by their places, those that belong to a trace. `room` lets the link read on when this is
     /// taken.
     Frame {
@@ -94,9 +99,19 @@ pub(crate) enum ReplyTo {
     Pipeline { id: u64, outcomes: mpsc::UnboundedSender<(u64, Outcome)> },
 }
 
+impl ReplyTo {
+    /// Whether the client has cancelled its call or lost its connection.
+    pub(crate) fn is_gone(&self) -> bool {
+        match self {
+            ReplyTo::Call(reply) => reply.is_closed(),
+            ReplyTo::Pipeline { outcomes, .. } => outcomes.is_closed(),
+        }
+    }
+}
+
 /// How far a drain is.
 pub(crate) struct Drain {
-    /// Requests of clients that are not answered yet.
+    /// Requests of clients that began before the drain and are not answered yet.
     pub(crate) requests: u64,
     /// As core sees it.
     pub(crate) view: DrainView,
@@ -165,14 +180,25 @@ impl Door {
     }
 
     /// Hands over what a client asks.
-    pub(crate) fn put_request(&self, request: Request, reply: ReplyTo, trace: Option<TraceParent>) {
-        self.put(Input::Client { request, reply, at: Instant::now(), trace });
+    pub(crate) fn put_request(
+        &self,
+        request: Request,
+        reply: ReplyTo,
+        trace: Option<TraceParent>,
+        fails_over: bool,
+    ) {
+        self.put(Input::Client { request, reply, at: Instant::now(), trace, fails_over });
     }
 
     /// None: the node is gone.
-    pub(crate) async fn ask(&self, request: Request, trace: Option<TraceParent>) -> Option<Outcome> {
+    pub(crate) async fn ask(
+        &self,
+        request: Request,
+        trace: Option<TraceParent>,
+        fails_over: bool,
+    ) -> Option<Outcome> {
         let (reply, outcome) = oneshot::channel();
-        self.put_request(request, ReplyTo::Call(reply), trace);
+        self.put_request(request, ReplyTo::Call(reply), trace, fails_over);
         outcome.await.ok()
     }
 

@@ -87,6 +87,8 @@ pub(crate) struct UnderWay {
     operators: HashMap<ClientTicket, oneshot::Sender<AdminReply>>,
     chunks: HashMap<ChunkId, door::VerdictTo>,
     tickets: u64,
+    /// The ticket of the last request that came while the node was not drained.
+    last_before_drain: u64,
     links: BTreeMap<NodeId, Link>,
     effects: Effects,
     again: Vec<Event>,

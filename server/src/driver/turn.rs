@@ -3,7 +3,7 @@
 //! Reads are answered at once where storage need not wait, and their events handled in the same
 //! turn, until no read is left. Writes go to storage in the order in which they were decided.
 
-use super::{Drain, Driver, Input, Link, PRESSURE_PERIOD_MS, Rearmed, ReplyTo, Snapshot};
+use super::{Drain, Driver, Input, Link, PRESSURE_PERIOD_MS, Rearmed, ReplyTo, Snapshot, UnderWay};
 use crate::metrics::{self, metric};
 use crate::store;
 use crate::traces::envelope;
@@ -31,13 +31,19 @@ impl Driver {
     /// An input becomes events.
     pub(super) fn take(&mut self, now: Millis, input: Input) {
         match input {
-            Input::Client { request, reply, at, trace } => {
+            Input::Client { request, reply, at, trace, fails_over } => {
                 self.metrics.requests.add(1);
                 let keyspaces = &self.node.catalog().keyspaces;
                 let exists = |name: &str| keyspaces.contains_key(name);
                 let all = &self.metrics.requests_by_keyspace;
                 let asked = self.under_way.requests.asked(&request, at, all, exists);
-                let refusal = if request.operation.brings_value() && self.db.is_full() {
+                let is_drained = self.node.is_drained();
+                let refusal = if request.operation.is_write() && reply.is_gone() {
+                    // A write that was delayed in the network often arrives together with its cancellation.
+                    Some(Problem::Late)
+                } else if is_drained && fails_over {
+                    Some(Problem::NotServing { node: self.directory.name(self.directory.this) })
+                } else if request.operation.brings_value() && self.db.is_full() {
                     Some(Problem::DiskFull { node: self.directory.name(self.directory.this) })
                 } else if self.is_unjudged(at)
                     || (request.operation.is_write() && self.storage_is_behind(now))
@@ -47,12 +53,16 @@ impl Driver {
                     None
                 };
                 if let Some(problem) = refusal {
-                    self.metrics.requests_shed.add(1);
+                    let is_shed = !matches!(problem, Problem::Late | Problem::NotServing { .. });
+                    self.metrics.requests_shed.add(is_shed.into());
                     let outcome = Outcome::Failed(problem);
                     asked.answered(&outcome, Instant::now());
                     return self.reply(reply, outcome);
                 }
                 let ticket = self.next_ticket();
+                if !is_drained {
+                    self.under_way.last_before_drain = ticket.0;
+                }
                 self.spans.asked(ticket, &asked, trace.as_ref());
                 self.under_way.clients.insert(ticket, (reply, asked));
                 self.handle(now, Event::Client { ticket, request });
@@ -75,7 +85,9 @@ impl Driver {
                 self.tell_standing(now);
             }
             Input::Drain(reply) => {
-                let requests = self.under_way.clients.len() as u64;
+                // Forwarded requests go on coming for as long as the node runs.
+                let UnderWay { clients, last_before_drain, .. } = &self.under_way;
+                let requests = clients.keys().filter(|ticket| ticket.0 <= *last_before_drain).count() as u64;
                 let drain = self.node.drain(now).map(|view| Drain { requests, view });
                 let _ = reply.send(drain);
             }
@@ -97,6 +109,15 @@ impl Driver {
                 self.link_up(now, peer, link);
             }
             Input::LinkDown { peer, link } => self.link_down(now, peer, link),
+            Input::Announced { from, link, addresses } => {
+                // A second process of a name, whose link was refused, must not draw peers and clients to itself.
+                let counts = self.under_way.links.get(&from).is_some_and(|current| current.number == link);
+                if counts && self.directory.addresses.learn(addresses) {
+                    self.directory.follow(&self.node);
+                    self.under_way.topology_changed = true;
+                }
+            }
+            Input::AddressInDoubt => self.under_way.topology_changed = true,
             Input::Frame { from, link, messages, parents, room } => {
                 drop(room);
                 // Of a link that was refused, or replaced by a newer one, nothing counts.
@@ -313,7 +334,8 @@ impl Driver {
                 let peer = self.directory.name(peer);
                 tracing::error!(peer, session, reason, "second_process");
             }
-            link.outbox.push_first(frame::Frame::Messages(Messages { messages: vec![told.encode()] }));
+            let messages = Messages { messages: vec![told.encode()], announcements: None };
+            link.outbox.push_first(frame::Frame::Messages(messages));
             return link.outbox.close(Some(reason));
         }
         self.directory.refusals.linked(peer);

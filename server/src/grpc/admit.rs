@@ -3,7 +3,8 @@
 //! In: a request, and who sends it. Out: core's request, or a problem. Who may do nothing with a keyspace is not told whether there
 //! is one. Absent: calls, batches and pipelines, which all come through here.
 
-use super::convert::{self, RequestIds};
+use super::convert;
+use super::request_ids::RequestIds;
 use crate::access::Asker;
 use merganser_core::catalog::Right;
 use merganser_core::request::{Problem, Request};

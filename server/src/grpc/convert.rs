@@ -5,9 +5,10 @@
 
 use super::directory::Directory;
 use super::problem;
+use super::request_ids::{self, RequestIds};
 use bytes::Bytes;
 use merganser_core::event::Durability;
-use merganser_core::id::{ActorId, Dot, RequestId};
+use merganser_core::id::{ActorId, Dot};
 use merganser_core::key::{self, SortRange};
 use merganser_core::moment::Moment;
 use merganser_core::request::{
@@ -18,37 +19,12 @@ use merganser_core::request::{
 use merganser_core::version::Stamp;
 use merganser_proto::v1::scan_reply::{self, EncodedItems};
 use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
-use parking_lot::Mutex;
-use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
 
-const REQUEST_ID_BYTES: usize = 16;
 /// Keys of a page that says nothing of its length.
 const SCAN_KEYS_DEFAULT: u32 = 1_000;
 /// The same with their values, and bytes of these: others wait while a page is put together, which takes some microseconds a key.
 const SCAN_VALUES_DEFAULT: u32 = 250;
 const SCAN_BYTES_DEFAULT: u32 = 128 << 10;
-
-/// Makes ids for requests that come without one.
-pub(crate) struct RequestIds(Mutex<StdRng>);
-
-impl RequestIds {
-    pub(crate) fn new(seed: [u8; 32]) -> RequestIds {
-        RequestIds(Mutex::new(StdRng::from_seed(seed)))
-    }
-
-    fn of(&self, given: &Bytes) -> Result<RequestId, Problem> {
-        if given.is_empty() {
-            return Ok(RequestId(self.0.lock().random()));
-        }
-        request_id(given)
-    }
-}
-
-fn request_id(given: &Bytes) -> Result<RequestId, Problem> {
-    let wrong = |_| invalid("request_id", format!("must have {REQUEST_ID_BYTES} bytes, has {}", given.len()));
-    given[..].try_into().map(RequestId).map_err(wrong)
-}
 
 fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
     Problem::InvalidArgument { field, reason: reason.into() }
@@ -147,7 +123,7 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
 pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem> {
     use v1::outcome_request::Write;
     let write = match asked.write {
-        Some(Write::RequestId(id)) => WriteId::Request(request_id(&id)?),
+        Some(Write::RequestId(id)) => WriteId::Request(request_ids::parse(&id)?),
         Some(Write::Dot(v1::Dot { counter: 0, .. })) => return Err(invalid("dot", "counters begin at 1")),
         Some(Write::Dot(v1::Dot { actor, counter })) => WriteId::Dot(Dot { actor: ActorId(actor), counter }),
         None => return Err(invalid("write", "say which write: its request_id, or its dot")),

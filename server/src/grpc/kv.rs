@@ -3,24 +3,28 @@
 //! In: messages. Out: replies or typed problems, each item of a batch its own. Absent: pipelines,
 //! which have a file of their own.
 
-use super::convert::{self, RequestIds};
+use super::frames::Frames;
 use super::give_way::GiveWay;
-use super::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, CHUNK_BYTES, REPLY_BYTES_MAX};
-use super::{Shared, admit, gone, pipeline, problem};
+use super::request_ids::{self, RANDOM_ID_WARNING, RequestIds};
+use super::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, REPLY_BYTES_MAX};
+use super::timing::{Arrival, Deadline};
+use super::{Shared, admit, convert, gone, pipeline, problem, shorten};
 use crate::access::Asker;
+use crate::config::Config;
 use crate::driver::ReplyTo;
 use merganser_core::moment::Moment;
 use merganser_core::request::{Outcome, Problem, Request};
+use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv;
 use merganser_proto::v1::{
     self, ApplyRequest, BatchGetReply, BatchGetRequest, BatchWriteReply, BatchWriteRequest, DeleteRequest,
-    GetFrame, GetReply, GetRequest, NowReply, NowRequest, PipelineRequest, PutRequest, QueryReply,
-    QueryRequest, ScanReply, ScanRequest, WriteReply, get_frame, get_outcome, sibling, write_item,
-    write_outcome,
+    GetReply, GetRequest, NowReply, NowRequest, PipelineRequest, PutRequest, QueryReply, QueryRequest,
+    ScanReply, ScanRequest, WriteReply, get_outcome, write_item, write_outcome,
 };
 use prost::Message;
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use tonic::metadata::MetadataValue;
 use tonic::{Request as Call, Response, Status, Streaming};
 
 /// See the head of this file.
@@ -29,6 +33,24 @@ pub(crate) struct KvService {
     pub(super) shared: Shared,
     pub(super) ids: Arc<RequestIds>,
     pub(super) pipelined_max: usize,
+    /// For calls that do not say how large a reply they take.
+    batch_reply_bytes: usize,
+}
+
+/// What the headers of a call say about all of its requests.
+pub(super) struct Headers {
+    pub(super) asker: Asker,
+    deadline: Option<Deadline>,
+    /// The client moves to another node when it is refused.
+    pub(super) fails_over: bool,
+}
+
+impl Headers {
+    fn of<T>(call: &Call<T>) -> Result<Headers, Status> {
+        let deadline = call.extensions().get().copied();
+        let fails_over = call.metadata().contains_key(metadata::FAILOVER);
+        Ok(Headers { asker: Asker::of(call)?, deadline, fails_over })
+    }
 }
 
 /// What became of a request, as it is said on the wire.
@@ -42,18 +64,51 @@ pub(super) enum Answer {
 }
 
 impl KvService {
-    pub(crate) fn new(shared: Shared, pipelined_max: usize, seed: [u8; 32]) -> KvService {
-        KvService { shared, ids: Arc::new(RequestIds::new(seed)), pipelined_max }
+    pub(crate) fn new(shared: Shared, config: &Config, seed: [u8; 32]) -> KvService {
+        let pipelined_max = config.limits.pipelined as usize;
+        let batch_reply_bytes = (config.limits.batch_reply_mb << 20) as usize;
+        KvService { shared, ids: Arc::new(RequestIds::new(seed)), pipelined_max, batch_reply_bytes }
+    }
+
+    /// Makes a request ready for the driver.
+    pub(super) fn prepare(&self, request: &mut Request, headers: &Headers, arrival: Arrival) {
+        self.shared.clock.fit(request, arrival, headers.deadline);
+        if request_ids::has_random_id(request) {
+            let count = &self.shared.metrics.requests_random_id;
+            count.add(1);
+            if count.get().is_power_of_two() {
+                let mut keyspace = request.keyspace.clone();
+                shorten::text(&mut keyspace, shorten::TEXT_BYTES_MIN);
+                tracing::warn!(
+                    keyspace,
+                    count = count.get(),
+                    advice = RANDOM_ID_WARNING,
+                    "random_request_id"
+                );
+            }
+        }
+    }
+
+    /// How large the reply to a batch may be.
+    fn batch_reply_bytes<T>(&self, call: &Call<T>) -> Result<usize, Status> {
+        let Some(given) = call.metadata().get(metadata::MAX_REPLY_BYTES) else {
+            return Ok(self.batch_reply_bytes);
+        };
+        let bytes = given.to_str().ok().and_then(|given| given.parse::<usize>().ok());
+        let bytes =
+            bytes.ok_or_else(|| problem::invalid(metadata::MAX_REPLY_BYTES, "must be a number of bytes"))?;
+        Ok(bytes.clamp(REPLY_BYTES_MAX, BATCH_REPLY_BYTES_MAX))
     }
 
     /// Asks the driver.
-    async fn ask(&self, asker: &Asker, request: Result<Request, Problem>) -> Result<Outcome, Status> {
+    async fn ask(&self, headers: &Headers, request: Result<Request, Problem>) -> Result<Outcome, Status> {
         let mut request = match request {
             Ok(request) => request,
             Err(problem) => return Ok(Outcome::Failed(problem)),
         };
+        self.prepare(&mut request, headers, self.shared.clock.now());
         let gives_way = self.shared.give_way.applies_to(&mut request);
-        let asked = self.shared.door.ask(request, asker.trace);
+        let asked = self.shared.door.ask(request, headers.asker.trace, headers.fails_over);
         let outcome = if gives_way { Box::pin(GiveWay::page(asked)).await } else { asked.await };
         outcome.ok_or_else(gone)
     }
@@ -72,7 +127,12 @@ impl KvService {
     }
 
     /// As `say`; a reply that is larger than a message may be becomes a problem.
-    pub(super) fn answer(&self, outcome: Outcome) -> Answer {
+    fn answer(&self, outcome: Outcome) -> Answer {
+        self.answer_within(outcome, REPLY_BYTES_MAX)
+    }
+
+    /// As `say`; a reply of more than `bytes_max` becomes a problem.
+    pub(super) fn answer_within(&self, outcome: Outcome, bytes_max: usize) -> Answer {
         let answer = self.say(outcome);
         let size = match &answer {
             Answer::Get(reply) => reply.encoded_len(),
@@ -80,11 +140,7 @@ impl KvService {
             // Its limits see to that (`sizes`).
             Answer::Write(_) | Answer::Scan(_) | Answer::GetOutcome(_) | Answer::Problem(_) => 0,
         };
-        if size <= REPLY_BYTES_MAX {
-            answer
-        } else {
-            Answer::Problem(self.reply_too_large(size, REPLY_BYTES_MAX))
-        }
+        if size <= bytes_max { answer } else { Answer::Problem(self.reply_too_large(size, bytes_max)) }
     }
 
     fn reply_too_large(&self, size: usize, limit: usize) -> v1::Problem {
@@ -96,10 +152,10 @@ impl KvService {
 
     async fn write(
         &self,
-        asker: &Asker,
+        headers: &Headers,
         request: Result<Request, Problem>,
     ) -> Result<Response<WriteReply>, Status> {
-        match self.answer(self.ask(asker, request).await?) {
+        match self.answer(self.ask(headers, request).await?) {
             Answer::Write(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -108,18 +164,20 @@ impl KvService {
     /// Hands all items to the driver at once, then waits for each.
     async fn ask_all(
         &self,
-        asker: &Asker,
+        headers: &Headers,
         items: impl ExactSizeIterator<Item = Result<Request, Problem>>,
     ) -> Result<Vec<Outcome>, Status> {
         if items.len() > BATCH_ITEMS_MAX {
             let reason = format!("{} of them; {BATCH_ITEMS_MAX} at most", items.len());
             return Err(problem::invalid("items", reason));
         }
+        let (arrival, trace) = (self.shared.clock.now(), headers.asker.trace);
         let asked: Vec<_> = items
             .map(|item| {
-                item.map(|request| {
+                item.map(|mut request| {
+                    self.prepare(&mut request, headers, arrival);
                     let (reply, outcome) = oneshot::channel();
-                    self.shared.door.put_request(request, ReplyTo::Call(reply), asker.trace);
+                    self.shared.door.put_request(request, ReplyTo::Call(reply), trace, headers.fails_over);
                     outcome
                 })
             })
@@ -154,47 +212,53 @@ impl Kv for KvService {
     }
 
     async fn get(&self, call: Call<GetRequest>) -> Result<Response<GetReply>, Status> {
-        let asker = Asker::of(&call)?;
-        match self.answer(self.ask(&asker, admit::get(&asker, call.into_inner())).await?) {
+        let headers = Headers::of(&call)?;
+        match self.answer(self.ask(&headers, admit::get(&headers.asker, call.into_inner())).await?) {
             Answer::Get(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
     }
 
     async fn get_stream(&self, call: Call<GetRequest>) -> Result<Response<Self::GetStreamStream>, Status> {
-        let asker = Asker::of(&call)?;
-        match self.say(self.ask(&asker, admit::get(&asker, call.into_inner())).await?) {
+        let headers = Headers::of(&call)?;
+        match self.say(self.ask(&headers, admit::get(&headers.asker, call.into_inner())).await?) {
             Answer::Get(reply) => Ok(Response::new(tokio_stream::iter(Frames::new(reply)))),
             answer => Err(unexpected(answer)),
         }
     }
 
     async fn put(&self, call: Call<PutRequest>) -> Result<Response<WriteReply>, Status> {
-        let asker = Asker::of(&call)?;
-        self.write(&asker, admit::put(&asker, call.into_inner(), &self.ids)).await
+        let headers = Headers::of(&call)?;
+        self.write(&headers, admit::put(&headers.asker, call.into_inner(), &self.ids)).await
     }
 
     async fn delete(&self, call: Call<DeleteRequest>) -> Result<Response<WriteReply>, Status> {
-        let asker = Asker::of(&call)?;
-        self.write(&asker, admit::delete(&asker, call.into_inner(), &self.ids)).await
+        let headers = Headers::of(&call)?;
+        self.write(&headers, admit::delete(&headers.asker, call.into_inner(), &self.ids)).await
     }
 
     async fn apply(&self, call: Call<ApplyRequest>) -> Result<Response<WriteReply>, Status> {
-        let asker = Asker::of(&call)?;
-        self.write(&asker, admit::apply(&asker, call.into_inner(), &self.ids)).await
+        let headers = Headers::of(&call)?;
+        let request = admit::apply(&headers.asker, call.into_inner(), &self.ids);
+        let has_random_id = request.as_ref().is_ok_and(request_ids::has_random_id);
+        let mut reply = self.write(&headers, request).await?;
+        if has_random_id {
+            reply.metadata_mut().insert(metadata::WARNING, MetadataValue::from_static(RANDOM_ID_WARNING));
+        }
+        Ok(reply)
     }
 
     async fn query(&self, call: Call<QueryRequest>) -> Result<Response<QueryReply>, Status> {
-        let asker = Asker::of(&call)?;
-        match self.answer(self.ask(&asker, admit::query(&asker, call.into_inner())).await?) {
+        let headers = Headers::of(&call)?;
+        match self.answer(self.ask(&headers, admit::query(&headers.asker, call.into_inner())).await?) {
             Answer::Query(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
     }
 
     async fn scan(&self, call: Call<ScanRequest>) -> Result<Response<ScanReply>, Status> {
-        let asker = Asker::of(&call)?;
-        match self.answer(self.ask(&asker, admit::scan(&asker, call.into_inner())).await?) {
+        let headers = Headers::of(&call)?;
+        match self.answer(self.ask(&headers, admit::scan(&headers.asker, call.into_inner())).await?) {
             Answer::Scan(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -204,44 +268,42 @@ impl Kv for KvService {
         &self,
         call: Call<v1::OutcomeRequest>,
     ) -> Result<Response<v1::OutcomeReply>, Status> {
-        let asker = Asker::of(&call)?;
-        match self.answer(self.ask(&asker, admit::get_outcome(&asker, call.into_inner())).await?) {
+        let headers = Headers::of(&call)?;
+        match self.answer(self.ask(&headers, admit::get_outcome(&headers.asker, call.into_inner())).await?) {
             Answer::GetOutcome(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
     }
 
     async fn batch_get(&self, call: Call<BatchGetRequest>) -> Result<Response<BatchGetReply>, Status> {
-        let asker = Asker::of(&call)?;
-        let requests = call.into_inner().items.into_iter().map(|get| admit::get(&asker, get));
-        let mut room = BATCH_REPLY_BYTES_MAX;
-        let mut item = |outcome| {
+        let headers = Headers::of(&call)?;
+        let bytes_max = self.batch_reply_bytes(&call)?;
+        let requests = call.into_inner().items.into_iter().map(|get| admit::get(&headers.asker, get));
+        let item = |outcome| {
             let outcome = match self.answer(outcome) {
-                Answer::Get(reply) => match room.checked_sub(reply.encoded_len()) {
-                    Some(rest) => {
-                        room = rest;
-                        get_outcome::Outcome::Reply(reply)
-                    }
-                    None => {
-                        let size = reply.encoded_len();
-                        get_outcome::Outcome::Problem(self.reply_too_large(size, room))
-                    }
-                },
+                Answer::Get(reply) => get_outcome::Outcome::Reply(reply),
                 Answer::Problem(problem) => get_outcome::Outcome::Problem(problem),
                 answer => return Err(unexpected(answer)),
             };
             Ok(v1::GetOutcome { outcome: Some(outcome) })
         };
-        let outcomes = self.ask_all(&asker, requests).await?.into_iter();
-        Ok(Response::new(BatchGetReply { items: outcomes.map(&mut item).collect::<Result<_, Status>>()? }))
+        let outcomes = self.ask_all(&headers, requests).await?.into_iter();
+        let mut items: Vec<_> = outcomes.map(item).collect::<Result<_, Status>>()?;
+        let size = prost::encoding::message::encoded_len_repeated(1, &items);
+        shorten::batch(&mut items, bytes_max, |item| match &mut item.outcome {
+            Some(get_outcome::Outcome::Problem(problem)) => shorten::texts(problem, shorten::TEXT_BYTES_MIN),
+            reply => *reply = Some(get_outcome::Outcome::Problem(self.reply_too_large(size, bytes_max))),
+        });
+        Ok(Response::new(BatchGetReply { items }))
     }
 
     async fn batch_write(&self, call: Call<BatchWriteRequest>) -> Result<Response<BatchWriteReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let headers = Headers::of(&call)?;
+        let bytes_max = self.batch_reply_bytes(&call)?;
         let requests = call.into_inner().items.into_iter().map(|item| match item.write {
-            Some(write_item::Write::Put(put)) => admit::put(&asker, put, &self.ids),
-            Some(write_item::Write::Delete(delete)) => admit::delete(&asker, delete, &self.ids),
-            Some(write_item::Write::Apply(apply)) => admit::apply(&asker, apply, &self.ids),
+            Some(write_item::Write::Put(put)) => admit::put(&headers.asker, put, &self.ids),
+            Some(write_item::Write::Delete(delete)) => admit::delete(&headers.asker, delete, &self.ids),
+            Some(write_item::Write::Apply(apply)) => admit::apply(&headers.asker, apply, &self.ids),
             None => Err(Problem::InvalidArgument { field: "items", reason: "an item says no write".into() }),
         });
         let item = |outcome| {
@@ -252,87 +314,17 @@ impl Kv for KvService {
             };
             Ok(v1::WriteOutcome { outcome: Some(outcome) })
         };
-        let outcomes = self.ask_all(&asker, requests).await?.into_iter();
-        Ok(Response::new(BatchWriteReply { items: outcomes.map(item).collect::<Result<_, Status>>()? }))
+        let outcomes = self.ask_all(&headers, requests).await?.into_iter();
+        let mut items: Vec<_> = outcomes.map(item).collect::<Result<_, Status>>()?;
+        shorten::writes(&mut items, bytes_max);
+        Ok(Response::new(BatchWriteReply { items }))
     }
 
     async fn pipeline(
         &self,
         call: Call<Streaming<PipelineRequest>>,
     ) -> Result<Response<Self::PipelineStream>, Status> {
-        let asker = Asker::of(&call)?;
-        Ok(Response::new(pipeline::run(self.clone(), asker, call.into_inner())))
-    }
-}
-
-/// The frames of a streamed get: the header, then each value in slices that share its bytes.
-pub(crate) struct Frames {
-    header: Option<GetReply>,
-    values: std::vec::IntoIter<(u32, bytes::Bytes)>,
-    value: Option<(u32, bytes::Bytes)>,
-}
-
-impl Frames {
-    fn new(mut reply: GetReply) -> Frames {
-        let mut values = Vec::new();
-        for (index, sibling) in (0..).zip(&mut reply.siblings) {
-            if let Some(sibling::Content::Value(value)) = &mut sibling.content {
-                values.push((index, std::mem::take(value)));
-                sibling.content = None;
-            }
-        }
-        Frames { header: Some(reply), values: values.into_iter(), value: None }
-    }
-}
-
-impl Iterator for Frames {
-    type Item = Result<GetFrame, Status>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if let Some(header) = self.header.take() {
-            return Some(Ok(GetFrame { frame: Some(get_frame::Frame::Header(header)) }));
-        }
-        let (index, mut rest) = self.value.take().or_else(|| self.values.next())?;
-        let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
-        let last = rest.is_empty();
-        if !last {
-            self.value = Some((index, rest));
-        }
-        let chunk = get_frame::Chunk { index, bytes, last };
-        Some(Ok(GetFrame { frame: Some(get_frame::Frame::Chunk(chunk)) }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use bytes::Bytes;
-
-    #[test]
-    fn a_streamed_reply_has_one_header_and_every_value_in_slices_of_its_own_bytes() {
-        let sibling = |content| v1::Sibling { content: Some(content), ..Default::default() };
-        let large = Bytes::from(vec![7; CHUNK_BYTES + 1]);
-        let reply = GetReply {
-            siblings: vec![
-                sibling(sibling::Content::Value(large.clone())),
-                sibling(sibling::Content::Tombstone(true)),
-                sibling(sibling::Content::Value(Bytes::new())),
-            ],
-            ..GetReply::default()
-        };
-        let frames: Vec<_> = Frames::new(reply).map(|frame| frame.unwrap().frame.unwrap()).collect();
-        let get_frame::Frame::Header(header) = &frames[0] else { panic!("the header comes first") };
-        let contents: Vec<_> = header.siblings.iter().map(|sibling| sibling.content.is_some()).collect();
-        assert_eq!(contents, [false, true, false]);
-        let chunks: Vec<_> = frames[1..]
-            .iter()
-            .map(|frame| match frame {
-                get_frame::Frame::Chunk(chunk) => (chunk.index, chunk.bytes.len(), chunk.last),
-                get_frame::Frame::Header(_) => panic!("a second header"),
-            })
-            .collect();
-        assert_eq!(chunks, [(0, CHUNK_BYTES, false), (0, 1, true), (2, 0, true)]);
-        let get_frame::Frame::Chunk(first) = &frames[1] else { panic!("a chunk") };
-        assert_eq!(first.bytes.as_ptr(), large.as_ptr());
+        let headers = Headers::of(&call)?;
+        Ok(Response::new(pipeline::run(self.clone(), headers, call.into_inner())))
     }
 }

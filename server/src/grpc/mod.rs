@@ -17,6 +17,7 @@ mod advice;
 mod cluster;
 mod convert;
 mod directory;
+mod frames;
 mod give_way;
 mod keyspaces;
 mod kv;
@@ -27,10 +28,15 @@ mod plugins;
 mod principals;
 pub(crate) mod problem;
 mod punctual;
+mod request_ids;
+mod shorten;
 pub(crate) mod sizes;
+mod statuses;
+mod timing;
 mod views;
 
 pub(crate) use directory::Directory;
+pub(crate) use timing::RequestClock;
 
 use crate::access::{Access, Guards};
 use crate::config::Config;
@@ -38,6 +44,7 @@ use crate::disk_work::DiskWork;
 use crate::driver::Door;
 use crate::invitations::Invitations;
 use crate::metrics::Metrics;
+use advice::Advice;
 use cluster::ClusterService;
 use keyspaces::KeyspacesService;
 use kv::KvService;
@@ -55,17 +62,22 @@ use plugins::PluginsService;
 use principals::PrincipalsService;
 use punctual::Punctual;
 use sizes::SizedKv;
+use statuses::Statuses;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::codec::CompressionEncoding::Gzip;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::server::{Router, Server};
+use tonic::{Code, Status};
 use tonic_health::server::HealthReporter;
 use tower::layer::util::{Identity, Stack};
 
 /// Room for a value or two on their way, so that 1 MiB needs no extra round trips.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+/// The most that HTTP/2 allows, so that the window of a stream is what holds a client back. h2 charges up to 256 bytes for each small
+/// unread frame to half of this, and closes the connection when that is spent. It covers ten full streams of empty messages.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
 /// What reflection lists.
 pub(crate) const SERVICES: [&str; 7] = [
     "merganser.v1.Kv",
@@ -81,6 +93,7 @@ pub(crate) const SERVICES: [&str; 7] = [
 #[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) door: Door,
+    pub(crate) clock: Arc<RequestClock>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) access: Arc<Access>,
     pub(crate) topology: watch::Receiver<Arc<TopologyReply>>,
@@ -96,21 +109,36 @@ pub(crate) struct Shared {
     pub(crate) disk_work: Option<Arc<DiskWork>>,
 }
 
+type Layers = Stack<Guards, Stack<Statuses, Identity>>;
+
 /// The client port's server with all services, and the reporter of its health. Ids of requests
 /// that come without one are drawn from `seed`.
-pub(crate) fn server(
-    config: &Config,
-    shared: Shared,
-    seed: [u8; 32],
-) -> (Router<Stack<Guards, Identity>>, HealthReporter) {
+pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router<Layers>, HealthReporter) {
     let (health, health_service) = tonic_health::server::health_reporter();
-    let kv = KvService::new(shared.clone(), config.limits.pipelined as usize, seed);
-    let keyspaces = KeyspacesServer::new(KeyspacesService(shared.clone()));
-    let plugins = PluginsServer::new(PluginsService::new(shared.clone()));
-    let operations = OperationsServer::new(OperationsService(shared.clone()));
+    // Replies are not compressed: most clients accept gzip without asking for it, and would all cost the node that time.
+    let kv = KvServer::new(KvService::new(shared.clone(), config, seed)).accept_compressed(Gzip);
+    let clock = Arc::clone(&shared.clock);
+    // The deadline counts from the headers of a call, not from the end of its message.
+    let kv = InterceptedService::new(SizedKv::new(kv), move |mut call: tonic::Request<()>| {
+        let timeout = call.metadata().get("grpc-timeout").and_then(|timeout| timeout.to_str().ok());
+        if let Some(deadline) = timeout.and_then(|timeout| clock.deadline(timeout)) {
+            call.extensions_mut().insert(deadline);
+        }
+        Ok(call)
+    });
+    let keyspaces = KeyspacesServer::new(KeyspacesService(shared.clone())).accept_compressed(Gzip);
+    let plugins = PluginsServer::new(PluginsService::new(shared.clone())).accept_compressed(Gzip);
+    let operations = OperationsServer::new(OperationsService(shared.clone())).accept_compressed(Gzip);
     let principals = PrincipalsService { shared: shared.clone(), dir: config.storage.dir.clone() };
+    let principals = PrincipalsServer::new(principals).accept_compressed(Gzip);
+    let cluster = ClusterServer::new(ClusterService(shared.clone())).accept_compressed(Gzip);
+    let reflection_v1 = reflection().build_v1().expect("the descriptors are compiled in");
+    let reflection_v1alpha = reflection().build_v1alpha().expect("the descriptors are compiled in");
     let metrics = Arc::clone(&shared.metrics);
     let router = Server::builder()
+        // Only to tell such a client what this port is for.
+        .accept_http1(true)
+        .layer(Statuses)
         .layer(Guards(Arc::clone(&shared.access)))
         .http2_keepalive_interval(Some(Duration::from_millis(config.listen.keepalive_interval_ms)))
         .http2_keepalive_timeout(Some(Duration::from_millis(config.listen.keepalive_timeout_ms)))
@@ -120,27 +148,27 @@ pub(crate) fn server(
         // Calls that were given up while the node stood still wait to be accepted all at once. The protocol library would
         // take more than 20 of them for an attack and close the connection, with the calls of everybody who shares it.
         .http2_max_pending_accept_reset_streams(Some(config.limits.streams as usize))
-        .add_service(Punctual { service: SizedKv::new(KvServer::new(kv)), metrics: Arc::clone(&metrics) })
+        .add_service(Punctual { service: kv, metrics: Arc::clone(&metrics) })
         .add_service(Punctual { service: keyspaces, metrics: Arc::clone(&metrics) })
         .add_service(Punctual { service: plugins, metrics: Arc::clone(&metrics) })
         .add_service(Punctual { service: operations, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: PrincipalsServer::new(principals), metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: ClusterServer::new(ClusterService(shared)), metrics })
-        .add_service(health_service)
-        .add_service(reflection());
+        .add_service(Punctual { service: principals, metrics: Arc::clone(&metrics) })
+        .add_service(Punctual { service: cluster, metrics })
+        .add_service(health_service.accept_compressed(Gzip))
+        .add_service(reflection_v1.accept_compressed(Gzip))
+        .add_service(reflection_v1alpha.accept_compressed(Gzip));
     (router, health)
 }
 
-fn reflection()
--> tonic_reflection::server::v1::ServerReflectionServer<impl tonic_reflection::server::v1::ServerReflection> {
+fn reflection() -> tonic_reflection::server::Builder<'static> {
     let builder = tonic_reflection::server::Builder::configure()
         .register_encoded_file_descriptor_set(merganser_proto::DESCRIPTORS)
         .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
-    let builder = SERVICES.iter().fold(builder, |builder, name| builder.with_service_name(*name));
-    builder.build_v1().expect("the descriptors are compiled in")
+    SERVICES.iter().fold(builder, |builder, name| builder.with_service_name(*name))
 }
 
 /// The node stopped while the request was under way.
 fn gone() -> Status {
-    Status::unavailable("this node is stopping; ask another")
+    let trailers = Advice::of(Code::Unavailable, None).trailers();
+    Status::with_metadata(Code::Unavailable, "this node is stopping; ask another", trailers)
 }

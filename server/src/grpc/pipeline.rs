@@ -10,7 +10,8 @@
 //! is not read either, once its slots are taken. Absent: order.
 
 use super::give_way::GiveWay;
-use super::kv::{Answer, KvService};
+use super::kv::{Answer, Headers, KvService};
+use super::timing::Backlog;
 use super::{admit, sizes};
 use crate::access::Asker;
 use crate::driver::ReplyTo;
@@ -34,11 +35,11 @@ pub(crate) struct Replies {
 }
 
 /// Reads requests in a task of its own until they end, the node stops, or nobody reads replies.
-pub(super) fn run(kv: KvService, asker: Asker, requests: Streaming<PipelineRequest>) -> Replies {
+pub(super) fn run(kv: KvService, headers: Headers, requests: Streaming<PipelineRequest>) -> Replies {
     let (outcomes, replies) = mpsc::unbounded_channel();
     let (failed, failure) = oneshot::channel();
     let slots = Arc::new(Semaphore::new(kv.pipelined_max));
-    let reader = read(kv.clone(), asker, requests, outcomes, Arc::clone(&slots));
+    let reader = read(kv.clone(), headers, requests, outcomes, Arc::clone(&slots));
     tokio::spawn(async move {
         if let Err(status) = reader.await {
             let _ = failed.send(status);
@@ -49,7 +50,7 @@ pub(super) fn run(kv: KvService, asker: Asker, requests: Streaming<PipelineReque
 
 async fn read(
     kv: KvService,
-    asker: Asker,
+    headers: Headers,
     mut requests: Streaming<PipelineRequest>,
     outcomes: mpsc::UnboundedSender<(u64, Outcome)>,
     slots: Arc<Semaphore>,
@@ -58,13 +59,22 @@ async fn read(
     // Made once: each of them enters and leaves a list of waiters when it begins and ends.
     let mut stopped = pin!(stopping.wait_for(|stopping| *stopping));
     let mut unread = pin!(outcomes.closed());
+    let mut backlog = Backlog::default();
     loop {
         let next = async {
             if let Ok(slot) = slots.acquire().await {
                 // Given back when the reply is taken.
                 slot.forget();
             }
-            requests.message().await
+            let mut message = pin!(requests.message());
+            std::future::poll_fn(|cx| {
+                let polled = message.as_mut().poll(cx);
+                if polled.is_pending() {
+                    backlog.is_read();
+                }
+                polled
+            })
+            .await
         };
         let request = tokio::select! {
             biased;
@@ -74,19 +84,21 @@ async fn read(
         };
         let Some(PipelineRequest { id, request, traceparent }) = request else { return Ok(()) };
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
-        match decode(&kv, &asker, request) {
+        let (arrival, fails_over) = (backlog.next(kv.shared.clock.now()), headers.fails_over);
+        match decode(&kv, &headers.asker, request) {
             Ok(mut request) => {
+                kv.prepare(&mut request, &headers, arrival);
                 if kv.shared.give_way.applies_to(&mut request) {
                     let (door, outcomes) = (kv.shared.door.clone(), outcomes.clone());
                     tokio::spawn(async move {
-                        if let Some(outcome) = GiveWay::page(door.ask(request, trace)).await {
+                        if let Some(outcome) = GiveWay::page(door.ask(request, trace, fails_over)).await {
                             let _ = outcomes.send((id, outcome));
                         }
                     });
                     continue;
                 }
                 let reply = ReplyTo::Pipeline { id, outcomes: outcomes.clone() };
-                kv.shared.door.put_request(request, reply, trace);
+                kv.shared.door.put_request(request, reply, trace, fails_over);
             }
             // Closed only if nobody reads: told by `closed` next time.
             Err(problem) => drop(outcomes.send((id, Outcome::Failed(problem)))),
@@ -118,7 +130,8 @@ impl Stream for Replies {
         let Poll::Ready(next) = self.outcomes.poll_recv(cx) else { return Poll::Pending };
         if let Some((id, outcome)) = next {
             self.slots.add_permits(1);
-            let outcome = match self.kv.answer(outcome) {
+            let bytes_max = sizes::REPLY_BYTES_MAX - sizes::PIPELINE_ENVELOPE_BYTES;
+            let outcome = match self.kv.answer_within(outcome, bytes_max) {
                 Answer::Get(reply) => pipeline_reply::Outcome::Get(reply),
                 Answer::Write(reply) => pipeline_reply::Outcome::Write(reply),
                 Answer::Query(reply) => pipeline_reply::Outcome::Query(reply),

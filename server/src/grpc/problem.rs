@@ -5,8 +5,8 @@
 //! prints and client libraries decode. Absent: any text that core has not written.
 
 use super::advice::Advice;
-use super::convert;
 use super::directory::Directory;
+use super::{convert, shorten};
 use merganser_core::admin::AdminProblem;
 use merganser_core::catalog::{MissingRight, Right};
 use merganser_core::request::Problem;
@@ -21,7 +21,10 @@ pub(crate) const TYPE_URL: &str = "type.googleapis.com/merganser.v1.Problem";
 pub(super) fn new(code: Code, message: String, detail: Option<Detail>) -> v1::Problem {
     let Advice { effect, retry, .. } = Advice::of(code, detail.as_ref());
     let (effect, retry) = (effect.into(), retry.into());
-    v1::Problem { code: code as u32, message, detail, effect, retry, context_omitted: false }
+    let mut problem =
+        v1::Problem { code: code as u32, message, detail, effect, retry, context_omitted: false };
+    shorten::texts(&mut problem, shorten::TEXT_BYTES_MAX);
+    problem
 }
 
 /// As it travels.

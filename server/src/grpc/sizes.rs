@@ -24,7 +24,9 @@ pub(crate) const REPLY_BYTES_MAX: usize = 4 << 20;
 // What core reckons for an item is not less than what it takes as a message, by a third.
 const _: () =
     assert!(SCAN_PAGE_BYTES_MAX + SCAN_PAGE_BYTES_MAX / 3 <= REPLY_BYTES_MAX, "a whole page is one reply");
-/// A batch of replies.
+/// What a `PipelineReply` adds to a reply: its id, a tag and a length.
+pub(crate) const PIPELINE_ENVELOPE_BYTES: usize = 11 + 1 + 4;
+/// A batch of replies, for a client that says that it takes more than [`REPLY_BYTES_MAX`].
 pub(crate) const BATCH_REPLY_BYTES_MAX: usize = 64 << 20;
 /// Items of a batch.
 pub(crate) const BATCH_ITEMS_MAX: usize = 1000;
@@ -86,10 +88,16 @@ impl Future for Typed {
 
 /// The typed form of the decoder's refusal; None of any other status.
 pub(crate) fn too_large(status: &Status) -> Option<Status> {
-    if status.code() != Code::OutOfRange || !status.message().contains("decoded message length too large") {
-        return None;
-    }
     let mut numbers = status.message().split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok());
-    let (size_bytes, limit_bytes) = (numbers.next()?, numbers.next()?);
+    let (size_bytes, limit_bytes) = match status.code() {
+        Code::OutOfRange if status.message().contains("decoded message length too large") => {
+            (numbers.next()?, numbers.next()?)
+        }
+        // Decompression stops at the first byte too many.
+        Code::ResourceExhausted if status.message().starts_with("Error decompressing: size limit") => {
+            numbers.next().map(|limit_bytes: u64| (limit_bytes + 1, limit_bytes))?
+        }
+        _ => return None,
+    };
     Some(problem::too_large("request", size_bytes, limit_bytes))
 }

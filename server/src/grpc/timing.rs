@@ -1,0 +1,182 @@
+//! How long the node works on a request, and until when a write may take effect.
+//!
+//! The timeout of a request is cut to fit its gRPC deadline, so that the client gets a typed outcome instead of a bare
+//! `DEADLINE_EXCEEDED`. A write without `until` gets one, counted from the earliest moment at which it may have arrived
+//! ([`Pauses`]).
+
+use crate::config::Config;
+use merganser_core::moment::{HEARTBEAT_MS, Moment, Pauses};
+use merganser_core::request::Request;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A fifth of a gRPC deadline is left for the network, and at most this much.
+const MARGIN_MS_MAX: u64 = 200;
+/// No timeout can be longer. An `until` further ahead is a mistake, such as two numbers joined as text.
+const UNTIL_AHEAD_MS_MAX: u64 = 3_600_000;
+
+/// The node's running time and its pauses.
+pub(crate) struct RequestClock {
+    session: u64,
+    began: Instant,
+    timeout_ms: u64,
+    timeout_ms_max: u64,
+    pauses: Mutex<Pauses>,
+}
+
+/// When the node read something.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrival {
+    pub(super) at: Moment,
+    /// How long it may have waited before that, because the node was paused.
+    pub(super) waited_ms: u64,
+}
+
+/// The gRPC deadline of a call, less the margin.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deadline {
+    arrival: Arrival,
+    timeout_ms: u64,
+}
+
+impl RequestClock {
+    /// `began` is the origin of the running time of boot `session`. The heartbeat runs on the caller's runtime, which must be the
+    /// one that reads requests, until the clock is dropped.
+    pub(crate) fn start(config: &Config, session: u64, began: Instant) -> Arc<RequestClock> {
+        let (timeout_ms, timeout_ms_max) = (config.limits.timeout_ms, config.limits.timeout_ms_max);
+        let pauses = Mutex::default();
+        let clock = Arc::new(RequestClock { session, began, timeout_ms, timeout_ms_max, pauses });
+        let weak = Arc::downgrade(&clock);
+        tokio::spawn(async move {
+            while weak.upgrade().map(|clock| clock.now()).is_some() {
+                tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS)).await;
+            }
+        });
+        clock
+    }
+
+    pub(super) fn now(&self) -> Arrival {
+        let running_ms = self.began.elapsed().as_millis() as u64;
+        let waited_ms = self.pauses.lock().observe(running_ms);
+        Arrival { at: Moment { session: self.session, running_ms }, waited_ms }
+    }
+
+    /// The deadline of a call that begins now with this `grpc-timeout` header. A malformed header is ignored, as tonic does.
+    pub(super) fn deadline(&self, grpc_timeout: &str) -> Option<Deadline> {
+        let (count, unit) = grpc_timeout.split_at_checked(grpc_timeout.len().checked_sub(1)?)?;
+        let count = u64::from(count.parse::<u32>().ok()?);
+        let ms = match unit {
+            "H" => count * 3_600_000,
+            "M" => count * 60_000,
+            "S" => count * 1_000,
+            "m" => count,
+            "u" => count / 1_000,
+            "n" => count / 1_000_000,
+            _ => return None,
+        };
+        Some(Deadline { arrival: self.now(), timeout_ms: ms - (ms / 5).min(MARGIN_MS_MAX) })
+    }
+
+    /// Sets the timeout of a request, and the `until` of a write that has none.
+    pub(super) fn fit(&self, request: &mut Request, arrival: Arrival, deadline: Option<Deadline>) {
+        let now = arrival.at;
+        let timeout_ms = request.timeout_ms.unwrap_or(self.timeout_ms).min(self.timeout_ms_max);
+        let mut until = now.implied_until(arrival.waited_ms, timeout_ms);
+        if let Some(Deadline { arrival: call, timeout_ms: call_ms }) = deadline {
+            let left_ms = (call.at.running_ms + call_ms).saturating_sub(now.running_ms);
+            if left_ms < timeout_ms {
+                request.timeout_ms = Some(left_ms.max(1));
+            }
+            until.running_ms =
+                until.running_ms.min(call.at.implied_until(call.waited_ms, call_ms).running_ms);
+        }
+        let is_mistaken = |given: Moment| {
+            given.session == now.session && given.running_ms > now.running_ms + UNTIL_AHEAD_MS_MAX
+        };
+        if request.operation.is_write() && request.until.is_none_or(is_mistaken) {
+            request.until = Some(until);
+        }
+    }
+}
+
+/// The pauses that requests still queued on a pipeline may have waited through. A client can write further ahead than the node reads
+/// in the second after a pause, so a pause counts until the stream is next found empty.
+#[derive(Default)]
+pub(super) struct Backlog {
+    waited_ms: u64,
+}
+
+impl Backlog {
+    /// The arrival of a request that is read now.
+    pub(super) fn next(&mut self, now: Arrival) -> Arrival {
+        self.waited_ms = self.waited_ms.max(now.waited_ms);
+        Arrival { waited_ms: self.waited_ms, ..now }
+    }
+
+    /// No request is waiting on the stream.
+    pub(super) fn is_read(&mut self) {
+        self.waited_ms = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::grpc::convert;
+    use crate::grpc::request_ids::RequestIds;
+    use merganser_proto::v1;
+
+    const SESSION: u64 = 7;
+
+    /// The timeout and the `until` of a put.
+    fn fitted(clock: &RequestClock, put: v1::PutRequest, grpc_timeout: &str) -> (Option<u64>, u64) {
+        let mut request = convert::put(put, &RequestIds::new([0; 32])).unwrap();
+        clock.fit(&mut request, clock.now(), clock.deadline(grpc_timeout));
+        (request.timeout_ms, request.until.unwrap().running_ms)
+    }
+
+    fn clock() -> Arc<RequestClock> {
+        RequestClock::start(&Config::default(), SESSION, Instant::now())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_timeout_is_cut_to_the_grpc_deadline_less_a_margin() {
+        let clock = clock();
+        for (timeout_ms, grpc_timeout, expected) in [
+            (0, "", (None, 2_000)),
+            (0, "1S", (Some(800), 800)),
+            (0, "100000u", (Some(80), 80)),
+            (0, "1M", (None, 2_000)),
+            (0, "0n", (Some(1), 0)),
+            (300, "1S", (Some(300), 300)),
+            (9_000, "5000m", (Some(4_800), 4_800)),
+            (u32::MAX, "99999999H", (Some(u32::MAX.into()), 60_000)),
+            (0, "soon", (None, 2_000)),
+            (0, "1é", (None, 2_000)),
+        ] {
+            let put = v1::PutRequest { timeout_ms, ..Default::default() };
+            assert_eq!(fitted(&clock, put, grpc_timeout), expected, "{timeout_ms} {grpc_timeout}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_pause_only_a_plausible_until_keeps_a_write_from_being_late() {
+        let clock = clock();
+        tokio::time::advance(Duration::from_secs(5)).await;
+        for (given, expected) in [(None, 2_000), (Some(6_000), 6_000), (Some(50_003_000), 2_000)] {
+            let until = given.map(|running_ms| v1::Moment { session: SESSION, running_ms });
+            assert_eq!(fitted(&clock, v1::PutRequest { until, ..Default::default() }, "").1, expected);
+        }
+        let mut backlog = Backlog::default();
+        assert_eq!(backlog.next(clock.now()).waited_ms, 5_000);
+
+        // The heartbeat tells an idle node from a paused one.
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(fitted(&clock, v1::PutRequest::default(), "").1, 12_000);
+        assert_eq!(backlog.next(clock.now()).waited_ms, 5_000);
+        backlog.is_read();
+        assert_eq!(backlog.next(clock.now()).waited_ms, 0);
+    }
+}
