@@ -26,7 +26,7 @@ const CHUNK_BYTES: usize = 256 << 10;
 #[derive(Clone, Debug)]
 pub struct Admin {
     pub(crate) client: Client,
-    timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// A change of a keyspace.

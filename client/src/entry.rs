@@ -79,6 +79,27 @@ impl Sibling {
     }
 }
 
+/// When a version reads as deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// It has no time to live.
+    Never,
+    /// At this time, in milliseconds since 1970.
+    AtMs(u64),
+    /// The node is of an earlier release and does not say, or the entry was written since it was read.
+    Unknown,
+}
+
+impl Expiry {
+    fn from_wire(sibling: &v1::Sibling) -> Expiry {
+        match sibling.expires_at_ms {
+            None => Expiry::Unknown,
+            Some(0) => Expiry::Never,
+            Some(at_ms) => Expiry::AtMs(at_ms),
+        }
+    }
+}
+
 /// What became of the conflict, if there was one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
@@ -158,6 +179,7 @@ pub struct Entry {
     key: Bytes,
     state: State,
     siblings: Vec<Sibling>,
+    expiries: Vec<Expiry>,
     context: Context,
     resolution: Resolution,
     acks: v1::Acks,
@@ -177,6 +199,7 @@ impl Entry {
             v1::State::Found => State::Found,
             v1::State::Deleted => State::Deleted,
         };
+        let expiries = reply.siblings.iter().map(Expiry::from_wire).collect();
         let siblings: Vec<Sibling> =
             reply.siblings.into_iter().map(Sibling::from_wire).collect::<Result<_, _>>()?;
         if state == State::Found && siblings.is_empty() {
@@ -189,6 +212,7 @@ impl Entry {
             key,
             state,
             siblings,
+            expiries,
             context,
             resolution: Resolution::from_wire(reply.resolution),
             acks: reply.acks.unwrap_or_default(),
@@ -229,6 +253,11 @@ impl Entry {
     /// Everything shown: one version where settled.
     pub fn siblings(&self) -> &[Sibling] {
         &self.siblings
+    }
+
+    /// When each of [`Entry::siblings`] expires, in the same order.
+    pub fn expiries(&self) -> &[Expiry] {
+        &self.expiries
     }
 
     /// Covers what was shown, or what was written through this entry last.
@@ -297,6 +326,7 @@ impl Entry {
             Some(value) => (State::Found, vec![self.version(value, &written)]),
             None => (State::Deleted, Vec::new()),
         };
+        self.expiries = vec![Expiry::Unknown; self.siblings.len()];
         Ok(written)
     }
 

@@ -55,7 +55,7 @@ pub use batch::Write;
 pub use builder::Builder;
 pub use client::Client;
 pub use context::Context;
-pub use entry::{Content, Entry, Resolution, Sibling, State, Written};
+pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::{Error, Uncertain};
 pub use keyspace::{Keyspace, Queried, Quorum, Strictness};
 pub use merganser_core::id::{ActorId, Dot, RequestId};

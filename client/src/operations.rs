@@ -118,7 +118,7 @@ impl Admin {
             let reply = call(operations(&link));
             async move { reply.await.map(Response::into_inner).map_err(|status| link.error(&status)) }
         };
-        self.client.attempt(&address.into(), ANSWERS_WITHIN, &attempt).await
+        self.client.attempt(&address.into(), ANSWERS_WITHIN.min(self.timeout), &attempt).await
     }
 
     /// Tells of each reply; the last one is the answer.
