@@ -6,13 +6,14 @@
 use crate::{
     args::Global,
     connect,
-    failure::{Exit, Failure},
+    failure::{self, Exit, Failure},
     members::Which,
     output::{Output, table},
 };
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use merganser_client::proto::Setting;
+use futures::future::join_all;
+use merganser_client::{Error, proto::Setting};
 use merganser_server::{Config, LIVE, Origin};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -82,14 +83,35 @@ async fn set(key: &str, value: &str, which: &Which, global: &Global, output: Out
         return Err(Failure::usage(what, hint).into());
     }
     let admin = global.admin().await?;
-    let mut changed = Vec::new();
-    for member in which.members(&admin).await? {
-        let former = admin.set_config(&member.client_address, key, value).await?;
-        output.note(format_args!("{}: {key} was {former}, and is {value} until it stops", member.name));
-        changed.push(json!({ "node": member.name, "former": former }));
+    let members = which.members(&admin).await?;
+    let answers = join_all(members.iter().map(|it| admin.set_config(&it.client_address, key, value))).await;
+    let (mut changed, mut failed) = (Vec::new(), Vec::new());
+    for (member, answer) in members.iter().zip(answers) {
+        match answer {
+            Ok(former) => {
+                output
+                    .note(format_args!("{}: {key} was {former}, and is {value} until it stops", member.name));
+                changed.push(json!({ "node": member.name, "former": former }));
+            }
+            Err(error) => failed.push((member.name.as_str(), error)),
+        }
     }
-    if output.json {
-        output.result(String::new, || json!({ "key": key, "value": value, "nodes": changed }))?;
+    let mut json = json!({ "key": key, "value": value, "nodes": changed });
+    let names = failed.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+    let describe = |(name, error): &(&str, Error)| json!({ "node": name, "code": error.code(), "message": error.what() });
+    json["failed"] = failed.iter().map(describe).collect();
+    let Some((_, first)) = failed.into_iter().next() else {
+        if output.json {
+            output.result(String::new, || json)?;
+        }
+        return Ok(Exit::Ok);
+    };
+    let error = anyhow::Error::new(first).context(format!("{key} was not set at {names}"));
+    if !output.json {
+        return Err(error);
     }
-    Ok(Exit::Ok)
+    let told = failure::tell(&error);
+    json["error"] = told.json()["error"].take();
+    output.result(String::new, || json)?;
+    Ok(told.exit)
 }

@@ -213,6 +213,18 @@ impl Settings {
         })
     }
 
+    /// The flags given that concern only some policies, each with what the names of those policies contain.
+    fn plugin_flags(&self) -> Vec<(&'static str, &'static str)> {
+        let flags = [
+            (self.plugin_config.is_some(), ("--plugin-config", ":")),
+            (self.plugin_budget.is_some(), ("--plugin-budget", ":")),
+            (self.on_unvalidated.is_some(), ("--on-unvalidated", ":")),
+            (self.write_back_delay.is_some(), ("--write-back-delay", "resolver:")),
+            (self.write_back_never, ("--write-back-never", "resolver:")),
+        ];
+        flags.into_iter().filter_map(|(is_given, flag)| is_given.then_some(flag)).collect()
+    }
+
     /// Fields to set back: those named, and those given with the value that on the wire means "as it is".
     fn resets(&self, named: &[String]) -> Vec<String> {
         let wire = |name: &String| match name.to_ascii_lowercase().as_str() {
@@ -234,6 +246,10 @@ impl Settings {
 
 pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
+    let plugin_flags = match &args.action {
+        Action::Create { settings, .. } | Action::Set { settings, .. } => settings.plugin_flags(),
+        _ => Vec::new(),
+    };
     let keyspace = match args.action {
         Action::Create { name, settings } => {
             admin.create_keyspace(&name, settings.into_wire(true, output)?).await?
@@ -282,6 +298,10 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             admin.truncate_keyspace(&name).await?
         }
     };
+    let policy = keyspace.settings.as_ref().map_or("", |settings| &settings.policy);
+    for (flag, _) in plugin_flags.iter().filter(|(_, needed)| !policy.contains(needed)) {
+        output.warn(format!("warning: {flag} is stored, but has no effect while the policy is {policy}"));
+    }
     tell(&keyspace, output)
 }
 

@@ -330,7 +330,8 @@ fn context_of(based: &Based, keyspace: &str, key: &[u8]) -> Result<Option<Contex
 
 fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: Output) -> Result<Exit> {
     if let Some(path) = &based.context_file {
-        context_file::write(path, keyspace, key, &written.context)?;
+        let kept = context_file::write(path, keyspace, key, &written.context);
+        kept.map_err(|error| error.context("the write was carried out, but its context is not kept"))?;
     }
     if output.json {
         output.result(String::new, || written_json(&written))?;

@@ -1,12 +1,19 @@
 //! What goes to the terminal, to a pipe, or to a program.
 //!
 //! In: values, notes, tables, JSON. Out: values and tables on stdout, notes on stderr; with
-//! `--json` one JSON document on stdout and nothing else. A reader that closed its pipe ends the
-//! command quietly: nothing here uses the printing macros, which would panic. Absent: colours.
+//! `--json` one JSON document on stdout and nothing else. A reader that closes its pipe changes neither
+//! what a command does nor its exit code: the rest of the output is dropped. Any other failure to write stdout fails the command.
+//! Nothing here uses the printing macros, which would panic. Absent: colours.
 
-use crate::failure::Exit;
+use crate::failure::{Exit, Failure};
 use serde_json::Value;
-use std::io::{self, IsTerminal, Write};
+use std::{
+    io::{self, IsTerminal, Write},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+/// Whether a write to stdout has failed.
+static STDOUT_LOST: AtomicBool = AtomicBool::new(false);
 
 /// How this run of the binary speaks.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,12 +30,8 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 impl Output {
     /// Raw bytes; on a terminal a line end is added where there is none.
     pub(crate) fn raw(&self, bytes: &[u8]) -> io::Result<()> {
-        let mut stdout = io::stdout().lock();
-        stdout.write_all(bytes)?;
-        if stdout.is_terminal() && !bytes.ends_with(b"\n") {
-            stdout.write_all(b"\n")?;
-        }
-        stdout.flush()
+        let end = if io::stdout().is_terminal() && !bytes.ends_with(b"\n") { "\n" } else { "" };
+        print(&[bytes, end.as_bytes()])
     }
 
     /// A result: `text` for people, `json` for programs.
@@ -38,38 +41,61 @@ impl Output {
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
         let line = if self.json { json().to_string() } else { clean(&text()) };
-        let mut stdout = io::stdout().lock();
-        if self.again && !self.json {
-            let before = if stdout.is_terminal() { CLEAR } else { "\n" };
-            stdout.write_all(before.as_bytes())?;
-        }
-        writeln!(stdout, "{line}")?;
-        stdout.flush()
+        let before = match self.again && !self.json {
+            true if io::stdout().is_terminal() => CLEAR,
+            true => "\n",
+            false => "",
+        };
+        print(&[before, &line, "\n"].map(str::as_bytes))
+    }
+
+    /// A result that cannot be asked for again, such as a new token: here a closed pipe is a failure too. `hint` says how to get
+    /// another.
+    pub(crate) fn only_copy(
+        &self,
+        text: impl FnOnce() -> String,
+        json: impl FnOnce() -> Value,
+        hint: impl Into<String>,
+    ) -> Result<(), Failure> {
+        let why = match self.result(text, json) {
+            Ok(()) if !self.is_stdout_lost() => return Ok(()),
+            Ok(()) => "standard output is closed".to_owned(),
+            Err(error) => error.kind().to_string(),
+        };
+        Err(Failure::new(
+            "output_lost",
+            format!("the change was made, but its token was not printed: {why}"),
+            hint,
+        ))
+    }
+
+    /// Whether nothing more can be printed. A command that only reads stops then.
+    pub(crate) fn is_stdout_lost(&self) -> bool {
+        STDOUT_LOST.load(Ordering::Relaxed)
     }
 
     /// For people only, beside the result.
     pub(crate) fn note(&self, text: impl std::fmt::Display) {
         if !self.json {
-            // Whoever closed stderr does not want notes.
-            let _ = writeln!(io::stderr().lock(), "{}", clean(&text.to_string()));
+            self.warn(text);
         }
+    }
+
+    /// On stderr, also with `--json`: for what stdout does not say.
+    pub(crate) fn warn(&self, text: impl std::fmt::Display) {
+        // The exit code is all that is left to whoever has closed stderr.
+        let _ = writeln!(io::stderr().lock(), "{}", clean(&text.to_string()));
     }
 
     /// Why the command failed: what happened, then what to do next.
     pub(crate) fn error(&self, error: &anyhow::Error) -> Exit {
-        if is_closed_pipe(error) {
-            return Exit::Ok;
-        }
         let told = crate::failure::tell(error);
-        // Nothing is left to tell if the streams are gone, too.
-        if self.json {
-            let _ = writeln!(io::stdout().lock(), "{}", told.json());
-        } else {
-            let mut stderr = io::stderr().lock();
-            let _ = writeln!(stderr, "merganser: {}", clean(&told.message));
-            if !told.hint.is_empty() {
-                let _ = writeln!(stderr, "  next: {}", told.hint);
-            }
+        if self.json && self.result(String::new, || told.json()).is_ok() && !self.is_stdout_lost() {
+            return told.exit;
+        }
+        self.warn(format_args!("merganser: {}", told.message));
+        if !told.hint.is_empty() {
+            self.warn(format_args!("  next: {}", told.hint));
         }
         told.exit
     }
@@ -88,11 +114,21 @@ impl Output {
     }
 }
 
-fn is_closed_pipe(error: &anyhow::Error) -> bool {
-    error
-        .chain()
-        .filter_map(|cause| cause.downcast_ref::<io::Error>())
-        .any(|error| error.kind() == io::ErrorKind::BrokenPipe)
+fn print(parts: &[&[u8]]) -> io::Result<()> {
+    let mut stdout = io::stdout().lock();
+    let Err(error) = parts.iter().try_for_each(|part| stdout.write_all(part)).and_then(|()| stdout.flush())
+    else {
+        return Ok(());
+    };
+    STDOUT_LOST.store(true, Ordering::Relaxed);
+    match error.kind() {
+        io::ErrorKind::BrokenPipe => Ok(()),
+        kind => {
+            let what =
+                format!("failed to write to standard output: {error}; any change that was made stands");
+            Err(io::Error::new(kind, what))
+        }
+    }
 }
 
 /// A text with each character that a terminal would obey, or show as nothing, in escaped form: names, versions and reasons
@@ -125,11 +161,8 @@ pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
 
 /// Lower-case hex.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
 /// The other way round; none where it is not hex.

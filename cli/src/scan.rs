@@ -203,6 +203,9 @@ async fn run<T>(
                 let lines: Vec<String> = page.items.iter().map(&line).collect();
                 output.result(|| lines.join("\n"), || Value::Null)?;
             }
+            if output.is_stdout_lost() {
+                return Ok((told, None));
+            }
             from = page.next;
             if from.is_none() || left == 0 {
                 return anyhow::Ok((told, from));

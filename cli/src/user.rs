@@ -156,7 +156,12 @@ fn changed(reply: &PrincipalReply, output: Output) -> Result<()> {
         json["waiting"] = reply.waiting.clone().into();
         json
     };
-    Ok(output.result(text, json)?)
+    if reply.token.is_empty() {
+        return Ok(output.result(text, json)?);
+    }
+    let (name, file) = (&principal.name, &reply.operator_token_file);
+    let operator = if file.is_empty() { String::new() } else { format!(" --token-file {file}") };
+    Ok(output.only_copy(text, json, format!("get another: merganser user renew {name}{operator}"))?)
 }
 
 /// Nodes that are away judge by what they knew.

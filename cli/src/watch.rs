@@ -32,11 +32,9 @@ impl Watch {
         let Some(every) = self.every else { return view(output).await };
         let output = Output { again: true, ..output };
         loop {
-            if let Err(error) = view(output).await
-                && output.error(&error) == Exit::Ok
-            {
-                // Nobody reads any more.
-                return Ok(Exit::Ok);
+            let exit = view(output).await.unwrap_or_else(|error| output.error(&error));
+            if output.is_stdout_lost() {
+                return Ok(exit);
             }
             tokio::time::sleep(every).await;
         }

@@ -24,6 +24,7 @@ pub(super) async fn run(global: &Global, output: Output) -> Result<Exit> {
         admin.repair_now(&all[index].client_address, told).await
     };
     let asked = join_all((0..all.len()).map(ask));
+    // Empty if the time is over first.
     let ended = match global.timeout {
         Some(timeout) => tokio::time::timeout(timeout, asked).await.unwrap_or_default(),
         None => asked.await,
@@ -36,10 +37,11 @@ pub(super) async fn run(global: &Global, output: Output) -> Result<Exit> {
     away.extend(
         all.iter().zip(&ended).filter(|(_, end)| end.is_err()).map(|(member, _)| member.name.as_str()),
     );
+    let is_proven = proven == total && !ended.is_empty();
     let text = || {
         let mut text =
             format!("{proven} of {total} pairs of replicas are proven equal; {keys_sent} keys were repaired");
-        if proven < total {
+        if !is_proven {
             text += "\nit goes on without this command; see `merganser cluster repair`";
         }
         if !away.is_empty() {
@@ -50,5 +52,5 @@ pub(super) async fn run(global: &Global, output: Output) -> Result<Exit> {
     };
     let json = || json!({ "proven": proven, "total": total, "keys_sent": keys_sent, "away": away });
     output.result(text, json)?;
-    Ok(if proven == total && away.is_empty() { Exit::Ok } else { Exit::Error })
+    Ok(if is_proven && away.is_empty() { Exit::Ok } else { Exit::Error })
 }

@@ -60,7 +60,7 @@ pub(crate) struct DevArgs {
 /// Runs the cluster until it is told to stop, or tells one that runs what to do.
 pub(crate) fn run(args: DevArgs, out: Output) -> anyhow::Result<Exit> {
     if !args.words.is_empty() {
-        return remote::send(&args.dir, &remote::Order { line: args.words.join(" "), json: out.json });
+        return remote::send(&args.dir, &remote::Order { line: args.words.join(" "), json: out.json }, out);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(supervise(args, out));

@@ -4,6 +4,7 @@
 //! object a line. Absent: what the words mean (`console`).
 
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -67,7 +68,7 @@ pub(super) fn tell(terminal: &UnixStream, text: String, is_failure: bool) {
 }
 
 /// Has the cluster of this directory carry an order out, and prints what it says until that is done.
-pub(super) fn send(dir: &Path, order: &Order) -> Result<Exit> {
+pub(super) fn send(dir: &Path, order: &Order, output: Output) -> Result<Exit> {
     let stream = UnixStream::connect(dir.join(SOCKET)).map_err(|error| {
         let what = format!("no `merganser dev` answers in {}: {error}", dir.display());
         Failure::new("not_running", what, "start it in another terminal, or name its --dir")
@@ -76,8 +77,8 @@ pub(super) fn send(dir: &Path, order: &Order) -> Result<Exit> {
     let mut exit = None;
     for line in BufReader::new(stream).lines() {
         let Told { text, is_failure } = serde_json::from_str(&line?)?;
-        writeln!(io::stdout().lock(), "{text}")?;
-        exit = Some(if is_failure { Exit::Error } else { Exit::Ok });
+        output.raw(format!("{text}\n").as_bytes())?;
+        exit = Some(if is_failure || exit == Some(Exit::Error) { Exit::Error } else { Exit::Ok });
     }
     exit.context("the cluster has stopped before it answered")
 }

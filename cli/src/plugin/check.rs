@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use clap::Args;
 use merganser_plugin_host::{
-    BUDGET_MAX, KeyInfo, Loaded, Revision,
+    BUDGET_MAX, KeyInfo, Loaded, Revision, World,
     laws::{self, Corpus, Counterexample, Finding, Report, Verdict},
 };
 use serde_json::{Value, json};
@@ -52,6 +52,12 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
         Failure::new("refused", format!("a node would refuse {}: {error}", path.display()), hint)
     })?;
     note_revision(&loaded, output);
+    if !args.operation.is_empty() && loaded.world != World::ReplicatedType {
+        output.warn(format!(
+            "warning: --operation has no effect, because a {} has no operations",
+            loaded.world
+        ));
+    }
     let config = match &args.plugin_config {
         Some(file) => read(file, output)?,
         None => Bytes::new(),

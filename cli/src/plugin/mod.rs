@@ -22,6 +22,7 @@ use crate::{
 };
 use anyhow::{Context as _, Result};
 use clap::{Args, Subcommand};
+use futures::future::join_all;
 use merganser_client::{Error, proto};
 use merganser_plugin_host::{Compiler, Host, Limits};
 use serde_json::{Value, json};
@@ -180,11 +181,25 @@ async fn list(global: &Global, output: Output) -> Result<Exit> {
 async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let (mut breakers, mut keys, mut away) = (0, 0, Vec::new());
-    for member in members::all(&admin).await? {
-        match admin.rearm_plugin(&member.client_address, keyspace).await {
+    let is_away = |error: &Error| matches!(error, Error::Unavailable { .. });
+    let all = members::all(&admin).await?;
+    let replies =
+        join_all(all.iter().map(|member| admin.rearm_plugin(&member.client_address, keyspace))).await;
+    if replies.iter().all(Result::is_err)
+        && let Some(error) =
+            replies.iter().filter_map(|reply| reply.as_ref().err()).find(|error| !is_away(error))
+    {
+        return Err(error.clone().into());
+    }
+    for (member, reply) in all.into_iter().zip(replies) {
+        match reply {
             Ok(reply) => (breakers, keys) = (breakers + reply.breakers, keys + reply.keys),
-            Err(Error::Unavailable { .. }) => away.push(member.name),
-            Err(error) => return Err(error.into()),
+            Err(error) => {
+                if !is_away(&error) {
+                    output.warn(format!("{}: {}", member.name, error.what()));
+                }
+                away.push(member.name);
+            }
         }
     }
     let text = || {
