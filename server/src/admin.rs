@@ -3,7 +3,7 @@
 //! ```text
 //!   GET /metrics   all figures, for Prometheus
 //!   GET /livez     200 while the node's driver answers
-//!   GET /readyz    200 while the node takes requests of clients, else 503 and why not
+//!   GET /readyz    200 while the node takes requests of clients and is past its start (see `readiness`), else 503 and why not
 //! ```
 //!
 //! In: a bound listener, of this machine alone unless the configuration says otherwise. Out: text. Who asks from this machine proves
@@ -18,6 +18,7 @@ use crate::error::Error;
 use crate::grpc::Directory;
 use crate::metrics::exposition::{self, CONTENT_TYPE};
 use crate::metrics::{Metrics, machine::Machine};
+use crate::readiness::Readiness;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CONTENT_TYPE as CONTENT_TYPE_HEADER, WWW_AUTHENTICATE};
@@ -51,6 +52,7 @@ pub(crate) struct Admin {
     pub(crate) access: Arc<Access>,
     /// Whether the node has joined, and no other process of its name is heard.
     pub(crate) serving: watch::Receiver<bool>,
+    pub(crate) readiness: Arc<Readiness>,
     /// Whether an operator has sent clients elsewhere.
     pub(crate) drained: watch::Receiver<bool>,
     /// True from the beginning of a stop.
@@ -139,22 +141,22 @@ impl Admin {
             },
             "/readyz" => match self.unready() {
                 None => text(StatusCode::OK, "ready\n"),
-                Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason),
+                Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
             },
             _ => text(StatusCode::NOT_FOUND, "there are /metrics, /livez and /readyz\n"),
         }
     }
 
     /// Why it takes no requests, if so.
-    fn unready(&self) -> Option<&'static str> {
+    fn unready(&self) -> Option<String> {
         if *self.stopping.borrow() {
-            Some("stopping\n")
+            Some("stopping".into())
         } else if *self.drained.borrow() {
-            Some("drained: it may be stopped, or take requests again after `cluster drain --undo`\n")
+            Some("drained: it may be stopped, or take requests again after `cluster drain --undo`".into())
         } else if !*self.serving.borrow() {
-            Some("not joined: the log says what it waits for\n")
+            Some("not joined: the log says what it waits for".into())
         } else {
-            None
+            self.readiness.waits_for()
         }
     }
 

@@ -1,9 +1,10 @@
 //! Who the members are and where they are found, as links, views and clients need to know it.
 //!
 //! The document names the members, and has the addresses with which a newcomer was invited. The configuration may know a better
-//! address of a member that was there before this node. In: the configuration, a layout. Out: one [`Roster`] for each layout. Absent: who
-//! is up, which the driver knows.
+//! address of a member that was there before this node, and a member that has moved knows best (see `addresses`). In: the configuration,
+//! a layout, announcements. Out: one [`Roster`] for each of their states. Absent: who is up, which the driver knows.
 
+use crate::addresses::Announcements;
 use crate::config::{Config, Member};
 use merganser_core::id::NodeId;
 use merganser_core::layout::{Admission, Layout};
@@ -19,6 +20,8 @@ pub(crate) struct Roster {
     since: u64,
     /// The latest version of which this node knows that it has changed the members. None: they are the founders.
     pub(crate) changed_at: Option<u64>,
+    /// This node joins without a token and has not been given a document yet.
+    pub(crate) awaits_invitation: bool,
     entries: BTreeMap<NodeId, Entry>,
     departed: BTreeMap<NodeId, String>,
 }
@@ -27,6 +30,8 @@ pub(crate) struct Roster {
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) member: Member,
+    /// The peer address of the configuration or the invitation, if the member has moved away from it.
+    pub(crate) former_peer_address: Option<String>,
     /// Of all keys, those of which it is the first primary.
     pub(crate) share: f64,
     pub(crate) admission: Admission,
@@ -35,13 +40,20 @@ pub(crate) struct Entry {
 
 impl Roster {
     /// Requires: `ring` is that of `layout`.
-    pub(crate) fn new(config: &Config, layout: &Layout, ring: &Ring) -> Roster {
-        let since = config.node.invited_at.unwrap_or(0);
+    pub(crate) fn new(config: &Config, layout: &Layout, ring: &Ring, announced: &Announcements) -> Roster {
+        let (this, invited_at) = (NodeId::from_name(&config.node.name), config.node.invited_at.unwrap_or(0));
+        let have_changed = layout.plan != PlanVersion::FIRST;
+        // The configuration of a node that was invited again, or joins without a token, does not say when it first came.
+        let since = match layout.newcomers.get(&this) {
+            Some(newcomer) => newcomer.since,
+            None if have_changed && layout.has(this) => 0,
+            None => invited_at,
+        };
         let entry = |member: &merganser_core::config::Member| {
             let (id, name) = (member.ring.id, member.name.clone());
             let newcomer = layout.newcomers.get(&id);
             // A later member may have a name that the configuration knows of a member that has left.
-            let is_later = newcomer.is_some_and(|newcomer| newcomer.since > since);
+            let is_later = newcomer.is_some_and(|newcomer| newcomer.since > since.max(invited_at));
             let configured = config.cluster.members.iter().find(|member| member.name == name && !is_later);
             let (client_address, peer_address) = match (configured, newcomer) {
                 (Some(member), _) => (member.client_address.clone(), member.peer_address.clone()),
@@ -49,16 +61,21 @@ impl Roster {
                 (None, None) => Default::default(),
             };
             let (zone, weight) = (member.ring.zone.clone(), member.ring.weight);
-            let member = Member { name, client_address, peer_address, zone, weight };
+            let mut member = Member { name, client_address, peer_address, zone, weight };
+            let (admission, listed) = (layout.admission(id), member.peer_address.clone());
+            // What was announced under the name of a node that has not come is an earlier member's.
+            if let Some(announced) = announced.get(&id).filter(|_| admission != Admission::Invited) {
+                announced.apply(&mut member);
+            }
+            let former_peer_address = Some(listed).filter(|it| !it.is_empty() && *it != member.peer_address);
             let since = newcomer.map_or(0, |newcomer| newcomer.since);
-            (id, Entry { member, share: ring.share(id), admission: layout.admission(id), since })
+            (id, Entry { member, former_peer_address, share: ring.share(id), admission, since })
         };
         Roster {
-            this: NodeId::from_name(&config.node.name),
+            this,
             since,
-            changed_at: (layout.plan != PlanVersion::FIRST)
-                .then_some(layout.plan.0)
-                .max(config.node.invited_at),
+            changed_at: have_changed.then_some(layout.plan.0).max(config.node.invited_at),
+            awaits_invitation: config.node.invited_at == Some(0) && !have_changed,
             entries: layout.members.iter().map(entry).collect(),
             departed: layout.departed.iter().map(|departed| (departed.node, departed.name.clone())).collect(),
         }
@@ -85,20 +102,17 @@ impl Roster {
         self.entry(id).map(|entry| &entry.member.name).or(self.departed.get(&id)).map(String::as_str)
     }
 
-    /// The members that have come, and are to dial this node. Founders refuse a link the wrong way round until members have changed.
-    pub(crate) fn later_members(&self) -> impl Iterator<Item = &Member> {
-        let others = self.entries().filter(|(id, _)| *id != self.this && self.dialled(*id).is_none());
-        let willing = others.filter(|(_, entry)| entry.since > 0 || self.changed_at.is_some());
-        willing.map(|(_, entry)| &entry.member)
+    /// Another member that has come. This node keeps a link with each.
+    pub(crate) fn peer(&self, id: NodeId) -> Option<&Entry> {
+        self.entry(id).filter(|entry| id != self.this && entry.admission != Admission::Invited)
     }
 
-    /// The member, if this node is to dial it. Of each pair one dials, so that there is one link and no race: the later member, which
-    /// alone knows the other for certain; of two founders, the one with the lower id. A node that has left dials all.
+    /// The member, if this node is the one of the pair that dials first: the later member, which alone knows the other for certain; of
+    /// two founders, the one with the lower id. A node that has left or waits for its invitation dials all.
     pub(crate) fn dialled(&self, id: NodeId) -> Option<&Member> {
-        let entry =
-            self.entry(id).filter(|entry| id != self.this && entry.admission != Admission::Invited)?;
-        let has_left = self.entry(self.this).is_none();
-        (has_left || (self.since, Reverse(self.this)) > (entry.since, Reverse(id))).then_some(&entry.member)
+        let entry = self.peer(id)?;
+        let is_unknown = self.awaits_invitation || self.entry(self.this).is_none();
+        (is_unknown || (self.since, Reverse(self.this)) > (entry.since, Reverse(id))).then_some(&entry.member)
     }
 }
 
@@ -111,7 +125,7 @@ pub(crate) mod tests {
     /// As an empty disk knows the members.
     pub(crate) fn configured(config: &Config) -> Roster {
         let layout = Layout::first(&config.core_members(), TokenFunction::Nested);
-        Roster::new(config, &layout, &layout.ring())
+        Roster::new(config, &layout, &layout.ring(), &Announcements::new())
     }
 
     fn config(name: &str, invited_at: Option<u64>, members: &[&str]) -> Config {
@@ -134,12 +148,13 @@ pub(crate) mod tests {
             &self::config("a", None, &["a", "b", "c", "d"]).core_members(),
             TokenFunction::Nested,
         );
+        layout.plan = PlanVersion(9);
         for (name, since) in [("c", 5), ("d", 9)] {
             let (client_address, peer_address) = (format!("invited-{name}:1"), format!("invited-{name}:2"));
             let newcomer = Newcomer { since, admission: Admission::Member, client_address, peer_address };
             layout.newcomers.insert(NodeId::from_name(name), newcomer);
         }
-        Roster::new(config, &layout, &layout.ring())
+        Roster::new(config, &layout, &layout.ring(), &Announcements::new())
     }
 
     #[test]
@@ -158,12 +173,14 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn once_members_have_changed_a_founder_may_ask_the_founder_that_dials_it() {
-        let asked = |changed_at| -> usize {
-            let roster = |name| Roster { changed_at, ..configured(&config(name, None, &["a", "b"])) };
-            ["a", "b"].map(|name| roster(name).later_members().count()).iter().sum()
+    fn a_member_that_was_invited_again_dials_as_it_did_before() {
+        let dialled = |name, invited_at| {
+            let roster = grown(&config(name, invited_at, &["a", "b", "c", "d"]));
+            ["a", "b", "c", "d"].map(|other| roster.dialled(NodeId::from_name(other)).is_some())
         };
-        assert_eq!((asked(None), asked(Some(5))), (0, 1));
+        assert_eq!(dialled("a", Some(12)), dialled("a", None));
+        assert_eq!(dialled("c", Some(12)), [true, true, false, false]);
+        assert_eq!(dialled("c", Some(0)), [true, true, false, false]);
     }
 
     #[test]

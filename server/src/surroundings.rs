@@ -27,7 +27,11 @@ pub trait Network: Clone + Send + Sync + 'static {
 
     /// The next connection.
     fn accept(listener: &Self::Listener) -> impl Future<Output = io::Result<Self::Socket>> + Send;
-    /// A connection to another node, at `host:port`.
+    /// The addresses of `host:port`, each in the form that [`Network::connect`] takes. By default, `connect` takes names.
+    fn resolve(&self, name: &str) -> impl Future<Output = io::Result<Vec<String>>> + Send {
+        std::future::ready(Ok(vec![name.to_owned()]))
+    }
+    /// A connection to another node, at an address that [`Network::resolve`] has given.
     fn connect(&self, address: &str) -> impl Future<Output = io::Result<Self::Socket>> + Send;
 }
 
@@ -65,6 +69,10 @@ impl Network for Tcp {
                 Err(error) => tracing::debug!(%error, "a connection was gone before it was accepted"),
             }
         }
+    }
+
+    async fn resolve(&self, name: &str) -> io::Result<Vec<String>> {
+        Ok(tokio::net::lookup_host(name).await?.map(|address| address.to_string()).collect())
     }
 
     async fn connect(&self, address: &str) -> io::Result<TcpStream> {

@@ -45,7 +45,10 @@ async fn a_node_is_ready_once_it_has_joined_and_no_longer_when_it_stops() {
     assert_eq!(status, 503);
     assert!(why.starts_with("not joined"), "{why}");
     assert!(running.serves().await);
-    assert_eq!(http_get(address, "/readyz").await, (200, "ready\n".into()));
+    // It is ready once it has found that the other members do not run.
+    while http_get(address, "/readyz").await != (200, "ready\n".into()) {
+        tokio::task::yield_now().await;
+    }
     assert_eq!(http_get(address, "/nothing").await.0, 404);
 
     let mut health = HealthClient::new(cluster.channel(0).await);

@@ -49,6 +49,7 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
     cluster.start_node(high);
     let good = Hello {
         chunk: false,
+        awaits_invitation: false,
         members_changed_at: 0,
         protocol: 3,
         cluster: "test".into(),
@@ -69,7 +70,7 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
         (Hello { node: "mallory".into(), ..good.clone() }, "cluster.members", "links_refused_node"),
         (
             Hello { node: cluster.members[high].name.clone(), ..good.clone() },
-            "lower id",
+            "its own name",
             "links_refused_node",
         ),
         // All said well, and then no proof.

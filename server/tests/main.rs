@@ -12,6 +12,7 @@ mod operations;
 mod operators;
 mod ops;
 mod plugins;
+mod readiness;
 mod rights;
 mod second_process;
 mod simulated;

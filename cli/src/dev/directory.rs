@@ -140,6 +140,11 @@ impl Directory {
         let moved = plan.settle_ports(base_port, is_free)?;
         let directory = Directory { path, plan, moved, resumed, has_tls, _lock: lock };
         directory.save()?;
+        // Nodes would follow a node on another port to that port, past the links at which the cluster is cut.
+        for place in &directory.plan.node {
+            merganser_server::forget_addresses(&directory.data_of(&place.name))
+                .with_context(|| format!("failed to reset the addresses of {}", place.name))?;
+        }
         directory.certify()?;
         Ok(directory)
     }

@@ -16,6 +16,20 @@ impl Config {
     /// Reads `file`, then `MERGANSER_SECTION__KEY` variables, then `overrides` (`section.key`,
     /// value), and checks that everything holds together.
     pub fn load(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Config, ConfigError> {
+        Config::load_unchecked(file, overrides)?.checked()
+    }
+
+    /// This configuration, if everything in it holds together. An error says where the wrong value came from.
+    pub fn checked(self) -> Result<Config, ConfigError> {
+        self.check().map_err(|error| self.with_origin(error))?;
+        Ok(self)
+    }
+
+    /// Like [`Config::load`], for a caller that changes the result and then calls [`Config::checked`].
+    pub fn load_unchecked(
+        file: Option<&Path>,
+        overrides: &[(String, String)],
+    ) -> Result<Config, ConfigError> {
         let text = match file {
             Some(path) => Some(
                 merganser_text::read(path, SMALL_FILE_BYTES_MAX)
@@ -53,7 +67,6 @@ impl Config {
         }
         config.audit.file = config.audit.file.map(|file| base.join(file));
         config.traces.ca_file = config.traces.ca_file.map(|file| base.join(file));
-        config.check().map_err(|error| config.with_origin(error))?;
         Ok(config)
     }
 

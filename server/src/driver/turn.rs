@@ -279,6 +279,7 @@ impl Driver {
             for plugin in keyspaces.filter_map(|entry| entry.settings.policy.plugin()) {
                 self.plugins.prepare(plugin.hash);
             }
+            self.plugins.follow(self.node.catalog());
             let keyspaces = &self.node.catalog().keyspaces;
             let all = &self.metrics.requests_by_keyspace;
             self.under_way.requests.keep(all, |name| keyspaces.contains_key(name));

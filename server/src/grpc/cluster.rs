@@ -1,35 +1,28 @@
 //! The Cluster service: this node's state, the topology as it changes, and what holds for all nodes.
 
+mod invite;
+
 use super::{Shared, gone, members, problem, views};
-use crate::access::{Asker, new_key};
-use crate::config::{Member, is_address};
+use crate::access::Asker;
 use crate::driver::Snapshot;
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, Invitation, Steer};
+use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, Steer};
 use merganser_core::catalog::Right;
-use merganser_core::id::NodeId;
 use merganser_core::layout::{Edit, Layout, NoChangeId};
 use merganser_proto::v1::cluster_server::Cluster;
 use merganser_proto::v1::{
-    Charter, CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
+    CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
     GetChangeReply, GetChangeRequest, HintsReply, HintsRequest, HotKeysReply, HotKeysRequest, InviteReply,
-    InviteRequest, InvitedTo, PreviewReply, PreviewRequest, RecoverReply, RecoverRequest,
-    RenewContextKeyReply, RenewContextKeyRequest, RepairReply, RepairRequest, StatusReply, StatusRequest,
-    SteerReply, SteerRequest, TopologyReply, TopologyRequest, steer_request,
+    InviteRequest, PreviewReply, PreviewRequest, RecoverReply, RecoverRequest, RenewContextKeyReply,
+    RenewContextKeyRequest, RepairReply, RepairRequest, StatusReply, StatusRequest, SteerReply, SteerRequest,
+    TopologyReply, TopologyRequest, steer_request,
 };
 use serde_json::{Value, json};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
-
-/// For how long an invitation's token is good, unless the operator says; and at most.
-const TOKEN_TTL_MS_DEFAULT: u64 = 3_600_000;
-const TOKEN_TTL_MS_MAX: u64 = 7 * 86_400_000;
-/// Each of an invited node's three files.
-const PEM_BYTES_MAX: usize = 64 << 10;
 
 /// See the head of this file.
 pub(crate) struct ClusterService(pub(crate) Shared);
@@ -96,6 +89,11 @@ impl Cluster for ClusterService {
             drained: snapshot.drained,
             protocol,
             protocol_newest: directory.protocol.0,
+            expected_by: directory
+                .refusals
+                .outsider()
+                .filter(|_| directory.roster().count() == 1)
+                .unwrap_or_default(),
         }))
     }
 
@@ -143,52 +141,7 @@ impl Cluster for ClusterService {
 
     async fn invite(&self, call: Request<InviteRequest>) -> Result<Response<InviteReply>, Status> {
         let asker = Asker::of(&call)?;
-        let InviteRequest { name, zone, client_address, peer_address, ttl_ms, certificates } =
-            call.into_inner();
-        if ttl_ms > TOKEN_TTL_MS_MAX {
-            return Err(problem::invalid("ttl", "must be 7 days at most".to_owned()));
-        }
-        let files = certificates.iter().flat_map(|all| [&all.authority, &all.certificate, &all.key]);
-        if files.map(String::len).max() > Some(PEM_BYTES_MAX) {
-            return Err(problem::invalid(
-                "certificates",
-                format!("must have {PEM_BYTES_MAX} bytes at most, each"),
-            ));
-        }
-        let key = new_key().map_err(|error| Status::internal(error.to_string()))?;
-        if !is_address(&client_address) || !is_address(&peer_address) {
-            return Err(problem::invalid(
-                "address",
-                "must be HOST:PORT, for clients and for peers".to_owned(),
-            ));
-        }
-        let (node, what) = (NodeId::from_name(&name), json!({ "name": name, "peer_address": peer_address }));
-        let invitation = Invitation { name, zone, client_address, peer_address };
-        let layout = self.change_members(&asker, what, AdminRequest::Invite(invitation)).await?;
-        let roster = self.0.directory.roster_of(&layout);
-        let (Some(newcomer), Some(invited), Some(own)) =
-            (layout.newcomers.get(&node), roster.entry(node), roster.entry(self.0.directory.this))
-        else {
-            return Err(problem::admin_status(AdminProblem::Refused(
-                "the node has left again; invite it anew".into(),
-            )));
-        };
-        let others = roster.entries().filter(|(id, _)| *id != node).map(|(_, entry)| entry);
-        let members = others.chain([invited]).map(|entry| {
-            let Member { name, client_address, peer_address, zone, weight } = entry.member.clone();
-            InvitedTo { name, client_address, peer_address, zone, weight }
-        });
-        let charter = Charter {
-            cluster: self.0.directory.cluster.clone(),
-            name: invited.member.name.clone(),
-            invited_at: Some(newcomer.since),
-            secret: self.0.config.lock().cluster.secret.0.clone(),
-            members: members.collect(),
-            certificates,
-        };
-        let ttl = Duration::from_millis(if ttl_ms == 0 { TOKEN_TTL_MS_DEFAULT } else { ttl_ms });
-        let token = self.0.invitations.keep(&charter, own.member.peer_address.clone(), key, ttl);
-        Ok(Response::new(InviteReply { invited_at: newcomer.since, token: token.to_string() }))
+        invite::invite(self, &asker, call.into_inner()).await.map(Response::new)
     }
 
     async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {

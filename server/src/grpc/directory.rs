@@ -3,8 +3,9 @@
 //! In: layouts, as the driver learns of them. Out: names for ids, and the topology that ring-aware clients
 //! follow. Absent: who is up, which the driver knows.
 
+use crate::addresses::AddressBook;
 use crate::config::Config;
-use crate::peers::{Finalized, Refusals};
+use crate::peers::{Finalized, Pairs, Refusals};
 use crate::roster::Roster;
 use crate::tls::Tls;
 use merganser_core::Node;
@@ -25,6 +26,10 @@ pub(crate) struct Directory {
     pub(crate) protocol: Protocol,
     /// Why members are not linked.
     pub(crate) refusals: Arc<Refusals>,
+    /// Where members say that they are.
+    pub(crate) addresses: Arc<AddressBook>,
+    /// What is known of the connections with each peer.
+    pub(crate) pairs: Arc<Pairs>,
     /// What handshakes go by.
     pub(crate) finalized: Arc<Finalized>,
     /// None: this node speaks plaintext.
@@ -35,23 +40,40 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(crate) fn new(config: &Config, node: &Node, tls: Option<Arc<Tls>>) -> Directory {
+    pub(crate) fn new(
+        config: &Config,
+        node: &Node,
+        tls: Option<Arc<Tls>>,
+        addresses: AddressBook,
+    ) -> Directory {
+        let layout = &node.document().layout;
+        addresses.follow(layout);
+        let roster = Roster::new(config, layout, node.ring(), &addresses.all());
         Directory {
             cluster: config.cluster.name.clone(),
             this: NodeId::from_name(&config.node.name),
             started: Instant::now(),
             protocol: config.protocol(),
             refusals: Arc::default(),
+            addresses: Arc::new(addresses),
+            pairs: Arc::default(),
             finalized: Arc::default(),
             tls,
             config: config.clone(),
-            roster: watch::Sender::new(Arc::new(Roster::new(config, &node.document().layout, node.ring()))),
+            roster: watch::Sender::new(Arc::new(roster)),
         }
     }
 
-    /// The node has another layout.
+    /// The node has another layout, or a member has moved.
     pub(crate) fn follow(&self, node: &Node) {
-        self.roster.send_replace(Arc::new(Roster::new(&self.config, &node.document().layout, node.ring())));
+        let layout = &node.document().layout;
+        self.addresses.follow(layout);
+        self.roster.send_replace(Arc::new(Roster::new(
+            &self.config,
+            layout,
+            node.ring(),
+            &self.addresses.all(),
+        )));
     }
 
     /// The members as they are now.
@@ -66,7 +88,7 @@ impl Directory {
 
     /// The members of a layout that the driver may not have told of yet.
     pub(crate) fn roster_of(&self, layout: &Layout) -> Roster {
-        Roster::new(&self.config, layout, &layout.ring())
+        Roster::new(&self.config, layout, &layout.ring(), &self.addresses.all())
     }
 
     /// The name of a node; of one that is not known, its id.
@@ -84,14 +106,17 @@ impl Directory {
         let node = |placed: &RingNode| {
             let member =
                 &roster.entry(placed.id).filter(|entry| entry.admission != Admission::Invited)?.member;
+            let up = placed.id == self.this || linked(placed.id);
+            // Clients also try members that are down, and would read and write the keys of another cluster.
+            let is_withheld = !up && !roster.awaits_invitation && self.pairs.is_foreign(placed.id);
             Some(TopologyNode {
                 name: member.name.clone(),
-                client_address: member.client_address.clone(),
+                client_address: if is_withheld { String::new() } else { member.client_address.clone() },
                 zone: placed.zone.clone(),
                 weight: placed.trimmed_weight(),
                 vnodes: placed.vnodes,
                 seed: (placed.seed != placed.id.0).then_some(placed.seed),
-                up: placed.id == self.this || linked(placed.id),
+                up,
             })
         };
         let keyspaces = catalog.keyspaces.values().map(|entry| TopologyKeyspace {

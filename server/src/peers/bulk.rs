@@ -127,10 +127,10 @@ async fn export<N: Network>(
     let mut export = shared.bulk.db.export(store::spans(spans), CHUNK_KEYS_MAX, bytes_max);
     let mut piece = export.next_piece().map_err(failed)?;
     if piece.is_some() {
-        let member = &roster.entry(to).ok_or_else(|| failed("the receiver is no member"))?.member;
-        let socket = connect(network, shared, member).await.map_err(failed)?;
+        let entry = roster.entry(to).ok_or_else(|| failed("the receiver is no member"))?;
+        let socket = connect(network, shared, entry).await.map_err(failed)?;
         let (.., mut wire) =
-            link::greet(shared, &member.name, socket, Purpose::Chunk).await.map_err(failed)?;
+            link::greet(shared, &entry.member.name, socket, Purpose::Chunk).await.map_err(failed)?;
         wire.trust(KEEPALIVE);
         match wire.next().await.map_err(failed)? {
             Frame::Go(_) => {}

@@ -1,14 +1,14 @@
-//! Dialling: for each member that this node is to dial, a link for as long as it is a member.
+//! Dialling: a link with each member for as long as it is a member.
 //!
-//! In: the members' addresses. Out: links. After a failure the next attempt waits, twice as long
-//! each time up to a cap, with jitter, so that nodes that lost each other do not come back in
-//! step. Absent: what is said on a link.
+//! Either side of a pair can dial, so a member that has moved or whose name resolves to an old address is linked all the same. One side
+//! dials at once (see `Roster::dialled`), and the other only when no link comes about. After a failure the next attempt waits, twice as
+//! long each time up to a cap, with jitter, so that nodes that lost each other do not come back in step.
 
 use super::Peers;
 use super::link::{self, Failure, Shared, Transport};
 use super::wire::Ended;
-use crate::config::Member;
-use crate::roster::Roster;
+use crate::driver::Input;
+use crate::roster::{Entry, Roster};
 use crate::surroundings::Network;
 use crate::tls;
 use merganser_core::id::NodeId;
@@ -18,55 +18,36 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
+/// For each address of a peer, after the name lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// A node that has had no link for so long dials the later members, too.
-const UNHEARD: Duration = Duration::from_secs(5);
+/// How long the second side of a pair leaves the dialling to the first.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The same for a founder that may be of an earlier release, which would refuse the link and raise an alert. Its longest pause is shorter.
+const HEAD_START_LONG: Duration = Duration::from_secs(3);
+/// Part of that refusal. It does not mean that the founder is of another cluster.
+const WRONG_DIRECTION: &str = "of a pair the later member dials";
 
-/// Starts a dialler for each peer that this node is to dial, as they come. All end with the runtime.
+/// Starts a dialler for each member, as they come. All end with the runtime.
 pub(crate) async fn dial_all<N: Network>(
     network: N,
     peers: Peers,
     mut rosters: watch::Receiver<Arc<Roster>>,
 ) {
-    tokio::spawn(ask_later_members(network.clone(), Arc::clone(&peers.0), rosters.clone()));
     let mut started = BTreeSet::new();
     loop {
         let roster = Arc::clone(&rosters.borrow_and_update());
         for (peer, _) in roster.entries() {
-            if roster.dialled(peer).is_some() && started.insert(peer) {
+            if roster.peer(peer).is_some() && started.insert(peer) {
                 tokio::spawn(keep_up(network.clone(), Arc::clone(&peers.0), peer, rosters.clone()));
             }
         }
         if rosters.changed().await.is_err() {
             return;
-        }
-    }
-}
-
-/// Nobody dials a node that was given up while it was away, and all members that it would dial may have left. Such a node would serve
-/// its old keys for ever. So a node without any link dials the other way, too, and hears of its leave.
-///
-/// Where both of a pair dial at once, each keeps the link that it saw last, and both links may end. Then [`keep_up`] alone dials again.
-async fn ask_later_members<N: Network>(
-    network: N,
-    shared: Arc<Shared>,
-    rosters: watch::Receiver<Arc<Roster>>,
-) {
-    loop {
-        let ended = shared.metrics.links_down.get();
-        tokio::time::sleep(UNHEARD).await;
-        let roster = Arc::clone(&rosters.borrow());
-        for member in roster.later_members() {
-            // A link was up before the sleep, or has come up since.
-            if shared.metrics.links_up.get() > ended {
-                break;
-            }
-            // A member that is away is no news here: the detector tells of it.
-            let _ = dial(&network, &shared, member).await;
         }
     }
 }
@@ -78,26 +59,77 @@ async fn keep_up<N: Network>(
     peer: NodeId,
     mut rosters: watch::Receiver<Arc<Roster>>,
 ) {
+    let pair = shared.pairs.with(peer);
     let mut pause = PAUSE_FIRST;
+    // Why the last attempt failed; None if there was none since the last link.
     let mut told = None;
     loop {
-        let wanted = rosters.wait_for(|roster| roster.dialled(peer).is_some()).await;
-        let Some(member) = wanted.ok().and_then(|roster| roster.dialled(peer).cloned()) else { return };
-        match dial(&network, &shared, &member).await {
-            // It was up: the other side is well, or was a moment ago.
-            Ok(()) => (pause, told) = (PAUSE_FIRST, None),
-            Err(failure) => {
-                // One line for each new reason; a peer that is away is not news twice.
-                let reason = failure.to_string();
-                if told.as_ref() != Some(&reason) {
-                    tracing::warn!(peer = member.name, address = member.peer_address, reason, "link_failed");
-                    told = Some(reason);
+        if pair.is_linked() {
+            pair.until(<[u64]>::is_empty).await;
+            (pause, told) = (PAUSE_FIRST, None);
+        } else {
+            let wanted = rosters.wait_for(|roster| roster.peer(peer).is_some()).await;
+            let Ok(roster) = wanted.map(|roster| Arc::clone(&roster)) else { return };
+            let Some(entry) = roster.peer(peer) else { return };
+            if told.is_none() && roster.dialled(peer).is_none() {
+                let linked = pair.until(|sessions| !sessions.is_empty());
+                if timeout(head_start(&shared, &roster, peer), linked).await.is_ok() {
+                    continue;
+                }
+            }
+            match dial(&network, &shared, entry).await {
+                // It was up: the other side is well, or was a moment ago.
+                Ok(()) => (pause, told) = (PAUSE_FIRST, None),
+                // The peer has dialled meanwhile.
+                Err(_) if pair.is_linked() => continue,
+                Err(failure) => {
+                    note(&shared, peer, &failure);
+                    // One line for each new reason; a peer that is away is not news twice.
+                    let (member, reason) = (&entry.member, failure.to_string());
+                    if told.as_ref() != Some(&reason) {
+                        tracing::warn!(
+                            peer = member.name,
+                            address = member.peer_address,
+                            reason,
+                            "link_failed"
+                        );
+                        told = Some(reason);
+                    }
                 }
             }
         }
         let jitter = shared.random.lock().random_range(0.5..1.0);
-        tokio::time::sleep(pause.mul_f64(jitter)).await;
+        tokio::select! {
+            biased;
+            () = sleep(pause.mul_f64(jitter)) => {}
+            () = pair.dial_now.notified() => {}
+            // A link that the peer opens resets the pause.
+            () = pair.until(|sessions| !sessions.is_empty()), if !pair.is_linked() => {}
+        }
         pause = (pause * 2).min(PAUSE_MAX);
+    }
+}
+
+fn head_start(shared: &Shared, roster: &Roster, peer: NodeId) -> Duration {
+    let accepts = roster.changed_at.is_some() || shared.addresses.has_heard(peer);
+    if accepts || shared.addresses.has_moved() { HEAD_START } else { HEAD_START_LONG }
+}
+
+/// Records a failed attempt for readiness, for the status and for the topology.
+fn note(shared: &Shared, peer: NodeId, failure: &Failure) {
+    let is_refusal = match failure {
+        Failure::Refused(_) | Failure::Tls(_) => true,
+        Failure::Ended(Ended::Farewell(reason)) if !reason.contains(WRONG_DIRECTION) => {
+            shared.refusals.note(Some(peer), &failure.to_string());
+            true
+        }
+        _ => false,
+    };
+    let pair = shared.pairs.with(peer);
+    let mut seen = pair.seen.lock();
+    seen.was_tried |= !matches!(failure, Failure::Lookup { .. });
+    if is_refusal && !std::mem::replace(&mut seen.is_foreign, true) {
+        shared.door.put(Input::AddressInDoubt);
     }
 }
 
@@ -105,22 +137,55 @@ async fn keep_up<N: Network>(
 pub(super) async fn connect<N: Network>(
     network: &N,
     shared: &Shared,
-    member: &Member,
+    entry: &Entry,
 ) -> Result<impl Transport + use<N>, Failure> {
-    let connected = tokio::time::timeout(CONNECT_TIMEOUT, network.connect(&member.peer_address)).await;
-    let socket = connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(Ended::Broken)?;
+    let member = &entry.member;
+    let mut opened = open(network, shared, &member.name, &member.peer_address).await;
+    if let (Err(_), Some(former)) = (&opened, &entry.former_peer_address) {
+        // It may be a proxy that leads to the new address.
+        opened = open(network, shared, &member.name, former).await.or(opened);
+    }
+    let socket = opened?;
     let Some(tls) = &shared.tls else { return Ok(Either::Left(socket)) };
     link::within(async { Ok(Either::Right(tls.dial(member, socket).await.map_err(Ended::Broken)?)) }).await
 }
 
-async fn dial<N: Network>(network: &N, shared: &Shared, member: &Member) -> Result<(), Failure> {
-    let linked = async { link::dialled(shared, &member.name, connect(network, shared, member).await?).await };
+/// Tries each address of `name` in turn.
+async fn open<N: Network>(
+    network: &N,
+    shared: &Shared,
+    peer: &str,
+    name: &str,
+) -> Result<N::Socket, Failure> {
+    let pair = shared.pairs.with(NodeId::from_name(peer));
+    let found = pair.lookups.resolve(network, name).await;
+    let mut last_error = io::ErrorKind::AddrNotAvailable.into();
+    for address in found.map_err(|reason| Failure::Lookup { name: name.to_owned(), reason })? {
+        match timeout(CONNECT_TIMEOUT, network.connect(&address)).await {
+            Ok(Ok(socket)) => return Ok(socket),
+            Ok(Err(error)) => last_error = error,
+            Err(_) => last_error = io::ErrorKind::TimedOut.into(),
+        }
+    }
+    Err(Ended::Broken(last_error).into())
+}
+
+async fn dial<N: Network>(network: &N, shared: &Shared, entry: &Entry) -> Result<(), Failure> {
+    let name = &entry.member.name;
+    let linked = async {
+        let socket = connect(network, shared, entry).await?;
+        // After a slow lookup the peer may have dialled already, and a second link would replace the first.
+        if shared.pairs.with(NodeId::from_name(name)).is_linked() {
+            return Err(Failure::Superseded);
+        }
+        link::dialled(shared, name, socket).await
+    };
     // The other side looks at this node's certificate last, so that its refusal comes with the first read.
     linked.await.map_err(|failure| {
         let Failure::Ended(Ended::Broken(error)) = &failure else { return failure };
         let Some(reason) = tls::explain(error) else { return failure };
         shared.metrics.links_refused_tls.add(1);
-        shared.refusals.note(shared.credentials.member(&member.name), &reason);
+        shared.refusals.note(shared.credentials.member(name), &reason);
         Failure::Tls(reason)
     })
 }

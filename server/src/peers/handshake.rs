@@ -106,9 +106,11 @@ pub(crate) enum Refusal {
     #[error("{expected:?} was dialled and {theirs:?} answered; check its `peer_address`")]
     OtherNode { expected: String, theirs: String },
     #[error(
-        "node {theirs:?} dialled, but of a pair the later member dials, and of two founders the lower id; is one name used twice?"
+        "node {theirs:?} was dialled under its own name; check the `peer_address` of each member, and that no name is used twice"
     )]
-    Direction { theirs: String },
+    OwnName { theirs: String },
+    #[error("node {theirs:?} has not been invited; run `merganser cluster invite {} --configured --address HOST:PORT`", theirs.escape_debug())]
+    NotInvited { theirs: String },
     #[error(
         "node {theirs:?} was told other {parts} than this node: one would write where the other does not read; give all nodes \
         the same"
@@ -116,7 +118,10 @@ pub(crate) enum Refusal {
     Layout { theirs: String, parts: String },
     #[error("the other side says that it is node {theirs:?}, and its certificate is that of {certificate}")]
     Certificate { theirs: String, certificate: Identity },
-    #[error("node {theirs:?} does not hold this cluster's secret; give all nodes the same `cluster.secret`")]
+    #[error(
+        "node {theirs:?} does not hold this cluster's secret; give all nodes the same `cluster.secret`, and bring a member that has lost \
+        its directory back with `merganser cluster invite NAME --again`"
+    )]
     Secret { theirs: String },
     #[error("the other side does not keep to the protocol: {0}")]
     Malformed(&'static str),
@@ -161,6 +166,11 @@ impl Credentials {
         (self.rosters.borrow().name(id) == Some(name)).then_some(id)
     }
 
+    /// Whether this node is the one of the pair that dials first.
+    pub(super) fn dials_first(&self, peer: NodeId) -> bool {
+        self.rosters.borrow().dialled(peer).is_some()
+    }
+
     pub(crate) fn hello(&self, nonce: &[u8; NONCE_BYTES]) -> Hello {
         let spoken = self.spoken();
         Hello {
@@ -173,6 +183,7 @@ impl Credentials {
             session: self.session,
             members_changed_at: self.rosters.borrow().changed_at.unwrap_or(0),
             chunk: false,
+            awaits_invitation: self.rosters.borrow().awaits_invitation,
         }
     }
 
@@ -196,6 +207,11 @@ impl Credentials {
         // Before it is looked for among the members: of two lists that differ it may be the one in which it is missing.
         let (roster, mut layout) =
             (Arc::clone(&self.rosters.borrow()), hello.layout.clone().unwrap_or_default());
+        let id = NodeId::from_name(&theirs);
+        // Under the name of a member that has left, it would be told to leave.
+        if hello.awaits_invitation && roster.entry(id).is_none() {
+            return Err(Refusal::NotInvited { theirs });
+        }
         let changed_at = roster.changed_at.unwrap_or(0);
         let are_founders = changed_at == 0 && hello.members_changed_at == 0;
         if !are_founders {
@@ -207,14 +223,11 @@ impl Credentials {
         if self.member(&theirs).is_none() && hello.members_changed_at <= changed_at {
             return Err(Refusal::UnknownNode { theirs });
         }
-        let id = NodeId::from_name(&theirs);
         match expected {
             Some(expected) if expected != theirs => {
                 Err(Refusal::OtherNode { expected: expected.into(), theirs })
             }
-            None if theirs == self.node || (are_founders && roster.dialled(id).is_some()) => {
-                Err(Refusal::Direction { theirs })
-            }
+            None if theirs == self.node => Err(Refusal::OwnName { theirs }),
             _ => Ok(id),
         }
     }
@@ -423,8 +436,10 @@ mod tests {
         assert!(matches!(with(|hello| hello.layout = None), Refusal::Layout { .. }));
         assert!(matches!(with(|hello| hello.nonce.clear()), Refusal::Malformed(_)));
         assert!(matches!(this.judge(&good, Some(high)), Err(Refusal::OtherNode { .. })));
-        assert!(matches!(peer.judge(&this.hello(&[1; 32]), None), Err(Refusal::Direction { .. })));
+        assert_eq!(peer.judge(&this.hello(&[1; 32]), None), Ok(NodeId::from_name(high)), "either may dial");
+        let uninvited = with(|hello| (hello.node, hello.awaits_invitation) = ("x".into(), true));
+        assert!(uninvited.to_string().contains("cluster invite x --configured"), "{uninvited}");
         // One's own name, as a stranger would give it.
-        assert!(matches!(this.judge(&this.hello(&[1; 32]), None), Err(Refusal::Direction { .. })));
+        assert!(matches!(this.judge(&this.hello(&[1; 32]), None), Err(Refusal::OwnName { .. })));
     }
 }

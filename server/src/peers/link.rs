@@ -4,19 +4,22 @@
 //! the handshake. A peer that sends faster than the driver takes is read more slowly. Absent:
 //! who dials, and when again.
 
+use super::announce;
 use super::bulk::{self, Bulk};
 use super::handshake::{self, Credentials, NONCE_BYTES, Refusal};
 use super::outbox::Outbox;
+use super::pairs::Pairs;
 use super::refusals::Refusals;
 use super::wire::{Ended, Keepalive, Wire};
 use crate::accept::Caller;
+use crate::addresses::{AddressBook, Announcement};
 use crate::driver::{Door, Input};
 use crate::metrics::Metrics;
 use crate::tls::Tls;
 use crate::traces::{self, Parent};
 use merganser_core::id::NodeId;
 use merganser_core::message::Message;
-use merganser_proto::internal::v1::{Hello, Messages, Proof, frame};
+use merganser_proto::internal::v1::{Announcements, Hello, Messages, Proof, frame};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -28,6 +31,8 @@ use tokio::sync::Semaphore;
 
 /// The whole handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the side that dials first tries its own way before it accepts a link that the peer has dialled.
+const OWN_DIAL_TIMEOUT: Duration = Duration::from_millis(500);
 /// Frames of one peer that may wait for the driver.
 const FRAMES_WAITING_MAX: usize = 8;
 
@@ -41,6 +46,8 @@ pub(super) struct Shared {
     pub(super) door: Door,
     pub(super) metrics: Arc<Metrics>,
     pub(super) refusals: Arc<Refusals>,
+    pub(super) addresses: Arc<AddressBook>,
+    pub(super) pairs: Arc<Pairs>,
     pub(super) bulk: Bulk,
     pub(super) random: Mutex<StdRng>,
 }
@@ -78,16 +85,21 @@ pub(super) enum Failure {
     Tls(String),
     #[error("the handshake took more than {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Slow,
+    #[error("the DNS resolver gave no address for {name}: {reason}")]
+    Lookup { name: String, reason: String },
+    #[error("the two nodes are linked already")]
+    Superseded,
 }
 
 /// A link that another node opened.
 pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller: Caller) {
     let mut wire = shared.wire(socket);
-    let mut who = None;
+    let (mut who, mut caller_name) = (None, None);
     let handshake = async {
         let nonce = shared.fresh_nonce();
         let theirs = next_hello(&mut wire).await?;
         who = shared.credentials.member(&theirs.node);
+        caller_name = Some(theirs.node.clone());
         let verdict = shared.credentials.judge(&theirs, None);
         if matches!(verdict, Ok(_) | Err(Refusal::Layout { .. })) {
             // Where the layouts differ the dialler is to find that out, too, and to say so.
@@ -98,14 +110,28 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
         let proof = next_proof(&mut wire).await?;
         shared.credentials.verify(&proof, &theirs, &nonce)?;
         caller.is_known();
+        if !theirs.chunk && is_linked_by_own_dial(&shared, peer, theirs.session).await {
+            return Err(Failure::Superseded);
+        }
         wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
         Ok((peer, theirs))
     };
     match within(handshake).await {
         Ok((peer, theirs)) if theirs.chunk => bulk::accepted(shared, (peer, theirs.session), wire).await,
         Ok((peer, theirs)) => run(&shared, peer, &theirs, wire).await,
+        Err(Failure::Superseded) => wire.close(None).await,
         Err(failure) => {
             note(&shared.metrics, &failure);
+            let outsider = match &failure {
+                Failure::Refused(Refusal::Cluster { .. }) => caller_name,
+                Failure::Refused(Refusal::Secret { .. } | Refusal::Layout { .. }) if who.is_none() => {
+                    caller_name
+                }
+                _ => None,
+            };
+            if let Some(name) = outsider {
+                shared.refusals.note_outsider(&name);
+            }
             // A probe of the port says nothing, and the gate logs its own refusals.
             let is_nobody =
                 who.is_none() && matches!(failure, Failure::Ended(Ended::There | Ended::Broken(_)));
@@ -115,6 +141,17 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
             wire.close(Some(failure.to_string())).await;
         }
     }
+}
+
+/// If both sides of a pair kept the link that they saw last, two links at once could end each other. So the side that dials first
+/// prefers its own link, and gives it a moment to come up.
+async fn is_linked_by_own_dial(shared: &Shared, peer: NodeId, session: u64) -> bool {
+    if !shared.credentials.dials_first(peer) {
+        return false;
+    }
+    let pair = shared.pairs.with(peer);
+    pair.dial_now.notify_one();
+    tokio::time::timeout(OWN_DIAL_TIMEOUT, pair.until(|sessions| sessions.contains(&session))).await.is_ok()
 }
 
 /// A link that this node opened to `name`; Ok once it was up and has ended.
@@ -177,13 +214,21 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
     let link = LINKS.fetch_add(1, Ordering::Relaxed);
     tracing::info!(peer = %name, "link_up");
     shared.metrics.links_up.add(1);
+    let pair = shared.pairs.with(peer);
+    let linked = pair.link(session);
+    let announcer = announce::start(shared, peer, Arc::clone(wire.outbox()));
     shared.door.put(Input::LinkUp { peer, session, protocol, link, outbox: Arc::clone(wire.outbox()) });
     let room = Arc::new(Semaphore::new(FRAMES_WAITING_MAX));
     let reason = loop {
         let Ok(permit) = Arc::clone(&room).acquire_owned().await else { break "closed".to_owned() };
         // The driver shares this thread and waits for no link, so that room has come at once.
         match wire.next().await {
-            Ok(frame::Frame::Messages(messages)) => {
+            Ok(frame::Frame::Messages(mut messages)) => {
+                if let Some(Announcements { addresses, linked }) = messages.announcements.take() {
+                    pair.seen.lock().links = Some(linked.into_iter().map(NodeId).collect());
+                    let addresses = addresses.into_iter().filter_map(Announcement::from_wire).collect();
+                    shared.door.put(Input::Announced { from: peer, link, addresses });
+                }
                 let (messages, parents) = decode(shared, name, messages);
                 shared.door.put(Input::Frame { from: peer, link, messages, parents, room: permit });
             }
@@ -193,6 +238,7 @@ async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl 
     };
     tracing::info!(peer = %name, reason, "link_down");
     shared.metrics.links_down.add(1);
+    drop((linked, announcer));
     shared.door.put(Input::LinkDown { peer, link });
     wire.close(None).await;
 }
@@ -230,7 +276,8 @@ fn note(metrics: &Metrics, failure: &Failure) {
         Refusal::Cluster { .. } => &metrics.links_refused_cluster,
         Refusal::UnknownNode { .. }
         | Refusal::OtherNode { .. }
-        | Refusal::Direction { .. }
+        | Refusal::OwnName { .. }
+        | Refusal::NotInvited { .. }
         | Refusal::Certificate { .. } => &metrics.links_refused_node,
         Refusal::Layout { .. } => &metrics.links_refused_layout,
         Refusal::Protocol { .. } | Refusal::Malformed(_) => &metrics.links_refused_protocol,

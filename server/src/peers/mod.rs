@@ -6,16 +6,19 @@
 //! ```
 //!
 //! In: messages of core. Out: messages of peers that proved themselves (by certificate where there is TLS), and whether a link is up.
-//! A link that ends is dialled again by one of the two (see `roster`), with growing pauses; a newer
+//! A link that ends is dialled again by either of the two (see `dial`), with growing pauses; a newer
 //! link of a peer replaces the older. Absent: acknowledgements and repetition. A message may be
 //! lost with its link, and core knows that.
 
+mod announce;
 mod bulk;
 mod dial;
 mod handshake;
 mod layout;
 mod link;
+mod lookup;
 mod outbox;
+mod pairs;
 mod refusals;
 mod secret;
 mod wire;
@@ -24,6 +27,7 @@ pub(crate) use bulk::Bulk;
 pub(crate) use dial::dial_all;
 pub(crate) use handshake::{Credentials, Finalized};
 pub(crate) use outbox::Outbox;
+pub(crate) use pairs::Pairs;
 pub(crate) use refusals::Refusals;
 
 use crate::accept::Socket;
@@ -75,6 +79,8 @@ impl Peers {
             door,
             metrics,
             refusals: Arc::clone(&directory.refusals),
+            addresses: Arc::clone(&directory.addresses),
+            pairs: Arc::clone(&directory.pairs),
             bulk,
             random: Mutex::new(StdRng::from_seed(seed)),
         }))

@@ -88,7 +88,7 @@ impl Outbox {
             self.metrics.peer_frames_sent.add(1);
             self.metrics.peer_messages_sent.add(messages.len() as u64);
             self.metrics.peer_bytes_sent.add(messages.iter().map(|message| message.len() as u64).sum());
-            return Poll::Ready(Some(Frame::Messages(Messages { messages })));
+            return Poll::Ready(Some(Frame::Messages(Messages { messages, announcements: None })));
         }
         state.poll_closed(cx).map(|()| None)
     }

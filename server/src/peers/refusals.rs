@@ -13,6 +13,9 @@ use tokio::time::Instant;
 const QUIET: Duration = Duration::from_secs(60);
 /// Strangers make up names as they like.
 const REASONS_MAX: usize = 64;
+/// A node of another cluster that expects a member here dials more often than this.
+const OUTSIDER_FOR: Duration = Duration::from_secs(10);
+const NAME_CHARS_MAX: usize = 64;
 
 /// See the head of this file.
 #[derive(Debug, Default)]
@@ -22,6 +25,7 @@ pub(crate) struct Refusals(Mutex<Known>);
 struct Known {
     of_members: BTreeMap<NodeId, String>,
     logged: BTreeMap<String, Instant>,
+    outsider: Option<(String, Instant)>,
 }
 
 impl Refusals {
@@ -38,6 +42,16 @@ impl Refusals {
             known.logged.insert(reason.to_owned(), now);
         }
         is_news
+    }
+
+    /// A node of another cluster has dialled this one, under this name.
+    pub(crate) fn note_outsider(&self, name: &str) {
+        self.0.lock().outsider = Some((name.chars().take(NAME_CHARS_MAX).collect(), Instant::now()));
+    }
+
+    /// The name of a node of another cluster that has dialled lately.
+    pub(crate) fn outsider(&self) -> Option<String> {
+        self.0.lock().outsider.clone().filter(|(_, at)| at.elapsed() < OUTSIDER_FOR).map(|(name, _)| name)
     }
 
     /// A member is linked.

@@ -24,7 +24,7 @@ fn message(bytes: usize) -> Bytes {
 }
 
 fn frame_of(bytes: usize) -> frame::Frame {
-    frame::Frame::Messages(Messages { messages: vec![message(bytes)] })
+    frame::Frame::Messages(Messages { messages: vec![message(bytes)], announcements: None })
 }
 
 #[tokio::test(start_paused = true)]

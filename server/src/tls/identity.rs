@@ -11,7 +11,7 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::fmt;
-use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, pem::PemObject};
 use webpki::EndEntityCert;
 
 const SCHEME: &str = "merganser://";
@@ -64,6 +64,13 @@ impl Identity {
         let mut clusters = parsed.valid_uri_names().filter_map(|uri| uri.strip_prefix(SCHEME));
         let cluster = clusters.find(|cluster| !cluster.is_empty() && !cluster.contains('/'))?;
         Some(percent_decode_str(cluster).decode_utf8().ok()?.into_owned())
+    }
+
+    /// Whether a certificate in PEM is valid for a host name or an IP address. `None` if either cannot be read.
+    pub fn is_valid_for(certificate: &[u8], host: &str) -> Option<bool> {
+        let certificate = CertificateDer::from_pem_slice(certificate).ok()?;
+        let host = ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']')).ok()?;
+        Some(EndEntityCert::try_from(&certificate).ok()?.verify_is_valid_for_subject_name(&host).is_ok())
     }
 
     /// The identity that a certificate in DER names, believed or not.

@@ -16,6 +16,7 @@ mod clocks;
 mod full_disk;
 mod history;
 mod links;
+mod names;
 mod network;
 mod random_faults;
 mod stops;

@@ -2,10 +2,12 @@
 
 use hyper_util::rt::TokioIo;
 use merganser_server::Network;
+use std::cell::RefCell;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::Uri;
 use tonic::transport::server::{Connected, TcpConnectInfo};
@@ -14,6 +16,28 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// Turmoil counts segments of any size; a real connection holds some megabytes.
 const SEGMENT_BYTES_MAX: usize = 4 << 10;
+
+/// An address at which a connection is neither accepted nor refused.
+pub(super) const SILENT: &str = "silent:7501";
+
+/// What the resolver says about a name.
+pub(super) struct Answer {
+    pub(super) after: Duration,
+    /// `None`: the lookup fails.
+    pub(super) addresses: Option<Vec<String>>,
+}
+
+type Resolver = Box<dyn Fn(&str) -> Answer>;
+
+thread_local! {
+    /// A simulation runs on the thread of its test.
+    static RESOLVER: RefCell<Option<Resolver>> = const { RefCell::new(None) };
+}
+
+/// Replaces the resolver of all nodes, which otherwise answers at once and correctly.
+pub(super) fn resolve_with(resolver: impl Fn(&str) -> Answer + 'static) {
+    RESOLVER.set(Some(Box::new(resolver)));
+}
 
 #[derive(Clone)]
 pub(super) struct Simulated;
@@ -26,7 +50,19 @@ impl Network for Simulated {
         Ok(Socket(listener.accept().await?.0))
     }
 
+    async fn resolve(&self, name: &str) -> io::Result<Vec<String>> {
+        let Some(answer) = RESOLVER.with_borrow(|resolver| resolver.as_ref().map(|resolve| resolve(name)))
+        else {
+            return Ok(vec![name.to_owned()]);
+        };
+        tokio::time::sleep(answer.after).await;
+        answer.addresses.ok_or_else(|| io::Error::other("temporary failure in name resolution"))
+    }
+
     async fn connect(&self, address: &str) -> io::Result<Socket> {
+        if address == SILENT {
+            std::future::pending::<()>().await;
+        }
         Ok(Socket(TcpStream::connect(address).await?))
     }
 }

@@ -28,6 +28,7 @@ impl Supervisor {
                 // The directory has all that the node needs, so nobody wants the token.
                 ttl_ms: 1,
                 certificates: None,
+                again: false,
             };
             let place = self.directory.add(place, admin.invite(request).await?.invited_at)?;
             names.push(place.name.clone());

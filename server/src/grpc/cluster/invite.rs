@@ -1,0 +1,137 @@
+//! `Cluster.Invite`: the token with which a new node joins, or with which a member returns on an empty disk.
+
+use super::ClusterService;
+use crate::access::{Asker, new_key};
+use crate::addresses::Announcement;
+use crate::config::{Member, is_address};
+use crate::grpc::{Shared, problem};
+use crate::roster::Roster;
+use merganser_core::admin::{AdminProblem, AdminRequest, Invitation};
+use merganser_core::id::NodeId;
+use merganser_core::layout::Admission;
+use merganser_core::membership::MemberState;
+use merganser_proto::v1::{Charter, InviteReply, InviteRequest, InvitedTo};
+use serde_json::json;
+use std::time::Duration;
+use tonic::Status;
+
+/// For how long an invitation's token is good, unless the operator says; and at most.
+const TOKEN_TTL_MS_DEFAULT: u64 = 3_600_000;
+const TOKEN_TTL_MS_MAX: u64 = 7 * 86_400_000;
+/// Each of an invited node's three files.
+const PEM_BYTES_MAX: usize = 64 << 10;
+
+pub(super) async fn invite(
+    service: &ClusterService,
+    asker: &Asker,
+    request: InviteRequest,
+) -> Result<InviteReply, Status> {
+    check(&request)?;
+    let InviteRequest { name, zone, client_address, peer_address, ttl_ms, certificates, again } = request;
+    let Shared { directory, config, invitations, .. } = &service.0;
+    let key = new_key().map_err(|error| Status::internal(error.to_string()))?;
+    let node = NodeId::from_name(&name);
+    let what = json!({ "name": name, "peer_address": peer_address, "again": again });
+    let admission = directory.roster().entry(node).map(|entry| entry.admission);
+    let (roster, invited_at) = match (admission, again) {
+        (Some(Admission::Invited), _) | (None, false) => {
+            let (client_address, peer_address) = (client_address.clone(), peer_address.clone());
+            let invitation = Invitation { name: name.clone(), zone, client_address, peer_address };
+            let layout = service.change_members(asker, what, AdminRequest::Invite(invitation)).await?;
+            (directory.roster_of(&layout), layout.newcomers.get(&node).map(|newcomer| newcomer.since))
+        }
+        _ => asker.change(what, readmit(service, asker, &name, again)).await?,
+    };
+    let (Some(invited_at), Some(invited), Some(own)) =
+        (invited_at, roster.entry(node), roster.entry(directory.this))
+    else {
+        return Err(refused("the node has left again; invite it anew".into()));
+    };
+    if again {
+        // The member is sent this when it links, and so notices a move even if it has never announced itself to this node.
+        directory.addresses.learn([(node, Announcement::first(&invited.member))]);
+    }
+    let others = roster.entries().filter(|(id, _)| *id != node).map(|(_, entry)| entry.member.clone());
+    let members = others.chain([Member { client_address, peer_address, ..invited.member.clone() }]);
+    let to_wire = |Member { name, client_address, peer_address, zone, weight }| InvitedTo {
+        name,
+        client_address,
+        peer_address,
+        zone,
+        weight,
+    };
+    let charter = Charter {
+        cluster: directory.cluster.clone(),
+        name,
+        invited_at: Some(invited_at),
+        secret: config.lock().cluster.secret.0.clone(),
+        members: members.map(to_wire).collect(),
+        certificates,
+    };
+    let ttl = Duration::from_millis(if ttl_ms == 0 { TOKEN_TTL_MS_DEFAULT } else { ttl_ms });
+    let token = invitations.keep(&charter, own.member.peer_address.clone(), key, ttl);
+    Ok(InviteReply { invited_at, token: token.to_string() })
+}
+
+fn check(request: &InviteRequest) -> Result<(), Status> {
+    if request.ttl_ms > TOKEN_TTL_MS_MAX {
+        return Err(problem::invalid("ttl", "must be 7 days at most".to_owned()));
+    }
+    let files = request.certificates.iter().flat_map(|all| [&all.authority, &all.certificate, &all.key]);
+    if files.map(String::len).max() > Some(PEM_BYTES_MAX) {
+        return Err(problem::invalid(
+            "certificates",
+            format!("must have {PEM_BYTES_MAX} bytes at most, each"),
+        ));
+    }
+    if !is_address(&request.client_address) || !is_address(&request.peer_address) {
+        return Err(problem::invalid("address", "must be HOST:PORT, for clients and for peers".to_owned()));
+    }
+    if request.again && !request.zone.is_empty() {
+        return Err(problem::invalid(
+            "zone",
+            "must be empty: a member that returns keeps its zone".to_owned(),
+        ));
+    }
+    Ok(())
+}
+
+/// Checks that a member may be given the cluster's secret again, and returns the members and the oldest document that it may start from.
+///
+/// The members do not change: the node is treated like any other that starts with an empty disk.
+async fn readmit(
+    service: &ClusterService,
+    asker: &Asker,
+    name: &str,
+    again: bool,
+) -> Result<(Roster, Option<u64>), Status> {
+    // The driver refuses a caller that was let in only because this node had not heard of the principals yet.
+    service.ask(asker, AdminRequest::ListDropped, |_| Some(())).await?;
+    let (snapshot, directory) = (service.look().await?, &service.0.directory);
+    let Some(member) = snapshot.members.iter().find(|member| member.name == name) else {
+        return Err(refused(format!("{name:?} is not a member; invite a new node without --again")));
+    };
+    if !again {
+        return Err(refused(format!(
+            "{name} is a member already; if it has lost its directory, run `merganser cluster invite {name} --again`; \
+             give a new node another name"
+        )));
+    }
+    if member.linked || member.state != MemberState::Down {
+        return Err(refused(format!(
+            "{name} was heard a moment ago; stop it, wait a few seconds, and try again"
+        )));
+    }
+    // A node with an empty disk knows no principals, so anybody may have asked.
+    let version = snapshot.chain.head.version;
+    if version <= 1 || snapshot.members.iter().any(|member| member.joining) {
+        return Err(refused(format!(
+            "this node does not have the cluster's settings; ask another member, or start {name} with a copy of its configuration"
+        )));
+    }
+    Ok((directory.roster_of(&snapshot.layout), Some(version)))
+}
+
+fn refused(reason: String) -> Status {
+    problem::admin_status(AdminProblem::Refused(reason))
+}

@@ -1,0 +1,121 @@
+//! What this node knows about its connections with each peer, shared by the tasks that dial and accept.
+
+use super::lookup::Lookups;
+use merganser_core::id::NodeId;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+
+/// One [`Pair`] for each member, and for each other node that has proven itself.
+#[derive(Default)]
+pub(crate) struct Pairs(Mutex<BTreeMap<NodeId, Arc<Pair>>>);
+
+/// This node and one peer.
+#[derive(Default)]
+pub(super) struct Pair {
+    /// The peer's session on each link that is up. There are two only while one link replaces another.
+    sessions: watch::Sender<Vec<u64>>,
+    /// Ends the pause between two attempts to dial.
+    pub(super) dial_now: Notify,
+    pub(super) lookups: Lookups,
+    pub(super) seen: Mutex<Seen>,
+}
+
+/// What has happened between the two since this node started.
+#[derive(Default)]
+pub(super) struct Seen {
+    was_linked: bool,
+    /// An attempt to dial has got past the name lookup and failed.
+    pub(super) was_tried: bool,
+    /// Since the last link, the peer's address was answered by a node that does not accept this one as a fellow member.
+    pub(super) is_foreign: bool,
+    /// The nodes that the peer is linked with. `None` if it has not said so, as nodes of earlier releases never do.
+    pub(super) links: Option<BTreeSet<NodeId>>,
+}
+
+/// Counts a link as up until it is dropped.
+pub(super) struct Linked<'a>(&'a Pair, u64);
+
+impl Drop for Linked<'_> {
+    fn drop(&mut self) {
+        self.0.sessions.send_modify(|sessions| {
+            if let Some(place) = sessions.iter().position(|session| *session == self.1) {
+                sessions.remove(place);
+            }
+        });
+    }
+}
+
+impl Pair {
+    pub(super) fn link(&self, session: u64) -> Linked<'_> {
+        self.sessions.send_modify(|sessions| sessions.push(session));
+        *self.seen.lock() = Seen { was_linked: true, ..Seen::default() };
+        Linked(self, session)
+    }
+
+    pub(super) fn is_linked(&self) -> bool {
+        !self.sessions.borrow().is_empty()
+    }
+
+    /// Waits until the peer's sessions on the links that are up meet a condition.
+    pub(super) async fn until(&self, condition: impl Fn(&[u64]) -> bool) {
+        // The sender is a field of `self`, so the wait cannot fail.
+        let _ = self.sessions.subscribe().wait_for(|sessions| condition(sessions)).await;
+    }
+}
+
+impl Pairs {
+    pub(super) fn with(&self, peer: NodeId) -> Arc<Pair> {
+        Arc::clone(self.0.lock().entry(peer).or_default())
+    }
+
+    pub(super) fn linked(&self) -> BTreeSet<NodeId> {
+        self.0.lock().iter().filter(|(_, pair)| pair.is_linked()).map(|(peer, _)| *peer).collect()
+    }
+
+    /// Whether a node of another cluster may be at this member's address.
+    pub(crate) fn is_foreign(&self, member: NodeId) -> bool {
+        self.0.lock().get(&member).is_some_and(|pair| pair.seen.lock().is_foreign)
+    }
+
+    /// Those of `members` that this node has not linked with since its start, although they may be running. Without any link these
+    /// are the members that it has not tried yet; otherwise they are those that a linked peer sees.
+    pub(crate) fn awaited(&self, members: &[NodeId]) -> Vec<NodeId> {
+        let linked = self.linked();
+        let seen_by_peers: Vec<_> =
+            linked.iter().map(|peer| self.with(*peer).seen.lock().links.clone()).collect();
+        let is_awaited = |member: &NodeId| {
+            let pair = self.with(*member);
+            let seen = pair.seen.lock();
+            let may_run = match linked.is_empty() {
+                true => !seen.was_tried,
+                false => seen_by_peers
+                    .iter()
+                    .any(|links| links.as_ref().is_none_or(|links| links.contains(member))),
+            };
+            may_run && !seen.was_linked
+        };
+        members.iter().copied().filter(is_awaited).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_awaits_the_members_that_it_has_not_tried_or_that_its_peers_see() {
+        let (pairs, members @ [b, c, d]) = (Pairs::default(), [2, 3, 4].map(NodeId));
+        pairs.with(c).seen.lock().was_tried = true;
+        assert_eq!(pairs.awaited(&members), [b, d]);
+
+        let with_b = pairs.with(b);
+        let _link = with_b.link(7);
+        assert_eq!(pairs.awaited(&members), [c, d], "a peer of an earlier release may see anybody");
+        with_b.seen.lock().links = Some([c].into());
+        assert_eq!(pairs.awaited(&members), [c]);
+        drop(pairs.with(c).link(8));
+        assert_eq!(pairs.awaited(&members), []);
+    }
+}
