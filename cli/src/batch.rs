@@ -6,163 +6,182 @@
 //!   {"op":"del","key":"ada","context":"0201…"}             the context that a get or a put answered with
 //! ```
 //!
-//! Lines are taken as they come, some hundred at a time, and carried out together: a get may not see what a line shortly before it puts. In: lines. Out: an
-//! outcome for each. Absent: transactions.
+//! The lines that have arrived, some hundred at most, are carried out together; the command never waits for more. The input is
+//! finished even if nobody reads the outcomes. A batch is not a transaction.
+
+mod request;
 
 use crate::{
     args::{Global, Write},
     connect::writer,
     failure::{self, Exit},
+    input::{self, InputLine, LINES_AHEAD},
+    json_fields::invalid,
     kv::{entry_json, written_json},
-    output::{Output, from_hex},
+    output::Output,
 };
 use anyhow::{Context as _, Result};
 use clap::Args;
-use merganser_client::{Context, Entry, Error, Keyspace, Written, key};
-use serde::Deserialize;
+use futures::{FutureExt as _, future::join_all};
+use merganser_client::{Error, Keyspace, VALUE_BYTES_MAX};
+use request::{Call, Op, Request};
 use serde_json::{Value, json};
-use std::{
-    fs::File,
-    io::{self, BufRead, BufReader, Write as _},
-    path::PathBuf,
-};
+use std::{collections::HashMap, path::PathBuf};
 
-/// Lines that are carried out together.
-const LINES: usize = 500;
+/// Holds the largest value even if JSON escapes each of its bytes.
+const LINE_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
 
 #[derive(Debug, Args)]
 #[command(after_help = r#"One JSON object a line, such as
   {"op":"put","key":"ada","value":"3 apples"}
   {"op":"get","key":"orders","sort":"2026-11-30"}
   {"op":"del","key":"ada","context":"0201…"}
-with key_hex and value_hex for bytes that are no text. A put without a context is blind."#)]
+  {"op":"apply","key":"cart","value":{"add":"milk"}}
+with key_hex, sort_hex and value_hex for bytes that are not text. A value that is not a string is sent as the JSON
+that you wrote. A put without a context is blind.
+
+Lines of the same key take effect in order, except that consecutive applies are sent together. A line that fails does not
+stop the others: its outcome has "error" and "line", and the exit code is 1."#)]
 pub(crate) struct BatchArgs {
     keyspace: String,
-    /// Where the lines are [default: standard input].
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    /// Where the lines are; `-` is standard input.
+    #[arg(long, value_name = "FILE", default_value = "-")]
+    file: PathBuf,
     #[command(flatten)]
     write: Write,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Op {
-    Get,
-    Put,
-    Del,
-    Apply,
+type Outcome = Result<Value, Error>;
+
+#[derive(Default)]
+struct Summary {
+    done: u64,
+    failed: u64,
+    /// Failed writes that may have been stored all the same.
+    uncertain: u64,
+    first_failure: Option<String>,
+    last_line: u64,
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Line {
-    op: Op,
-    key: Option<String>,
-    key_hex: Option<String>,
-    #[serde(default)]
-    sort: String,
-    value: Option<String>,
-    value_hex: Option<String>,
-    context: Option<String>,
-}
+impl Summary {
+    /// Counts an outcome, and gives what is printed for it.
+    fn count(&mut self, line: u64, outcome: Outcome) -> Value {
+        self.last_line = line;
+        self.done += u64::from(outcome.is_ok());
+        outcome.unwrap_or_else(|error| {
+            let told = failure::tell(&error.into());
+            self.failed += 1;
+            self.uncertain += u64::from(told.exit == Exit::Uncertain);
+            self.first_failure.get_or_insert_with(|| format!("line {line}: {}", told.message));
+            json!({ "error": told.code, "message": told.message, "line": line })
+        })
+    }
 
-/// What a line asks for.
-#[derive(Debug)]
-enum Asked {
-    Get(Vec<u8>),
-    Write(merganser_client::Write),
-}
-
-/// The bytes of a field that is text, or hexadecimal digits.
-fn bytes(what: &str, text: Option<String>, digits: Option<String>) -> Result<Vec<u8>, Error> {
-    let invalid = |reason: &str| Error::InvalidArgument { field: what.into(), reason: reason.into() };
-    match (text, digits) {
-        (Some(text), None) => Ok(text.into_bytes()),
-        (None, Some(digits)) => from_hex(&digits).ok_or_else(|| invalid("is not hexadecimal")),
-        _ => Err(invalid("say it once, as text or as hexadecimal digits")),
+    fn text(&self) -> String {
+        let mut text = format!("{} lines carried out, {} failed", self.done, self.failed);
+        if self.uncertain > 0 {
+            text += &format!(" ({} of them may have been written)", self.uncertain);
+        }
+        if let Some(first) = &self.first_failure {
+            text += &format!("; the first failure is {first}");
+        }
+        text
     }
 }
 
-fn parse(line: &str) -> Result<Asked, Error> {
-    let invalid =
-        |error: serde_json::Error| Error::InvalidArgument { field: "line".into(), reason: error.to_string() };
-    let Line { op, key: text, key_hex, sort, value, value_hex, context } =
-        serde_json::from_str(line).map_err(invalid)?;
-    let mut whole = bytes("key", text, key_hex)?;
-    if !sort.is_empty() {
-        whole = key(whole, sort)?.into();
-    }
-    let context =
-        context.map(|digits| bytes("context", None, Some(digits))).transpose()?.map(Context::from_bytes);
-    let value = || bytes("value", value, value_hex).map(Into::into);
-    let key = whole.clone().into();
-    Ok(Asked::Write(match (op, context) {
-        (Op::Get, _) => return Ok(Asked::Get(whole)),
-        (Op::Put, Some(context)) => merganser_client::Write::Put { key, value: value()?, context },
-        (Op::Put, None) => merganser_client::Write::PutBlind { key, value: value()? },
-        (Op::Del, Some(context)) => merganser_client::Write::Delete { key, context },
-        (Op::Del, None) => merganser_client::Write::DeleteBlind { key },
-        (Op::Apply, _) => merganser_client::Write::Apply { key, op: value()? },
-    }))
-}
-
-pub(crate) async fn batch(args: BatchArgs, global: &Global, _: Output) -> Result<Exit> {
+pub(crate) async fn batch(args: BatchArgs, global: &Global, output: Output) -> Result<Exit> {
+    let mut input = input::lines(&args.file, LINE_BYTES_MAX)?;
     let keys = writer(&global.connect().await?, &args.keyspace, &args.write);
-    let mut lines: Box<dyn BufRead> = match &args.file {
-        Some(path) => {
-            let file = File::open(path).with_context(|| format!("failed to open {}", path.display()))?;
-            Box::new(BufReader::new(file))
-        }
-        None => Box::new(BufReader::new(io::stdin())),
-    };
-    let mut all_ok = true;
-    loop {
-        let mut asked = Vec::new();
-        let mut line = String::new();
-        while asked.len() < LINES && lines.read_line(&mut line).context("failed to read a line")? > 0 {
-            if !line.trim().is_empty() {
-                asked.push(parse(&line));
+    let mut summary = Summary::default();
+    let mut arrived = Vec::new();
+    while input.recv_many(&mut arrived, LINES_AHEAD).await > 0 {
+        let (mut lines, mut read) = (Vec::new(), Ok(()));
+        for line in arrived.drain(..) {
+            match line {
+                Ok(line) => lines.push(line),
+                Err(error) => read = Err(error),
             }
-            line.clear();
         }
-        if asked.is_empty() {
-            return Ok(if all_ok { Exit::Ok } else { Exit::Error });
+        let mut printed = String::new();
+        for (InputLine { line, .. }, outcome) in lines.iter().zip(carry_out(&keys, &lines).await) {
+            printed += &format!("{}\n", summary.count(line.number, outcome));
         }
-        let mut stdout = io::stdout().lock();
-        for outcome in carry_out(&keys, asked).await {
-            all_ok &= outcome.is_ok();
-            let json = outcome.unwrap_or_else(|error| {
-                let told = failure::tell(&error.into());
-                json!({ "error": told.code, "message": told.message })
-            });
-            writeln!(stdout, "{json}")?;
-        }
-        stdout.flush()?;
+        let read = read.with_context(|| format!("failed to read {}", args.file.display()));
+        let printed = if lines.is_empty() { Ok(()) } else { output.raw(printed.as_bytes()) };
+        printed.map_err(anyhow::Error::from).and(read).with_context(|| {
+            format!(
+                "stopped after line {} ({}); later lines were not sent",
+                summary.last_line,
+                summary.text()
+            )
+        })?;
     }
+    if output.is_stdout_lost() {
+        output.warn("standard output was closed: the input was finished, but not all outcomes were printed");
+    }
+    output.warn(summary.text());
+    Ok(if summary.failed == 0 { Exit::Ok } else { Exit::Error })
 }
 
-/// An outcome for each, in order.
-async fn carry_out(keys: &Keyspace, asked: Vec<Result<Asked, Error>>) -> Vec<Result<Value, Error>> {
-    let (mut gets, mut writes) = (Vec::new(), Vec::new());
-    let mut outcomes: Vec<Option<Result<Value, Error>>> = Vec::new();
-    for (place, asked) in asked.into_iter().enumerate() {
-        outcomes.push(None);
-        match asked {
-            Ok(Asked::Get(key)) => gets.push((place, key)),
-            Ok(Asked::Write(write)) => writes.push((place, write)),
-            Err(error) => outcomes[place] = Some(Err(error)),
+/// An outcome for each line, in order.
+async fn carry_out(keys: &Keyspace, lines: &[InputLine]) -> Vec<Outcome> {
+    let (mut requests, mut outcomes) = (Vec::new(), Vec::new());
+    for (place, InputLine { line, .. }) in lines.iter().enumerate() {
+        match line.text.as_deref().map_err(|why| invalid("line", why)).and_then(request::parse) {
+            Ok(request) => requests.push((place, request)),
+            Err(error) => outcomes.push((place, Err(error))),
         }
     }
-    let (get_places, gets): (Vec<usize>, Vec<Vec<u8>>) = gets.into_iter().unzip();
-    let (write_places, writes): (Vec<usize>, Vec<_>) = writes.into_iter().unzip();
-    let (got, written) = futures::join!(keys.batch_get(gets), keys.batch_write(writes));
-    let got = got.into_iter().map(|entry| entry.map(|entry: Entry| entry_json(&entry)));
-    let written = written.into_iter().map(|written| written.map(|written: Written| written_json(&written)));
-    for (place, outcome) in get_places.into_iter().zip(got).chain(write_places.into_iter().zip(written)) {
-        outcomes[place] = Some(outcome);
+    for round in rounds(requests) {
+        outcomes.extend(send(keys, round).await);
     }
-    outcomes.into_iter().flatten().collect()
+    outcomes.sort_by_key(|(place, _)| *place);
+    outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+}
+
+/// Groups of requests that are sent one after the other, so that a line sees what earlier lines did to its key. Consecutive
+/// gets of a key share a group, and so do consecutive applies: a counter would otherwise take a round trip for each line.
+fn rounds(requests: Vec<(usize, Request)>) -> Vec<Vec<(usize, Request)>> {
+    let mut rounds: Vec<Vec<_>> = Vec::new();
+    let mut latest = HashMap::new();
+    for (place, request) in requests {
+        let round = match latest.get(&request.key) {
+            None => 0,
+            Some(&(round, op)) if op == request.op && matches!(op, Op::Get | Op::Apply) => round,
+            Some(&(round, _)) => round + 1,
+        };
+        latest.insert(request.key.clone(), (round, request.op));
+        rounds.resize_with(rounds.len().max(round + 1), Vec::new);
+        rounds[round].push((place, request));
+    }
+    rounds
+}
+
+async fn send(keys: &Keyspace, round: Vec<(usize, Request)>) -> Vec<(usize, Outcome)> {
+    let (mut gets, mut writes, mut singles) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, Request { key, call, .. }) in round {
+        match call {
+            Call::Get => gets.push((place, key)),
+            Call::Write(write) => writes.push((place, write)),
+            // The client's batches have no form for these two.
+            Call::GetAfter(context) => singles.push(
+                async move { (place, keys.get_after(key, &context).await.map(|entry| entry_json(&entry))) }
+                    .left_future(),
+            ),
+            Call::ApplyAfter(op, context) => singles.push(
+                async move { (place, keys.apply_after(key, op, &context).await.map(|it| written_json(&it))) }
+                    .right_future(),
+            ),
+        }
+    }
+    let (get_places, gets): (Vec<usize>, Vec<_>) = gets.into_iter().unzip();
+    let (write_places, writes): (Vec<usize>, Vec<_>) = writes.into_iter().unzip();
+    let (got, written, mut outcomes) =
+        futures::join!(keys.batch_get(gets), keys.batch_write(writes), join_all(singles));
+    let got = got.into_iter().map(|entry| entry.map(|entry| entry_json(&entry)));
+    let written = written.into_iter().map(|written| written.map(|written| written_json(&written)));
+    outcomes.extend(get_places.into_iter().zip(got).chain(write_places.into_iter().zip(written)));
+    outcomes
 }
 
 #[cfg(test)]
@@ -170,27 +189,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_what_is_to_be_done_or_why_it_cannot_be() {
-        for (line, expected) in [
-            (r#"{"op":"get","key":"a"}"#, "Get([97])"),
-            (r#"{"op":"put","key":"a","value":"b"}"#, "PutBlind"),
-            (r#"{"op":"put","key_hex":"ff","value_hex":"00","context":"01"}"#, "Put {"),
-            (r#"{"op":"del","key":"a","sort":"b","context":"01"}"#, "Delete {"),
-            (r#"{"op":"apply","key":"a","value":"+1"}"#, "Apply"),
-        ] {
-            let asked = format!("{:?}", parse(line).unwrap());
-            assert!(asked.contains(expected), "{line}: {asked}");
-        }
-        for line in [
-            "",
-            r#"{"op":"get"}"#,
-            r#"{"op":"fly","key":"a"}"#,
-            r#"{"op":"get","key":"a","key_hex":"61"}"#,
-            r#"{"op":"get","key_hex":"6"}"#,
-            r#"{"op":"put","key":"a"}"#,
-            r#"{"op":"get","key":"a","ttl":1}"#,
-        ] {
-            assert!(parse(line).is_err(), "{line}");
-        }
+    fn a_line_waits_only_for_earlier_lines_of_its_key() {
+        let lines = ["put a", "put a", "get a", "get a", "put b", "apply c", "apply c", "get c", "del a"];
+        let requests = lines.map(|line| {
+            let (op, key) = line.split_once(' ').unwrap();
+            request::parse(&json!({ "op": op, "key": key, "value": "" }).to_string()).unwrap()
+        });
+        let rounds = rounds(requests.into_iter().enumerate().collect());
+        let places: Vec<Vec<usize>> =
+            rounds.iter().map(|round| round.iter().map(|(place, _)| *place).collect()).collect();
+        assert_eq!(places, [vec![0, 4, 5, 6], vec![1, 7], vec![2, 3], vec![8]]);
     }
 }

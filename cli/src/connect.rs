@@ -38,12 +38,16 @@ const PLAINTEXT: &str = "none";
 impl Global {
     /// A client with what every command says.
     pub(crate) async fn connect(&self) -> Result<Client> {
-        let client = self.builder()?.connect(self.addresses.iter()).await?;
+        Ok(self.traced(self.builder()?.connect(self.addresses.iter()).await?))
+    }
+
+    /// The client within the trace that --trace or the environment asks for.
+    pub(crate) fn traced(&self, client: Client) -> Client {
         let outer = std::env::var(TRACEPARENT).ok();
-        Ok(match self.trace.then(|| traceparent(outer.as_deref())).or(outer) {
+        match self.trace.then(|| traceparent(outer.as_deref())).or(outer) {
             Some(traceparent) => client.within_trace(&traceparent),
             None => client,
-        })
+        }
     }
 
     pub(crate) fn builder(&self) -> Result<Builder> {

@@ -15,7 +15,9 @@ mod context_file;
 mod dev;
 mod doctor;
 mod failure;
+mod input;
 mod inspect;
+mod json_fields;
 mod key;
 mod keyspace;
 mod kv;
@@ -29,6 +31,7 @@ mod scan;
 mod serve;
 mod support;
 mod tree;
+mod unused_flags;
 mod user;
 mod watch;
 mod whole_file;
@@ -51,8 +54,13 @@ fn main() -> ExitCode {
     }
     // Wrong arguments end here, with exit code 2.
     let matches = args::matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
-    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = Output { json: cli.global.json, ..Output::default() };
+    let unused = unused_flags::of(&matches);
+    if !unused.is_empty() {
+        output.warn(format_args!("warning: this command makes no use of {}", unused.join(", ")));
+    }
+    cli.global.trace &= !unused.contains(&unused_flags::TRACE);
     let exit = match run(cli, output) {
         Ok(exit) => exit,
         Err(error) => output.error(&error),

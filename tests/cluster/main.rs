@@ -8,10 +8,12 @@
 mod certificates;
 mod crash;
 mod cut;
+mod export;
 mod hostile;
 mod members;
 mod operator;
 mod operators;
+mod pipes;
 mod plugins;
 mod programs;
 mod ranges;

@@ -2,9 +2,14 @@
 //!
 //! In: all keys of a keyspace, or those of a manifest. Out: the files below DIR; with a manifest each is
 //! compared with the BLAKE3 that the import noted. Run again it writes what is missing. Absent: deletion of other files.
+//!
+//! A key that gets no file of its own fails. So does the command if `import` would make other keys of the files, or values that
+//! never expire; such files are written all the same.
 
 use super::{
     ExportArgs,
+    claims::Claims,
+    index,
     manifest::{self, Entries, Stored},
     paths::{self, There},
 };
@@ -18,9 +23,9 @@ use crate::{
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
-use merganser_client::{Error, Keyspace, State};
+use merganser_client::{Entry, Error, Expiry, Keyspace, State};
 use serde_json::json;
-use std::{path::Path, time::Instant};
+use std::{cell::RefCell, fs::File, path::Path, time::Instant};
 
 #[derive(Default)]
 struct Summary {
@@ -29,20 +34,78 @@ struct Summary {
     bytes: u64,
     left_out: u64,
     failed: Vec<(Bytes, anyhow::Error)>,
+    lost: Lost,
+}
+
+/// How many keys had something that their files do not carry.
+#[derive(Default)]
+struct Lost {
+    /// `import` would make another key of the file.
+    sort_keys: u64,
+    expiries: u64,
+    content_types: u64,
+    /// The first key of the first two kinds.
+    example: Option<Bytes>,
+}
+
+impl Lost {
+    fn count(&mut self, entry: &Entry, by_directory: bool) {
+        let path = paths::path(entry.key());
+        let is_renamed =
+            !paths::key(&String::from_utf8_lossy(&path), by_directory).is_ok_and(|key| key == entry.key());
+        let expires = entry.expiries().iter().any(|expiry| matches!(expiry, Expiry::AtMs(_)));
+        self.sort_keys += u64::from(is_renamed);
+        self.expiries += u64::from(expires);
+        self.content_types += u64::from(entry.siblings().iter().any(|it| !it.content_type.is_empty()));
+        if self.example.is_none() && (is_renamed || expires) {
+            self.example = Some(Bytes::copy_from_slice(entry.key()));
+        }
+    }
+
+    fn report(&self, args: &ExportArgs, output: Output) {
+        let sort_keys = match args.by_directory {
+            true => "keys would come back from `import --by-directory` as other keys",
+            false => "keys would come back from `import` without their sort key",
+        };
+        let kinds = [
+            (self.sort_keys, sort_keys),
+            (self.expiries, "values expire, and their files do not"),
+            (self.content_types, "values have a content type, and their files have none"),
+        ];
+        for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
+            output.note(format!("not carried: {count} {what}"));
+        }
+        if let Some(example) = self.example.as_ref().filter(|_| !args.lossy) {
+            output.note(format!(
+                "merganser: the files do not carry all of keys such as {}",
+                key::shown(example)
+            ));
+            let by_directory = match self.sort_keys > 0 && !args.by_directory {
+                true => ", add --by-directory if the keys were imported with it",
+                false => "",
+            };
+            output
+                .note(format!("  next: export to FILE.jsonl{by_directory}, or accept the loss with --lossy"));
+        }
+    }
 }
 
 /// What became of a key.
 enum Outcome {
-    Written(u64),
-    Same(u64),
-    /// It has another prefix, or was deleted since it was listed.
+    /// Its file holds so many bytes of this entry.
+    Exported { entry: Box<Entry>, bytes: u64, was_there: bool },
+    /// It has another prefix, belongs to an index, or was deleted since it was listed.
     LeftOut,
 }
 
 pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Result<Exit> {
     let client = super::patient(global).await?;
     let keys = reader(&client, &args.keyspace, &args.read);
-    let imported = args.manifest.as_deref().map(from_file).transpose()?;
+    let imported = match &args.name {
+        Some(name) => index::load(&keys, name).await?,
+        None => args.manifest.as_deref().map(from_file).transpose()?,
+    };
+    let is_listed = imported.is_some();
     std::fs::create_dir_all(&args.dir)
         .with_context(|| format!("failed to make directory {}", args.dir.display()))?;
     let began = Instant::now();
@@ -64,10 +127,14 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
     };
 
     let mut summary = Summary::default();
+    let claims = RefCell::default();
     let outcomes = wanted.map_ok(|(key, stored)| {
-        let (keys, args) = (&keys, &args);
+        let (keys, args, claims) = (&keys, &args, &claims);
         async move {
-            let outcome = one(keys, args, &key, stored).await;
+            if !is_listed && index::is_index_key(&key) {
+                return Ok((key, Ok(Outcome::LeftOut)));
+            }
+            let outcome = one(keys, args, claims, &key, stored).await;
             Ok::<_, Error>((key, outcome))
         }
     });
@@ -75,15 +142,14 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
     while let Some((key, outcome)) = outcomes.try_next().await.context("failed to list the keys")? {
         bar.set_message(key::shown(&key));
         match outcome {
-            Ok(Outcome::Written(bytes)) => {
-                summary.written += 1;
+            Ok(Outcome::Exported { entry, bytes, was_there }) => {
+                *(if was_there { &mut summary.same } else { &mut summary.written }) += 1;
                 summary.bytes += bytes;
                 bar.inc(bytes);
-            }
-            Ok(Outcome::Same(bytes)) => {
-                summary.same += 1;
-                summary.bytes += bytes;
-                bar.inc(bytes);
+                // What a manifest lists were files, and comes back as the same files.
+                if !is_listed {
+                    summary.lost.count(&entry, args.by_directory);
+                }
             }
             Ok(Outcome::LeftOut) => summary.left_out += 1,
             Err(error) => {
@@ -94,27 +160,31 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
         }
     }
     bar.finish_and_clear();
-    finish(&summary, args.manifest.is_some(), began, output)?;
-    Ok(if summary.failed.is_empty() { Exit::Ok } else { Exit::Error })
+    summary.lost.report(&args, output);
+    if !summary.failed.is_empty() && !is_listed {
+        output.note("an export to FILE.jsonl also carries siblings, and keys that cannot be paths");
+    }
+    finish(&summary, is_listed, began, output)?;
+    let is_whole = summary.failed.is_empty() && (args.lossy || summary.lost.example.is_none());
+    Ok(if is_whole { Exit::Ok } else { Exit::Error })
 }
 
 fn from_file(path: &Path) -> Result<Entries> {
-    let read = || {
-        let mut entries = Entries::new();
-        manifest::read(&std::fs::read_to_string(path)?, &mut entries).map_err(std::io::Error::other)?;
-        std::io::Result::Ok(entries)
-    };
-    read().with_context(|| format!("failed to read manifest {}", path.display()))
+    File::open(path)
+        .and_then(manifest::read)
+        .with_context(|| format!("failed to read manifest {}", path.display()))
 }
 
 /// `stored`: what the import put there, if that is known.
-async fn one(keys: &Keyspace, args: &ExportArgs, key: &[u8], stored: Option<Stored>) -> Result<Outcome> {
+async fn one(
+    keys: &Keyspace,
+    args: &ExportArgs,
+    claims: &RefCell<Claims>,
+    key: &[u8],
+    stored: Option<Stored>,
+) -> Result<Outcome> {
     let path = paths::path(key);
     let Some(path) = path.strip_prefix(args.prefix.as_bytes()) else { return Ok(Outcome::LeftOut) };
-    let place = std::str::from_utf8(path).map_err(|_| "its key is not text".to_owned());
-    let place = place.and_then(|path| paths::place(&args.dir, path)).map_err(|why| {
-        Failure::new("unsafe_path", why, "get the key alone: `merganser get`, into a file of your choice")
-    })?;
     let entry = keys.get(key).await?;
     if stored.is_none() && entry.state() != State::Found {
         return Ok(Outcome::LeftOut);
@@ -124,23 +194,34 @@ async fn one(keys: &Keyspace, args: &ExportArgs, key: &[u8], stored: Option<Stor
         let hint = "export it all the same with --changed, or import again";
         return Err(Failure::new("changed", "it is not what was imported", hint).into());
     }
-    let bytes = value.len() as u64;
-    match paths::there(&place, value)? {
-        There::Same => return Ok(Outcome::Same(bytes)),
+    // Nothing below waits, so no other key takes the place between the check and the write.
+    let hint = "export to FILE.jsonl, or get the key alone with `merganser get`";
+    let place = std::str::from_utf8(path).map_err(|_| "its key is not text".to_owned());
+    let place = place.and_then(|path| paths::place(&args.dir, path));
+    let place = place.map_err(|why| Failure::new("unsafe_path", why, hint))?;
+    claims.borrow().check(&args.dir, &place).map_err(|why| Failure::new("path_collision", why, hint))?;
+    let there = paths::there(&place, value)?;
+    match there {
+        There::Same => {}
         There::Other if !args.overwrite => {
             let what = format!("{} has other content", place.display());
             return Err(Failure::new("file_exists", what, "replace files with --overwrite").into());
         }
         There::Other | There::Nothing => paths::write(&place, value)?,
     }
-    Ok(Outcome::Written(bytes))
+    claims.borrow_mut().add(&args.dir, &place);
+    Ok(Outcome::Exported {
+        bytes: value.len() as u64,
+        was_there: there == There::Same,
+        entry: Box::new(entry),
+    })
 }
 
 fn finish(summary: &Summary, is_checked: bool, began: Instant, output: Output) -> Result<()> {
     if summary.left_out > 0 {
         let left_out = summary.left_out;
         output.note(format!(
-            "{left_out} keys have another prefix, or were deleted meanwhile, and were left out"
+            "{left_out} keys have another prefix, belong to the index of an import, or were deleted meanwhile, and were left out"
         ));
     }
     let seconds = began.elapsed().as_secs_f64();
@@ -165,6 +246,11 @@ fn finish(summary: &Summary, is_checked: bool, began: Instant, output: Output) -
                 "unchanged": summary.same,
                 "bytes": summary.bytes,
                 "left_out": summary.left_out,
+                "not_carried": {
+                    "sort_keys": summary.lost.sort_keys,
+                    "expiries": summary.lost.expiries,
+                    "content_types": summary.lost.content_types,
+                },
                 "seconds": seconds,
                 "failed": failed.collect::<Vec<_>>(),
             })

@@ -4,7 +4,7 @@
 //! bytes already is left alone. Absent: deletion of keys whose file is gone.
 
 use super::{
-    ImportArgs,
+    ImportArgs, index,
     manifest::{self, Entries, HEADER, Stored},
     paths::{self, Found, Skipped},
 };
@@ -13,11 +13,12 @@ use crate::{
     connect::writer,
     failure::{self, Exit},
     output::{Output, size},
+    whole_file::{self, For},
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use merganser_client::{Error, Keyspace, VALUE_BYTES_MAX};
+use merganser_client::{Keyspace, VALUE_BYTES_MAX};
 use serde_json::json;
 use std::{
     fs::{File, OpenOptions},
@@ -57,6 +58,9 @@ struct Summary {
     unchanged: u64,
     bytes: u64,
     failed: Vec<(String, anyhow::Error)>,
+    /// The name under which the index was stored, or why it was not.
+    index: Option<String>,
+    index_error: Option<String>,
 }
 
 pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Result<Exit> {
@@ -72,6 +76,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
     let bar = output.bar(total, "{bar:32} {bytes}/{total_bytes} {bytes_per_sec} {eta} {wide_msg}");
 
     let mut summary = Summary::default();
+    let mut listed = args.name.as_ref().filter(|_| !args.no_index).map(|name| (name, Entries::new()));
     let mut outcomes = stream::iter(&found)
         .map(|file| {
             let outcome = store(&keys, file, how, args.by_directory);
@@ -104,28 +109,46 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
             let line = manifest::line(&file.key, &stored);
             manifest.write_all(line.as_bytes()).context("failed to append to the manifest")?;
         }
+        if let Some((_, entries)) = &mut listed {
+            entries.insert(file.key.clone(), stored);
+        }
     }
     bar.finish_and_clear();
+    if let Some((name, entries)) = listed {
+        match index::store(&keys, name, entries).await {
+            Ok(()) => summary.index = Some(name.clone()),
+            Err(error) => {
+                let why = failure::tell(&error).message;
+                output.note(format!(
+                    "no index: {why}\n  next: import again with --manifest FILE instead of --name"
+                ));
+                summary.index_error = Some(why);
+            }
+        }
+    }
     finish(&summary, &skipped, began, output)?;
     // A script that sees 0 believes that the whole tree is stored.
-    let whole = summary.failed.is_empty() && skipped.is_empty();
+    let whole = summary.failed.is_empty() && skipped.is_empty() && summary.index_error.is_none();
     Ok(if whole { Exit::Ok } else { Exit::Error })
 }
 
 fn open(path: &Path) -> Result<File> {
     let open = || {
-        let mut file = OpenOptions::new().append(true).create(true).read(true).open(path)?;
-        let mut text = String::new();
-        file.read_to_string(&mut text)?;
-        if text.is_empty() {
+        let append = || OpenOptions::new().append(true).create(true).read(true).open(path);
+        let (mut file, mut bytes) = (append()?, Vec::new());
+        file.read_to_end(&mut bytes)?;
+        if bytes.is_empty() {
             file.write_all(HEADER.as_bytes())?;
-        } else {
-            manifest::read(&text, &mut Entries::new()).map_err(std::io::Error::other)?;
-            // A line that an earlier run did not finish would spoil the next one.
-            let whole = text.rfind('\n').map_or(0, |end| end + 1);
-            file.set_len(whole as u64)?;
+            return Ok(file);
         }
-        std::io::Result::Ok(file)
+        let entries = manifest::read(&bytes[..])?;
+        if bytes.starts_with(HEADER.as_bytes()) && bytes.ends_with(b"\n") {
+            return Ok(file);
+        }
+        // An unfinished line, or another encoding, would spoil what is appended.
+        let lines: String = entries.iter().map(|(key, stored)| manifest::line(key, stored)).collect();
+        whole_file::replace(path, format!("{HEADER}{lines}").as_bytes(), For::All)?;
+        anyhow::Ok(append()?)
     };
     open().with_context(|| format!("failed to open manifest {}", path.display()))
 }
@@ -152,15 +175,8 @@ async fn try_store(keys: &Keyspace, file: &Found, how: How, by_directory: bool) 
             entry.put(value).await
         }
     };
-    match written {
-        Ok(_) => Ok(Outcome::Stored(stored)),
-        // As the same write once more: it counts as stored only when somebody says so.
-        Err(Error::Uncertain(facts)) => {
-            facts.retry().await?;
-            Ok(Outcome::Stored(stored))
-        }
-        Err(error) => Err(error.into()),
-    }
+    super::confirmed(written).await?;
+    Ok(Outcome::Stored(stored))
 }
 
 /// The file may have grown since the walk.
@@ -201,6 +217,8 @@ fn finish(summary: &Summary, skipped: &[Skipped], began: Instant, output: Output
                 "unchanged": summary.unchanged,
                 "bytes": summary.bytes,
                 "seconds": seconds,
+                "index": summary.index,
+                "index_error": summary.index_error,
                 "skipped": skipped.collect::<Vec<_>>(),
                 "failed": failed.collect::<Vec<_>>(),
             })
@@ -232,6 +250,10 @@ mod tests {
         open(&path).unwrap().write_all(line("b").as_bytes()).unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text, format!("{HEADER}{}{}", line("a"), line("b")));
+        let utf16: Vec<u8> = format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&path, utf16).unwrap();
+        open(&path).unwrap().write_all(line("c").as_bytes()).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), text + &line("c"));
         std::fs::write(&path, "something else").unwrap();
         assert!(open(&path).is_err(), "a file that is no manifest is left alone");
     }

@@ -10,9 +10,13 @@
 //! appending is whole but for its last line. In: entries or text. Out: text or entries; a later line
 //! of a key replaces an earlier one. Absent: files and keyspaces.
 
-use std::collections::BTreeMap;
+use merganser_text::Lines;
+use std::{collections::BTreeMap, io};
 
 pub(super) const HEADER: &str = "merganser-manifest 1\n";
+
+/// Far more than a line with the longest key.
+const LINE_BYTES_MAX: usize = 1 << 16;
 
 /// What was stored under a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,20 +41,25 @@ pub(super) fn line(key: &str, stored: &Stored) -> String {
     format!("{:08x} {body}\n", crc32fast::hash(body.as_bytes()))
 }
 
-/// Adds what the text lists; says which line is wrong.
-pub(super) fn read(text: &str, entries: &mut Entries) -> Result<(), String> {
-    let Some(mut rest) = text.strip_prefix(HEADER) else {
-        return Err("it does not begin as a manifest of this version".into());
-    };
-    let mut number = 1;
-    // What follows the last line end was being written when the writer stopped: never acknowledged.
-    while let Some((line, further)) = rest.split_once('\n') {
-        number += 1;
-        let (key, stored) = parse(line).ok_or_else(|| format!("line {number} is damaged"))?;
-        entries.insert(key, stored);
-        rest = further;
+/// What a manifest lists; an error says which line is wrong.
+pub(super) fn read(source: impl io::Read) -> io::Result<Entries> {
+    let mut lines = Lines::new(source, LINE_BYTES_MAX);
+    let first = lines.next().transpose()?.and_then(|line| line.text.ok());
+    if first.as_deref().map(str::trim) != Some(HEADER.trim()) {
+        return Err(io::Error::other("it does not begin as a manifest of this version"));
     }
-    Ok(())
+    let mut entries = Entries::new();
+    for line in lines {
+        let line = line?;
+        match line.text.as_deref().map(|text| parse(text.trim())) {
+            Ok(Some((key, stored))) => drop(entries.insert(key, stored)),
+            // It was being written when the writer stopped.
+            _ if !line.has_newline => {}
+            Ok(None) => return Err(io::Error::other(format!("line {} is damaged", line.number))),
+            Err(why) => return Err(io::Error::other(format!("line {}: {why}", line.number))),
+        }
+    }
+    Ok(entries)
 }
 
 fn parse(line: &str) -> Option<(String, Stored)> {
@@ -77,8 +86,7 @@ mod tests {
     #[test]
     fn any_key_that_is_text_comes_back() {
         let keys = ["a/b", "with space", "line\nend \"quoted\" \\", "ä\u{1f}", ""];
-        let mut entries = Entries::new();
-        read(&text(&keys), &mut entries).unwrap();
+        let entries = read(text(&keys).as_bytes()).unwrap();
         assert_eq!(entries.len(), keys.len());
         for key in keys {
             assert_eq!(entries[key], Stored::of(key.as_bytes()));
@@ -87,22 +95,29 @@ mod tests {
 
     #[test]
     fn a_last_line_cut_short_is_left_out_and_any_other_damage_is_named() {
-        let whole = text(&["a", "b"]);
-        for cut in 1..line("b", &Stored::of(b"b")).len() {
-            let mut entries = Entries::new();
-            read(&whole[..whole.len() - cut], &mut entries).unwrap();
+        let whole = text(&["a", "ä"]);
+        for cut in 2..line("ä", &Stored::of("ä".as_bytes())).len() {
+            let entries = read(&whole.as_bytes()[..whole.len() - cut]).unwrap();
             assert_eq!(entries.keys().collect::<Vec<_>>(), ["a"]);
         }
         let damaged = whole.replacen(" 1 ", " 2 ", 1);
-        assert_eq!(read(&damaged, &mut Entries::new()), Err("line 2 is damaged".into()));
-        assert!(read("hello", &mut Entries::new()).unwrap_err().contains("manifest"));
+        assert_eq!(read(damaged.as_bytes()).unwrap_err().to_string(), "line 2 is damaged");
+        assert!(read(&b"hello"[..]).unwrap_err().to_string().contains("manifest"));
+    }
+
+    #[test]
+    fn a_manifest_is_read_as_editors_and_windows_save_it() {
+        let plain = text(&["a", "ä"]);
+        let windows = format!("\u{feff}{}", plain.replace('\n', " \r\n\r\n"));
+        let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [plain.trim_end().as_bytes(), windows.as_bytes(), &utf16] {
+            assert_eq!(read(saved).unwrap().keys().collect::<Vec<_>>(), ["a", "ä"]);
+        }
     }
 
     #[test]
     fn a_later_line_of_a_key_replaces_an_earlier_one() {
-        let mut entries = Entries::new();
         let again = line("a", &Stored::of(b"newer"));
-        read(&(text(&["a"]) + &again), &mut entries).unwrap();
-        assert_eq!(entries["a"], Stored::of(b"newer"));
+        assert_eq!(read((text(&["a"]) + &again).as_bytes()).unwrap()["a"], Stored::of(b"newer"));
     }
 }

@@ -1,0 +1,55 @@
+//! Lines of a file or of standard input, for commands that work while they read.
+//!
+//! A thread reads ahead by a bounded amount and hands each line over as soon as it is complete, so an idle pipe holds
+//! nothing back.
+
+use anyhow::{Context as _, Result};
+use merganser_text::{Line, Lines};
+use std::{
+    fs::File,
+    io::{self, Read},
+    path::Path,
+    sync::Arc,
+};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+
+/// Lines that are read ahead.
+pub(crate) const LINES_AHEAD: usize = 500;
+/// Bytes of all lines that are read and not yet dropped. A longer line is handed over alone.
+const BYTES_AHEAD: usize = 16 << 20;
+
+/// A line that is not blank.
+pub(crate) struct InputLine {
+    pub(crate) line: Line,
+    _memory: OwnedSemaphorePermit,
+}
+
+/// Whether a path stands for standard input or output.
+pub(crate) fn is_dash(path: &Path) -> bool {
+    path == Path::new("-")
+}
+
+/// Starts reading `path`, or standard input for `-`. A read error is the last item.
+pub(crate) fn lines(path: &Path, line_bytes_max: usize) -> Result<mpsc::Receiver<io::Result<InputLine>>> {
+    let source: Box<dyn Read + Send> = match is_dash(path) {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(path).with_context(|| format!("failed to open {}", path.display()))?),
+    };
+    let (sender, receiver) = mpsc::channel(LINES_AHEAD);
+    let memory = Arc::new(Semaphore::new(BYTES_AHEAD));
+    let runtime = tokio::runtime::Handle::current();
+    std::thread::Builder::new().name("input".into()).spawn(move || {
+        for line in Lines::new(source, line_bytes_max) {
+            let line = line.and_then(|line| {
+                let bytes = line.text.as_ref().map_or(0, String::len).min(BYTES_AHEAD);
+                let permit = runtime.block_on(Arc::clone(&memory).acquire_many_owned(bytes as u32));
+                Ok(InputLine { line, _memory: permit.map_err(io::Error::other)? })
+            });
+            let is_last = line.is_err();
+            if sender.blocking_send(line).is_err() || is_last {
+                return;
+            }
+        }
+    })?;
+    Ok(receiver)
+}
