@@ -464,6 +464,15 @@ impl Error {
                 "ask an operator for it, who gives it with `merganser user grant`, or show another token"
             }
             Error::AlreadyExists { .. } => "choose another name, or change the one there is",
+            Error::NotFound { what } if what.starts_with("there is no keyspace") => {
+                "see `merganser keyspace list`; `merganser keyspace list --dropped` shows those that can be restored"
+            }
+            Error::NotFound { what } if what.starts_with("there is no plugin") => {
+                "see `merganser plugin list`"
+            }
+            Error::NotFound { what } if what.starts_with("there is no principal") => {
+                "see `merganser user list`"
+            }
             Error::NotFound { .. } => "list those there are",
             Error::Conflict { .. } => "look at it as it is now, and change it again if that is still wanted",
             Error::LimitReached { .. } => "remove some that nobody uses",
@@ -636,9 +645,7 @@ fn reason(status: &Status) -> String {
     match causes(status).last() {
         Some(cause) => tls::explain(cause).unwrap_or_else(|| match cause.to_string() {
             // How an alert of TLS reads to whoever expects HTTP/2.
-            words if words.contains("frame with invalid size") => {
-                "it does not speak plaintext HTTP/2; if it speaks TLS, this client needs certificates".into()
-            }
+            words if words.contains("frame with invalid size") => tls::NO_PLAINTEXT.into(),
             words => tls::explain_words(&words).unwrap_or(words),
         }),
         None => status.message().to_owned(),

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     node_time::NodeTime,
     pipeline::Pipeline,
-    tls::Tls,
+    tls::{self, Tls},
     token::{Channel, Shows, Token},
 };
 use bytes::{Bytes, BytesMut};
@@ -308,7 +308,14 @@ impl Link {
     }
 
     pub(crate) fn error(&self, status: &Status) -> Error {
-        Error::from_status(&self.address, status)
+        match Error::from_status(&self.address, status) {
+            Error::Unavailable { node, reason, .. }
+                if !self.has_answered() && tls::is_handshake_refusal(&reason) =>
+            {
+                Error::Unavailable { node, reason, sent: false }
+            }
+            error => error,
+        }
     }
 }
 
@@ -316,6 +323,9 @@ impl Link {
 fn check_address(address: &str) -> Result<(), &'static str> {
     if address.contains("://") {
         return Err("leave the scheme out");
+    }
+    if address.contains(char::is_whitespace) {
+        return Err("it has a space; separate several addresses with commas");
     }
     let (host, port) = address.rsplit_once(':').ok_or("there is no port")?;
     if host.is_empty() || (host.contains(':') && !(host.starts_with('[') && host.ends_with(']'))) {

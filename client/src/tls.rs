@@ -15,6 +15,8 @@ const KEY: &str = "tls.key";
 
 const FOREIGN_NODE: &str = "its certificate is signed by another authority than this client's `ca.crt`";
 const NO_TLS: &str = "it does not speak TLS, and this client does";
+pub(crate) const NO_PLAINTEXT: &str =
+    "it does not speak plaintext HTTP/2; if it speaks TLS, this client needs certificates";
 const NO_CERTIFICATE: &str = "it wants a certificate, and this client has none";
 const REFUSED: &str = "it refuses this client's certificate";
 const NEW_CERTIFICATE: &str = "make a certificate with `merganser cert client NAME` where the cluster's authority is, and use it (--tls DIR)";
@@ -107,8 +109,14 @@ fn refused(alert: &str) -> String {
         // A signature fails to verify where two authorities have the same name.
         "UnknownCA" | "DecryptError" => format!("{REFUSED}: the cluster's authority did not sign it"),
         "CertificateExpired" => format!("{REFUSED}: it has expired, or is not valid yet"),
-        alert => format!("{REFUSED}: {alert}"),
+        alert if alert.contains("Certificate") => format!("{REFUSED}: {alert}"),
+        alert => format!("it ended the TLS connection: {alert}"),
     }
+}
+
+/// Whether the node ended the connection during the TLS handshake, which a client may learn only after it has sent a request.
+pub(crate) fn is_handshake_refusal(reason: &str) -> bool {
+    [NO_PLAINTEXT, NO_CERTIFICATE, REFUSED].iter().any(|cause| reason.starts_with(cause))
 }
 
 /// What to do about a connection that failed for this reason, if TLS is the cause.
@@ -116,6 +124,7 @@ pub(crate) fn advice(reason: &str) -> Option<&'static str> {
     let rows = [
         (FOREIGN_NODE, "use the certificates of this cluster (--tls DIR), or check the address"),
         (NO_TLS, "connect without certificates (--tls none), or check the address"),
+        (NO_PLAINTEXT, "name this client's certificates (--tls DIR), or check the address"),
         (NO_CERTIFICATE, NEW_CERTIFICATE),
         (REFUSED, NEW_CERTIFICATE),
     ];

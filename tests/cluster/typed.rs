@@ -1,6 +1,7 @@
 //! The program takes what people type and what their editors save, in any environment, and its advice works when followed.
 
-use crate::{executable, text};
+use crate::{eventually, executable, text};
+use anyhow::ensure;
 use merganser_examples::local::LocalCluster;
 use std::{ffi::OsStr, fs, os::unix::ffi::OsStrExt as _, path::Path, process::Output};
 use tokio::process::Command;
@@ -69,6 +70,7 @@ async fn commands_work_as_people_type_them_and_refusals_lead_on() {
 
     text(&ask("keyspace drop notes --yes notes").await);
     assert!(refusal(&ask("get notes a").await).contains("merganser keyspace restore"));
+    assert!(refusal(&ask("keyspace show notes").await).contains("merganser keyspace list --dropped"));
     let said = refusal(&ask("keyspace create notes").await);
     assert!(!said.contains("next:"), "{said}");
     let suggested = said.split("`merganser ").last().unwrap().split('`').next().unwrap();
@@ -79,8 +81,18 @@ async fn commands_work_as_people_type_them_and_refusals_lead_on() {
     text(&run(dir, "cert ca dev").await);
     text(&run(dir, "cert client eve").await);
     fs::copy(cluster.certificates().join("ca.crt"), dir.join("certs/clients/eve/ca.crt")).unwrap();
-    let said = refusal(&run(dir, &format!("--node {node} --tls certs/clients/eve get notes a")).await);
-    assert!(said.contains("authority did not sign it") && said.contains("merganser cert client"), "{said}");
+    for line in ["get notes a", "keyspace create other"] {
+        // The node may close the connection before the client has read its alert.
+        eventually("the refusal names its cause", async || {
+            let said = refusal(&ask(&format!("--tls certs/clients/eve {line}")).await);
+            ensure!(
+                said.contains("authority did not sign it") && said.contains("merganser cert client"),
+                "{said}"
+            );
+            Ok(())
+        })
+        .await;
+    }
     fs::write(dir.join("certs/clients/eve/ca.crt"), b"\x30\x82\x01").unwrap();
     let said = refusal(&ask("--tls certs/clients/eve get notes a").await);
     assert!(said.contains("eve/ca.crt: it holds no certificate in PEM form"), "{said}");
