@@ -179,13 +179,18 @@ pub enum Mutant {
     SettleByGossip,
     /// A write needs a majority of the primaries that its coordinator can reach.
     QuorumOfOwnView,
+    /// A conditional write reports only the siblings that its coordinator held when it issued the dot.
+    RaceUnreported,
+    /// An outdated data directory is set aside whatever the other replicas hold.
+    SetsAsideLastCopy,
 }
 
 impl Mutant {
     /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
     /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`.
+    /// `anti_entropy/door_test`, `RaceUnreported` by `writes/condition/condition_test`, `SetsAsideLastCopy` by
+    /// `membership/last_copies_test`.
     pub const ALL: [Mutant; 77] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,

@@ -162,6 +162,8 @@ pub struct Acknowledgement {
     /// A delete's reply said that a value is left, and its context names retired dots that no running primary has seen leave. So no grave
     /// knew what their seal stands for, and a delete from before the seal is too weak (`docs/decisions/lattice-retirement.md`).
     pub is_behind_seal: bool,
+    /// The context of the reply, if the write had a condition and was told that it has no sibling. None in `lww` keyspaces.
+    pub sole_winner: Option<DotSet>,
 }
 
 /// What deletes left of a key, and was collected.

@@ -65,7 +65,8 @@ impl Node {
     }
 
     fn carry_out_of_replica(&mut self, now: Millis, effects: &mut Effects) {
-        assert_eq!(self.writes.asks.hand_over(), 0, "writes ask nothing while they serve the replica");
+        // This node's own acknowledgement may have completed the quorum of a conditional write, which then reads.
+        let asks_of_writes = self.writes.asks.hand_over();
         for _ in 0..self.replica.asks.hand_over() {
             match self.replica.asks.take() {
                 Ask::Gather(target, wanted) => self
@@ -73,6 +74,7 @@ impl Node {
                 Ask::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
             }
         }
+        self.carry_out_of_writes(now, asks_of_writes, effects);
     }
 }
 

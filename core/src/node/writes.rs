@@ -26,12 +26,14 @@ impl Node {
         let config = turn.config;
         let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
         let result = visit(&mut self.writes, turn, &sight);
-        self.carry_out_of_writes(now, effects);
+        let asks = self.writes.asks.hand_over();
+        self.carry_out_of_writes(now, asks, effects);
         result
     }
 
-    fn carry_out_of_writes(&mut self, now: Millis, effects: &mut Effects) {
-        for _ in 0..self.writes.asks.hand_over() {
+    /// Carries out the `count` asks that the last visit has handed over.
+    pub(super) fn carry_out_of_writes(&mut self, now: Millis, count: usize, effects: &mut Effects) {
+        for _ in 0..count {
             match self.writes.asks.take() {
                 Ask::Look { write, admitted, at_least } => {
                     self.enter_reads(now, effects, |room, turn, sight| {

@@ -3,7 +3,7 @@
 //! In: a draft, and a write that waits for it. Out: the state with the write's dot in it, or why not. Absent: operations and
 //! seals, which need the plugin (`operation`).
 
-use super::{Awaits, Change, LastDots, Mint, Minted, Write, Writes};
+use super::{Awaits, Change, LastDots, LocalRegisters, Mint, Minted, Write, Writes};
 use crate::catalog::DeleteSemantics;
 use crate::draft::{Applied, Applying, Draft, Home, Issued};
 use crate::event::{Effect, Notice};
@@ -43,7 +43,9 @@ impl Writes {
                 self.again(turn, &mint.sight(), draft, op, issued);
                 Ok(Applied::Done)
             }
-            Ok(None) if state.kind() == Kind::Lww => write.apply_to_register(turn, mint, draft, op),
+            Ok(None) if state.kind() == Kind::Lww => {
+                write.apply_to_register(turn, mint, &mut self.local_registers, draft, op)
+            }
             Ok(None) => write.apply(turn, mint, &mut self.last_dots, draft, op, applying),
             Err(problem) => Err(problem),
         };
@@ -107,13 +109,19 @@ impl Write {
         &mut self,
         turn: &mut Turn,
         mint: &mut Mint,
+        local_registers: &mut LocalRegisters,
         draft: &mut Draft,
         op: OpId,
     ) -> Result<Applied, Problem> {
         debug_assert!(draft.state().is_some_and(KeyState::is_empty), "R15: a register is written unread");
+        if !turn.mutant(Mutant::ConditionReadOnce) {
+            local_registers.check(&mint.sight(), mint.membership.wall_time(turn.now), self)?;
+        }
         let issued = mint.issue_for_register(turn, self)?;
         if let Some(version) = self.change.take_version(issued.stamp, self.mark()) {
-            draft.replace(KeyState::Lww(Register::of(issued.dot, version)), None);
+            let register = Register::of(issued.dot, version);
+            local_registers.record(&self.target.storage_key, &register);
+            draft.replace(KeyState::Lww(register), None);
             self.ride_with(draft, op, Minted { issued, seen: issued.claim(), siblings: 1 });
         }
         Ok(Applied::Done)

@@ -184,6 +184,7 @@ impl Writes {
             self.recent.set((request_id, write.target.token), recent, sight.membership.running_ms());
         }
         turn.set_timer(write.deadline, Timer::Write(op));
+        self.local_registers.track(&write);
         if let Change::Put { value, receipt: None, .. } = &write.change
             && let Some(plugin) = write.target.entry.settings.policy.plugin()
         {

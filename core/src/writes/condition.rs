@@ -12,7 +12,7 @@
 //!
 //! With R + W > N a condition knows of every write that was acknowledged before it was asked for. Of two writes at the same time that meet at
 //! one coordinator one is refused. Two that meet at different ones may both be carried out, for replicas agree on nothing beforehand: then
-//! they are siblings, and in `lww` keyspaces, where no active key stands between read and write, the later one stays. In: a write, what replicas
+//! they are siblings, and a reply says so (`race`); in `lww` keyspaces the later one stays. In: a write, what replicas
 //! hold. Out: whether the write goes on. Absent: the read (`look`).
 
 use super::Write;

@@ -35,7 +35,9 @@ impl Writes {
     /// A write's look at its key is over.
     pub(crate) fn looked(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, looked: Looked) {
         let Some(write) = self.writes.get_mut(&op) else { return };
-        debug_assert!(!write.has_dot(), "a write looks before it has a dot");
+        if write.has_dot() {
+            return self.count_siblings(turn, sight, op, &looked);
+        }
         let may_go_on = write.judge_condition(sight, &looked).and_then(|()| match &looked.state {
             KeyState::Lww(register) => write.rise_above(sight.membership.wall_time(turn.now), register),
             _ => looked.caught_up.clone(),

@@ -20,6 +20,7 @@ mod look;
 mod mint;
 mod operation;
 mod outcome;
+mod race;
 mod replication;
 #[cfg(test)]
 mod retry_test;
@@ -33,7 +34,7 @@ use crate::id::{Millis, NodeId, OpId, RequestId};
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::recent::Recent;
-use crate::request::Request;
+use crate::request::{Acks, Request};
 use crate::ring::Primaries;
 use crate::target::Target;
 use crate::turn::{Asks, Numbered, Owner, Tasks};
@@ -42,6 +43,7 @@ use bytes::Bytes;
 use change::Change;
 use condition::Condition;
 use mint::LastDots;
+use race::LocalRegisters;
 use replication::Replication;
 use write_back::WriteBacks;
 
@@ -82,6 +84,7 @@ pub(crate) struct Writes {
     replications: Numbered<OpId, Box<Replication>>,
     recent: Recent,
     last_dots: LastDots,
+    local_registers: LocalRegisters,
     tasks: Tasks<Task>,
     pub(crate) write_backs: WriteBacks,
     pub(crate) asks: Asks<Ask>,
@@ -124,6 +127,8 @@ enum Awaits {
     Plugin,
     /// Its quorum: the write has a dot. The replication is known once the state has left.
     Replicas { minted: Minted, replication: Option<OpId> },
+    /// The read that counts the siblings of a conditional write, which W replicas hold (see `race`).
+    SiblingCount { minted: Minted, acks: Acks },
 }
 
 /// What is known of a write once it has a dot.
@@ -136,7 +141,7 @@ struct Minted {
 
 impl Write {
     fn has_dot(&self) -> bool {
-        matches!(self.awaits, Awaits::Replicas { .. })
+        matches!(self.awaits, Awaits::Replicas { .. } | Awaits::SiblingCount { .. })
     }
 
     /// Of a retry: how long ago the first attempt was sent.
@@ -163,6 +168,11 @@ impl Write {
 impl Writes {
     pub(crate) fn under_way(&self) -> usize {
         self.writes.len()
+    }
+
+    /// Removes a write that ends.
+    fn remove(&mut self, op: OpId) -> Option<Box<Write>> {
+        self.writes.remove(&op).inspect(|write| self.local_registers.release(write))
     }
 
     /// The storage keys that are being written, or whose state may still be sent.

@@ -21,7 +21,7 @@ use bytes::Bytes;
 impl Writes {
     /// This attempt has stored nothing. A write that an earlier attempt has stored stays uncertain, and its id stays known (R19).
     pub(crate) fn refuse(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, problem: Problem) {
-        let Some(write) = self.writes.remove(&op) else { return };
+        let Some(write) = self.remove(op) else { return };
         assert!(!write.has_dot(), "a write that has a dot is never refused");
         if let Change::Again(issued) = write.change {
             turn.counters.uncertain += 1;
@@ -54,7 +54,9 @@ impl Writes {
     pub(crate) fn give_up(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
         let Some(write) = self.writes.get(&op) else { return };
         let problem = match write.awaits {
-            Awaits::Replicas { .. } => return self.leave_uncertain(turn, sight, op),
+            Awaits::Replicas { .. } | Awaits::SiblingCount { .. } => {
+                return self.leave_uncertain(turn, sight, op);
+            }
             Awaits::Plugin => Problem::Unresolved { reason: "no answer within the request's time".into() },
             Awaits::Validation(_) | Awaits::Key => Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS },
         };
@@ -63,47 +65,52 @@ impl Writes {
 
     /// A write has a dot, and nobody here knows what became of the write.
     fn leave_uncertain(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
-        let Some(write) = self.writes.remove(&op) else { return };
-        let Awaits::Replicas { minted, replication } = &write.awaits else { return };
+        let Some(write) = self.remove(op) else { return };
+        let (minted, acks) = match &write.awaits {
+            Awaits::Replicas { minted, replication } => {
+                let acks = replication.and_then(|replication| self.leave_replication(turn, replication, op));
+                debug_assert_eq!(
+                    acks.is_some(),
+                    replication.is_some(),
+                    "a replication lasts while a write waits for it"
+                );
+                (minted, acks.unwrap_or_else(|| write.no_acks()))
+            }
+            Awaits::SiblingCount { minted, acks } => (minted, acks.clone()),
+            Awaits::Validation(_) | Awaits::Key | Awaits::Plugin => return,
+        };
         turn.counters.uncertain += 1;
-        let acks = replication.and_then(|replication| self.leave_replication(turn, replication, op));
-        debug_assert_eq!(
-            acks.is_some(),
-            replication.is_some(),
-            "a replication lasts while a write waits for it"
-        );
-        let acks = acks.unwrap_or_else(|| write.no_acks());
         write.remember(sight, &mut self.recent, minted.issued);
         let problem =
             Problem::Uncertain { dot: Some(minted.issued.dot), context: write.token(sight, minted), acks };
         write.end(turn, sight, op, Outcome::Failed(problem));
     }
+
+    /// W replicas hold the write, and its siblings are counted.
+    pub(super) fn succeed(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
+        let Some(mut write) = self.remove(op) else { return };
+        let Awaits::SiblingCount { minted, acks } = std::mem::replace(&mut write.awaits, Awaits::Key) else {
+            unreachable!("a write succeeds only after its quorum is met");
+        };
+        write.remember(sight, &mut self.recent, minted.issued);
+        if write.origins.contains(&Origin::Owner) {
+            turn.counters.write_backs += 1;
+            let (keyspace, key) = (write.target.entry.name.clone(), write.target.key.clone());
+            turn.effects.push(Effect::Notice(Notice::WroteBack { keyspace, key }));
+        }
+        let reply = WriteReply {
+            dot: minted.issued.dot,
+            context: write.token(sight, &minted),
+            acks,
+            siblings: minted.siblings,
+            unvalidated: write.unvalidated.take(),
+            durability: write.target.entry.settings.durability,
+        };
+        write.end(turn, sight, op, Outcome::Wrote(reply));
+    }
 }
 
 impl Write {
-    /// W replicas hold the write.
-    pub(super) fn met(&mut self, turn: &mut Turn, sight: &Sight, recent: &mut Recent, op: OpId, acks: Acks) {
-        let Awaits::Replicas { minted, replication: Some(_) } = &self.awaits else {
-            unreachable!("a write is acknowledged only after it was sent with its dot");
-        };
-        self.remember(sight, recent, minted.issued);
-        if self.origins.contains(&Origin::Owner) {
-            turn.counters.write_backs += 1;
-            let (keyspace, key) = (self.target.entry.name.clone(), self.target.key.clone());
-            turn.effects.push(Effect::Notice(Notice::WroteBack { keyspace, key }));
-        }
-        let (context, unvalidated) = (self.token(sight, minted), self.unvalidated.take());
-        let reply = WriteReply {
-            dot: minted.issued.dot,
-            context,
-            acks,
-            siblings: minted.siblings,
-            unvalidated,
-            durability: self.target.entry.settings.durability,
-        };
-        self.end(turn, sight, op, Outcome::Wrote(reply));
-    }
-
     /// What a retry is told when nobody can know whether its first attempt took effect.
     pub(super) fn first_attempt_unknown(&self) -> Problem {
         Problem::Uncertain { dot: None, context: Bytes::new(), acks: self.no_acks() }

@@ -151,9 +151,10 @@ impl Writes {
     pub(crate) fn acknowledged(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, node: NodeId) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         if replication.quorum.add_result(node, Answer::Durable) == Verdict::Met {
-            for (id, acks) in replication.quorum.take_met() {
-                let mut write = self.writes.remove(&id).expect("a write that ends leaves its replication");
-                write.met(turn, sight, &mut self.recent, id, acks);
+            while let Some((id, acks)) =
+                self.replications.get_mut(&op).and_then(|it| it.quorum.take_met().next())
+            {
+                self.quorum_met(turn, sight, id, acks);
             }
         }
         self.forget_if_over(turn, op);

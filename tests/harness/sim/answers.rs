@@ -187,6 +187,14 @@ impl World {
         seen.dots.push(reply.dot);
         seen.stamp = seen.stamp.max(stamp);
         let alone = if let [node] = reply.acks.replicas[..] { Some(node) } else { None };
+        let is_conditional =
+            self.attempts.iter().rev().find(|attempt| attempt.op == op).is_some_and(|attempt| {
+                matches!(
+                    attempt.request.operation,
+                    Operation::Put { basis: Basis::Unchanged(_) | Basis::Absent, .. }
+                )
+            });
+        let is_sole_winner = is_conditional && policy != Policy::Lww && reply.siblings <= 1;
         self.history.acknowledgements.push(Acknowledgement {
             op,
             dot: reply.dot,
@@ -197,7 +205,9 @@ impl World {
             alone,
             is_given_up: self.machines.iter().any(|it| Some(it.id) == alone && self.is_given_up(it)),
             is_behind_seal: leaves_value && self.names_forgotten_dot(key, &context.seen),
+            sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
+        c29_conditions::on_sole_winner(&self.history, self.options.read_quorum as u32)?;
         if reply.acks.is_sloppy() {
             self.count("wrote with stand-ins");
         }

@@ -93,14 +93,14 @@ fn what_was_deleted_and_forgotten_since_has_changed() {
     }
 }
 
-#[test]
-fn of_two_that_meet_at_one_node_one_is_refused() {
-    let mut cluster = begin(&Policy::Siblings);
-    let first = cluster.wrote(0, Level::All, "a", Basis::Blind);
-    for (value, id) in [("b", 1), ("c", 2)] {
+/// Sends one put to each of these nodes at the same moment, and returns the outcomes, successes first.
+fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) -> [Outcome; 2] {
+    let tickets = puts.map(|(node, value)| {
+        let ticket = ClientTicket(cluster.next_ticket);
+        cluster.next_ticket += 1;
         let request = Request {
             keyspace: "k".to_owned(),
-            key: Bytes::from_static(b"key"),
+            key: cluster.key.clone(),
             level: Level::Quorum,
             sloppiness: Sloppiness::Keyspace,
             timeout_ms: None,
@@ -109,20 +109,72 @@ fn of_two_that_meet_at_one_node_one_is_refused() {
             operation: Operation::Put {
                 value: Bytes::from_static(value.as_bytes()),
                 content_type: None,
-                basis: Basis::Unchanged(first.context.clone()),
-                request_id: RequestId([id; 16]),
+                basis: basis.clone(),
+                request_id: RequestId(u128::from(ticket.0).to_be_bytes()),
                 ttl_ms: None,
             },
         };
-        cluster.queue.push_back((0, Event::Client { ticket: ClientTicket(1_000 + u64::from(id)), request }));
-    }
+        cluster.queue.push_back((node, Event::Client { ticket, request }));
+        ticket
+    });
     cluster.run();
-    let mut told = [1_001, 1_002].map(|ticket| cluster.outcomes.remove(&ClientTicket(ticket)).unwrap());
-    told.sort_by_key(|outcome| !matches!(outcome, Outcome::Wrote(_)));
-    let [won, lost] = told;
-    assert!(matches!(won, Outcome::Wrote(_)), "{won:?}");
-    refused(lost);
-    assert_eq!(cluster.get(1, Level::All).siblings.len(), 1);
+    let mut outcomes = tickets.map(|ticket| cluster.outcomes.remove(&ticket).unwrap());
+    outcomes.sort_by_key(|outcome| !matches!(outcome, Outcome::Wrote(_)));
+    outcomes
+}
+
+/// A cluster in which every node has issued a dot, and a condition that holds for its key.
+fn before_race(policy: &Policy, is_absent: bool) -> (Cluster, Basis) {
+    let mut cluster = begin(policy);
+    for node in 0..3 {
+        cluster.key = format!("warm {node}").into();
+        cluster.wrote(node, Level::All, "a", Basis::Blind);
+    }
+    cluster.key = "raced".into();
+    let basis = match is_absent {
+        true => Basis::Absent,
+        false => Basis::Unchanged(cluster.wrote(0, Level::All, "a", Basis::Blind).context),
+    };
+    (cluster, basis)
+}
+
+/// The `siblings` of two replies, both of which are successes.
+fn reported(outcomes: [Outcome; 2]) -> [u32; 2] {
+    outcomes.map(|outcome| match outcome {
+        Outcome::Wrote(reply) => reply.siblings,
+        other => panic!("{other:?}"),
+    })
+}
+
+#[test]
+fn of_two_that_meet_at_one_node_one_is_refused() {
+    for (policy, is_absent) in BOTH.iter().flat_map(|policy| [(policy, false), (policy, true)]) {
+        let (mut cluster, basis) = before_race(policy, is_absent);
+        let [won, lost] = race(&mut cluster, [(0, "b"), (0, "c")], &basis);
+        assert!(matches!(won, Outcome::Wrote(_)), "{won:?}");
+        let context = refused(lost);
+        assert_eq!(values(&cluster.get(1, Level::All)), ["b"], "{policy:?}");
+        cluster.wrote(0, Level::Quorum, "d", Basis::Unchanged(context));
+    }
+}
+
+#[test]
+fn of_two_that_both_win_at_different_nodes_one_reply_says_so_even_if_their_values_are_equal() {
+    for (is_absent, second) in [(false, "c"), (true, "c"), (true, "b")] {
+        let (mut cluster, basis) = before_race(&Policy::Siblings, is_absent);
+        let counts = reported(race(&mut cluster, [(0, "b"), (1, second)], &basis));
+        assert_eq!(counts.iter().max(), Some(&2), "{counts:?}");
+    }
+}
+
+#[test]
+#[cfg(feature = "mutants")]
+fn without_the_second_read_both_winners_believe_that_they_are_alone() {
+    let (mut cluster, basis) = before_race(&Policy::Siblings, true);
+    for node in &mut cluster.nodes {
+        node.desk.config.mutant = Some(crate::mutant::Mutant::RaceUnreported);
+    }
+    assert_eq!(reported(race(&mut cluster, [(0, "b"), (1, "c")], &basis)), [1, 1]);
 }
 
 #[test]

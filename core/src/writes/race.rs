@@ -1,0 +1,121 @@
+//! Races between conditional writes of one key.
+//!
+//! A condition is checked by a read before the write, so two writes can both pass it. Two mechanisms limit the damage:
+//!
+//! - **Keyspaces with siblings.** Once W replicas hold a conditional write, its coordinator reads R replicas again and reports the
+//!   concurrent versions that it finds. With R + W > N, the later of two such reads sees the other write, so at least one
+//!   of the two replies counts more than one sibling.
+//! - **`lww` keyspaces.** A register is written without being read, so no loaded state orders two writes at one coordinator.
+//!   [`LocalRegisters`] does that for the keys that have a conditional write in progress.
+
+use super::{Ask, Awaits, Condition, Write, Writes};
+use crate::admitted::{Admitted, Looked};
+use crate::catalog::Policy;
+use crate::id::{Millis, OpId};
+use crate::mutant::Mutant;
+use crate::origin::Origin;
+use crate::quorum::Need;
+use crate::request::{Acks, Problem};
+use crate::sight::Sight;
+use crate::turn::Turn;
+use crate::version::{Context, KeyState, Register};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The newest register that this node has written, for each `lww` key with a conditional write in progress.
+#[derive(Default)]
+pub(super) struct LocalRegisters(BTreeMap<Bytes, LocalRegister>);
+
+#[derive(Default)]
+struct LocalRegister {
+    conditional_writes: usize,
+    newest: Register,
+}
+
+impl LocalRegisters {
+    /// Starts to track the key of `write`, if it is a conditional write of a register.
+    pub(super) fn track(&mut self, write: &Write) {
+        if write.is_conditional_register() {
+            self.0.entry(write.target.storage_key.clone()).or_default().conditional_writes += 1;
+        }
+    }
+
+    /// Undoes [`LocalRegisters::track`] when the write ends.
+    pub(super) fn release(&mut self, write: &Write) {
+        let key = &write.target.storage_key;
+        if let Some(local) = self.0.get_mut(key).filter(|_| write.is_conditional_register()) {
+            local.conditional_writes -= 1;
+            if local.conditional_writes == 0 {
+                self.0.remove(key);
+            }
+        }
+    }
+
+    /// Records a register that this node has just written.
+    pub(super) fn record(&mut self, storage_key: &Bytes, register: &Register) {
+        if let Some(local) = self.0.get_mut(storage_key) {
+            local.newest.sync(register);
+        }
+    }
+
+    /// Refuses `write` if this node has written a register that its read did not see and that breaks its condition.
+    pub(super) fn check(&self, sight: &Sight, now: Millis, write: &Write) -> Result<(), Problem> {
+        let (Some(condition), Some(context), Some(local)) =
+            (write.condition, &write.context, self.0.get(&write.target.storage_key))
+        else {
+            return Ok(());
+        };
+        let newest = KeyState::Lww(local.newest.clone());
+        if Condition::Unchanged.holds(now, context, &newest) || condition.holds(now, context, &newest) {
+            return Ok(());
+        }
+        Err(Problem::Changed { context: sight.token_of_all(&write.target, &newest) })
+    }
+}
+
+impl Write {
+    fn is_conditional_register(&self) -> bool {
+        self.condition.is_some() && self.target.entry.settings.policy == Policy::Lww
+    }
+}
+
+impl Writes {
+    /// W replicas hold a write. It is answered now, or after a second read if it may have raced.
+    pub(super) fn quorum_met(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, acks: Acks) {
+        let write = self.writes.get_mut(&op).expect("a write that ends leaves its replication");
+        let Awaits::Replicas { minted, .. } = std::mem::replace(&mut write.awaits, Awaits::Key) else {
+            unreachable!("a write is acknowledged only after it was sent with its dot");
+        };
+        write.awaits = Awaits::SiblingCount { minted, acks };
+        if write.condition.is_none() || write.is_conditional_register() || turn.mutant(Mutant::RaceUnreported)
+        {
+            return self.succeed(turn, sight, op);
+        }
+        let primaries = sight.primaries(&write.target).clone();
+        if !primaries.contains(&turn.config.node) {
+            // The key has moved to other nodes. A retry there finds the write by its request id, and counts.
+            return self.give_up(turn, sight, op);
+        }
+        let (target, deadline) = (write.target.clone(), write.deadline.max(turn.now));
+        let need = Need::Share { count: target.entry.settings.r, n: target.entry.settings.n };
+        let admitted = Admitted { origin: Origin::Owner, target, need, sloppy: false, deadline, primaries };
+        self.asks.push(Ask::Look { write: op, admitted, at_least: Context::default() });
+    }
+
+    /// The second read has ended. Without R answers nobody knows whether the write has raced, so its outcome is uncertain.
+    pub(super) fn count_siblings(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, looked: &Looked) {
+        let Some(Awaits::SiblingCount { minted, .. }) = self.writes.get_mut(&op).map(|it| &mut it.awaits)
+        else {
+            return;
+        };
+        let (Ok(()), KeyState::Causal(found)) = (&looked.quorum, &looked.state) else {
+            return self.give_up(turn, sight, op);
+        };
+        // Versions with equal bytes count separately: two clients that take a lock often write the same value.
+        let concurrent = found
+            .iter()
+            .filter(|(dot, version)| !minted.seen.contains(*dot) && !version.is_expired(looked.viewed_at));
+        minted.siblings = minted.siblings.max(1 + concurrent.count() as u32);
+        self.succeed(turn, sight, op);
+    }
+}
