@@ -75,6 +75,7 @@ pub(crate) struct Keyspaces {
     replanning: Option<bool>,
     steward: steward::Steward,
     by_name: BTreeMap<String, Arc<KeyspaceEntry>>,
+    /// Also dropped keyspaces that can be restored: clients cannot name them, but their keys are repaired and moved like all others.
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
     built_in: Vec<PluginEntry>,
     built_in_compiled: bool,
@@ -101,7 +102,7 @@ pub(crate) struct Keyspaces {
 }
 
 fn copies_of(catalog: &Catalog) -> BTreeSet<usize> {
-    catalog.keyspaces.values().map(|entry| entry.settings.n as usize).collect()
+    catalog.stored().map(|entry| entry.settings.n as usize).collect()
 }
 
 impl Keyspaces {
@@ -221,7 +222,8 @@ impl Keyspaces {
     }
 
     fn index_all(&mut self) {
-        let names: Vec<String> = self.catalog().keyspaces.keys().cloned().collect();
+        let names: Vec<String> =
+            self.catalog().keyspaces.keys().chain(self.catalog().dropped.keys()).cloned().collect();
         self.by_name.clear();
         self.by_id.clear();
         self.index(names.iter());
@@ -233,9 +235,15 @@ impl Keyspaces {
             if let Some(former) = self.by_name.remove(name) {
                 self.by_id.remove(&former.id);
             }
-            if let Some(entry) = self.catalog().keyspaces.get(name).cloned().map(Arc::new) {
+            let catalog = &self.ledger.document().catalog;
+            if let Some(dropped) = catalog.dropped.get(name) {
+                self.by_id.remove(&dropped.entry.id);
+            }
+            if let Some(entry) = catalog.keyspaces.get(name).cloned().map(Arc::new) {
                 self.by_name.insert(name.clone(), entry.clone());
                 self.by_id.insert(entry.id, entry);
+            } else if let Some(dropped) = catalog.restorable(name, Millis(0)) {
+                self.by_id.insert(dropped.entry.id, Arc::new(dropped.entry.clone()));
             }
         }
     }
@@ -290,7 +298,7 @@ impl Keyspaces {
     fn lacks_module(&self) -> bool {
         let is_refused = |hash| self.loading.get(&hash).is_some_and(|loading| loading.refused);
         let is_compiling = |hash| !self.ready.contains(&hash) && self.is_built_in(hash) && !is_refused(hash);
-        let mut used = self.by_id.values().filter_map(|entry| entry.settings.policy.plugin());
+        let mut used = self.by_name.values().filter_map(|entry| entry.settings.policy.plugin());
         self.is_loading() || used.any(|plugin| is_compiling(plugin.hash))
     }
 
@@ -302,11 +310,12 @@ impl Keyspaces {
         self.by_name.get(name).cloned()
     }
 
+    /// A keyspace whose keys are kept: one in use, or a dropped one that can be restored.
     pub(crate) fn by_id(&self, id: KeyspaceId) -> Option<Arc<KeyspaceEntry>> {
         self.by_id.get(&id).cloned()
     }
 
-    /// All of them, by id.
+    /// All keyspaces whose keys are kept, by id.
     pub(crate) fn all(&self) -> impl Iterator<Item = Arc<KeyspaceEntry>> + '_ {
         self.by_id.values().cloned()
     }

@@ -36,7 +36,7 @@ impl AntiEntropy {
     pub(super) fn doubt_lost_leaves(&mut self, turn: &mut Turn, place: &Placement) {
         let ranges = std::mem::take(&mut self.lost_leaves);
         let mut todo = Vec::new();
-        for keyspace in place.keyspaces.catalog().keyspaces.values().map(|entry| entry.id) {
+        for keyspace in place.keyspaces.all().map(|entry| entry.id) {
             for (from, to) in &ranges {
                 let mut slots = Slot::all().filter(|slot| {
                     let key = storage_key::leaf(keyspace, *slot);

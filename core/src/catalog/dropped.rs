@@ -40,6 +40,11 @@ impl Catalog {
         self.dropped.keys().filter_map(|name| self.restorable(name, Millis(0)))
     }
 
+    /// Keyspaces whose keys are kept: those in use, and dropped ones that can be restored.
+    pub(crate) fn stored(&self) -> impl Iterator<Item = &KeyspaceEntry> {
+        self.keyspaces.values().chain(self.undecided().map(|dropped| &dropped.entry))
+    }
+
     /// Keyspaces of which nothing is to be left. No clock has a part in that: a decree ends the time to restore a keyspace.
     pub(crate) fn gone(&self) -> BTreeSet<KeyspaceId> {
         let mut gone = BTreeSet::new();

@@ -337,13 +337,6 @@ impl Hints {
         if place.keyspaces.is_gone(keyspace) {
             return self.arrived(turn, target, id, storage_key);
         }
-        if place.keyspaces.was_dropped(keyspace) {
-            // It may hold what nobody else does, and the keyspace may come back.
-            if let Some(shelf) = self.shelves.get_mut(&target) {
-                shelf.stay(id);
-            }
-            return;
-        }
         let (Some(of), Ok(hint)) = (known, hint) else {
             let reason = "a hint of no keyspace that there is, or malformed".to_owned();
             turn.counters.hints_malformed += 1;

@@ -23,11 +23,6 @@ impl Keyspaces {
         self.gone.contains(&id)
     }
 
-    /// Whether a keyspace was dropped: it may come back, or is gone.
-    pub(crate) fn was_dropped(&self, id: KeyspaceId) -> bool {
-        !self.by_id.contains_key(&id) && self.catalog().user_of(id).is_some()
-    }
-
     /// The version that has last changed what is under a name, be it there or dropped.
     pub(super) fn version_of_name(&self, name: &str) -> u64 {
         let live = self.catalog().keyspaces.get(name).map_or(0, |entry| entry.revision.counter);
@@ -78,10 +73,6 @@ impl Keyspaces {
             },
             found => found?,
         };
-        if until > Millis(0) && self.layout().moving.is_some() {
-            let reason = "members are changing, and the keys of a dropped keyspace would not move; wait for the end, or say `--keep 0`";
-            return Err(AdminProblem::Refused(reason.to_owned()));
-        }
         within("names of dropped keyspaces", catalog.dropped.len() + 1, DROPPED_MAX)?;
         let dropped = catalog.dropping(entry, until, revision);
         Ok(Plan::new(of_dropped([dropped])))

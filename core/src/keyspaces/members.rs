@@ -104,14 +104,7 @@ impl Keyspaces {
                 "{heard} is not lost: it was heard a moment ago; stop it, or let it leave with its keys"
             ));
         }
-        match self.catalog().undecided().next().filter(|_| layout.moving.is_some()) {
-            Some(dropped) => Err(format!(
-                "the dropped keyspace {0:?} can still be restored, and its keys would not move; restore it, or \
-                 `merganser keyspace drop {0} --keep 0`",
-                dropped.entry.name
-            )),
-            None => Ok(layout),
-        }
+        Ok(layout)
     }
 
     fn losses<'a>(&'a self, edits: &'a [Edit]) -> impl Iterator<Item = NodeId> + 'a {
@@ -149,7 +142,7 @@ impl Keyspaces {
         let Feasible { edits, digest, begun: layout, queued } =
             self.draft(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
         let behind = self.layout().pending().filter(|_| queued.is_some());
-        let copies = || self.catalog().keyspaces.values().map(|entry| entry.settings.n);
+        let copies = || self.all().map(|entry| entry.settings.n);
         let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
         let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
         let thin = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);

@@ -287,7 +287,7 @@ impl Scrub {
             self.wake_in(turn, delay);
             return false;
         }
-        let ids = place.keyspaces.catalog().keyspaces.values().map(|keyspace| keyspace.id);
+        let ids = place.keyspaces.all().map(|keyspace| keyspace.id);
         let mut keyspaces: VecDeque<KeyspaceId> = ids.collect();
         self.pass_started = Some(turn.now);
         let Some(keyspace) = keyspaces.pop_front() else {

@@ -357,8 +357,7 @@ impl Scrub {
 
 /// Everything there could be on the disk: own records, the objects of each keyspace, and what lies between, where nothing is.
 fn parts(place: &Placement) -> Vec<(Bytes, Bytes)> {
-    let known: BTreeSet<KeyspaceId> =
-        place.keyspaces.catalog().keyspaces.values().map(|entry| entry.id).collect();
+    let known: BTreeSet<KeyspaceId> = place.keyspaces.all().map(|entry| entry.id).collect();
     let mut parts = vec![storage_key::own_all()];
     let mut upto = storage_key::own_all().1;
     for (from, to) in known.into_iter().map(storage_key::objects) {

@@ -15,6 +15,8 @@
 #[cfg(test)]
 mod arcs_test;
 mod copy;
+#[cfg(test)]
+mod dropped_test;
 mod parcel;
 mod progress;
 mod receive;

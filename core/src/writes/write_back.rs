@@ -137,7 +137,9 @@ impl WriteBacks {
             let due = self.due.remove(&storage_key);
             debug_assert_eq!(due, Some(at), "a key in the order is due at that time");
             let Some((keyspace, key)) = storage_key::parse_object(&storage_key) else { continue };
-            let Some(entry) = sight.keyspaces.by_id(keyspace) else { continue };
+            let entry = sight.keyspaces.by_id(keyspace);
+            // A dropped keyspace is restored as it was, with its conflicts.
+            let Some(entry) = entry.and_then(|entry| sight.keyspaces.by_name(&entry.name)) else { continue };
             let target = Target::new(entry, &key);
             let primaries = sight.primaries(&target);
             if !matches!(target.entry.settings.policy, Policy::Resolver(_)) || !may_own(sight, primaries) {
