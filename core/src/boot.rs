@@ -127,6 +127,16 @@ impl Identity {
         (self.resumed, self.collected) = (false, 0);
     }
 
+    /// An operator has declared the directory a restored copy. The node keeps its keys, and otherwise goes on as if its disk were
+    /// new: with another disk id and actor, and without counting in reads until it is equal to the other replicas.
+    pub fn restore(&mut self, fresh_actor: u64, fresh_disk: u64) {
+        add(&mut self.former_disks, [self.disk], FORMER_DISKS_MAX);
+        (self.disk, self.refilling) = (self.disk.of_copy(fresh_disk), true);
+        // The original may have used this actor after the copy was made.
+        self.named = true;
+        self.renew(ActorId(fresh_actor));
+    }
+
     /// The write that makes it durable; `clean` only as the very last of a shutdown.
     pub fn op(&self, clean: bool) -> WriteOp {
         let mut head = BytesMut::new();

@@ -439,6 +439,22 @@ pub enum Notice {
         /// The new one.
         disk: DiskId,
     },
+    /// All replicas of some keys have come back with empty directories, and none of them was rebuilt in between.
+    AllReplicasEmpty {
+        /// Those replicas.
+        nodes: BTreeSet<NodeId>,
+        /// The keyspaces that may have lost keys, at most 16 of them.
+        keyspaces: Vec<String>,
+    },
+    /// This node's directory is outdated and may hold the last copy of some keys. The node keeps it and does not serve.
+    OutdatedDiskKept {
+        /// Why the directory is outdated.
+        reason: RejoinReason,
+        /// The members that are not known to be intact.
+        waits_for: Vec<NodeId>,
+        /// Some keyspace has only one copy of each key, so waiting does not help.
+        has_single_copies: bool,
+    },
     /// A member speaks for a disk that is older than what left it; nobody listens.
     OldDisk {
         /// Which.

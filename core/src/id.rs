@@ -58,6 +58,21 @@ impl fmt::Debug for ActorId {
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskId(pub u64);
 
+impl DiskId {
+    /// The bits that a restored copy shares with its original. Logs show only the others.
+    const LINEAGE: u64 = u32::MAX as u64;
+
+    /// The id under which a restored copy of this directory goes on.
+    pub fn of_copy(self, random: u64) -> DiskId {
+        DiskId(random & !DiskId::LINEAGE | self.0 & DiskId::LINEAGE)
+    }
+
+    /// Whether this id was made by [`DiskId::of_copy`] from `other`, or from a common original.
+    pub fn is_copy_of(self, other: DiskId) -> bool {
+        self.0 & DiskId::LINEAGE == other.0 & DiskId::LINEAGE
+    }
+}
+
 impl fmt::Debug for DiskId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "disk:{:08x}", self.0 >> 32)

@@ -117,6 +117,11 @@ impl Entry {
 }
 
 impl Life {
+    /// Whether this disk took the place of another one and is no restored copy of it.
+    pub(crate) fn replaced_a_disk_with_an_empty_one(&self) -> bool {
+        !self.former_disks.is_empty() && !self.former_disks.iter().any(|disk| self.disk.is_copy_of(*disk))
+    }
+
     fn put(&self, b: &mut BytesMut) {
         b.put_u64(self.disk.0);
         b.varint(self.boots);

@@ -103,6 +103,7 @@ impl Node {
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
         let turn = &mut self.desk.turn(now, effects);
         self.membership.start(turn, self.keyspaces.document(), self.keyspaces.ready());
+        self.keyspaces.follow_identity(&self.membership);
         self.keyspaces.start(turn);
         self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
         self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));

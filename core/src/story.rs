@@ -61,6 +61,8 @@ pub(crate) struct Cluster {
     pub(crate) notices: Vec<Notice>,
     /// Nodes whose disk may not be used again.
     pub(crate) empty: Vec<(usize, crate::membership::RejoinReason)>,
+    /// Nodes whose next boot is told that its directory is a restored copy.
+    pub(crate) restored: BTreeSet<usize>,
     /// Processes that ended since another of their name goes on.
     pub(crate) stood_down: Vec<(usize, crate::membership::StandDown)>,
     /// Nodes that have left the cluster, and ended.
@@ -140,6 +142,7 @@ impl Cluster {
             admin: Vec::new(),
             notices: Vec::new(),
             empty: Vec::new(),
+            restored: BTreeSet::new(),
             stood_down: Vec::new(),
             left: Vec::new(),
             invited_at: BTreeMap::new(),
@@ -174,9 +177,12 @@ impl Cluster {
         self.boots += 1;
         let identity = self.disks[node].get(&storage_key::identity());
         let owner = boot::Owner { cluster: "story".into(), node: format!("n{node}") };
-        let (identity, op) = boot::begin(identity, &owner, 100 + self.boots, 2_000 + self.boots)
+        let (mut identity, _) = boot::begin(identity, &owner, 100 + self.boots, 2_000 + self.boots)
             .expect("a disk stays at its node's place");
-        let WriteOp::Put { key, record } = op else { unreachable!("an identity is put") };
+        if self.restored.remove(&node) {
+            identity.restore(500 + self.boots, self.boots << 32);
+        }
+        let WriteOp::Put { key, record } = identity.op(false) else { unreachable!("an identity is put") };
         self.disks[node].insert(key, record);
         let body = |key| self.disks[node].get(&key).map(|record| record.body.clone());
         let is_known = |other: &usize| *other <= node || !self.invited_at.contains_key(other);

@@ -5,7 +5,7 @@
 
 use crate::config::Config;
 use crate::error::Error;
-use crate::{migrate, owner, resolve, store};
+use crate::{migrate, owner, resolve, restored, store};
 use bytes::Bytes;
 use merganser_core::config::Config as CoreConfig;
 use merganser_core::event::Record;
@@ -20,8 +20,9 @@ use rand::rngs::StdRng;
 /// Who this node is and what it knew: read from disk, and synced before anything is served.
 pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<Node, Error> {
     let (identity, _) = own_record(config, db, storage_key::identity(), "who this node is")?;
-    let (identity, op) = boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
-        .map_err(|refusal| owner::refused(config, &refusal))?;
+    let (mut identity, _) =
+        boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
+            .map_err(|refusal| owner::refused(config, &refusal))?;
     migrate::run(config, db, identity.disk)?;
     let (document, document_is_lost) = own_record(config, db, storage_key::document(), "the catalog")?;
     let (journal, journal_is_lost) = own_record(config, db, storage_key::journal(), "the catalog")?;
@@ -37,7 +38,15 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         return Err(Error::TooOld { finalized, speaks: protocol });
     }
     follow_layout(config, &ledger.document().layout)?;
-    db.write(vec![store::op(op)], Durability::Sync)?;
+    let is_restored = restored::is_marked(&config.storage.dir);
+    if is_restored {
+        identity.restore(random.random(), random.random());
+        tracing::warn!("the data directory is a restored copy; its keys are merged with the other replicas");
+    }
+    db.write(vec![store::op(identity.op(false))], Durability::Sync)?;
+    if is_restored {
+        restored::unmark(&config.storage.dir)?;
+    }
     let incarnation = identity.incarnation;
     tracing::info!(
         node = config.node.name,

@@ -18,6 +18,7 @@
 
 mod accept;
 mod access;
+mod addresses;
 mod admin;
 mod boot;
 mod clock;
@@ -35,7 +36,9 @@ mod migrate;
 mod niceness;
 mod owner;
 mod peers;
+mod readiness;
 mod resolve;
+mod restored;
 mod roster;
 mod run;
 mod service_manager;
@@ -49,6 +52,7 @@ mod tls;
 mod traces;
 mod verify;
 
+pub use addresses::forget_addresses;
 pub use config::{
     Audit, Cluster, Config, ConfigError, KEYS, Key, LIVE, Limits, Listen, Log, LogFormat, Member, Node,
     Origin, Origins, Secret, Setting, Storage, Tls,

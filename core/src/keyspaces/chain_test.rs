@@ -144,7 +144,11 @@ fn the_last_node_recovers_the_chain_with_what_it_had_accepted_and_the_others_com
     assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))));
 
     cluster.boot(0);
-    assert_eq!(cluster.empty, [(0, RejoinReason::Forgotten)]);
+    cluster.live(10_000);
+    // The two lost disks may hold the only copies of a write, so an operator decides.
+    let (reason, waits_for) = (RejoinReason::Forgotten, vec![cluster.id(1)]);
+    let kept = crate::event::Notice::OutdatedDiskKept { reason, waits_for, has_single_copies: false };
+    assert!(cluster.notices.contains(&kept) && !cluster.nodes[0].takes_requests());
     (0..2).for_each(|node| wipe(&mut cluster, node));
     cluster.live(30_000);
     assert_eq!((names(&cluster), cluster.nodes[0].chain().voters.len()), (vec!["k", "x", "y"], 3));

@@ -83,7 +83,7 @@ impl Keyspaces {
     }
 
     /// A disk that has lost its identity and kept its ledger has a new id. The members take the former id for gone, so the votes move.
-    pub(super) fn follow_identity(&mut self, membership: &Membership) {
+    pub(crate) fn follow_identity(&mut self, membership: &Membership) {
         let identity = membership.identity().durable();
         if identity.former_disks.contains(&self.ledger.disk()) {
             self.ledger.move_to(identity.disk);

@@ -29,6 +29,7 @@ fn a_disk_is_given_up_when_a_majority_knows_a_later_boot_of_it() {
     {
         let mut alone = Alone::new(1, members);
         let mut room = alone.booted();
+        room.peers.values_mut().for_each(|peer| peer.is_intact = true);
         let mut later = room.own.clone();
         (later.life.boots, later.life.session) = (2, 77);
         let effects = alone.turn(|turn, _| {

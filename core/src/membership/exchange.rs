@@ -86,7 +86,7 @@ impl Membership {
         }
         self.counters.rounds += 1;
         let gossip = Gossip::Digest {
-            joining: self.arrival.is_joining(),
+            joining: !self.is_intact(),
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
             catalog: self.own.catalog,
@@ -113,6 +113,7 @@ impl Membership {
                 let asked = self.hear_time(from, running_ms, stamped_ms, &beats);
                 let message = self.answer_to(turn, from, asked, joining, &beats);
                 self.hear_who_speaks(from, &beats);
+                self.hear_intact(from, !joining);
                 self.hear_of_myself(turn, from, &beats);
                 if self.is_leaving() {
                     return;
@@ -361,6 +362,7 @@ impl Membership {
         }
         if novelty == Novelty::EmptyDisk {
             peer.unfilled_ms = turn.config.forget_ms;
+            (peer.is_intact, peer.began_empty) = (false, entry.life.replaced_a_disk_with_an_empty_one());
             self.asks.push(Ask::DiskIsNew(node));
             turn.effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.life.disk }));
         }

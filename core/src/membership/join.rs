@@ -5,13 +5,14 @@
 //!      │    └─ or none of those in reach knows it, ──────────────────────────────────────┴▶ and one keeps this boot ─▶ serving
 //!      ├────── or none has answered in time ──────────────────────────────────────────────▶ serving
 //!      ├────── the disk has no catalog to give ─▶ waits for a member's
-//!      └────── this disk is given up (`own_disk`) ─▶ leaving ─▶ RejoinEmpty
+//!      └────── this disk is given up (`own_disk`), and the others are intact (`last_copies`) ─▶ leaving ─▶ RejoinEmpty
 //! ```
 //!
 //! A joining node answers no data message and coordinates nothing. One that is leaving says nothing
 //! at all; the shell sets its data directory aside and starts anew with an empty one. In: what
 //! members know of this node. Out: whether this node serves. Absent: what they make of its disk; setting aside.
 
+use super::last_copies::Outdated;
 use super::own_disk::{Judgement, Words};
 use super::records::Found;
 use super::rivals::Rivals;
@@ -48,6 +49,8 @@ pub(super) struct Arrival {
     catalog: Compared,
     /// What the others make of this node's disk.
     pub(super) words: Words,
+    /// Set once the disk is found outdated and cannot be set aside yet.
+    pub(super) outdated: Option<Outdated>,
     /// Who hears another process of this name.
     pub(super) rivals: Rivals,
 }
@@ -88,6 +91,7 @@ impl Arrival {
             kept: false,
             catalog: Compared::No,
             words: Words::default(),
+            outdated: None,
             rivals: Rivals::default(),
         }
     }
@@ -108,6 +112,11 @@ impl Arrival {
         self.recognised.remove(&node);
         self.words.forget(node);
         self.rivals.word_is_over(node);
+    }
+
+    /// Whether a member has told this boot what it knows of this node.
+    pub(super) fn has_answered(&self, node: NodeId) -> bool {
+        self.answered.contains(&node)
     }
 
     pub(super) fn has_read(&self) -> bool {
@@ -272,9 +281,12 @@ impl Membership {
         }
     }
 
-    /// This disk is to be set aside: at once, or when no other process of this name is heard any more.
+    /// This disk is to be set aside: once no other process of this name is heard, and the other replicas are intact.
     pub(super) fn rejoin_empty(&mut self, turn: &mut Turn, reason: RejoinReason) {
         if self.is_leaving() || turn.mutant(Mutant::OldDiskServes) || self.waits_for_rival() {
+            return;
+        }
+        if self.keeps_outdated_disk(turn, reason) {
             return;
         }
         self.fall_silent(turn);

@@ -51,6 +51,7 @@ impl Membership {
         self.departed_actors =
             layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
         self.index_dead_actors();
+        self.has_single_copies = document.catalog.stored().any(|entry| entry.settings.n == 1);
         self.follow_lost(turn, &layout.lost);
         if layout.plan != PlanVersion::FIRST {
             // The majority is one of the present members.

@@ -221,6 +221,7 @@ fn a_disk_that_was_taken_back_never_speaks_again() {
     cluster.crash(0, true);
     cluster.disks[0] = image;
     cluster.boot(0);
+    cluster.live(1_000);
     assert_eq!(rejoined(&mut cluster), [(0, RejoinReason::OldDisk)]);
     let refused = cluster.put(0, Level::One, "w", Basis::Blind);
     assert!(matches!(refused, Outcome::Failed(Problem::Overloaded { .. })), "{refused:?}");
@@ -239,6 +240,7 @@ fn a_disk_that_was_taken_back_never_speaks_again() {
     cluster.crash(0, true);
     cluster.disks[0] = image;
     cluster.boot(0);
+    cluster.live(1_000);
     assert_eq!(rejoined(&mut cluster), [(0, RejoinReason::OldDisk)]);
     let told = |notice: &&Notice| matches!(notice, Notice::OldDisk { node, .. } if *node == cluster.id(0));
     assert!(cluster.notices.iter().filter(told).count() > 0);
@@ -253,6 +255,7 @@ fn a_disk_that_was_taken_back_never_speaks_again() {
     (1..3).for_each(|node| cluster.crash(node, true));
     (1..3).for_each(|node| cluster.boot(node));
     cluster.boot(0);
+    cluster.live(1_000);
     assert_eq!(rejoined(&mut cluster), [(0, RejoinReason::OldDisk)]);
 }
 

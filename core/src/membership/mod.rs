@@ -19,6 +19,7 @@ mod entries;
 mod exchange;
 mod identity;
 mod join;
+mod last_copies;
 mod members;
 mod own_disk;
 mod period;
@@ -110,6 +111,8 @@ pub(crate) struct Membership {
     departed_actors: Vec<ActorId>,
     /// Whose disk may not come back, and which one, as the members have agreed.
     lost: BTreeMap<NodeId, DiskId>,
+    /// Some keyspace has one copy of each key, so this node's directory holds keys that no other does.
+    has_single_copies: bool,
     /// Of all members, as they say.
     dead_actors: BTreeSet<ActorId>,
     /// How often this node has learned of more of them since its boot.
@@ -162,6 +165,10 @@ struct Peer {
     down_ms: u64,
     /// It came with another disk than before: for so long yet something may be missing there.
     unfilled_ms: u64,
+    /// On the present link it has said that its directory is examined and needs no rebuild (see `last_copies`).
+    is_intact: bool,
+    /// It has come back with an empty directory, and has not said since that it is intact.
+    began_empty: bool,
     /// The boot that speaks on the present link, once it was judged here (R16).
     speaks: Option<u64>,
     /// The boot at the other end of the present link, judged or not.
@@ -227,6 +234,7 @@ impl Membership {
             is_member: true,
             departed_actors: Vec::new(),
             lost: BTreeMap::new(),
+            has_single_copies: false,
             dead_actors: BTreeSet::new(),
             deaths: 0,
             due: Millis(0),
@@ -303,7 +311,7 @@ impl Membership {
             self.strangers.entry(node).or_default().is_linked = up;
             return self.strangers.retain(|other, _| up || *other != node);
         };
-        (peer.speaks, peer.link_changed_ms) = (None, lived_ms);
+        (peer.speaks, peer.is_intact, peer.link_changed_ms) = (None, false, lived_ms);
         peer.linked = if up { peer.let_in.take() } else { None };
         self.arrival.words.known_no_more(node);
         if up {
@@ -370,6 +378,8 @@ impl Membership {
 
 #[cfg(test)]
 mod door_test;
+#[cfg(test)]
+mod last_copies_test;
 #[cfg(test)]
 mod membership_test;
 #[cfg(test)]

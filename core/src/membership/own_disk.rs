@@ -148,7 +148,9 @@ impl Membership {
     pub(super) fn judge_disk(&self) -> Judgement {
         let by = self.arrival.words.old.len();
         let is_lost = self.lost.get(&self.own.node) == Some(&self.identity.now().disk);
-        if is_lost && !self.mutant(Mutant::LostNodeVotes) {
+        if let Some(outdated) = &self.arrival.outdated {
+            Judgement::GivenUp(outdated.reason)
+        } else if is_lost && !self.mutant(Mutant::LostNodeVotes) {
             Judgement::GivenUp(RejoinReason::Forgotten)
         } else if by == 0 {
             Judgement::Undisputed

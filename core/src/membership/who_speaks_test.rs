@@ -226,8 +226,10 @@ fn a_process_whose_disk_is_old_waits_for_the_other_to_be_silent_and_ends_for_no_
     assert!(cluster.now.0 - begun >= 10_000);
     assert!(cluster.stood_down.is_empty(), "it ends for itself");
     assert!(cluster.empty.is_empty(), "it is said to be heard");
-    // They say so no more.
+    // They say so no more, and then that their own disks are intact.
     cluster.live(6_000);
+    cluster.cut.clear();
+    cluster.live(2_000);
     assert_eq!(cluster.empty, [(0, RejoinReason::Forgotten)]);
 }
 

@@ -40,7 +40,8 @@ pub struct Beat {
 pub enum Gossip {
     /// How far the sender knows each member, itself included.
     Digest {
-        /// It has booted and wants to know what is known of itself.
+        /// It wants to know what is known of itself: some member has not examined its directory yet, or the directory is outdated
+        /// or being rebuilt. False tells a member with an outdated directory that the sender's copies can be relied on.
         joining: bool,
         /// How long the sender has run (see [`crate::moment`]).
         running_ms: u64,

@@ -5,7 +5,7 @@
 
 use super::Node;
 use crate::catalog::Protocol;
-use crate::event::{Effects, WriteOp};
+use crate::event::{Effect, Effects, Notice, WriteOp};
 use crate::fence::Fence;
 use crate::id::{ActorId, Dot, Millis, NodeId};
 use crate::keyspaces::Keyspaces;
@@ -13,6 +13,10 @@ use crate::membership::{Ask, Life, MemberState, MemberView, Membership};
 use crate::message::Message;
 use crate::moment::Moment;
 use crate::turn::Turn;
+use std::collections::BTreeSet;
+
+/// Keyspaces that one notice names.
+const KEYSPACES_NAMED_MAX: usize = 16;
 
 impl Node {
     /// Lets the membership do something, then carries out what it asks.
@@ -31,7 +35,10 @@ impl Node {
         for ask in self.membership.asks() {
             match ask {
                 Ask::Reachable(peer) => self.hints.may_go_home(now, &mut self.desk.timers, peer),
-                Ask::DiskIsNew(peer) => self.anti_entropy.forget_proofs_of(peer),
+                Ask::DiskIsNew(peer) => {
+                    self.anti_entropy.forget_proofs_of(peer);
+                    effects.extend(self.all_replicas_empty(peer).map(Effect::Notice));
+                }
                 Ask::OwnDiskIsNew => self.anti_entropy.refill_begins(),
                 Ask::Refill => self.round_at(now),
                 Ask::Learned => self.members_are_ready(now, effects),
@@ -46,6 +53,23 @@ impl Node {
                 Ask::GoOn(rest) => self.enter_membership(now, effects, |room, turn| room.go_on(turn, rest)),
             }
         }
+    }
+
+    /// The notice that is due if the new disk of `peer` leaves some range with no replica that has kept its keys.
+    fn all_replicas_empty(&self, peer: NodeId) -> Option<Notice> {
+        let empty = self.membership.began_empty();
+        let (mut nodes, mut copies) = (BTreeSet::new(), BTreeSet::new());
+        for &n in self.keyspaces.copies() {
+            for replicas in self.keyspaces.ring().territories(n).iter().map(|range| &range.primaries) {
+                if replicas.contains(&peer) && replicas.iter().all(|node| empty.contains(node)) {
+                    nodes.extend(replicas.iter());
+                    copies.insert(n);
+                }
+            }
+        }
+        let affected = self.keyspaces.all().filter(|entry| copies.contains(&(entry.settings.n as usize)));
+        let keyspaces = affected.take(KEYSPACES_NAMED_MAX).map(|entry| entry.name.clone()).collect();
+        (!nodes.is_empty()).then_some(Notice::AllReplicasEmpty { nodes, keyspaces })
     }
 
     /// A period of gossip.

@@ -5,6 +5,7 @@
 
 use super::{Drain, Driver, Input, Link, PRESSURE_PERIOD_MS, Rearmed, ReplyTo, Snapshot, UnderWay};
 use crate::metrics::{self, metric};
+use crate::restored;
 use crate::store;
 use crate::traces::envelope;
 use bytes::{Bytes, BytesMut};
@@ -420,7 +421,8 @@ impl Driver {
                     by,
                     said,
                     needed,
-                    "this node's disk is said to be an old one; it is set aside once enough say so"
+                    "a member knows a later state of this node than its data directory holds; if the directory was restored \
+                     from a copy, stop the node, create the empty file RESTORED in it and start the node again"
                 );
             }
             Notice::Outlived { disk } => {
@@ -441,6 +443,16 @@ impl Driver {
                 tracing::warn!(?node, address, "member_address_changed");
             }
             Notice::EmptyDisk { node, disk } => tracing::warn!(?node, ?disk, "member_disk_is_empty"),
+            Notice::AllReplicasEmpty { nodes, keyspaces } => {
+                m.notices_range_lost.add(1);
+                let nodes: Vec<String> = nodes.iter().map(|node| self.directory.name(*node)).collect();
+                let cause = "all replicas of some keys came back with empty data directories";
+                tracing::error!(?nodes, ?keyspaces, cause, "keys_may_be_lost");
+            }
+            Notice::OutdatedDiskKept { reason, waits_for, has_single_copies } => {
+                let members: Vec<String> = waits_for.iter().map(|node| self.directory.name(*node)).collect();
+                tracing::error!("{}", restored::advice(*reason, &members, *has_single_copies, self.db.dir()));
+            }
             Notice::OldDisk { node, disk } => tracing::error!(?node, ?disk, "member_disk_is_old"),
             Notice::Forgotten { node, disk } => tracing::warn!(?node, ?disk, "member_disk_is_forgotten"),
             Notice::WroteBack { keyspace, key } => {

@@ -336,13 +336,13 @@ pub const FIGURES: &[Figure] = &[
     figure(
         "`notices_range_lost`",
         "0",
-        "two disks lost the same keys: the log says `keys_may_be_lost` with the keyspace and the range. Write those again from where they came: this release has no backup",
+        "all replicas of some keys were damaged or came back empty; the log event `keys_may_be_lost` names the keyspaces. Restore a copy of a data directory, or write the keys again",
         Some(alarm(
             "KeysLost",
             "increase(merganser_notices_range_lost_total[1d]) > 0",
             "0m",
             "critical",
-            "Two disks lost the same keys; the log of {{ $labels.node }} names keyspace and range.",
+            "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces.",
         )),
     ),
     figure(

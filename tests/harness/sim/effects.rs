@@ -183,11 +183,7 @@ impl World {
                     let boot = self.machines[node].boots;
                     self.schedule(0, Due::Undo(Undo::Left { node, boot }));
                 }
-                Effect::RejoinEmpty { reason } => {
-                    self.judge_given_up(node, reason)?;
-                    let boot = self.machines[node].boots;
-                    self.schedule(0, Due::Undo(Undo::RejoinEmpty { node, boot }));
-                }
+                Effect::RejoinEmpty { reason } => self.empty_disk(node, reason)?,
             }
         }
         if !writes.is_empty() {

@@ -10,7 +10,7 @@ use crate::properties::{Check, c13_presence, c14_progress};
 use merganser_core::catalog::Protocol;
 use merganser_core::event::{Event, Notice};
 use merganser_core::id::NodeId;
-use merganser_core::membership::{Gossip, MemberState};
+use merganser_core::membership::{Gossip, MemberState, RejoinReason};
 use merganser_core::message::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -156,12 +156,22 @@ impl World {
                 Ok(())
             }
             Notice::Member { node: member, state: MemberState::Down } => self.judge_down(node, *member),
+            // The node asks for an operator, who knows that the other replicas are whole, and empties the directory.
+            Notice::OutdatedDiskKept { reason, .. } => self.empty_disk(node, *reason),
             Notice::CatalogChanged => {
                 self.forget_clocks_of_leavers(node);
                 self.judge_document(node)
             }
             _ => Ok(()),
         }
+    }
+
+    /// A node's disk is outdated, and is replaced by an empty one.
+    pub(super) fn empty_disk(&mut self, node: usize, reason: RejoinReason) -> Check {
+        self.judge_given_up(node, reason)?;
+        let boot = self.machines[node].boots;
+        self.schedule(0, Due::Undo(Undo::RejoinEmpty { node, boot }));
+        Ok(())
     }
 
     fn judge_down(&mut self, node: usize, member: NodeId) -> Check {

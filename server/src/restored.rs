@@ -1,0 +1,50 @@
+//! The marker file with which an operator declares a data directory to be a restored copy.
+//!
+//! The members refuse a directory that is older than what they know of its node, because it may bring deleted values back. With the
+//! marker the node accepts that risk and merges its keys with the other replicas. The marker counts for one start: it is removed once
+//! the node's new identity is durable.
+
+use crate::error::Error;
+use crate::owner::sync_dir;
+use merganser_core::membership::RejoinReason;
+use std::fs;
+use std::path::Path;
+
+const MARKER: &str = "RESTORED";
+
+/// Whether the marker lies in this data directory.
+pub(crate) fn is_marked(dir: &Path) -> bool {
+    dir.join(MARKER).exists()
+}
+
+/// Removes the marker.
+pub(crate) fn unmark(dir: &Path) -> Result<(), Error> {
+    let path = dir.join(MARKER);
+    fs::remove_file(&path).and_then(|()| sync_dir(dir)).map_err(Error::at(&path))
+}
+
+/// What the operator of a node is told that keeps an outdated directory, because `members` are not known to be intact.
+pub(crate) fn advice(
+    reason: RejoinReason,
+    members: &[String],
+    has_single_copies: bool,
+    dir: &Path,
+) -> String {
+    let outdated = match reason {
+        RejoinReason::OldDisk => "this node's data directory is older than what the other members know of it",
+        RejoinReason::Forgotten => "this node was away for longer than `repair.forget_h`",
+    };
+    let (danger, wait) = match has_single_copies {
+        true => ("a keyspace has only one copy of each key".to_owned(), ""),
+        false => (
+            format!("these members are down, outdated or being rebuilt: {}", members.join(", ")),
+            "It is set aside and rebuilt once they are intact. ",
+        ),
+    };
+    format!(
+        "{outdated}, so the node does not serve. The directory is kept, because it may hold the last copy of some keys ({danger}). \
+         {wait}To go on with its data, as after a restore, stop the node, create the empty file {}, and start the node again; \
+         values that were deleted since may come back. To give its data up, stop the node and move the directory's contents away",
+        dir.join(MARKER).display()
+    )
+}
