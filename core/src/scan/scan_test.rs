@@ -190,7 +190,7 @@ fn a_prefix_outside_the_range_gives_an_empty_last_page() {
     let mut cluster = partition(Policy::Siblings, 30);
     cluster.key = "p".into();
     let range = SortRange { from: "10".into(), to: "20".into() };
-    for prefix in ["0", "2", "20", "3"] {
+    for prefix in ["0", "20", "21", "3"] {
         for backwards in [false, true] {
             let sort = range.clone().and(SortRange::of_prefix(prefix.as_bytes()));
             let scan = Scan { sort, backwards, limit: 100, ..Scan::default() };
