@@ -257,13 +257,21 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
         Action::Set { name, settings, reset, if_revision, force_lattice_change, forget_former_plugins } => {
             let (mut reset, names_config) = (settings.resets(&reset), settings.plugin_config.is_some());
             let settings = settings.into_wire(false, output)?;
+            let attaches_resolver = settings.policy.starts_with("resolver:");
             // In a request an empty configuration means "unchanged".
             if names_config && settings.plugin_config.is_empty() {
                 reset.push("plugin_config".into());
             }
             let update =
                 KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins };
-            admin.change_keyspace(&name, update).await?
+            let keyspace = admin.change_keyspace(&name, update).await?;
+            if attaches_resolver {
+                output.note(
+                    "Reads show existing conflicts resolved, but their siblings can stay stored, and counted, until \
+                     the key is written again.",
+                );
+            }
+            keyspace
         }
         Action::Show { name, watch } => {
             let view = async |output| tell(&admin.keyspace(&name).await?, output);

@@ -49,7 +49,9 @@ enum Action {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Ask the plugin of a keyspace again where it was stopped, and settle the conflicts that were given up: it was mended.
+    /// Call a keyspace's plugin again after it was stopped for failing, and retry the resolutions that had stopped.
+    ///
+    /// It does not look for other conflicts, such as those from before the plugin was attached.
     Rearm { keyspace: String },
     /// Remove a plugin that no keyspace uses, or used lately.
     Remove {
@@ -204,7 +206,8 @@ async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> 
     }
     let text = || {
         let mut text = format!(
-            "the plugin of {keyspace} is asked again ({breakers} nodes had stopped it); {keys} conflicts that were given up are settled"
+            "the plugin of {keyspace} is called again ({breakers} nodes had stopped it); {keys} stopped resolutions are retried, \
+             and other conflicts stay as they are"
         );
         if !away.is_empty() {
             text += &format!("\nno answer from {}: run it again once they are back", away.join(", "));
