@@ -7,6 +7,7 @@
 mod basics;
 mod chain;
 mod drain;
+pub(crate) mod foreign;
 mod invite;
 mod moves;
 pub(crate) mod progress;
@@ -21,6 +22,7 @@ use crate::{
 };
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use foreign::Foreign;
 use futures::future::join_all;
 use merganser_client::{
     Admin, Error, Member, Topology,
@@ -64,7 +66,7 @@ enum Action {
     Hot,
     /// Make a node ready to be stopped: clients go elsewhere, and nothing is left in its memory.
     Drain(drain::DrainArgs),
-    /// Print the token with which one more node joins.
+    /// Print the token with which one more node joins, or a member that has lost its directory returns.
     Invite(invite::InviteArgs),
     /// What a change of members would move, and the command that commits it. Without flags: all nodes that have joined are added.
     Preview(moves::Edits),
@@ -122,7 +124,7 @@ pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> R
     if args.watch.every.is_some() && !is_view {
         return Err(Failure::usage("this is no view to watch", "leave --watch out").into());
     }
-    match &args.action {
+    let done = match &args.action {
         Action::Drain(args) => drain::run(args, global, output).await,
         Action::Outcome { change } => chain::outcome(change, global, output).await,
         Action::Recover(args) => chain::recover(args, global, output).await,
@@ -141,7 +143,8 @@ pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> R
         }
         Action::Repair { now: true } => repair_now::run(global, output).await,
         view => args.watch.show(output, async |output| show(view, global, output).await).await,
-    }
+    };
+    if is_view { done } else { done.map_err(crate::rights::needs_operator) }
 }
 
 async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
@@ -174,10 +177,28 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         let own = admin.status_of(&node.client_address).await;
         (node.clone(), own)
     });
-    let heard: Vec<Heard> = join_all(heard).await;
-    output.result(|| status_text(&first, &heard, metrics), || status_json(&first, &heard))?;
+    let mut heard: Vec<Heard> = join_all(heard).await;
+    let mut foreign = Vec::from_iter(foreign::of_asked(&first));
+    for (node, own) in &mut heard {
+        // What another cluster says must not be shown as the member's state.
+        if let Some(found) = own.as_ref().ok().and_then(|own| foreign::at_address(&first, node, own)) {
+            *own = Err(Error::Refused { reason: found.what.clone() });
+            foreign.push(found);
+        }
+    }
+    let text = || {
+        let lines = foreign
+            .iter()
+            .map(|Foreign { what, advice }| format!("\n\nANOTHER CLUSTER: {what}\nnext: {advice}"));
+        status_text(&first, &heard, metrics) + &lines.collect::<String>()
+    };
+    output.result(text, || {
+        let mut value = status_json(&first, &heard);
+        value["foreign"] = foreign.iter().map(|it| json!({ "what": it.what, "advice": it.advice })).collect();
+        value
+    })?;
     let all_answered = heard.iter().all(|(_, own)| own.is_ok());
-    Ok(if all_answered { Exit::Ok } else { Exit::Error })
+    Ok(if all_answered && foreign.is_empty() { Exit::Ok } else { Exit::Error })
 }
 
 fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {

@@ -9,9 +9,9 @@
 
 use crate::{
     args::Global,
+    cluster::foreign::{self, Foreign},
     connect,
     failure::Exit,
-    members,
     output::{Output, table},
 };
 use anyhow::Result;
@@ -109,15 +109,23 @@ fn of_start(finding: merganser_server::Finding) -> Finding {
 }
 
 async fn examine(admin: &Admin) -> Result<Vec<Found>> {
-    let all = members::all(admin).await?;
+    let mut asked = admin.status().await?;
+    asked.nodes.sort_by(|a, b| a.name.cmp(&b.name));
+    let all = &asked.nodes;
     let ask = async |member: &NodeStatus| {
         let address = &member.client_address;
         (admin.examine(address).await, admin.status_of(address).await)
     };
     let answers = join_all(all.iter().map(ask)).await;
-    let mut found = Vec::new();
+    let mut found = Vec::from_iter(foreign::of_asked(&asked).map(|it| (asked.node.clone(), of_foreign(it))));
     let mut statuses = Vec::new();
     for (member, (findings, status)) in all.iter().zip(answers) {
+        if let Some(other) =
+            status.as_ref().ok().and_then(|answer| foreign::at_address(&asked, member, answer))
+        {
+            found.push((member.name.clone(), of_foreign(other)));
+            continue;
+        }
         match findings {
             Ok(findings) => found.extend(findings.into_iter().map(|finding| (member.name.clone(), finding))),
             Err(error) => found.push((member.name.clone(), silent(member, &error))),
@@ -126,6 +134,10 @@ async fn examine(admin: &Admin) -> Result<Vec<Found>> {
     }
     found.extend(together(&statuses).map(|finding| (String::new(), finding)));
     Ok(found)
+}
+
+fn of_foreign(Foreign { what, advice }: Foreign) -> Finding {
+    Finding { area: "peers".into(), verdict: Verdict::Broken.into(), what, advice }
 }
 
 fn silent(member: &NodeStatus, error: &Error) -> Finding {

@@ -27,6 +27,7 @@ mod outcome;
 mod output;
 mod plugin;
 mod reference;
+mod rights;
 mod scan;
 mod serve;
 mod support;
@@ -75,7 +76,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Dev(args) => dev::run(args, output),
         Command::Inspect(args) => inspect::run(args, output),
         Command::Cert(args) => cert::run(args, output),
-        Command::Plugin(args) => plugin::run(args, global, output),
+        Command::Plugin(args) => plugin::run(args, global, output).map_err(rights::needs_operator),
         Command::Get(args) => connect::block_on(kv::get(args, global, output)),
         Command::Put(args) => connect::block_on(kv::put(args, global, output)),
         Command::Del(args) => connect::block_on(kv::del(args, global, output)),
@@ -87,10 +88,12 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Count(args) => connect::block_on(scan::count(args, global, output)),
         Command::Scan(args) => connect::block_on(scan::scan(args, global, output)),
         Command::Keyspace(args) => connect::block_on(keyspace::run(args, global, output)),
-        Command::Config(args) => config::run(args, global, output),
-        Command::Doctor(args) => doctor::run(&args, global, output),
+        Command::Config(args) => config::run(args, global, output).map_err(rights::needs_operator),
+        Command::Doctor(args) => doctor::run(&args, global, output).map_err(rights::needs_operator),
         Command::Support(args) => support::run(&args, global, output),
-        Command::Node(args) => connect::block_on(node::run(args, global, output)),
+        Command::Node(args) => {
+            connect::block_on(node::run(args, global, output)).map_err(rights::needs_operator)
+        }
         Command::User(args) => connect::block_on(user::run(args, global, output)),
         Command::Cluster(args) => connect::block_on(cluster::run(args, global, output)),
         Command::Import(args) => connect::block_on(tree::import(args, global, output)),

@@ -11,6 +11,7 @@
 
 mod memory;
 
+use crate::addresses::AddressBook;
 use crate::config::{Config, Origin};
 use crate::descriptors;
 use crate::driver::Snapshot;
@@ -257,10 +258,20 @@ fn ports(config: &Config) -> Vec<Finding> {
 
 /// Whether the other members' ports for peers can be reached from here.
 fn neighbours(config: &Config) -> Vec<Finding> {
-    let others = config.cluster.members.iter().filter(|member| member.name != config.node.name);
-    let reach = |address: &str| -> std::io::Result<()> {
-        let found = address.to_socket_addrs()?.next().ok_or(ErrorKind::NotFound)?;
-        TcpStream::connect_timeout(&found, CONNECT_WITHIN).map(drop)
+    let announced = AddressBook::open(config, Some(&config.storage.dir)).all();
+    let mut others = config.cluster.members.clone();
+    others.retain(|member| member.name != config.node.name);
+    for member in &mut others {
+        if let Some(announcement) = announced.get(&merganser_core::id::NodeId::from_name(&member.name)) {
+            announcement.apply(member);
+        }
+    }
+    let reach = |name: &str| -> std::io::Result<()> {
+        let mut reached = Err(ErrorKind::NotFound.into());
+        for address in name.to_socket_addrs()? {
+            reached = reached.or_else(|_| TcpStream::connect_timeout(&address, CONNECT_WITHIN).map(drop));
+        }
+        reached
     };
     let check = |member: &crate::config::Member| match reach(&member.peer_address) {
         Ok(()) => sound("peers", format!("{} can be reached at {}", member.name, member.peer_address)),
@@ -270,7 +281,7 @@ fn neighbours(config: &Config) -> Vec<Finding> {
             finding("peers", Verdict::Warning, what, advice)
         }
     };
-    others.map(check).collect()
+    others.iter().map(check).collect()
 }
 
 fn disk(snapshot: &Snapshot) -> Finding {

@@ -5,6 +5,7 @@
 //! Nothing here waits for a time to pass: [`eventually`] asks again until a condition holds, and
 //! fails when it does not within a bound that a loaded machine keeps.
 
+mod addresses;
 mod certificates;
 mod crash;
 mod cut;

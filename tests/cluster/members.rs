@@ -39,13 +39,13 @@ async fn check(keys: &Keyspace, count: usize) {
 }
 
 /// Somebody at a terminal in a directory, whose commands go to one node.
-struct Operator<'a> {
-    dir: &'a Path,
-    node: String,
+pub(crate) struct Operator<'a> {
+    pub(crate) dir: &'a Path,
+    pub(crate) node: String,
 }
 
 impl Operator<'_> {
-    fn command(&self, words: &str) -> Command {
+    pub(crate) fn command(&self, words: &str) -> Command {
         let mut command = Command::new(executable());
         command
             .current_dir(self.dir)
@@ -59,7 +59,7 @@ impl Operator<'_> {
         self.command(&format!("serve {words}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
     }
 
-    async fn run(&self, words: &str) -> String {
+    pub(crate) async fn run(&self, words: &str) -> String {
         text(&self.command(words).output().await.unwrap())
     }
 
@@ -84,7 +84,7 @@ impl Operator<'_> {
     }
 
     /// The command that the preview prints, without the program's name.
-    async fn preview(&self, flags: &str) -> String {
+    pub(crate) async fn preview(&self, flags: &str) -> String {
         let preview = eventually("there is a preview", async || {
             let output = self.command(format!("cluster preview {flags}").trim()).output().await?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -95,7 +95,7 @@ impl Operator<'_> {
 }
 
 /// An address that is free, as is that 100 ports above; below the ports that systems give to outgoing connections.
-fn free() -> String {
+pub(crate) fn free() -> String {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut ports = std::iter::repeat_with(|| rand::random_range(10_000..30_000u16));
     format!("127.0.0.1:{}", ports.find(|port| is_free(*port) && is_free(port + 100)).unwrap())
@@ -159,7 +159,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     founder.kill().await.unwrap();
     check(&kept, count).await;
 
-    // The founder is given up. It dials nobody and nobody dials it, and still it hears of that.
+    // The founder is given up. Nobody dials it, and still it hears of that.
     give_founder_up(&client.admin()).await;
     let ended =
         tokio::time::timeout(std::time::Duration::from_secs(60), operator.serve("--name a").wait()).await;

@@ -18,9 +18,15 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(super) struct InviteArgs {
-    /// Of the new node: 1 to 64 of a-z 0-9 - _ .
+    /// Of the node: 1 to 64 of a-z 0-9 - _ .
     name: String,
-    /// Where clients will find it [default: the next port, if all members are on this machine].
+    /// The node is a member that is stopped and has lost its directory. It returns under its name, and the others refill it.
+    #[arg(long, conflicts_with = "zone")]
+    again: bool,
+    /// The node has its own configuration, with the secret and a certificate, and runs `serve --config FILE --join`. No token is printed.
+    #[arg(long, conflicts_with_all = ["again", "ttl", "authority", "certificate"])]
+    configured: bool,
+    /// Where clients will find it [default: the next port, if all members are on this machine; with --again, where it was].
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
     /// Where the other nodes will find it [default: 100 ports above].
@@ -49,24 +55,58 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
         return Err(Failure::usage(what, "say where the node will be: --address HOST:PORT").into());
     }
     let invited = invited.iter().filter(|name| **name != args.name).count();
-    let Some(address) = args.address.clone().or_else(|| next_local(&status.nodes, invited)) else {
+    // Without --again the name of a member is refused, and the refusal says what to do.
+    let member = status.nodes.iter().find(|node| node.name == args.name).filter(|_| args.address.is_none());
+    let default =
+        || member.map(|it| it.client_address.clone()).or_else(|| next_local(&status.nodes, invited));
+    let Some(address) = args.address.clone().or_else(default) else {
         return Err(Failure::usage(
             "the members are not all on this machine",
             "say where the node will be: --address HOST",
         )
         .into());
     };
-    let addresses = Addresses::new(&address, args.peer_address.as_deref())?;
+    let addresses = Addresses::new(
+        &address,
+        args.peer_address.as_ref().or(member.map(|it| &it.peer_address)).map(String::as_str),
+    )?;
+    if status.insecure && (args.certificate.is_some() || args.authority.as_os_str() != Authority::DIR_DEFAULT)
+    {
+        output.warn(
+            "warning: --authority and --certificate have no effect, because the cluster speaks plaintext",
+        );
+    }
     // Before the cluster is changed: an invitation without a certificate is of no use.
-    let certificates = (!status.insecure).then(|| certify(args, &addresses)).transpose()?;
+    let certificates =
+        (!status.insecure && !args.configured).then(|| certify(args, &addresses)).transpose()?;
     let Addresses { client: client_address, peer: peer_address } = addresses;
     let (name, zone) = (args.name.clone(), args.zone.clone());
     let (ttl_ms, certificates) =
         (args.ttl.as_millis() as u64, certificates.map(|certificates| certificates.0));
-    let request =
-        InviteRequest { name: name.clone(), zone, client_address, peer_address, ttl_ms, certificates };
+    // Nobody fetches the charter of a configured node.
+    let ttl_ms = if args.configured { 1 } else { ttl_ms };
+    let request = InviteRequest {
+        name: name.clone(),
+        zone,
+        client_address,
+        peer_address,
+        ttl_ms,
+        certificates,
+        again: args.again,
+    };
     let token = admin.invite(request).await?.token;
-    output.result(|| token.clone(), || json!({ "node": name, "token": token }))?;
+    if args.configured {
+        output.result(|| format!("{name} is invited"), || json!({ "node": name }))?;
+        output.note(format!(
+            "It joins when it runs `merganser serve --config FILE --join --address {address}`."
+        ));
+        return Ok(Exit::Ok);
+    }
+    output.only_copy(
+        || token.clone(),
+        || json!({ "node": name, "token": token }),
+        "invite the node again",
+    )?;
     output.note(format!(
         "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token is good once, for {}, while {} runs; keep it secret until then.",
         super::age(ttl_ms),

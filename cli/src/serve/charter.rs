@@ -53,7 +53,7 @@ impl Addresses {
     }
 }
 
-fn split(address: &str) -> Option<(&str, Option<u16>)> {
+pub(super) fn split(address: &str) -> Option<(&str, Option<u16>)> {
     let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
         Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port != 0)?)),
         None => (address, None),
@@ -62,7 +62,7 @@ fn split(address: &str) -> Option<(&str, Option<u16>)> {
 }
 
 /// Where a node listens that others find at this address. A name says nothing of the interface.
-fn listening(address: &str) -> SocketAddr {
+pub(super) fn listening(address: &str) -> SocketAddr {
     let port = split(address).and_then(|(_, port)| port).unwrap_or(PORT_DEFAULT);
     let ip = if address.starts_with("localhost:") { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
     address.parse().unwrap_or(SocketAddr::from((ip, port)))
@@ -115,7 +115,10 @@ pub(super) fn join(token: &InviteToken, home: &Path) -> Result<bool> {
         return Err(Failure::new(
             "config",
             what,
-            "choose another --dir, or delete this one; the token is still good",
+            format!(
+                "the token is still good: join with another --dir; to start the node that is there, run `merganser serve --dir {}`",
+                home.display()
+            ),
         )
         .into());
     }
@@ -137,7 +140,7 @@ pub(super) fn refusal(error: NotRedeemed) -> Failure {
             "see that this machine reaches that port, and try again; or invite through another node"
         }
         NotRedeemed::Unknown | NotRedeemed::Forged(_) => {
-            "`merganser cluster invite` makes another token; if somebody else may have used this one, replace the cluster's secret first"
+            "`merganser cluster invite NAME` makes another token, with --again for a member that has lost its directory; if somebody else may have used this one, replace the cluster's secret first"
         }
     };
     Failure::new("token", error.to_string(), hint)
