@@ -181,7 +181,9 @@ fn every_key_of_the_table_is_taken_and_has_the_default_that_the_table_says() {
         }
     }
     let fields = defaults.matches(": ").count()
-        - "node cluster listen tls storage limits repair log audit traces origins".split(' ').count();
+        - "node cluster listen tls storage limits repair log audit traces origins moved_from"
+            .split(' ')
+            .count();
     assert_eq!(fields, KEYS.len(), "a struct has a field that the table does not name: {defaults}");
 }
 
