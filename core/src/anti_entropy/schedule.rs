@@ -125,6 +125,12 @@ impl AntiEntropy {
         self.proofs.iter().filter(|(_, known)| is_proven(known)).map(|((id, _), _)| *id).collect()
     }
 
+    /// Whether the result of any comparison of a keyspace is remembered.
+    #[cfg(test)]
+    pub(crate) fn has_proofs_of(&self, keyspace: KeyspaceId) -> bool {
+        self.proofs.keys().any(|(id, _)| *id == keyspace)
+    }
+
     /// When the next round begins, in place of when it would have.
     pub(crate) fn begin_round_at(&mut self, timers: &mut Timers, at: Millis) {
         timers.clear(self.round_at, Timer::AntiEntropy);

@@ -10,7 +10,7 @@ use super::{AntiEntropy, Task};
 use crate::catalog::Protocol;
 use crate::config::Config;
 use crate::event::{Durability, Effect, Notice, Record, ScanPage, StorageFailure, WriteOp};
-use crate::id::KeyspaceId;
+use crate::id::{KeyspaceId, NodeId};
 use crate::leaf::{Change, LeafRecord, Share, Sum, Total};
 use crate::mutant::Mutant;
 use crate::placement::Placement;
@@ -175,6 +175,9 @@ impl AntiEntropy {
     pub(crate) fn forget(&mut self, keyspace: KeyspaceId) {
         self.trees.remove(&keyspace);
         self.roots.remove(&keyspace);
+        self.proofs
+            .extract_if((keyspace, NodeId(0))..=(keyspace, NodeId(u64::MAX)), |_, _| true)
+            .for_each(drop);
         self.twigs.forget(storage_key::objects(keyspace));
     }
 

@@ -152,3 +152,15 @@ fn what_is_not_there_cannot_be_dropped_and_a_minority_drops_nothing() {
     let few = ask(&mut cluster, 0, dropping(0));
     assert!(matches!(&few, AdminReply::Failed(AdminProblem::NoMajority { .. })), "{few:?}");
 }
+
+#[test]
+fn comparisons_of_a_dropped_keyspace_are_forgotten() {
+    let (mut cluster, id) = begin();
+    let remembering =
+        |cluster: &Cluster| (0..3).filter(|node| cluster.nodes[*node].anti_entropy.has_proofs_of(id)).count();
+    cluster.live(60_000);
+    assert_eq!(remembering(&cluster), 3);
+    assert!(is_done(&ask(&mut cluster, 0, dropping(0))));
+    cluster.live(60_000);
+    assert_eq!(remembering(&cluster), 0);
+}
