@@ -25,8 +25,9 @@ use bytes::Bytes;
 use claims::Claims;
 use lanes::{Job, Lanes, Taken};
 use loads::Load;
+use merganser_core::catalog::Catalog;
 use merganser_core::event::Event;
-use merganser_core::id::{PluginHash, Ticket};
+use merganser_core::id::{KeyspaceId, PluginHash, Ticket};
 use merganser_core::plugin::{PluginAnswer, PluginCall, World};
 use merganser_plugin_host::{
     self as host, Answer, Breaker, BreakerOptions, Cache, Change, Compiler, Failure, Host, Limits, Permit,
@@ -61,6 +62,8 @@ struct Shared {
     lanes: Lanes,
     breakers: Mutex<BTreeMap<Lane, Breaker>>,
     poison: Mutex<Poison>,
+    /// The keyspaces that have a plugin, by name.
+    attached: Mutex<BTreeMap<String, (KeyspaceId, PluginHash)>>,
     claims: Claims,
     priorities: Priorities,
     started: Instant,
@@ -81,6 +84,7 @@ impl Plugins {
             lanes: Lanes::new(threads as usize, queue_bytes_max),
             breakers: Mutex::default(),
             poison: Mutex::default(),
+            attached: Mutex::default(),
             claims: Claims::new(),
             priorities: Priorities::start()?,
             started: Instant::now(),
@@ -132,6 +136,19 @@ impl Plugins {
     /// Forgets all modules but these and those that are built in.
     pub(crate) fn keep(&self, hashes: BTreeSet<PluginHash>) {
         let _ = self.loader.send(Load::Keep(hashes));
+    }
+
+    /// Forgets what is known about the calls of keyspaces that were dropped, truncated or given another plugin. That state is
+    /// kept by name, so a later keyspace of the name would inherit it.
+    pub(crate) fn follow(&self, catalog: &Catalog) {
+        let with_plugin = catalog.keyspaces.iter().filter_map(|(name, entry)| {
+            Some((name.clone(), (entry.id, entry.settings.policy.plugin()?.hash)))
+        });
+        let mut attached = self.shared.attached.lock();
+        let former = std::mem::replace(&mut *attached, with_plugin.collect());
+        for (name, _) in former.iter().filter(|(name, was)| attached.get(*name) != Some(was)) {
+            self.shared.forget(name);
+        }
     }
 
     /// Notes that a keyspace refers to a module. A built-in one is compiled before it is asked for.
@@ -201,8 +218,19 @@ impl Shared {
         }
         let answer = convert::answer(outcome);
         self.lanes.done(&lane, slow, stats.micros);
+        // The keyspace may have been dropped while this call waited or ran.
+        if !self.attached.lock().contains_key(&lane.0) {
+            self.forget(&lane.0);
+        }
         self.door.put(Input::PluginDone { ticket: job.ticket, answer });
         if of_host { Next::Replace } else { Next::GoOn }
+    }
+
+    fn forget(&self, keyspace: &str) {
+        self.breakers.lock().retain(|(name, _), _| name != keyspace);
+        self.poison.lock().forget(keyspace);
+        self.lanes.forget_pace(keyspace);
+        self.metrics.plugin_calls_by_module.forget(keyspace);
     }
 
     /// Whether the load is settled; one that failed for a passing reason is tried again.

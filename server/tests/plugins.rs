@@ -1,13 +1,14 @@
 //! A put whose value its plugin could not look at, as a client meets it (R7).
 
+use crate::admin::figures;
 use crate::cluster::{Cluster, problem, put};
 use bytes::Bytes;
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
 use merganser_proto::v1::plugins_client::PluginsClient;
 use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::{
-    CreateKeyspaceRequest, DeleteRequest, GetRequest, KeyspaceSettings, OnUnvalidated, UploadHeader,
-    UploadRequest, resolution, upload_request::Part,
+    CreateKeyspaceRequest, DeleteRequest, DropKeyspaceRequest, GetRequest, KeyspaceSettings, OnUnvalidated,
+    RestoreKeyspaceRequest, UploadHeader, UploadRequest, resolution, upload_request::Part,
 };
 
 /// A lattice whose `validate` traps at a value of four bytes. Its join is the first state.
@@ -75,4 +76,34 @@ async fn a_keyspace_may_refuse_what_was_not_validated() {
     let refused = problem(&kv.put(put(b"a", "trap")).await.unwrap_err());
     assert!(matches!(refused.detail, Some(Detail::Unresolved(_))), "{refused:?}");
     assert_eq!(kv.get(get()).await.unwrap().into_inner().siblings, []);
+}
+
+#[tokio::test]
+async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
+    let cluster = with(OnUnvalidated::Keep).await;
+    let (mut kv, mut keyspaces) = (cluster.kv(0).await, KeyspacesClient::new(cluster.channel(0).await));
+    let series = async || -> Vec<String> {
+        figures(&cluster, 0)
+            .await
+            .lines()
+            .filter(|line| line.contains("keyspace=\"k\""))
+            .map(Into::into)
+            .collect()
+    };
+    for key in 0..100_u8 {
+        kv.put(put(&[key], "trap")).await.unwrap();
+    }
+    let is_open = |line: &String| line.starts_with("merganser_plugin_breaker_open") && line.ends_with(" 1.0");
+    assert!(series().await.iter().any(is_open));
+
+    // It can be restored, so its plugin stays loaded.
+    KeyspacesClient::drop(&mut keyspaces, DropKeyspaceRequest { name: "k".into(), keep_ms: 3_600_000 })
+        .await
+        .unwrap();
+    cluster.wait(0, |topology| topology.keyspaces.is_empty()).await;
+    assert_eq!(series().await, [""; 0]);
+
+    keyspaces.restore(RestoreKeyspaceRequest { name: "k".into() }).await.unwrap();
+    assert_eq!(kv.put(put(b"a", "sound")).await.unwrap().into_inner().unvalidated, "");
+    assert!(!series().await.iter().any(is_open));
 }

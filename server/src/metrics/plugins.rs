@@ -58,6 +58,11 @@ impl PluginCalls {
         self.0.lock().retain(|(_, module), _| module == OTHERS || kept(module));
     }
 
+    /// Removes the series of a keyspace.
+    pub(crate) fn forget(&self, keyspace: &str) {
+        self.0.lock().retain(|(name, _), _| name != keyspace);
+    }
+
     pub(crate) fn all(&self) -> Vec<((String, String), Arc<Series>)> {
         self.0.lock().iter().map(|(key, series)| (key.clone(), Arc::clone(series))).collect()
     }

@@ -107,6 +107,13 @@ impl Lanes {
         }
     }
 
+    /// Forgets how long the calls of a keyspace took.
+    pub(super) fn forget_pace(&self, keyspace: &str) {
+        self.state.lock().paces.retain(|(name, _), _| name != keyspace);
+        // Its waiting calls may have been held back as slow.
+        self.arrived.notify_all();
+    }
+
     fn next(&self, state: &mut State) -> Option<Taken> {
         let is_slow = |lane: &Lane| state.paces.get(lane).is_some_and(|micros| *micros >= SLOW_MICROS);
         let may_run = |lane: &Lane| {
