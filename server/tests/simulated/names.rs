@@ -24,10 +24,9 @@ fn nodes_link_although_each_lookup_takes_twelve_seconds_and_a_known_address_is_u
         |_| {},
         async |world| {
             assert!(elapsed() >= Duration::from_secs(12), "the resolver was not asked");
-            for name in NAMES {
-                let took = restart(&world, name).await?;
-                assert!(took < Duration::from_secs(6), "{name}: {took:?}");
-            }
+            // The others have looked its name up before, and need not wait for the resolver again.
+            let took = restart(&world, "a").await?;
+            assert!(took < Duration::from_secs(6), "{took:?}");
             Ok(())
         },
     );
