@@ -16,6 +16,13 @@ groups:
         annotations:
           summary: "{{ $labels.member }} is down; others stand in for it."
           advice: "member_up: the member does not answer: start it again, or see \"a node is down\""
+      - alert: MerganserClusterDown
+        expr: "group by (cluster) (last_over_time(merganser_ready[1d])) unless group by (cluster) (merganser_ready) or absent_over_time(merganser_ready[1d])"
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node{{ with $labels.cluster }} of the cluster {{ . }}{{ end }} answers Prometheus."
+          advice: "uptime_seconds: Prometheus reaches no node: all are down, or the network to them is. Start them, and check that the scrape targets are their listen.admin addresses"
       - alert: MerganserDiskFull
         expr: "merganser_storage_full == 1"
         for: 0m
@@ -63,8 +70,8 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.node }} holds for {{ $value | humanizeDuration }} more."
-          advice: "certificate_remaining_seconds: make a new one with merganser cert before the others refuse this node; it is read without a restart"
+          summary: "On {{ $labels.node }}, {{ $labels.certificate }} expires in {{ $value | humanizeDuration }}."
+          advice: "certificate_remaining_seconds: a certificate of the node's chain expires soon: merganser doctor names it and says how to renew it; no restart is needed"
       - alert: MerganserLinksRefused
         expr: "increase(merganser_links_refused_secret_total[10m]) + increase(merganser_links_refused_cluster_total[10m]) + increase(merganser_links_refused_node_total[10m]) + increase(merganser_links_refused_in_use_total[10m]) + increase(merganser_links_refused_layout_total[10m]) + increase(merganser_links_refused_protocol_total[10m]) > 0"
         for: 5m
@@ -119,8 +126,8 @@ groups:
         for: 0m
         labels: {severity: critical}
         annotations:
-          summary: "Two disks lost the same keys; the log of {{ $labels.node }} names keyspace and range."
-          advice: "notices_range_lost: two disks lost the same keys: the log says keys_may_be_lost with the keyspace and the range. Write those again from where they came: this release has no backup"
+          summary: "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces."
+          advice: "notices_range_lost: all replicas of some keys were damaged or came back empty; the log event keys_may_be_lost names the keyspaces. Restore a copy of a data directory, or write the keys again"
       - alert: MerganserDiskLies
         expr: "increase(merganser_notices_corrupt_record_total[1d]) > 0 or increase(merganser_storage_folds_refused_total[1d]) > 0"
         for: 0m

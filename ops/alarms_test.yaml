@@ -497,3 +497,29 @@ tests:
         eval_time: 135m
         exp_samples:
           - {labels: '{alertname="MerganserRepairBehind"}', value: 1}
+  # All nodes of shop stop after ten minutes. The cluster mall goes on.
+  - name: all_nodes_down
+    interval: 1m
+    input_series:
+      - {series: 'merganser_ready{cluster="shop",node="a"}', values: '1+0x9 stale'}
+      - {series: 'merganser_ready{cluster="shop",node="b"}', values: '1+0x9 stale'}
+      - {series: 'merganser_ready{cluster="mall",node="a"}', values: '1+0x140'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS)', eval_time: 9m}
+      - expr: 'ALERTS'
+        eval_time: 11m
+        exp_samples: &shop_is_down
+          - {labels: 'ALERTS{alertname="MerganserClusterDown",alertstate="firing",cluster="shop",severity="critical"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 135m, exp_samples: *shop_is_down}
+  # A cluster of one node stays down for more than a day, and then returns.
+  - name: only_node_down
+    interval: 1m
+    input_series:
+      - {series: 'merganser_ready{cluster="shop",node="a"}', values: '1+0x9 stale _x1500 1+0x9'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 11m, exp_samples: *shop_is_down}
+      - expr: 'ALERTS'
+        eval_time: 25h
+        exp_samples:
+          - {labels: 'ALERTS{alertname="MerganserClusterDown",alertstate="firing",severity="critical"}', value: 1}
+      - {expr: 'count(ALERTS)', eval_time: 1515m}

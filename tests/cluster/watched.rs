@@ -58,6 +58,8 @@ async fn a_killed_node_is_told_by_prometheus_and_nothing_else_is() {
         let told = ask(&address, query).await?;
         let count = told["data"]["result"][0]["value"][1].as_str().map(str::to_owned);
         ensure!(count.as_deref() == Some("3"), "{told}");
+        // Until the first scrape has been evaluated, the alert for a cluster without nodes is pending.
+        ensure!(alarms(&address).await?.iter().all(|(name, _)| name != "MerganserClusterDown"));
         Ok(())
     })
     .await;
