@@ -48,7 +48,7 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     let (path, module) = super::module(&args.path, output)?;
     let host = super::host()?;
     let loaded = host.load(&module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/plugins.md";
+        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
         Failure::new("refused", format!("a node would refuse {}: {error}", path.display()), hint)
     })?;
     note_revision(&loaded, output);
@@ -97,7 +97,7 @@ const CASES_BEFORE_PUSH: u32 = 50;
 pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
     let host = super::host()?;
     let loaded = host.load(module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/plugins.md";
+        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
         Failure::new("refused", format!("a node would refuse it: {error}"), hint)
     })?;
     note_revision(&loaded, output);

@@ -259,7 +259,7 @@ fn server_config(
     Ok(config)
 }
 
-/// The one that builds quickly and with nothing but a C compiler (docs/decisions/tls.md).
+/// The one that builds quickly and with nothing but a C compiler (docs/decisions/transport.md).
 #[allow(deprecated, reason = "deprecated for want of post-quantum algorithms alone")]
 fn provider() -> CryptoProvider {
     ring::default_provider()

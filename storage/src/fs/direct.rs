@@ -1,7 +1,7 @@
 //! Appends to a log that go past the page cache.
 //!
 //! Bytes that are synced at once and never read gain nothing from the page cache, and writing them back costs CPU
-//! (`docs/decisions/log-past-the-cache.md`). Direct I/O takes whole blocks: an append repeats the bytes before it in its first block, as a
+//! (`docs/decisions/storage.md`). Direct I/O takes whole blocks: an append repeats the bytes before it in its first block, as a
 //! write-back would, and fills its last block with zeros.
 //!
 //! Both ways rewrite a sector that holds acknowledged records. They assume that a power loss during a write leaves the bytes
