@@ -61,6 +61,7 @@ fn lines_that_are_accepted() {
         "merganser cluster topology --keyspace carts --key alice",
         "merganser import dir --keyspace docs --prefix a/ --manifest m --concurrency 8 --write ONE",
         "merganser export dir --keyspace docs --manifest m --overwrite --changed",
+        "merganser export dir --keyspace docs --changed",
         "merganser serve --config node.toml --set listen.client=127.0.0.1:1 --check-config",
         "merganser serve --keys --json",
         "merganser inspect key data carts alice",
@@ -117,7 +118,6 @@ fn lines_that_are_refused_say_why() {
         ("merganser keys carts --page x", "an earlier scan ended with"),
         ("merganser scan carts --prefix 2026-11", "PARTITION"),
         ("merganser import dir", "--keyspace"),
-        ("merganser export dir --keyspace k --changed", "--manifest"),
         ("merganser import dir --keyspace k --concurrency 0", "0 is not in 1"),
     ];
     for (line, why) in rows {

@@ -49,6 +49,7 @@ pub(crate) fn run(args: ConfigArgs, global: &Global, output: Output) -> Result<E
     match args.action {
         Action::Show { config: Some(file), changed } => {
             let config = Config::load(Some(&file), &[]).map_err(crate::serve::failure)?;
+            config.warnings().iter().for_each(|warning| output.note(format!("warning: {warning}")));
             let setting = |setting: merganser_server::Setting| Setting {
                 key: setting.key.into(),
                 value: setting.value,

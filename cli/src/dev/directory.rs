@@ -407,7 +407,7 @@ fn is_free(port: u16) -> bool {
     TcpListener::bind(local(port)).is_ok()
 }
 
-/// As `merganser serve --config` reads it.
+/// As `merganser serve --config FILE` reads it.
 #[derive(Serialize)]
 struct NodeConfig<'a> {
     node: NodePart<'a>,

@@ -113,7 +113,7 @@ async fn one(store: &Store, InputLine { line, .. }: &InputLine) -> Done {
 
 fn header(first: Option<merganser_text::Line>) -> Result<Header, Failure> {
     let refuse = |why: String| {
-        let hint = "give a directory, or an uncompressed file that `merganser export FILE.jsonl` wrote";
+        let hint = "give a directory, or an uncompressed file that `merganser export FILE.jsonl --keyspace NAME` wrote";
         Failure::new("not_an_export", format!("the input is not an export: {why}"), hint)
     };
     let first = first.ok_or_else(|| refuse("it is empty".into()))?;
