@@ -1,8 +1,7 @@
 //! `merganser.v1` is stable: whatever a release has said to applications, every later one still says.
 //!
-//! In: the descriptors that this crate is built from, and `released.txt`, a line for each field, value and call of the last
-//! release. Out: the lines that hold no longer. A field may go once its number and its name are `reserved`. Absent:
-//! `merganser.internal.v1`, which is between nodes.
+//! Compares the descriptors that this crate is built from with `tests/compatibility/releases/*/proto.txt`, which has a
+//! line for each field, enum value and call of a release. `merganser.internal.v1`, used between nodes, is not covered.
 
 use merganser_proto::DESCRIPTORS;
 use prost::Message as _;
@@ -10,7 +9,7 @@ use prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, FileDescriptorSet,
     field_descriptor_proto::{Label, Type},
 };
-use std::{collections::BTreeSet, ops::Range, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 const PACKAGE: &str = "merganser.v1";
 
@@ -18,10 +17,6 @@ const PACKAGE: &str = "merganser.v1";
 #[derive(Default)]
 struct Api {
     lines: BTreeSet<String>,
-    /// `MESSAGE.NAME`
-    reserved_names: BTreeSet<String>,
-    /// By message.
-    reserved_numbers: Vec<(String, Range<i32>)>,
 }
 
 fn descriptors() -> Vec<FileDescriptorProto> {
@@ -68,9 +63,6 @@ impl Api {
                 kind(field, message)
             ));
         }
-        self.reserved_names.extend(message.reserved_name.iter().map(|field| format!("{name}.{field}")));
-        let ranges = message.reserved_range.iter().map(|range| range.start()..range.end());
-        self.reserved_numbers.extend(ranges.map(|range| (name.clone(), range)));
         let within = format!("{name}.");
         message.nested_type.iter().for_each(|message| self.add_message(&within, message));
         message.enum_type.iter().for_each(|values| self.add_enum(&within, values));
@@ -82,26 +74,11 @@ impl Api {
             format!("{name}.{} = {}: value", value.name(), value.number())
         };
         self.lines.extend(values.value.iter().map(line));
-        self.reserved_names.extend(values.reserved_name.iter().map(|value| format!("{name}.{value}")));
-        // Unlike a message's, these name their last number.
-        let ranges = values.reserved_range.iter().map(|range| range.start()..range.end().saturating_add(1));
-        self.reserved_numbers.extend(ranges.map(|range| (name.clone(), range)));
     }
 
     /// Lines of an earlier release that hold no longer.
     fn broken<'a>(&self, released: &'a str) -> Vec<&'a str> {
-        let holds = |line: &str| self.lines.contains(line) || self.is_reserved(line).unwrap_or_default();
-        released.lines().filter(|line| !line.starts_with('#') && !holds(line)).collect()
-    }
-
-    /// None: it is a call, and calls stay.
-    fn is_reserved(&self, line: &str) -> Option<bool> {
-        let (name, rest) = line.split_once(" = ")?;
-        let number: i32 = rest.split_once(':')?.0.parse().ok()?;
-        let (within, _) = name.rsplit_once('.')?;
-        let mut numbers = self.reserved_numbers.iter();
-        let is_number_reserved = numbers.any(|(of, range)| of == within && range.contains(&number));
-        Some(is_number_reserved && self.reserved_names.contains(name))
+        released.lines().filter(|line| !line.starts_with('#') && !self.lines.contains(*line)).collect()
     }
 }
 
@@ -121,22 +98,24 @@ fn kind(field: &FieldDescriptorProto, message: &DescriptorProto) -> String {
 }
 
 #[test]
-fn what_was_released_still_holds() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("released.txt");
-    let released = std::fs::read_to_string(&path).unwrap_or_default();
+fn released_fields_values_and_calls_are_still_there() {
+    let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/compatibility/releases");
     let api = Api::of(&descriptors());
-    let broken = api.broken(&released);
-    assert!(
-        broken.is_empty(),
-        "programs rely on these lines; bring them back, or reserve the field's number and name:\n{}",
-        broken.join("\n")
-    );
-    if std::env::var_os("MERGANSER_BLESS").is_some() {
-        let head = "# What merganser.v1 says to programs. Written for a release by `MERGANSER_BLESS=1 cargo test -p merganser-proto`.";
-        let lines: Vec<&str> = std::iter::once(head).chain(api.lines.iter().map(String::as_str)).collect();
-        std::fs::write(&path, lines.join("\n") + "\n").unwrap();
+    if let Some(release) = std::env::var_os("MERGANSER_RECORD").filter(|name| !name.is_empty())
+        && !releases.join(&release).join("proto.txt").exists()
+    {
+        let lines: String = api.lines.iter().map(|line| format!("{line}\n")).collect();
+        fs::create_dir_all(releases.join(&release)).unwrap();
+        fs::write(releases.join(&release).join("proto.txt"), lines).unwrap();
     }
-    assert!(path.is_file(), "{} is missing; MERGANSER_BLESS=1 writes it", path.display());
+    let directories = fs::read_dir(&releases).unwrap().map(|entry| entry.unwrap().path());
+    let directories: Vec<_> = directories.filter(|path| path.is_dir()).collect();
+    assert!(!directories.is_empty(), "no release is recorded");
+    for release in directories {
+        let released = fs::read_to_string(release.join("proto.txt")).unwrap();
+        let broken = api.broken(&released).join("\n");
+        assert!(broken.is_empty(), "programs of {} rely on these lines:\n{broken}", release.display());
+    }
 }
 
 #[test]
@@ -161,7 +140,7 @@ fn what_programs_would_notice_is_found() {
                 let range = prost_types::descriptor_proto::ReservedRange { start: Some(5), end: Some(6) };
                 put.reserved_range.push(range);
             },
-            &[],
+            &[blind],
         ),
     ];
     let released: Vec<String> = Api::of(&descriptors()).lines.into_iter().collect();

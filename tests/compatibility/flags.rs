@@ -1,0 +1,88 @@
+//! Every released command, flag, named value and environment variable of the command line is still accepted.
+//!
+//! A record has one line for each: `plugin new`, `plugin new --world=`, `plugin new --world=lattice`, `get $VARIABLE`.
+
+use crate::release::{Recording, assert_kept, program};
+use std::{collections::BTreeSet, path::Path, process::Command};
+
+const FLAGS: &str = "flags.txt";
+
+/// The lines for a command and its subcommands, from their help. `inherited` has the parent's flags, which a
+/// subcommand lists again if they are global.
+fn list(program: &Path, command: &str, inherited: &BTreeSet<String>, lines: &mut BTreeSet<String>) {
+    let help = Command::new(program).args(command.split_whitespace()).arg("-h").output().unwrap();
+    assert!(help.status.success(), "{command} -h");
+    let help = String::from_utf8(help.stdout).unwrap();
+    let (mut section, mut subcommands, mut own) = ("", Vec::new(), BTreeSet::new());
+    let mut flag = String::new();
+    for line in help.lines() {
+        if !line.starts_with(' ') {
+            section = line;
+            continue;
+        }
+        let head = line.trim_start().split("  ").next().unwrap();
+        if section == "Commands:" && !line.starts_with("   ") && head != "help" {
+            subcommands.push(format!("{command} {head}").trim().to_owned());
+        } else if head.starts_with('-') && section.ends_with(':') {
+            let equals = if head.contains('<') { "=" } else { "" };
+            for name in head.split([' ', ',', '[']).filter(|word| word.starts_with('-')) {
+                flag = format!("{}{equals}", name.trim_end_matches('.'));
+                own.insert(flag.clone());
+            }
+        }
+        let between = |start: &str, end: char| Some(line.split_once(start)?.1.split_once(end)?.0);
+        own.extend(between("[env: ", '=').map(|variable| format!("${variable}")));
+        let values = between("[possible values: ", ']').into_iter().flat_map(|values| values.split(", "));
+        own.extend(values.map(|value| format!("{flag}{value}")));
+    }
+    lines.extend(own.difference(inherited).map(|item| format!("{command} {item}").trim().to_owned()));
+    for subcommand in subcommands {
+        list(program, &subcommand, &own, lines);
+        lines.insert(subcommand);
+    }
+}
+
+fn listed(program: &Path) -> BTreeSet<String> {
+    let mut lines = BTreeSet::new();
+    list(program, "", &BTreeSet::new(), &mut lines);
+    lines
+}
+
+/// Asks the parser about something that the help does not list, as it does not list deprecated aliases.
+fn is_accepted(line: &str) -> bool {
+    let mut command = Command::new(program());
+    match line.strip_suffix('=') {
+        // Without its value, a known flag is an error that says so.
+        Some(flag) => {
+            let output = command.args(flag.split(' ')).arg("--help").output().unwrap();
+            String::from_utf8_lossy(&output.stderr).contains("a value is required")
+        }
+        None => {
+            !line.contains('$')
+                && command.args(line.split(' ')).arg("--help").output().unwrap().status.success()
+        }
+    }
+}
+
+#[test]
+fn released_commands_and_flags_are_accepted() {
+    if let Some(recording) = Recording::of(FLAGS) {
+        recording.write_lines(FLAGS, listed(&recording.program));
+    }
+    for (line, is_known) in [
+        ("get --read=", true),
+        ("put --blind", true),
+        ("get --no-such-flag=", false),
+        ("get --no-such-flag", false),
+        ("put --blind=", false),
+        ("keyspace no-such-command", false),
+        ("plugin new --world=no-such-world", false),
+    ] {
+        assert_eq!(is_accepted(line), is_known, "{line}");
+    }
+    let listed = listed(program());
+    assert_kept(|release| {
+        let is_lost = |line: &&str| !listed.contains(*line) && !is_accepted(line);
+        release.read(FLAGS).lines().filter(is_lost).map(String::from).collect()
+    });
+}

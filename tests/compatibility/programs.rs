@@ -1,0 +1,77 @@
+//! The released examples and plugin templates. That this test compiles shows that they still compile, and the
+//! templates' own unit tests run as part of it.
+
+use crate::{
+    client_api,
+    dev::Dev,
+    release::{Recording, Release, program, releases_dir},
+    releases::{release_7e2c27e, release_f57b2aa},
+};
+use merganser_client::Client;
+use std::{fs, time::Duration};
+
+/// Declares the Rust sources of a release.
+const MODULES: &str = r#"mod client_api;
+#[path = "examples/src/lib.rs"]
+pub mod examples;
+#[path = "templates/lattice.rs"]
+mod lattice_template;
+#[path = "templates/resolver.rs"]
+mod resolver_template;
+"#;
+
+fn record(recording: &Recording) {
+    for plugin in ["pn-counter", "template-cart"] {
+        let file = format!("plugins/artifacts/{plugin}.wasm");
+        recording.write(&file, fs::read(recording.source.join(&file)).unwrap());
+    }
+    for entry in fs::read_dir(recording.source.join("examples/src")).unwrap().map(Result::unwrap) {
+        if entry.path().is_file() {
+            let file = format!("examples/src/{}", entry.file_name().to_str().unwrap());
+            // The example crate becomes a module.
+            recording.write(&file, recording.read_source(&file).replace("crate::", "super::"));
+        }
+    }
+    for world in ["lattice", "resolver"] {
+        let template = recording.read_source(&format!("plugin-sdk/template/{world}/src/lib.rs"));
+        recording.write(&format!("templates/{world}.rs"), template);
+    }
+    recording.write("client_api.rs", client_api::sample_program(recording));
+    recording.write("mod.rs", MODULES);
+    let declare = |Release { name, .. }| {
+        format!("#[path = \"{name}/mod.rs\"]\npub mod release_{};\n", name.replace(['.', '-'], "_"))
+    };
+    fs::write(releases_dir().join("mod.rs"), Release::all().into_iter().map(declare).collect::<String>())
+        .unwrap();
+}
+
+#[test]
+fn released_programs_are_compiled_into_this_test() {
+    if let Some(recording) = Recording::of("mod.rs") {
+        record(&recording);
+    }
+    let modules = fs::read_to_string(releases_dir().join("mod.rs")).unwrap();
+    for Release { name, .. } in Release::all() {
+        assert!(modules.contains(&format!("\"{name}/mod.rs\"")), "releases/mod.rs lacks {name}");
+    }
+}
+
+#[tokio::test]
+async fn released_examples_run() {
+    const CARTS: (&str, &str) = (r#"["eggs","tea"]"#, r#"{"milk":2,"tea":2}"#);
+
+    let dev = Dev::start(program());
+    let addresses = dev.addresses("client");
+    release_7e2c27e::examples::quickstart::run(&addresses).await.unwrap();
+    assert_eq!(release_7e2c27e::examples::siblings::run(&addresses).await.unwrap(), "ada, ben, cleo");
+    let carts = release_7e2c27e::examples::shopping_cart::run(&addresses).await.unwrap();
+    assert_eq!((&*carts.set, &*carts.settled), CARTS);
+
+    let dev = Dev::start(program());
+    let client = Client::builder().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
+    let client = client.connect(dev.addresses("client")).await.unwrap();
+    release_f57b2aa::examples::quickstart::run(&client).await.unwrap();
+    assert_eq!(release_f57b2aa::examples::siblings::run(&client).await.unwrap(), "ada, ben, cleo");
+    let carts = release_f57b2aa::examples::shopping_cart::run(&client).await.unwrap();
+    assert_eq!((&*carts.set, &*carts.settled), CARTS);
+}
