@@ -1,19 +1,21 @@
 //! The program as packages set it up.
 
-use crate::file;
+use crate::{eventually, file};
+use anyhow::Context as _;
+use rustix::fs::{Mode, OFlags};
 use std::io::Read as _;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-fn merganser(dir: &Path) -> Command {
+pub(crate) fn merganser(dir: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_merganser"));
     command.current_dir(dir);
     command
 }
 
-fn succeeds(command: &mut Command) -> String {
+pub(crate) fn succeeds(command: &mut Command) -> String {
     let done = command.output().unwrap();
     assert!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
     String::from_utf8(done.stdout).unwrap()
@@ -102,4 +104,41 @@ fn a_service_manager_hears_when_a_node_serves_and_when_it_stops() {
     let mut log = String::new();
     node.stderr.take().unwrap().read_to_string(&mut log).unwrap();
     assert!(node.wait().unwrap().success() && log.contains("stopped clean"), "{log}");
+}
+
+/// Process 1 of a container gets only the signals that it handles, so the node must handle this one and not die of it.
+#[test]
+fn a_node_that_is_still_starting_stops_on_sigterm() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::copy(file("packaging/debian/node.toml"), dir.path().join("node.toml")).unwrap();
+    std::fs::write(dir.path().join("cluster.secret"), "of this test, and of nobody else").unwrap();
+    // The start reads this file before it recovers storage. As a pipe, it holds the start up for as long as the test likes.
+    let owner = dir.path().join("data/OWNER");
+    std::fs::create_dir(dir.path().join("data")).unwrap();
+    succeeds(Command::new("mkfifo").arg(&owner));
+    let settings = [
+        "storage.dir=data",
+        "listen.client=127.0.0.1:0",
+        "listen.peer=127.0.0.1:0",
+        "listen.admin=127.0.0.1:0",
+    ];
+    let mut node = merganser(dir.path())
+        .args(["serve", "--config", "node.toml"])
+        .args(settings.into_iter().flat_map(|setting| ["--set", setting]))
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    // Opening the pipe without waiting fails until the node has opened its end.
+    let _writer = eventually("the node reads its directory", || {
+        assert!(node.try_wait().unwrap().is_none(), "the node ended");
+        Ok(rustix::fs::open(&owner, OFlags::WRONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?)
+    });
+    rustix::process::kill_process(rustix::process::Pid::from_child(&node), rustix::process::Signal::TERM)
+        .unwrap();
+    eventually("the node stops", || node.try_wait()?.context("it still runs"));
+    let ended = node.wait_with_output().unwrap();
+    assert!(
+        ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("told_to_stop"),
+        "{ended:?}"
+    );
 }

@@ -1,8 +1,22 @@
 # The cluster's name, as `merganser cert ca NAME` was told.
 cluster: merganser
 
-# How many. Choose before the first write: keys do not move to new nodes yet, and an upgrade that changes this is refused.
+# How many pods run. Changing it is one step of growing or shrinking the cluster: see docs/how-to/kubernetes.md.
 nodes: 3
+
+# How many nodes the cluster was installed with; 0 means `nodes`. Set it before you first change `nodes`, and never change it.
+# The pods after the founders join by invitation.
+founders: 0
+
+# The name of a Secret whose key `cluster.secret` holds the cluster's secret. If empty, each node's certificate Secret must
+# have that key. The Secrets that cert-manager writes do not.
+clusterSecret: ""
+
+# An extra pause between the pods of an update. Readiness already waits until a pod is linked to the other nodes.
+minReadySeconds: 0
+
+# The StatefulSet's update strategy; a rolling update if empty. With {type: OnDelete}, you decide when each pod is replaced.
+updateStrategy: {}
 
 image:
   # `packaging/build image` makes it; push it to where your machines find it.

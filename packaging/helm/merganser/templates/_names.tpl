@@ -8,3 +8,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- define "merganser.host" -}}
 {{ .release.Name }}-{{ .node }}.{{ .release.Name }}.{{ .release.Namespace }}.svc
 {{- end }}
+
+{{/* How many nodes the cluster was installed with. */}}
+{{- define "merganser.founders" -}}
+{{ .Values.founders | default .Values.nodes | int }}
+{{- end }}

@@ -1,14 +1,17 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name }}-founders
   labels: {{- include "merganser.labels" . | nindent 4 }}
+# Kubernetes refuses to change the founders, however the manifests are rendered and applied.
+immutable: true
+# Every upgrade must render these bytes again. Put other configuration into the pods' environment.
 data:
-  # The same for all nodes; what differs comes from the environment.
+  count: {{ include "merganser.founders" . | quote }}
   node.toml: |
     [cluster]
     name = {{ .Values.cluster | toJson }}
-    {{- range $node := until (int .Values.nodes) }}
+    {{- range $node := until (include "merganser.founders" . | int) }}
     {{- $host := include "merganser.host" (dict "release" $.Release "node" $node) }}
 
     [[cluster.members]]
@@ -16,11 +19,3 @@ data:
     client_address = "{{ $host }}:7401"
     peer_address = "{{ $host }}:7501"
     {{- end }}
-
-    [listen]
-    client = "0.0.0.0:7401"
-    peer = "0.0.0.0:7501"
-    admin = "0.0.0.0:7601"
-
-    [storage]
-    dir = "/var/lib/merganser/data"

@@ -1,6 +1,8 @@
-{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if and $running (ne (int $running.spec.replicas) (int .Values.nodes)) }}
-{{- fail (printf "the cluster has %d nodes, and keys do not move to others yet: leave `nodes` as it is" (int $running.spec.replicas)) }}
+{{- /* An early, clear refusal where Helm can ask Kubernetes. Elsewhere the immutable ConfigMap protects the founders. */}}
+{{- $founded := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-founders") | dig "data" "count" "" }}
+{{- $founded = $founded | default (lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name | dig "spec" "replicas" "") }}
+{{- if and $founded (ne (int $founded) (include "merganser.founders" . | int)) }}
+{{- fail (printf "the cluster was installed with %[1]d nodes: set `founders: %[1]d`, and change only `nodes`" (int $founded)) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -9,17 +11,23 @@ metadata:
   labels: {{- include "merganser.labels" . | nindent 4 }}
 spec:
   serviceName: {{ .Release.Name }}
-  replicas: {{ .Values.nodes }}
+  replicas: {{ int .Values.nodes }}
   # All at once at first; an upgrade goes on to the next node when the last one serves.
   podManagementPolicy: Parallel
+  {{- with .Values.minReadySeconds }}
+  minReadySeconds: {{ int . }}
+  {{- end }}
+  {{- with .Values.updateStrategy }}
+  updateStrategy: {{- toYaml . | nindent 4 }}
+  {{- end }}
   selector:
     matchLabels: {{- include "merganser.labels" . | nindent 6 }}
   template:
     metadata:
       labels: {{- include "merganser.labels" . | nindent 8 }}
-      annotations:
-        merganser/configuration: {{ include (print $.Template.BasePath "/config.yaml") . | sha256sum }}
-        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -53,14 +61,28 @@ spec:
           args:
             - serve
             - --config=/etc/merganser/node.toml
+            {{- if .Values.founders }}
+            # A pod that is not a founder waits for `merganser cluster invite`.
+            - --join
+            - --address=$(MERGANSER_NODE__NAME).{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7401
+            {{- end }}
             {{- range $key, $value := .Values.settings }}
-            - {{ printf "--set=%s=%v" $key $value | quote }}
+            {{- /* Helm reads numbers as floats, and only JSON prints large ones without an exponent. */}}
+            - {{ printf "--set=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
           env:
             - name: MERGANSER_NODE__NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: MERGANSER_TLS__DIR, value: /etc/merganser/certs/$(MERGANSER_NODE__NAME) }
+            {{- if .Values.clusterSecret }}
+            - { name: MERGANSER_CLUSTER__SECRET_FILE, value: /etc/merganser/certs/cluster.secret }
+            {{- else }}
             - { name: MERGANSER_CLUSTER__SECRET_FILE, value: /etc/merganser/certs/$(MERGANSER_NODE__NAME)/cluster.secret }
+            {{- end }}
+            - { name: MERGANSER_STORAGE__DIR, value: /var/lib/merganser/data }
+            - { name: MERGANSER_LISTEN__CLIENT, value: "0.0.0.0:7401" }
+            - { name: MERGANSER_LISTEN__PEER, value: "0.0.0.0:7501" }
+            - { name: MERGANSER_LISTEN__ADMIN, value: "0.0.0.0:7601" }
           ports:
             - { name: clients, containerPort: 7401 }
             - { name: peers, containerPort: 7501 }
@@ -88,19 +110,27 @@ spec:
             - { name: certificates, mountPath: /etc/merganser/certs, readOnly: true }
       volumes:
         - name: configuration
-          configMap: { name: {{ .Release.Name }} }
+          configMap: { name: {{ .Release.Name }}-founders }
         # A node takes new certificates while it runs, so all of them are mounted as a whole and it reads its own.
         - name: certificates
           projected:
             defaultMode: 0440
             sources:
+              {{- with .Values.clusterSecret }}
+              - secret:
+                  name: {{ . | quote }}
+                  items: [{ key: cluster.secret, path: cluster.secret }]
+              {{- end }}
               {{- range $node := until (int .Values.nodes) }}
               {{- $name := printf "%s-%d" $.Release.Name $node }}
               - secret:
                   name: {{ $name }}
                   items:
-                    {{- range list "ca.crt" "tls.crt" "tls.key" "cluster.secret" }}
+                    {{- range list "ca.crt" "tls.crt" "tls.key" }}
                     - { key: {{ . }}, path: {{ $name }}/{{ . }} }
+                    {{- end }}
+                    {{- if not $.Values.clusterSecret }}
+                    - { key: cluster.secret, path: {{ $name }}/cluster.secret }
                     {{- end }}
               {{- end }}
   volumeClaimTemplates:

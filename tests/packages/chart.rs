@@ -1,0 +1,252 @@
+//! The Helm chart, rendered by Helm and run as processes on loopback.
+//!
+//! The test plays the kubelet: it mounts a pod's volumes below a directory, maps its addresses to free ports, and runs its command.
+//! Without `helm` it says so on standard error and tests nothing, unless `MERGANSER_HELM=required`, as in CI.
+
+use crate::installed::{merganser, succeeds};
+use crate::{eventually, file};
+use anyhow::{Context as _, ensure};
+use serde_json::Value;
+use std::fs;
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+const PODS: usize = 4;
+/// The ports for clients, peers and metrics, as the chart has them.
+const PORTS: [u16; 3] = [7401, 7501, 7601];
+const KEYS: usize = 8;
+/// A template that prints the chart's objects as JSON.
+const AS_JSON: &str = r#"{{ $read := dict }}{{ range list "config" "nodes" }}
+{{- $_ := set $read . (include (printf "%s/%s.yaml" $.Template.BasePath .) $ | fromYaml) }}
+{{- end }}{{ toJson $read }}"#;
+
+fn has_helm() -> bool {
+    if Command::new("helm").arg("version").output().is_ok_and(|output| output.status.success()) {
+        return true;
+    }
+    let said = "no `helm`: the chart is not tested";
+    assert!(std::env::var_os("MERGANSER_HELM").is_none(), "{said}");
+    // The test harness would hide `eprintln!`.
+    let _ = writeln!(std::io::stderr(), "{said}");
+    false
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().unwrap()
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
+
+/// A pod's process, which is killed when the test ends.
+struct Pod(Child);
+
+impl Drop for Pod {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// The release `shop` in the namespace `default`. A Secret is a directory in `certs/nodes`.
+struct Release {
+    dir: tempfile::TempDir,
+    /// Of each pod, what stands for [`PORTS`].
+    addresses: Vec<[String; 3]>,
+    /// `config` is the ConfigMap, and `nodes` the StatefulSet.
+    objects: Value,
+}
+
+impl Release {
+    fn new() -> Release {
+        // Below the ports that systems give to outgoing connections.
+        let start = rand::random_range(10_000..30_000_u16);
+        let addresses =
+            (start..).map(|client| PORTS.map(|port| format!("127.0.0.1:{}", client + (port - PORTS[0]))));
+        let free =
+            addresses.filter(|addresses| addresses.iter().all(|address| TcpListener::bind(address).is_ok()));
+        let addresses = free.take(PODS).collect();
+        let release = Release { dir: tempfile::tempdir().unwrap(), addresses, objects: Value::Null };
+        succeeds(
+            Command::new("cp").arg("-R").arg(file("packaging/helm/merganser")).arg(release.path("chart")),
+        );
+        succeeds(Command::new("helm").args(["lint", "--strict"]).arg(release.path("chart")));
+        fs::write(release.path("chart/templates/json.yaml"), AS_JSON).unwrap();
+        for words in [
+            "cert ca shop",
+            "cert node shop-0 shop-1 shop-2 shop-3 --address 127.0.0.1",
+            "cert client operator",
+        ] {
+            succeeds(merganser(release.dir.path()).args(words.split(' ')));
+        }
+        release
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.dir.path().join(path)
+    }
+
+    fn render(&mut self, values: &str) {
+        fs::write(self.path("values.yaml"), values).unwrap();
+        let words =
+            "template shop chart --namespace default --values values.yaml --show-only templates/json.yaml";
+        let rendered = succeeds(Command::new("helm").args(words.split(' ')).current_dir(&self.dir));
+        self.objects =
+            serde_json::from_str(rendered.lines().find(|line| line.starts_with('{')).unwrap()).unwrap();
+    }
+
+    fn spec(&self) -> &Value {
+        &self.objects["nodes"]["spec"]["template"]["spec"]
+    }
+
+    /// Replaces the paths and addresses of Kubernetes by those of this machine.
+    fn localize(&self, pod: usize, text: &str) -> String {
+        let mut text = text.to_owned();
+        for dir in ["/etc/merganser", "/var/lib/merganser"] {
+            text = text.replace(dir, self.path(&format!("pod-{pod}{dir}")).to_str().unwrap());
+        }
+        for (place, port) in PORTS.iter().enumerate() {
+            text = text.replace(&format!("0.0.0.0:{port}"), &self.addresses[pod][place]);
+            for (other, addresses) in self.addresses.iter().enumerate() {
+                text = text.replace(&format!("shop-{other}.shop.default.svc:{port}"), &addresses[place]);
+            }
+        }
+        text
+    }
+
+    /// Writes the contents of a pod's volumes where the pod mounts them.
+    fn mount(&self, pod: usize) {
+        let write = |path: &Path, content: &[u8]| {
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, content).unwrap();
+        };
+        for mount in list(&self.spec()["containers"][0]["volumeMounts"]) {
+            let at = PathBuf::from(self.localize(pod, text(&mount["mountPath"])));
+            match list(&self.spec()["volumes"]).iter().find(|volume| volume["name"] == mount["name"]) {
+                None => fs::create_dir_all(at.join("lost+found")).unwrap(),
+                Some(volume) if volume["configMap"].is_object() => {
+                    let config = &self.objects["config"];
+                    assert_eq!(config["metadata"]["name"], volume["configMap"]["name"]);
+                    let content = text(&config["data"][text(&mount["subPath"])]);
+                    write(&at, self.localize(pod, content).as_bytes());
+                }
+                Some(volume) => {
+                    for secret in list(&volume["projected"]["sources"]).iter().map(|source| &source["secret"])
+                    {
+                        let dir = self.path("certs/nodes").join(text(&secret["name"]));
+                        for item in list(&secret["items"]) {
+                            let content = fs::read(dir.join(text(&item["key"])));
+                            write(&at.join(text(&item["path"])), &content.expect("the Secret has the key"));
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Starts a pod afresh on its disk.
+    fn start(&self, pod: usize) -> Pod {
+        assert!(pod < self.objects["nodes"]["spec"]["replicas"].as_u64().unwrap() as usize);
+        let _ = fs::remove_dir_all(self.path(&format!("pod-{pod}/etc")));
+        self.mount(pod);
+        let container = &self.spec()["containers"][0];
+        let name = format!("shop-{pod}");
+        let expand = |word: &Value| self.localize(pod, &text(word).replace("$(MERGANSER_NODE__NAME)", &name));
+        let mut command = merganser(self.dir.path());
+        command.args(list(&container["args"]).iter().map(expand)).env_clear();
+        for variable in list(&container["env"]) {
+            let is_pod_name = variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name";
+            command.env(
+                text(&variable["name"]),
+                if is_pod_name { name.clone() } else { expand(&variable["value"]) },
+            );
+        }
+        let log = fs::File::create(self.path(&format!("pod-{pod}/log"))).unwrap();
+        Pod(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
+    }
+
+    fn wait_for_log(&self, pod: usize, expected: &str) {
+        eventually(expected, || {
+            let log = fs::read_to_string(self.path(&format!("pod-{pod}/log")))?;
+            ensure!(log.contains(expected), "{log}");
+            Ok(())
+        });
+    }
+
+    /// Runs an operator's command against a pod until it succeeds with the expected words in its output.
+    fn run(&self, pod: usize, words: &str, expected: &str) -> String {
+        eventually(words, || {
+            let mut command = merganser(self.dir.path());
+            command.args(["--tls", "certs/clients/operator", "--node", &self.addresses[pod][0]]);
+            let output = command.args(words.split(' ')).output()?;
+            let said = String::from_utf8_lossy(&output.stdout).into_owned();
+            ensure!(output.status.success() && said.contains(expected), "{output:?}");
+            Ok(said)
+        })
+    }
+
+    /// Previews a change of members, commits it as the preview says, and waits for its end.
+    fn change(&self, edit: &str) {
+        let preview = self.run(0, &format!("cluster preview {edit}"), edit);
+        let commit = preview.rsplit_once("next: merganser ").unwrap().1.trim();
+        self.run(0, &format!("{commit} --wait"), "");
+    }
+
+    fn check_keys(&self, pod: usize) {
+        for key in 0..KEYS {
+            self.run(pod, &format!("get carts key-{key}"), &format!("value-{key}"));
+        }
+    }
+}
+
+#[test]
+fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
+    if !has_helm() {
+        return;
+    }
+    let mut release = Release::new();
+    let values = "cluster: shop\nsettings: {repair.arc_mb: 4096, repair.period_ms: 3600000, traces.ratio: 0.25, \
+                  storage.ballast_mb: 1, storage.log_file_mb: 4, log.level: info, tls.anonymous_clients: false}\n";
+    release.render(&format!("{values}nodes: 3"));
+    let founders = release.objects["config"].clone();
+    assert_eq!(founders["immutable"], true);
+    let mut pods: Vec<Pod> = (0..3).map(|pod| release.start(pod)).collect();
+    (0..3).for_each(|pod| release.wait_for_log(pod, "ready: "));
+    release.run(0, "keyspace create carts --policy lww", "");
+    for key in 0..KEYS {
+        release.run(0, &format!("put carts key-{key} value-{key} --blind"), "");
+    }
+
+    // From here on the nodes' Secrets have only the keys that cert-manager writes.
+    fs::create_dir(release.path("certs/nodes/shared")).unwrap();
+    for pod in 0..PODS {
+        let secret = release.path(&format!("certs/nodes/shop-{pod}/cluster.secret"));
+        fs::rename(secret, release.path("certs/nodes/shared/cluster.secret")).unwrap();
+    }
+    let values = format!("{values}clusterSecret: shared\nfounders: 3\n");
+    release.render(&format!("{values}nodes: 4"));
+    assert_eq!(release.objects["config"], founders);
+    pods.push(release.start(3));
+    release.wait_for_log(3, "cluster invite");
+    release.run(0, &format!("cluster invite shop-3 --address {} --configured", release.addresses[3][0]), "");
+    release.change("--add shop-3");
+
+    // A founder and the new member are replaced, as by an update.
+    for pod in [3, 2] {
+        drop(pods.remove(pod));
+        pods.insert(pod, release.start(pod));
+        release.wait_for_log(pod, "ready: ");
+    }
+    release.check_keys(3);
+
+    release.change("--leave shop-3");
+    assert!(eventually("the node that left ends", || pods[3].0.try_wait()?.context("it runs")).success());
+    release.render(&format!("{values}nodes: 3"));
+    assert_eq!(release.objects["config"], founders);
+    drop(pods.remove(1));
+    pods.insert(1, release.start(1));
+    release.check_keys(1);
+}
