@@ -16,3 +16,4 @@ mod readiness;
 mod rights;
 mod second_process;
 mod simulated;
+mod stubs;

@@ -17,10 +17,11 @@ use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
 /// Who needs to prove nothing: load balancers, and tools that ask what there is.
-const FOR_ALL: [&str; 3] = [
+const FOR_ALL: [&str; 4] = [
     "grpc.health.v1.Health/Check",
     "grpc.health.v1.Health/Watch",
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
 /// What somebody may do who has no right at all.
 const FOR_PRINCIPALS: [&str; 10] = [
@@ -74,6 +75,7 @@ fn methods() -> BTreeSet<String> {
         merganser_proto::DESCRIPTORS,
         tonic_health::pb::FILE_DESCRIPTOR_SET,
         tonic_reflection::pb::v1::FILE_DESCRIPTOR_SET,
+        tonic_reflection::pb::v1alpha::FILE_DESCRIPTOR_SET,
     ];
     let mut methods = BTreeSet::new();
     for file in sets.iter().flat_map(|set| FileDescriptorSet::decode(*set).unwrap().file) {

@@ -20,6 +20,7 @@ mod programs;
 mod ranges;
 mod rights;
 mod spans;
+mod stubs;
 mod support;
 mod trace;
 mod tree;

@@ -16,6 +16,7 @@ use merganser_core::event::{Effect, Event, Notice, StorageFailure};
 use merganser_core::id::{ClientTicket, Millis, NodeId, Ticket};
 use merganser_core::maintenance::Order;
 use merganser_core::message::Message;
+use merganser_core::moment::Moment;
 use merganser_core::request::{Outcome, Problem};
 use merganser_proto::internal::v1::{Messages, frame};
 use merganser_storage::KeySpan;
@@ -32,17 +33,18 @@ impl Driver {
     /// An input becomes events.
     pub(super) fn take(&mut self, now: Millis, input: Input) {
         match input {
-            Input::Client { request, reply, at, trace, fails_over } => {
+            Input::Client { mut request, reply, at, trace, fails_over } => {
                 self.metrics.requests.add(1);
                 let keyspaces = &self.node.catalog().keyspaces;
                 let exists = |name: &str| keyspaces.contains_key(name);
                 let all = &self.metrics.requests_by_keyspace;
                 let asked = self.under_way.requests.asked(&request, at, all, exists);
                 let is_drained = self.node.is_drained();
-                let refusal = if request.operation.is_write() && reply.is_gone() {
-                    // A write that was delayed in the network often arrives together with its cancellation.
-                    Some(Problem::Late)
-                } else if is_drained && fails_over {
+                if request.operation.is_write() && reply.is_gone() {
+                    // A write that was delayed in the network often arrives together with its cancellation. Its time is over.
+                    request.until = Some(Moment { running_ms: 0, ..self.node.moment() });
+                }
+                let refusal = if is_drained && fails_over {
                     Some(Problem::NotServing { node: self.directory.name(self.directory.this) })
                 } else if request.operation.brings_value() && self.db.is_full() {
                     Some(Problem::DiskFull { node: self.directory.name(self.directory.this) })
@@ -54,7 +56,7 @@ impl Driver {
                     None
                 };
                 if let Some(problem) = refusal {
-                    let is_shed = !matches!(problem, Problem::Late | Problem::NotServing { .. });
+                    let is_shed = !matches!(problem, Problem::NotServing { .. });
                     self.metrics.requests_shed.add(is_shed.into());
                     let outcome = Outcome::Failed(problem);
                     asked.answered(&outcome, Instant::now());

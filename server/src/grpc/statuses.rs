@@ -136,7 +136,7 @@ mod tests {
             let (_, status) = sent(refusal, STATUS_BYTES_MAX);
             assert_eq!(status.code(), Code::InvalidArgument);
             assert_eq!(status.metadata().get(metadata::PROBLEM).unwrap(), "invalid_value");
-            let (_, status) = sent(Status::internal(reason), STATUS_BYTES_MAX);
+            let (_, status) = sent(Status::internal(reason.repeat(2)), STATUS_BYTES_MAX);
             assert_eq!(status.metadata().get(metadata::EFFECT).unwrap(), "unknown");
         }
     }
