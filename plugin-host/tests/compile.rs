@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, Priority, built_in};
+use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, built_in};
 
 use crate::guests::resolver;
 
@@ -80,6 +80,7 @@ fn an_upload_is_compiled_at_the_lowest_priority_and_at_the_nodes_own_where_that_
 #[cfg(target_os = "linux")]
 #[test]
 fn an_upload_that_a_keyspace_waits_for_is_not_compiled_at_the_lowest_priority() {
+    use merganser_plugin_host::Priority;
     let script = r#"[ "$(nice)" = 19 ] && exit 1; exec "$0""#;
     let args = ["-c", script, env!("CARGO_BIN_EXE_compile-plugin")].map(String::from).into();
     let compiler = Compiler::Child { program: PathBuf::from("/bin/sh"), args };

@@ -48,6 +48,7 @@ fn address(socket: &OsStr) -> io::Result<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    #[cfg(target_os = "linux")]
     use std::os::unix::ffi::OsStrExt as _;
 
     fn check(bound: &UnixDatagram, name: &OsStr) {
