@@ -23,7 +23,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     let (mut identity, _) =
         boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
             .map_err(|refusal| owner::refused(config, &refusal))?;
-    migrate::run(config, db, identity.disk)?;
+    migrate::run(config, db, &identity)?;
     let (document, document_is_lost) = own_record(config, db, storage_key::document(), "the catalog")?;
     let (journal, journal_is_lost) = own_record(config, db, storage_key::journal(), "the catalog")?;
     let (members, catalog_is_lost) = (config.core_members(), document_is_lost || journal_is_lost);

@@ -6,8 +6,9 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::{resolve, store};
 use bytes::Bytes;
+use merganser_core::boot::Identity;
 use merganser_core::catalog::{PluginEntry, Revision};
-use merganser_core::id::{DiskId, NodeId, PluginHash};
+use merganser_core::id::{NodeId, PluginHash};
 use merganser_core::migrate::{self, Migration, Stored};
 use merganser_core::storage_key;
 use merganser_core::version::Stamp;
@@ -35,7 +36,7 @@ pub(crate) fn unknown_format(config: &Config, what: impl ToString) -> Error {
 }
 
 /// Migrates the database if 7e2c27e wrote it. It is safe to run again after a crash at any point.
-pub(crate) fn run(config: &Config, db: &Db, disk: DiskId) -> Result<(), Error> {
+pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Error> {
     let (catalog, catalog_is_damaged) = read(db, storage_key::document())?;
     let (identity, members) = (read(db, storage_key::identity())?.0, read(db, storage_key::members())?.0);
     let migration = Migration::of(Stored { identity, catalog, catalog_is_damaged, members });
@@ -49,10 +50,10 @@ pub(crate) fn run(config: &Config, db: &Db, disk: DiskId) -> Result<(), Error> {
     tracing::info!(from = "7e2c27e", "migrating");
     mark_leaves(db, &migration)?;
     let built_in = merganser_plugin_host::built_in_of_7e2c27e().iter().map(as_pushed).collect();
-    db.write(
-        migration.finish(&members, disk, built_in).into_iter().map(store::op).collect(),
-        Durability::Sync,
-    )?;
+    let mut ops = migration.finish(&members, renewed.disk, built_in);
+    // An old identity is a reason to migrate, so it goes in the same batch.
+    ops.push(renewed.op(false));
+    db.write(ops.into_iter().map(store::op).collect(), Durability::Sync)?;
     tracing::info!(from = "7e2c27e", "migrated");
     Ok(())
 }
@@ -104,3 +105,7 @@ fn as_pushed(plugin: &BuiltIn) -> (PluginEntry, Bytes) {
     };
     (entry, Bytes::from_static(plugin.wasm))
 }
+
+#[cfg(test)]
+#[path = "migrate_test.rs"]
+mod tests;
