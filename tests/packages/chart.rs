@@ -242,6 +242,12 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     }
     release.check_keys(3);
 
+    // The new member loses its volume, and returns by itself.
+    drop(pods.remove(3));
+    fs::remove_dir_all(release.path("pod-3/var")).unwrap();
+    pods.push(release.start(3));
+    release.check_keys(3);
+
     release.change("--leave shop-3");
     assert!(eventually("the node that left ends", || pods[3].0.try_wait()?.context("it runs")).success());
     release.render(&format!("{values}nodes: 3"));
