@@ -39,3 +39,7 @@ pub(crate) fn manual(args: &ManualArgs, output: Output) -> Result<Exit> {
     output.result(|| format!("man pages are in {dir}"), || json!({ "dir": dir.to_string() }))?;
     Ok(Exit::Ok)
 }
+
+#[cfg(test)]
+#[path = "reference_test.rs"]
+mod reference_test;
