@@ -112,9 +112,12 @@ async fn a_tree_reports_what_it_cannot_carry(cluster: &LocalCluster, client: &Cl
     };
     files.put_blind(key("a", "b").unwrap(), "same").await.unwrap();
     let (code, summary) = export(&[]).await;
-    assert_eq!((code, &summary["not_carried"]["sort_keys"]), (1, &json!(1)));
+    assert_eq!((code, &summary["not_carried"]["sort_keys"]), (0, &json!(1)), "`--by-directory` imports it");
     assert_eq!(fs::read(tree.join("a/b")).unwrap(), b"same");
     assert_eq!(export(&["--by-directory"]).await.0, 0);
+
+    files.put_blind("plain", "no import restores both kinds").await.unwrap();
+    assert_eq!((export(&[]).await.0, export(&["--by-directory"]).await.0), (1, 1));
 
     files.with_ttl(DAY).put_blind(key("a", "c").unwrap(), "brief").await.unwrap();
     let (code, summary) = export(&["--by-directory"]).await;

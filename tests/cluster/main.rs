@@ -18,6 +18,7 @@ mod pipes;
 mod plugins;
 mod programs;
 mod ranges;
+mod restore;
 mod rights;
 mod spans;
 mod stubs;

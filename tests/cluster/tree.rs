@@ -69,12 +69,8 @@ async fn every_acknowledged_file_comes_back_byte_for_byte() {
 
     // Without a list of what went in, the cluster says what there is.
     let all = directory.path().join("all");
-    let exported = merganser(
-        &cluster,
-        &nodes,
-        &["export", "--by-directory", "--keyspace", "files", &all.to_string_lossy()],
-    )
-    .await;
+    let exported =
+        merganser(&cluster, &nodes, &["export", "--keyspace", "files", &all.to_string_lossy()]).await;
     println!("{}", text(&exported).trim());
     assert!(hashes(&all) == before, "a key is missing in the listing, or one is there that nobody put");
     let listed = text(&merganser(&cluster, &nodes, &["keys", "files"]).await);

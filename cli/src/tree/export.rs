@@ -3,8 +3,8 @@
 //! In: all keys of a keyspace, or those of a manifest. Out: the files below DIR; with a manifest each is
 //! compared with the BLAKE3 that the import noted. Run again it writes what is missing. Absent: deletion of other files.
 //!
-//! A key that gets no file of its own fails. So does the command if `import` would make other keys of the files, or values that
-//! never expire; such files are written all the same.
+//! A key that gets no file of its own fails. So does the command if no `import` would make the same keys of the files, or if
+//! values expire; such files are written all the same.
 
 use super::{
     ExportArgs,
@@ -42,17 +42,22 @@ struct Summary {
 struct Lost {
     /// `import` would make another key of the file.
     sort_keys: u64,
+    /// `import --by-directory` would make another key of the file.
+    not_by_directory: u64,
     expiries: u64,
     content_types: u64,
-    /// The first key of the first two kinds.
+    /// The first key that is renamed or expires.
     example: Option<Bytes>,
 }
 
 impl Lost {
     fn count(&mut self, entry: &Entry, by_directory: bool) {
         let path = paths::path(entry.key());
-        let is_renamed =
-            !paths::key(&String::from_utf8_lossy(&path), by_directory).is_ok_and(|key| key == entry.key());
+        let is_renamed_by = |by_directory| {
+            !paths::key(&String::from_utf8_lossy(&path), by_directory).is_ok_and(|key| key == entry.key())
+        };
+        let is_renamed = is_renamed_by(by_directory);
+        self.not_by_directory += u64::from(is_renamed_by(true));
         let expires = entry.expiries().iter().any(|expiry| matches!(expiry, Expiry::AtMs(_)));
         self.sort_keys += u64::from(is_renamed);
         self.expiries += u64::from(expires);
@@ -60,6 +65,11 @@ impl Lost {
         if self.example.is_none() && (is_renamed || expires) {
             self.example = Some(Bytes::copy_from_slice(entry.key()));
         }
+    }
+
+    /// Whether some `import` makes the same keys of the files, with the same expiry.
+    fn is_reversible(&self) -> bool {
+        self.expiries == 0 && (self.sort_keys == 0 || self.not_by_directory == 0)
     }
 
     fn report(&self, args: &ExportArgs, output: Output) {
@@ -75,17 +85,16 @@ impl Lost {
         for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
             output.note(format!("not carried: {count} {what}"));
         }
-        if let Some(example) = self.example.as_ref().filter(|_| !args.lossy) {
-            output.note(format!(
-                "merganser: the files do not carry all of keys such as {}",
-                key::shown(example)
-            ));
-            let by_directory = match self.sort_keys > 0 && !args.by_directory {
-                true => ", add --by-directory if the keys were imported with it",
-                false => "",
-            };
-            output
-                .note(format!("  next: export to FILE.jsonl{by_directory}, or accept the loss with --lossy"));
+        match &self.example {
+            Some(_) if self.is_reversible() => output.note("`import --by-directory` restores these keys"),
+            Some(example) if !args.lossy => {
+                output.note(format!(
+                    "merganser: the files do not carry all of keys such as {}",
+                    key::shown(example)
+                ));
+                output.note("  next: export to FILE.jsonl, or accept the loss with --lossy");
+            }
+            Some(_) | None => {}
         }
     }
 }
@@ -165,7 +174,7 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
         output.note("an export to FILE.jsonl also carries siblings, and keys that cannot be paths");
     }
     finish(&summary, is_listed, began, output)?;
-    let is_whole = summary.failed.is_empty() && (args.lossy || summary.lost.example.is_none());
+    let is_whole = summary.failed.is_empty() && (args.lossy || summary.lost.is_reversible());
     Ok(if is_whole { Exit::Ok } else { Exit::Error })
 }
 
