@@ -11,3 +11,18 @@ pub(crate) fn needs_operator(mut error: anyhow::Error) -> anyhow::Error {
     }
     error
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_right_to_see_the_status_is_replaced() {
+        for (lacking, named) in [("metrics", "operator"), ("publish", "publish")] {
+            let (principal, right, reason) = ("ada".into(), lacking.into(), String::new());
+            let error = Error::MissingRight { principal, right, keyspace: String::new(), reason };
+            let told = crate::failure::tell(&needs_operator(error.into()));
+            assert_eq!(told.message, format!("ada lacks the right {named}"));
+        }
+    }
+}

@@ -116,7 +116,7 @@ pub(super) fn join(token: &InviteToken, home: &Path) -> Result<bool> {
             "config",
             what,
             format!(
-                "the token is still good: join with another --dir; to start the node that is there, run `merganser serve --dir {}`",
+                "this attempt has not used the token up: join with another --dir; to start the node that is there, run `merganser serve --dir {}`",
                 home.display()
             ),
         )
