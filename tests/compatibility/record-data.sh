@@ -45,7 +45,7 @@ stop() {
 }
 at() { "$program" --timeout 60s --node "127.0.0.1:${ports[$1]}" "${@:2}"; }
 patiently() {
-    for _ in $(seq 300); do "$@" >/dev/null 2>&1 && return || sleep 1; done
+    for _ in $(seq 300); do if "$@" >/dev/null 2>&1; then return; fi; sleep 1; done
     "$@"
 }
 supports() { "$program" "$1" --help | grep -e "$2" >/dev/null; }
