@@ -18,8 +18,11 @@ async fn five_nodes_restored_from_rolling_copies_serve_every_key() {
     let mut cluster = LocalCluster::start_in(executable(), dev.path(), 5).await.unwrap();
     let names: Vec<String> = cluster.nodes().iter().map(|node| node.name.clone()).collect();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
-    eventually("the keyspace is created", async || ensure_keyspace(&client.admin(), "kept", "lww").await)
-        .await;
+    eventually(
+        "the keyspace is created",
+        async || Ok(ensure_keyspace(&client.admin(), "kept", "lww").await?),
+    )
+    .await;
     for key in (0..KEYS).map(|key| key.to_string()) {
         let put = async || Ok(client.keyspace("kept").put_blind(key.clone(), key.clone()).await?);
         eventually("a key is written", put).await;
