@@ -20,6 +20,9 @@ const WITHOUT_WASM_TARGET: [(&str, &str); 2] = [
 /// Commands that change nothing, and may be repeated until the cluster has caught up.
 const READS: [&str; 3] = ["merganser get ", "merganser query ", "merganser cluster status"];
 
+/// Subcommands that send no request to a node, and would warn about `--timeout`.
+const LOCAL: [&str; 3] = ["dev ", "plugin new ", "plugin check "];
+
 struct Step {
     command: String,
     expected: String,
@@ -56,7 +59,9 @@ async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH")?);
     // The longer timeout lets a busy machine compile a plugin.
     let command = match step.command.strip_prefix("merganser ") {
-        Some(arguments) if !arguments.starts_with("dev ") => format!("merganser --timeout 60s {arguments}"),
+        Some(arguments) if !LOCAL.iter().any(|local| arguments.starts_with(local)) => {
+            format!("merganser --timeout 60s {arguments}")
+        }
         _ => step.command.clone(),
     };
     let output = Command::new("sh")
