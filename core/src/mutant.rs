@@ -1,5 +1,5 @@
 //! Known bugs, switched on one at a time to test the tests: a simulation that does not notice
-//! one of them proves nothing about it (4-testing.md).
+//! one of them proves nothing about it (docs/internals/testing.md).
 //!
 //! Compiled in with the feature `mutants` only; each site reads `self.mutant(Mutant::X)`.
 

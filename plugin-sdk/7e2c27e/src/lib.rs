@@ -9,7 +9,9 @@
 
 #[doc(hidden)]
 pub use sdk as __sdk;
-pub use sdk::{Content, Description, Dot, KeyInfo, Lattice, Rejection, RejectionKind, Sibling, Stamp, log, testing};
+pub use sdk::{
+    Content, Description, Dot, KeyInfo, Lattice, Rejection, RejectionKind, Sibling, Stamp, log, testing,
+};
 
 mod adapter;
 #[doc(hidden)]
