@@ -1,4 +1,4 @@
-//! Compiles the `.proto` files in Rust alone (protox), so that no protoc is needed.
+//! Compiles the `.proto` files with protox, so that `protoc` is not needed.
 
 use prost::Message;
 use std::{env, fs, path::PathBuf};

@@ -1,8 +1,8 @@
-//! How a request reaches a node: as a call of its own, or on a stream with others.
+//! A minimal client that sends requests to one node, as unary calls or on a pipelined stream.
 //!
-//! In: a request. Out: its outcome, or why there is none, as text for people. As thin as can be,
-//! because it shares the machine with the servers: no retries, no routing, no time limits of its
-//! own (requests carry one). `merganser-client` has all that, and costs accordingly.
+//! It shares the machine with the servers, so it does as little as possible: no retries, no routing and no
+//! client-side timeouts (requests carry their own). `merganser-client` has all of these and uses
+//! correspondingly more CPU. Errors are returned as text.
 
 use anyhow::{Context, Result};
 use merganser_client::Tls;
@@ -16,14 +16,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection to one node.
 pub(crate) enum Caller {
-    /// A call for each request.
+    /// One unary call per request.
     Unary(KvClient<Channel>),
-    /// One stream.
+    /// All requests share one stream.
     Pipelined(Pipeline),
 }
 
 impl Caller {
-    /// Requires: on a `LocalSet`.
+    /// Connects to one node. Must run on a `LocalSet`.
     pub(crate) async fn connect(address: &str, tls: Option<&Tls>, pipelined: bool) -> Result<Caller> {
         let scheme = if tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
@@ -40,7 +40,7 @@ impl Caller {
         Ok(if pipelined { Caller::Pipelined(Pipeline::open(kv)) } else { Caller::Unary(kv) })
     }
 
-    /// Several to each node. Requires: on a `LocalSet`.
+    /// Opens `connections` connections to each node. Must run on a `LocalSet`.
     pub(crate) async fn connect_all(
         addresses: &[impl AsRef<str>],
         tls: Option<&Tls>,
@@ -81,46 +81,46 @@ async fn unary(mut kv: KvClient<Channel>, request: Request) -> Result<Outcome, S
     outcome.map_err(|status| format!("{:?}: {}", status.code(), status.message()))
 }
 
-/// One stream in each direction.
+/// A bidirectional stream of requests and replies.
 pub(crate) struct Pipeline {
     queue: mpsc::UnboundedSender<v1::PipelineRequest>,
-    waiting: Rc<RefCell<Waiting>>,
+    waiting: Rc<RefCell<PendingRequests>>,
 }
 
 type Waiter = oneshot::Sender<Result<Outcome, String>>;
 
-/// Who waits, by the id of the request: a place that is used again once its reply has come.
+/// The callers that wait for a reply, indexed by request id. An id is reused once its reply has arrived.
 #[derive(Default)]
-struct Waiting {
-    places: Vec<Option<Waiter>>,
+struct PendingRequests {
+    waiters: Vec<Option<Waiter>>,
     free: Vec<usize>,
     closed: Option<String>,
 }
 
-impl Waiting {
-    fn take_place(&mut self, waiter: Waiter) -> usize {
+impl PendingRequests {
+    fn register(&mut self, waiter: Waiter) -> usize {
         match self.free.pop() {
             Some(place) => {
-                self.places[place] = Some(waiter);
+                self.waiters[place] = Some(waiter);
                 place
             }
             None => {
-                self.places.push(Some(waiter));
-                self.places.len() - 1
+                self.waiters.push(Some(waiter));
+                self.waiters.len() - 1
             }
         }
     }
 
-    fn answer(&mut self, id: u64, outcome: Result<Outcome, String>) {
+    fn complete(&mut self, id: u64, outcome: Result<Outcome, String>) {
         let place = usize::try_from(id).unwrap_or(usize::MAX);
-        if let Some(waiter) = self.places.get_mut(place).and_then(Option::take) {
+        if let Some(waiter) = self.waiters.get_mut(place).and_then(Option::take) {
             self.free.push(place);
             let _ = waiter.send(outcome);
         }
     }
 
     fn close(&mut self, reason: String) {
-        for waiter in self.places.drain(..).flatten() {
+        for waiter in self.waiters.drain(..).flatten() {
             let _ = waiter.send(Err(reason.clone()));
         }
         self.closed = Some(reason);
@@ -130,7 +130,7 @@ impl Waiting {
 impl Pipeline {
     fn open(mut kv: KvClient<Channel>) -> Pipeline {
         let (queue, requests) = mpsc::unbounded_channel();
-        let waiting: Rc<RefCell<Waiting>> = Rc::default();
+        let waiting: Rc<RefCell<PendingRequests>> = Rc::default();
         let reader = Rc::clone(&waiting);
         tokio::task::spawn_local(async move {
             let ended = match kv.pipeline(UnboundedReceiverStream::new(requests)).await {
@@ -149,27 +149,30 @@ impl Pipeline {
             if let Some(reason) = &waiting.closed {
                 return Err(reason.clone());
             }
-            waiting.take_place(waiter) as u64
+            waiting.register(waiter) as u64
         };
         let message = v1::PipelineRequest { id, request: Some(request), ..Default::default() };
-        // Where the stream is gone, the reader answers everybody who waits.
+        // If the stream is closed, the reader task fails all pending requests.
         let _ = self.queue.send(message);
         outcome.await.unwrap_or_else(|_| Err("the stream ended".into()))
     }
 }
 
-async fn read(mut replies: tonic::Streaming<v1::PipelineReply>, waiting: &RefCell<Waiting>) -> String {
+async fn read(
+    mut replies: tonic::Streaming<v1::PipelineReply>,
+    waiting: &RefCell<PendingRequests>,
+) -> String {
     loop {
         match replies.message().await {
             Ok(Some(reply)) => {
                 let outcome = match reply.outcome {
                     Some(Outcome::Problem(problem)) => Err(format!("{}: {}", problem.code, problem.message)),
                     Some(outcome) => Ok(outcome),
-                    None => Err("a reply without an outcome".into()),
+                    None => Err("reply has no outcome".into()),
                 };
-                waiting.borrow_mut().answer(reply.id, outcome);
+                waiting.borrow_mut().complete(reply.id, outcome);
             }
-            Ok(None) => return "the node closed it".into(),
+            Ok(None) => return "closed by the node".into(),
             Err(status) => return status.message().to_owned(),
         }
     }
@@ -180,18 +183,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_are_used_again_and_a_strange_id_wakes_nobody() {
-        let mut waiting = Waiting::default();
+    fn ids_are_reused_and_unknown_ids_are_ignored() {
+        let mut waiting = PendingRequests::default();
         let (first, mut first_outcome) = oneshot::channel();
         let (second, mut second_outcome) = oneshot::channel();
-        assert_eq!((waiting.take_place(first), waiting.take_place(second)), (0, 1));
-        waiting.answer(7, Err("nobody's".into()));
-        waiting.answer(u64::MAX, Err("nobody's".into()));
-        waiting.answer(0, Err("the first's".into()));
-        waiting.answer(0, Err("once more".into()));
+        assert_eq!((waiting.register(first), waiting.register(second)), (0, 1));
+        waiting.complete(7, Err("nobody's".into()));
+        waiting.complete(u64::MAX, Err("nobody's".into()));
+        waiting.complete(0, Err("the first's".into()));
+        waiting.complete(0, Err("once more".into()));
         assert_eq!(first_outcome.try_recv().map_err(drop), Ok(Err("the first's".into())));
         let (third, _outcome) = oneshot::channel();
-        assert_eq!(waiting.take_place(third), 0);
+        assert_eq!(waiting.register(third), 0);
         waiting.close("gone".into());
         assert_eq!(second_outcome.try_recv().map_err(drop), Ok(Err("gone".into())));
     }

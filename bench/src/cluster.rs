@@ -1,7 +1,8 @@
-//! Three nodes on this machine, each a `merganser serve` of its own, for as long as they are held.
+//! A local three-node cluster in which each node is a `merganser serve` process.
 //!
-//! In: the binary, a directory on a real disk. Out: addresses, process ids, keyspaces that every
-//! node is ready for. No proxies between them. Dropping it kills the nodes and removes their data.
+//! The nodes connect directly, without proxies, and need a directory on a real disk. `Cluster::start` returns
+//! once every node is ready to serve the benchmark keyspaces. Dropping the cluster kills the nodes and
+//! removes their data.
 
 use crate::point::Policy;
 use anyhow::{Context, Result, bail};
@@ -19,11 +20,11 @@ use tempfile::TempDir;
 
 const CLUSTER: &str = "bench";
 const NAMES: [&str; 3] = ["a", "b", "c"];
-/// Below the ports that systems give to outgoing connections.
+/// Ports to listen on, below the ephemeral port range.
 const PORTS: std::ops::Range<u16> = 10_000..30_000;
 const READY_WITHIN: Duration = Duration::from_secs(30);
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
-/// `statfs` says this of a file system in memory, where a sync costs nothing.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The `statfs` type of tmpfs, where a sync costs nothing.
 const TMPFS_MAGIC: i64 = 0x0102_1994;
 
 /// A running cluster.
@@ -31,10 +32,10 @@ pub(crate) struct Cluster {
     binary: PathBuf,
     nodes: Vec<Node>,
     pub(crate) client: Client,
-    /// What clients show; None: all speak plaintext.
+    /// The clients' TLS credentials, or `None` for plaintext.
     pub(crate) tls: Option<Tls>,
-    /// Held for its drop, which comes after that of the nodes.
-    _home: TempDir,
+    /// Removes the data when dropped. Declared last, so that the nodes are killed first.
+    _temp_dir: TempDir,
 }
 
 struct Node {
@@ -69,27 +70,28 @@ impl Drop for Node {
 }
 
 impl Cluster {
-    /// Starts the nodes below `dir` and waits until they serve. `repair` is that table of their settings.
+    /// Starts the nodes under `dir` and waits until they are ready. `repair` is the `[repair]` table of their
+    /// configuration.
     pub(crate) async fn start(binary: &Path, dir: &Path, repair: Value, tls: bool) -> Result<Cluster> {
         check_disk(dir)?;
-        let home = tempfile::Builder::new()
+        let root = tempfile::Builder::new()
             .prefix("merganser-bench-")
             .tempdir_in(dir)
             .with_context(|| format!("failed to make a directory in {}", dir.display()))?;
-        let tls = if tls { Some(certify(binary, home.path())?) } else { None };
+        let tls = if tls { Some(create_certificates(binary, root.path())?) } else { None };
         let ports = free_ports(2 * NAMES.len())?;
         let mut nodes = Vec::new();
         for (index, name) in NAMES.into_iter().enumerate() {
-            nodes.push(start_node(binary, home.path(), name, (&ports, index), &repair, tls.is_some())?);
+            nodes.push(start_node(binary, root.path(), name, (&ports, index), &repair, tls.is_some())?);
         }
-        let client = ready(&mut nodes, tls.as_ref()).await?;
+        let client = wait_until_ready(&mut nodes, tls.as_ref()).await?;
         for policy in [Policy::Siblings, Policy::Lww] {
             create_keyspace(&client, policy, v1::KeyspaceSettings::default()).await?;
         }
-        Ok(Cluster { binary: binary.to_owned(), nodes, client, tls, _home: home })
+        Ok(Cluster { binary: binary.to_owned(), nodes, client, tls, _temp_dir: root })
     }
 
-    /// SIGKILL.
+    /// Kills a node with SIGKILL.
     pub(crate) fn kill(&mut self, index: usize) -> Result<()> {
         let child = &mut self.nodes[index].child;
         child.kill()?;
@@ -97,33 +99,33 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a node that was killed, with the data that it had.
+    /// Restarts a killed node with its existing data.
     pub(crate) fn restart(&mut self, index: usize) -> Result<()> {
         let Node { config, address, .. } = &self.nodes[index];
         self.nodes[index] = Node::start(&self.binary, config.clone(), address.clone())?;
         Ok(())
     }
 
-    /// By node.
+    /// Returns each node's client address.
     pub(crate) fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.address.clone()).collect()
     }
 
-    /// By node.
+    /// Returns each node's process id.
     pub(crate) fn pids(&self) -> Vec<u32> {
         self.nodes.iter().map(|node| node.child.id()).collect()
     }
 
-    /// Which node is asked for a key: its first primary.
+    /// Returns the index of the key's first primary, which receives the requests for that key.
     pub(crate) fn node_of(&self, policy: Policy, key: &[u8]) -> Result<usize> {
         let topology = self.client.topology();
         let primaries = topology.primaries(policy.keyspace(), key);
-        let first = primaries.first().context("the ring does not know the keyspace")?;
+        let first = primaries.first().context("keyspace not found in the ring")?;
         let found = self.nodes.iter().position(|node| node.address == *first.address);
         found.context("the ring names a node that was not started")
     }
 
-    /// What each node counts.
+    /// Returns each node's metrics.
     pub(crate) async fn metrics(&self) -> Result<Vec<Vec<v1::Metric>>> {
         let mut all = Vec::new();
         for node in &self.nodes {
@@ -133,33 +135,35 @@ impl Cluster {
     }
 }
 
-/// The binary beside this one.
+/// Returns the path of the `merganser` binary in the same directory as this program.
 pub(crate) fn binary() -> Result<PathBuf> {
     let this = std::env::current_exe().context("failed to find this program")?;
     let binary = this.with_file_name("merganser");
     if !binary.is_file() {
-        bail!("there is no {}; build it with `cargo build --release -p merganser`", binary.display());
+        bail!("{} not found; build it with `cargo build --release -p merganser`", binary.display());
     }
     Ok(binary)
 }
 
-/// Certificates for all nodes; what clients show.
-fn certify(binary: &Path, home: &Path) -> Result<Tls> {
+/// Creates certificates for all nodes, and returns the client's credentials.
+fn create_certificates(binary: &Path, root: &Path) -> Result<Tls> {
     let [a, b, c] = NAMES;
     for arguments in [&["ca", CLUSTER][..], &["node", a, b, c], &["client", "bench"]] {
-        let made = Command::new(binary).arg("cert").args(arguments).current_dir(home).output()?;
+        let made = Command::new(binary).arg("cert").args(arguments).current_dir(root).output()?;
         if !made.status.success() {
-            bail!("failed to make certificates: {}", String::from_utf8_lossy(&made.stderr));
+            bail!("failed to create certificates: {}", String::from_utf8_lossy(&made.stderr));
         }
     }
-    Ok(Tls::read(home.join("certs/clients/bench"))?)
+    Ok(Tls::read(root.join("certs/clients/bench"))?)
 }
 
 fn check_disk(dir: &Path) -> Result<()> {
-    let found =
-        rustix::fs::statfs(dir).with_context(|| format!("failed to look at {}", dir.display()))?.f_type;
+    let found = rustix::fs::statfs(dir).with_context(|| format!("failed to stat {}", dir.display()))?.f_type;
     if found as i64 == TMPFS_MAGIC {
-        bail!("{} is in memory, where a sync costs nothing; give --dir on a disk", dir.display());
+        bail!(
+            "{} is on tmpfs, where a sync costs nothing; set --dir to a directory on a disk",
+            dir.display()
+        );
     }
     Ok(())
 }
@@ -169,14 +173,14 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     let free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let ports: Vec<u16> = (first..=u16::MAX).filter(free).take(count).collect();
     if ports.len() < count {
-        bail!("there are no free ports from {first} on");
+        bail!("not enough free ports at or above {first}");
     }
     Ok(ports)
 }
 
 fn start_node(
     binary: &Path,
-    home: &Path,
+    root: &Path,
     name: &str,
     (ports, index): (&[u16], usize),
     repair: &Value,
@@ -192,7 +196,7 @@ fn start_node(
     };
     let mut config = json!({
         "node": { "name": name },
-        "storage": { "dir": home.join(name).join("data") },
+        "storage": { "dir": root.join(name).join("data") },
         "log": { "level": "warn" },
         "repair": repair,
         "cluster": {
@@ -202,24 +206,24 @@ fn start_node(
         },
     });
     if tls {
-        config["tls"] = json!({ "dir": home.join("certs/nodes").join(name) });
+        config["tls"] = json!({ "dir": root.join("certs/nodes").join(name) });
     }
-    let home = home.join(name);
-    fs::create_dir(&home)?;
-    let file = home.join("node.toml");
+    let root = root.join(name);
+    fs::create_dir(&root)?;
+    let file = root.join("node.toml");
     fs::write(&file, toml::to_string(&config)?)?;
     Node::start(binary, file, address(ports[2 * index]))
 }
 
-/// A client, once all nodes serve and see one another.
-async fn ready(nodes: &mut [Node], tls: Option<&Tls>) -> Result<Client> {
+/// Waits until all nodes are serving and connected to each other, and returns a client.
+async fn wait_until_ready(nodes: &mut [Node], tls: Option<&Tls>) -> Result<Client> {
     let addresses: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let deadline = Instant::now() + READY_WITHIN;
     loop {
         for node in nodes.iter_mut() {
             if let Some(status) = node.child.try_wait()? {
                 let said = fs::read_to_string(&node.log).unwrap_or_default();
-                bail!("a node ended at once ({status}) and said:\n{said}");
+                bail!("a node exited during startup ({status}); its log:\n{said}");
             }
         }
         let why = match all_up(&addresses, tls).await {
@@ -229,7 +233,7 @@ async fn ready(nodes: &mut [Node], tls: Option<&Tls>) -> Result<Client> {
         if Instant::now() > deadline {
             return Err(why.context("the nodes did not become ready"));
         }
-        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -242,14 +246,14 @@ async fn all_up(addresses: &[String], tls: Option<&Tls>) -> Result<Client> {
     for address in addresses {
         let status = client.admin().status_of(address).await?;
         if status.nodes.iter().any(|node| node.link() == v1::node_status::Link::Down) {
-            bail!("{} does not see all others yet", status.node);
+            bail!("{} is not connected to all other nodes yet", status.node);
         }
     }
     Ok(client)
 }
 
-/// Synced, known to every node and to the client's ring; the one of an earlier run is as good. How many copies its keys have: three,
-/// or as many as there are nodes.
+/// Creates a keyspace with sync durability, or reuses one from an earlier run, and waits until every node and
+/// the client's ring know it. Returns its replica count: three, or the number of nodes if there are fewer.
 pub(crate) async fn create_keyspace(
     client: &Client,
     policy: Policy,
@@ -276,6 +280,6 @@ pub(crate) async fn create_keyspace(
         if Instant::now() > deadline {
             bail!("not all nodes became ready for keyspace {name}");
         }
-        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,9 +1,9 @@
-//! The floor of the disk: how long a small overwrite and its sync take, alone and beside others.
+//! The disk baseline: the latency of a small overwrite and its sync, with one or more writers.
 //!
-//! In: a directory. Out: quantiles, in milliseconds. Three writers at once are what three nodes on
-//! one disk are. The file is written beforehand, as a node's recycled logs are.
+//! Three concurrent writers model three nodes that share a disk. The file is written in full beforehand, like
+//! a node's recycled write-ahead logs.
 
-use crate::figures::Latency;
+use crate::metrics::Latency;
 use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use std::{
@@ -16,20 +16,20 @@ use std::{
 const FILE_BYTES: usize = 8 << 20;
 const WRITE_BYTES: usize = 1 << 10;
 
-/// `writers` threads, each with a file of its own, for `time`.
+/// Measures sync latency for `time` with `writers` threads, each writing its own file.
 pub(crate) fn sync_latency(dir: &Path, writers: usize, time: Duration) -> Result<Latency> {
-    let home = tempfile::Builder::new().prefix("merganser-bench-").tempdir_in(dir)?;
+    let root = tempfile::Builder::new().prefix("merganser-bench-").tempdir_in(dir)?;
     let mut all = Latency::histogram();
     std::thread::scope(|scope| {
         let threads: Vec<_> = (0..writers)
             .map(|writer| {
-                let file = home.path().join(writer.to_string());
+                let file = root.path().join(writer.to_string());
                 scope.spawn(move || write(&file, time))
             })
             .collect();
         for thread in threads {
             let found = thread.join().expect("the writer does not panic")?;
-            all.add(found).context("histograms of one shape add up")?;
+            all.add(found).context("failed to merge histograms")?;
         }
         Ok(Latency::of(&all))
     })

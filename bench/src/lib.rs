@@ -1,40 +1,42 @@
-//! The load generator: what a cluster costs and how long it takes, beside what gRPC alone costs
-//! and what the disk alone takes, in one run.
+//! The load generator. One run measures a cluster's CPU cost and latency together with two baselines: gRPC
+//! alone and the disk alone.
 //!
 //! ```text
 //!   point ──▶ session ──▶ cluster (three nodes) or floor (a bare gRPC server), as processes
-//!        └──▶ running ──▶ nodes that run already: `merganser bench`
+//!        └──▶ running ──▶ nodes that are already running: `merganser bench`
 //!                 │
-//!                 ├─▶ load ──▶ workload (which key?) ──▶ caller (unary, pipelined) ──▶ servers
+//!                 ├─▶ load ──▶ workload (key choice) ──▶ caller (unary, pipelined) ──▶ servers
 //!                 │
-//!                 └─▶ process (CPU, bytes written), the nodes' own counters ──▶ figures ──▶ report
+//!                 └─▶ process (CPU, bytes written), the nodes' own counters ──▶ results ──▶ report
 //! ```
 //!
-//! In: a point on the command line, or the table of `report`. Out: figures, for people, as JSON,
-//! or written into docs/reference/performance.md. Compare **CPU of the servers per operation** first:
-//! throughput mixes servers and generator, which share the machine. Absent: comparisons with
-//! other stores.
+//! A *point* is one benchmark configuration, taken from the command line or from the standard table in
+//! `report`. Results are printed as text or JSON, or written into docs/reference/performance.md. The command
+//! line and the results call the gRPC baseline the `floor`.
+//!
+//! Compare **server CPU per operation** first. Throughput also depends on the load generator, which shares
+//! the machine with the servers.
 
-mod beside;
+mod baseline;
 mod caller;
 mod cluster;
 mod disk;
-mod figures;
-mod floor;
 mod load;
+mod metrics;
+mod noisy_neighbour;
 mod outage;
 mod point;
 mod process;
 mod report;
+mod runner;
 mod running;
-mod session;
 mod steady;
 mod workload;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use point::{Point, Target};
-use session::{Session, Settings, Times};
+use runner::{Runner, Settings, Times};
 use std::path::PathBuf;
 
 pub use running::{Measured, Running};
@@ -49,62 +51,62 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Measure one point.
+    /// Run one benchmark configuration.
     Run {
-        /// What is loaded.
+        /// The servers to benchmark.
         #[arg(long, value_enum, default_value_t = Target::Cluster)]
         target: Target,
-        /// Clients and nodes speak TLS, with certificates by `merganser cert`.
+        /// Use TLS for clients and nodes, with certificates from `merganser cert`.
         #[arg(long)]
         tls: bool,
         #[command(flatten)]
         point: Point,
         #[command(flatten)]
-        how: How,
+        how: RunOptions,
     },
     /// Measure the standard table and write it as Markdown.
     Report {
-        /// Replace the measured part of this file; otherwise print it.
+        /// Replace the results section of this file instead of printing the results.
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
-        /// Only rows whose name contains this.
+        /// Run only the rows whose name contains this text.
         #[arg(long, value_name = "TEXT", default_value = "")]
         only: String,
         #[command(flatten)]
-        how: How,
+        how: RunOptions,
     },
-    /// Kill one node of three, write what it misses, start it again, and watch it be made whole.
+    /// Kill one node of three, write while it is down, restart it, and measure its recovery.
     Outage {
         #[command(flatten)]
         outage: outage::Outage,
         #[command(flatten)]
-        how: How,
+        how: RunOptions,
     },
-    /// Measure steady clients alone, and beside a neighbour that scans or brings hostile modules.
+    /// Measure client latency with and without a noisy neighbour that scans or uploads hostile modules.
     Beside {
         #[command(flatten)]
-        beside: beside::Beside,
+        beside: noisy_neighbour::NoisyNeighbour,
         #[command(flatten)]
-        how: How,
+        how: RunOptions,
     },
-    /// The server of the floor, as the bench starts it.
+    /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
 }
 
 #[derive(Clone, Debug, Args)]
-struct How {
-    /// Where the nodes keep their data while it lasts; on a disk, not in memory.
+struct RunOptions {
+    /// Directory for the nodes' temporary data; must be on a disk, not in memory.
     #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
     dir: PathBuf,
     #[command(flatten)]
     times: Times,
-    /// One JSON document on stdout, for programs.
+    /// Print the results as one JSON document.
     #[arg(long)]
     json: bool,
 }
 
-impl How {
+impl RunOptions {
     fn settings(&self) -> Result<Settings> {
         let dir =
             self.dir.canonicalize().with_context(|| format!("failed to find {}", self.dir.display()))?;
@@ -112,17 +114,17 @@ impl How {
     }
 }
 
-/// The program `merganser-bench`.
+/// Runs the `merganser-bench` program.
 pub fn main() -> Result<()> {
     let cli = Cli::parse();
-    // One thread: the machine is the servers'.
+    // Use one thread, to leave the rest of the machine to the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let tasks = tokio::task::LocalSet::new();
     let outcome = tasks.block_on(&runtime, async {
         tokio::select! {
             outcome = run(cli.command) => outcome,
-            // Returning drops the session, which ends the servers and removes their data.
-            interrupted = tokio::signal::ctrl_c() => interrupted.context("no signals").and_then(|()| bail!("interrupted")),
+            // Returning drops the runner, which stops the servers and removes their data.
+            interrupted = tokio::signal::ctrl_c() => interrupted.context("failed to listen for Ctrl-C").and_then(|()| bail!("interrupted")),
         }
     });
     drop(tasks);
@@ -132,24 +134,24 @@ pub fn main() -> Result<()> {
 
 async fn run(command: Command) -> Result<()> {
     match command {
-        Command::Floor { value_bytes } => floor::serve(value_bytes).await,
+        Command::Floor { value_bytes } => baseline::serve(value_bytes).await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Beside { beside, how } => {
-            beside::run(&beside, &cluster::binary()?, &how.settings()?.dir, how.json).await
+            noisy_neighbour::run(&beside, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }
         Command::Run { target, tls, point, how } => {
             let point = Point { target, tls, ..point };
             point.check()?;
-            let mut session = Session::new(how.settings()?);
-            let pids = session.pids(&point).await?;
+            let mut runner = Runner::new(how.settings()?);
+            let pids = runner.pids(&point).await?;
             eprintln!("servers: {}", pids.iter().map(u32::to_string).collect::<Vec<_>>().join(","));
-            let figures = session.measure(&point).await?;
+            let metrics = runner.measure(&point).await?;
             if how.json {
-                println!("{}", serde_json::to_string_pretty(&figures)?);
+                println!("{}", serde_json::to_string_pretty(&metrics)?);
             } else {
-                print!("{}", report::one(&figures));
+                print!("{}", report::format_point(&metrics));
             }
             Ok(())
         }

@@ -1,19 +1,19 @@
-//! The loops that make load, and the clock beside them.
+//! Closed-loop and open-loop load generation.
 //!
 //! ```text
-//!   closed: C seats, each asks again when it is answered
-//!   open:   a thread with a precise clock ──▶ intended starts ──▶ one task each, timed from there
+//!   closed: C workers, each sends its next request when the previous one completes
+//!   open:   a pacer thread ──▶ scheduled start times ──▶ one task each, timed from that start
 //! ```
 //!
-//! In: connections, records. Out: histograms of what was asked while the tally was open. A closed
-//! loop shows what the servers can do; an open one shows what users wait, because a slow answer
-//! does not keep the next user away. Absent: what the servers used meanwhile; that is `session`.
+//! A closed loop measures the servers' maximum throughput. An open loop measures the latency that users see,
+//! because a slow reply does not delay the next request. Latencies are recorded only between
+//! `start_recording` and `stop_recording`. `session` measures resource usage.
 
 use crate::{
     caller::Caller,
-    figures::Latency,
+    metrics::Latency,
     point::{Mix, Point, Policy},
-    workload::{Draw, Records},
+    workload::{Records, Sampler},
 };
 use bytes::Bytes;
 use hdrhistogram::Histogram;
@@ -30,38 +30,38 @@ use std::{
 };
 use tokio::{sync::mpsc, task::JoinHandle};
 
-/// Long enough that no request under way when it ends is lost to it.
-const PATIENCE_MS: u32 = 10_000;
+/// Request timeout, long enough that requests in flight at the end of a run do not time out.
+const TIMEOUT_MS: u32 = 10_000;
 
-/// Everything that the loops share.
+/// State shared by all load tasks.
 pub(crate) struct Load {
     point: Point,
-    /// By node.
+    /// Connections, indexed by node.
     callers: Vec<Vec<Caller>>,
     records: Rc<Records>,
-    draw: Draw,
+    draw: Sampler,
     random: RefCell<SmallRng>,
-    turn: Cell<usize>,
+    next_connection: Cell<usize>,
     outstanding: Cell<u32>,
-    tally: RefCell<Tally>,
+    stats: RefCell<LoadStats>,
     stop: Arc<AtomicBool>,
 }
 
-/// What was counted.
-pub(crate) struct Tally {
-    open: bool,
+/// Latencies and errors recorded during a measurement.
+pub(crate) struct LoadStats {
+    recording: bool,
     pub(crate) gets: Histogram<u64>,
     pub(crate) puts: Histogram<u64>,
     pub(crate) errors: u64,
     pub(crate) error: Option<String>,
-    /// An open loop had more under way than it may.
+    /// Whether an open loop exceeded its limit on requests in flight.
     pub(crate) overrun: bool,
 }
 
-impl Tally {
-    fn new() -> Tally {
-        Tally {
-            open: false,
+impl LoadStats {
+    fn new() -> LoadStats {
+        LoadStats {
+            recording: false,
             gets: Latency::histogram(),
             puts: Latency::histogram(),
             errors: 0,
@@ -78,16 +78,16 @@ impl Load {
         records: Rc<Records>,
         mut random: SmallRng,
     ) -> Rc<Load> {
-        let draw = Draw::new(point.mix, point.keys, records.len(), &mut random);
+        let draw = Sampler::new(point.mix, point.keys, records.len(), &mut random);
         Rc::new(Load {
             point,
             callers,
             records,
             draw,
             random: RefCell::new(random),
-            turn: Cell::new(0),
+            next_connection: Cell::new(0),
             outstanding: Cell::new(0),
-            tally: RefCell::new(Tally::new()),
+            stats: RefCell::new(LoadStats::new()),
             stop: Arc::default(),
         })
     }
@@ -96,25 +96,25 @@ impl Load {
         &self.point
     }
 
-    /// Begins. Requires: on a `LocalSet`. The tasks end some time after [`Load::stop`].
+    /// Starts the load tasks, which end some time after [`Load::stop`]. Must run on a `LocalSet`.
     pub(crate) fn start(self: &Rc<Load>) -> Vec<JoinHandle<()>> {
         match self.point.rate {
             Some(rate) => vec![tokio::task::spawn_local(open_loop(Rc::clone(self), rate))],
             None => {
-                let seat = |_| tokio::task::spawn_local(closed_loop(Rc::clone(self)));
-                (0..self.point.in_flight).map(seat).collect()
+                let worker = |_| tokio::task::spawn_local(closed_loop(Rc::clone(self)));
+                (0..self.point.in_flight).map(worker).collect()
             }
         }
     }
 
-    /// From now on answers are counted.
-    pub(crate) fn open_tally(&self) {
-        *self.tally.borrow_mut() = Tally { open: true, ..Tally::new() };
+    /// Resets the statistics and starts recording.
+    pub(crate) fn start_recording(&self) {
+        *self.stats.borrow_mut() = LoadStats { recording: true, ..LoadStats::new() };
     }
 
-    /// No more are.
-    pub(crate) fn close_tally(&self) -> Tally {
-        self.tally.replace(Tally::new())
+    /// Stops recording and returns the statistics.
+    pub(crate) fn stop_recording(&self) -> LoadStats {
+        self.stats.replace(LoadStats::new())
     }
 
     pub(crate) fn stop(&self) {
@@ -128,7 +128,7 @@ impl Load {
     /// Stores every record once, `in_flight` at a time.
     pub(crate) async fn store_all(self: &Rc<Load>) -> Result<(), String> {
         let next = Rc::new(Cell::new(0));
-        let seats: Vec<_> = (0..self.point.in_flight)
+        let workers: Vec<_> = (0..self.point.in_flight)
             .map(|_| {
                 let (load, next) = (Rc::clone(self), Rc::clone(&next));
                 tokio::task::spawn_local(async move {
@@ -140,13 +140,13 @@ impl Load {
                 })
             })
             .collect();
-        for seat in seats {
-            seat.await.map_err(|error| error.to_string())??;
+        for worker in workers {
+            worker.await.map_err(|error| error.to_string())??;
         }
         Ok(())
     }
 
-    /// One request, whose time began at `began`.
+    /// Runs one request, and measures its latency from `began`.
     async fn operation(&self, began: Instant) {
         let (record, writes) = self.choose();
         let outcome = match (writes, self.point.mix) {
@@ -156,22 +156,23 @@ impl Load {
         };
         if writes {
             if outcome.is_err() && self.records.policy == Policy::Siblings {
-                // Its fate is unknown: see what is there, or siblings would pile up from here on.
+                // The put's outcome is unknown. Read the current context, or siblings would pile up from now
+                // on.
                 if let Ok(context) = self.get(record).await {
                     self.records.set_context(record, context);
                 }
             }
-            self.records.give_back(record);
+            self.records.release(record);
         }
-        let mut tally = self.tally.borrow_mut();
-        if tally.open {
+        let mut stats = self.stats.borrow_mut();
+        if stats.recording {
             let elapsed_ns = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
             match outcome {
-                Ok(()) if writes => tally.puts.saturating_record(elapsed_ns),
-                Ok(()) => tally.gets.saturating_record(elapsed_ns),
+                Ok(()) if writes => stats.puts.saturating_record(elapsed_ns),
+                Ok(()) => stats.gets.saturating_record(elapsed_ns),
                 Err(error) => {
-                    tally.errors += 1;
-                    tally.error.get_or_insert(error);
+                    stats.errors += 1;
+                    stats.error.get_or_insert(error);
                 }
             }
         }
@@ -182,8 +183,8 @@ impl Load {
         let writes = self.draw.writes(&mut random);
         loop {
             let record = self.draw.record(&mut random);
-            // Ends: there are twice as many records as requests may be under way.
-            if !writes || self.records.take(record) {
+            // This loop terminates: there are at least twice as many records as requests in flight.
+            if !writes || self.records.try_reserve(record) {
                 return (record, writes);
             }
         }
@@ -205,7 +206,7 @@ impl Load {
             context,
             write: replicas(self.point.write),
             request_id,
-            timeout_ms: PATIENCE_MS,
+            timeout_ms: TIMEOUT_MS,
             ..v1::PutRequest::default()
         };
         match self.caller(record).call(Request::Put(put)).await? {
@@ -215,18 +216,18 @@ impl Load {
                 }
                 Ok(())
             }
-            _ => Err("another kind of reply than a put's".into()),
+            _ => Err("unexpected reply type for a put".into()),
         }
     }
 
-    /// The context that was read.
+    /// Reads a record and returns its causal context.
     async fn get(&self, record: usize) -> Result<Bytes, String> {
         let get = v1::GetRequest {
             keyspace: self.records.policy.keyspace().into(),
             key: self.records.key(record),
             read: replicas(self.point.read),
             want: v1::Want::Resolved as i32,
-            timeout_ms: PATIENCE_MS,
+            timeout_ms: TIMEOUT_MS,
             ..v1::GetRequest::default()
         };
         match self.caller(record).call(Request::Get(get)).await? {
@@ -236,7 +237,7 @@ impl Load {
                 reply.siblings.len(),
                 self.point.value_bytes
             )),
-            _ => Err("another kind of reply than a get's".into()),
+            _ => Err("unexpected reply type for a get".into()),
         }
     }
 
@@ -246,22 +247,23 @@ impl Load {
             key: self.records.key(record),
             path: self.records.value(&mut self.random.borrow_mut()),
             read: replicas(self.point.read),
-            timeout_ms: PATIENCE_MS,
+            timeout_ms: TIMEOUT_MS,
             ..v1::QueryRequest::default()
         };
         match self.caller(record).call(Request::Query(query)).await? {
             Outcome::Query(reply) if reply.result.len() == self.point.value_bytes => Ok(()),
-            _ => Err("the echo is not what was said".into()),
+            _ => Err("echo reply does not match the request".into()),
         }
     }
 
     fn caller(&self, record: usize) -> &Caller {
         let callers = &self.callers[self.records.node(record)];
-        &callers[self.turn.replace(self.turn.get().wrapping_add(1)) % callers.len()]
+        &callers[self.next_connection.replace(self.next_connection.get().wrapping_add(1)) % callers.len()]
     }
 }
 
-/// Every answer is looked at: a store that loses values is quick.
+/// Returns whether the reply holds exactly one value of the expected size. Every reply is checked, because a
+/// store that loses values would look fast.
 fn is_value(reply: &v1::GetReply, value_bytes: usize) -> bool {
     match &reply.siblings[..] {
         [sibling] => {
@@ -285,12 +287,12 @@ async fn closed_loop(load: Rc<Load>) {
 async fn open_loop(load: Rc<Load>, rate: u32) {
     let (starts, mut intended) = mpsc::unbounded_channel();
     let stop = Arc::clone(&load.stop);
-    // A thread, because a runtime's timer has a grain of a millisecond.
+    // Use a thread, because the runtime's timers have only millisecond resolution.
     let pacer = std::thread::spawn(move || pace(rate, &stop, &starts));
     let mut last = None;
     while let Some(began) = intended.recv().await {
         if load.outstanding.get() >= load.point.outstanding_max() {
-            load.tally.borrow_mut().overrun = true;
+            load.stats.borrow_mut().overrun = true;
             continue;
         }
         load.outstanding.set(load.outstanding.get() + 1);
@@ -306,7 +308,7 @@ async fn open_loop(load: Rc<Load>, rate: u32) {
     let _ = pacer.join();
 }
 
-/// Sends the moments at which requests should begin, each when it comes.
+/// Sends each request's scheduled start time when that time arrives.
 fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
     let began = Instant::now();
     for number in 0_u64.. {
@@ -321,7 +323,7 @@ fn pace(rate: u32, stop: &AtomicBool, starts: &mpsc::UnboundedSender<Instant>) {
     }
 }
 
-/// Which of the machine's random numbers a point uses: always the same.
+/// Returns a random number generator with a fixed seed, so that runs are repeatable.
 pub(crate) fn seeded() -> SmallRng {
     use rand::SeedableRng;
     let mut random = SmallRng::seed_from_u64(0x6d65_7267_616e_7365);

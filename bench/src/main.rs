@@ -1,4 +1,4 @@
-//! The program: see the library's own page.
+//! The `merganser-bench` binary. See the library crate for documentation.
 
 fn main() -> anyhow::Result<()> {
     merganser_bench::main()

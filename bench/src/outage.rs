@@ -1,13 +1,12 @@
-//! One node dies, the others go on, it comes back and is made whole: what clients feel of each.
+//! The outage benchmark: kills one node, writes while it is down, restarts it and waits for repair.
 //!
 //! ```text
-//!   healthy ─▶ kill -9 ─▶ one dead ─▶ writes that it misses ─▶ restart ─▶ hints go home
-//!                                                whole ◀─ trees are compared ◀─┘
+//!   healthy ─▶ kill -9 ─▶ one down ─▶ writes that it misses ─▶ restart ─▶ hint replay
+//!                                               repaired ◀─ anti-entropy ◀─┘
 //! ```
 //!
-//! In: how many writes it misses, of which size. Out: latency and errors of each phase as the
-//! client library's users see them, and how long the repair took. Absent: other faults; those are
-//! the nemesis's.
+//! It reports the latency and errors that users of the client library see in each phase, and how long the
+//! repair took. The nemesis tests cover other faults.
 
 use crate::{
     cluster::Cluster,
@@ -26,25 +25,25 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What is asked for.
+/// Options of the outage benchmark.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Outage {
-    /// Keys that are written while the node is dead.
+    /// Number of keys to write while the node is down.
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
-    /// Of each value.
+    /// Size of each value, in bytes.
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
     /// Requests per second of the clients whose latency is measured, half of them puts.
     #[arg(long, default_value_t = 400)]
     rate: u32,
-    /// Each of the phases without repair.
+    /// Duration of each phase without repair, in seconds.
     #[arg(long, default_value_t = 20)]
     phase_seconds: u64,
-    /// What nodes keep as hints for one that is away; what is beyond that, anti-entropy has to find.
+    /// Limit on the hints stored for the down node (`repair.hint_mb`); anti-entropy repairs the rest.
     #[arg(long, default_value_t = 256)]
     hint_mb: u64,
-    /// Given up after so long.
+    /// Fail if the repair takes longer than this many minutes.
     #[arg(long, default_value_t = 30)]
     minutes_max: u64,
 }
@@ -54,14 +53,14 @@ const PHASES: [&str; 6] =
 const DEAD: usize = 2;
 const WRITERS: usize = 128;
 const SAMPLES: u64 = 2_000;
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs it and tells.
+/// Runs the benchmark and prints the results.
 pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: bool) -> Result<()> {
     if outage.rate == 0 || outage.value_bytes > 1 << 20 || outage.keys == 0 {
-        bail!("--rate and --keys are at least 1, --value-bytes at most 1 MiB");
+        bail!("--rate and --keys must be at least 1, and --value-bytes at most 1 MiB");
     }
-    let say = |text: String| eprintln!("{text}");
+    let log = |text: String| eprintln!("{text}");
     let mut cluster = Cluster::start(binary, dir, json!({ "hint_mb": outage.hint_mb }), false).await?;
     let client = connect(&cluster.addresses()).await?;
     let keys = client.keyspace(Policy::Lww.keyspace());
@@ -72,22 +71,23 @@ pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: boo
     drop(clients.phase());
     tokio::time::sleep(phase).await;
     let healthy = clients.phase();
-    say("healthy phase over; one node is killed".into());
+    log("healthy phase finished; killing one node".into());
 
     cluster.kill(DEAD)?;
     tokio::time::sleep(phase).await;
     let dead = clients.phase();
-    say(format!("{} keys are written while it is dead", outage.keys));
+    log(format!("writing {} keys while the node is down", outage.keys));
     let wrote_in = write_all(outage, &client).await?;
     let writing = clients.phase();
 
-    say(format!("written in {:.0} s; it is started again", wrote_in.as_secs_f64()));
+    log(format!("written in {:.0} s; restarting the node", wrote_in.as_secs_f64()));
     cluster.restart(DEAD)?;
     let returned = Instant::now();
-    let is_home = |left: &Left| left.hints == 0;
-    let home_in = until(outage, &cluster, &client, returned, &say, is_home).await?;
+    let hints_replayed = |left: &RepairBacklog| left.hints == 0;
+    let replayed_in = wait_for_repair(outage, &cluster, &client, returned, &log, hints_replayed).await?;
     let hints = clients.phase();
-    let whole_in = until(outage, &cluster, &client, returned, &say, Left::is_nothing).await?;
+    let repaired_in =
+        wait_for_repair(outage, &cluster, &client, returned, &log, RepairBacklog::is_empty).await?;
     let trees = clients.phase();
     tokio::time::sleep(phase).await;
     let whole = clients.phase();
@@ -105,8 +105,8 @@ pub(crate) async fn run(outage: &Outage, binary: &Path, dir: &Path, as_json: boo
         "trees_are_compared": trees.json(),
         "whole_again": whole.json(),
         "written_in_s": wrote_in.as_secs_f64(),
-        "hints_home_in_s": home_in.as_secs_f64(),
-        "whole_in_s": whole_in.as_secs_f64(),
+        "hints_home_in_s": replayed_in.as_secs_f64(),
+        "whole_in_s": repaired_in.as_secs_f64(),
         "missing_of_sample": missing,
         "sample": SAMPLES,
     });
@@ -126,8 +126,8 @@ fn text(document: &Value) -> String {
         "phase", "put p50 ms", "put p99 ms", "get p50 ms", "get p99 ms", "errors"
     )];
     for phase in PHASES {
-        let felt = &document[phase];
-        let number = |kind: &str, what: &str| felt[kind][what].as_f64().unwrap_or_default();
+        let stats = &document[phase];
+        let number = |kind: &str, what: &str| stats[kind][what].as_f64().unwrap_or_default();
         lines.push(format!(
             "{:<24}{:>12.2}{:>12.2}{:>12.2}{:>12.2}{:>9}",
             phase.replace('_', " "),
@@ -135,11 +135,12 @@ fn text(document: &Value) -> String {
             number("puts", "p99_ms"),
             number("gets", "p50_ms"),
             number("gets", "p99_ms"),
-            felt["errors"].as_u64().unwrap_or_default()
+            stats["errors"].as_u64().unwrap_or_default()
         ));
     }
     lines.push(format!(
-        "{} keys of {} bytes missed in {:.0} s; whole again {:.0} s after its start; {} of {} sampled keys missing there",
+        "{} keys of {} bytes missed in {:.0} s; repaired {:.0} s after the restart; {} of {} sampled \
+             keys missing on the node",
         document["keys"],
         document["value_bytes"],
         document["written_in_s"].as_f64().unwrap_or_default(),
@@ -176,48 +177,49 @@ async fn write_all(outage: &Outage, client: &Client) -> Result<Duration> {
         })
         .collect();
     for writer in writers {
-        writer.await?.context("a write failed while one node was dead")?;
+        writer.await?.context("a write failed while one node was down")?;
     }
     bar.finish_and_clear();
     Ok(began.elapsed())
 }
 
-/// What the nodes still have to do, as they say themselves.
-struct Left {
+/// The remaining repair work, as reported by the nodes.
+struct RepairBacklog {
     hints: u64,
-    /// Pairs that have not been proven equal since the node came back.
+    /// Pairs of nodes that have not been proven equal since the restart.
     unproven: usize,
     differing: u32,
 }
 
-impl Left {
-    /// Ranges that clients write to just now differ for a moment, and do not count.
-    fn is_nothing(&self) -> bool {
+impl RepairBacklog {
+    /// Returns whether repair is complete. Differing ranges are ignored, because ranges that clients are
+    /// writing to differ briefly.
+    fn is_empty(&self) -> bool {
         self.hints == 0 && self.unproven == 0
     }
 }
 
-/// How long after it came back the node was seen to be so far.
-async fn until(
+/// Polls until `is_done` holds, and returns the time since the restart.
+async fn wait_for_repair(
     outage: &Outage,
     cluster: &Cluster,
     client: &Client,
     returned: Instant,
-    say: &impl Fn(String),
-    is_so_far: impl Fn(&Left) -> bool,
+    log: &impl Fn(String),
+    is_done: impl Fn(&RepairBacklog) -> bool,
 ) -> Result<Duration> {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let since = returned.elapsed();
         if since.as_secs() > outage.minutes_max * 60 {
-            bail!("it is not whole after {} minutes", outage.minutes_max);
+            bail!("node not repaired after {} minutes", outage.minutes_max);
         }
-        let Some(left) = left(cluster, client, since).await else { continue };
-        if is_so_far(&left) {
+        let Some(left) = repair_backlog(cluster, client, since).await else { continue };
+        if is_done(&left) {
             return Ok(since);
         }
         if since.as_secs().is_multiple_of(5) {
-            say(format!(
+            log(format!(
                 "{} s: {} hints, {} ranges differ, {} pairs not proven equal yet",
                 since.as_secs(),
                 left.hints,
@@ -228,10 +230,10 @@ async fn until(
     }
 }
 
-/// None: not every node answers yet.
-async fn left(cluster: &Cluster, client: &Client, since: Duration) -> Option<Left> {
+/// Returns the remaining repair work, or `None` if a node does not respond yet.
+async fn repair_backlog(cluster: &Cluster, client: &Client, since: Duration) -> Option<RepairBacklog> {
     let admin = client.admin();
-    let mut left = Left { hints: 0, unproven: 0, differing: 0 };
+    let mut left = RepairBacklog { hints: 0, unproven: 0, differing: 0 };
     for address in cluster.addresses() {
         let held = admin.hints_of(&address).await.ok()?;
         let repair = admin.repair_of(&address).await.ok()?;
@@ -243,7 +245,7 @@ async fn left(cluster: &Cluster, client: &Client, since: Duration) -> Option<Lef
     Some(left)
 }
 
-/// How many of a sample the node itself does not hold.
+/// Returns how many of the sampled keys are missing on the node at `address`.
 async fn sample(outage: &Outage, address: &str) -> Result<u64> {
     let client = Client::builder().follow_topology(false).connect([address]).await?;
     let keys = client.keyspace(Policy::Lww.keyspace()).with_read(Quorum::One);

@@ -1,32 +1,30 @@
-//! What one measurement is: the words of the command line, and of the results.
-//!
-//! In: arguments. Out: a [`Point`] in which everything holds together. Absent: how it is
-//! measured, and what came out.
+//! A [`Point`] is one benchmark configuration. It is parsed from the command line, validated by
+//! `Point::check`, and included in the results.
 
 use anyhow::bail;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use std::fmt;
 
-/// One measurement.
+/// One benchmark configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Args)]
 pub(crate) struct Point {
-    /// What is loaded.
+    /// The servers to benchmark.
     #[arg(skip)]
     pub(crate) target: Target,
-    /// Which requests.
+    /// Request mix.
     #[arg(long, value_enum, ignore_case = true, default_value_t = Mix::W)]
     pub(crate) mix: Mix,
-    /// Size of a value, such as 100, 1KiB, 10KiB. Values are random bytes: nothing compresses.
+    /// Size of a value, such as 100, 1KiB or 10KiB. Values are random, incompressible bytes.
     #[arg(long = "value", value_name = "SIZE", value_parser = size, default_value = "1KiB")]
     pub(crate) value_bytes: usize,
-    /// How requests travel.
+    /// How requests are sent.
     #[arg(long, value_enum, default_value_t = Transport::Unary)]
     pub(crate) client: Transport,
     /// Closed loop: requests in flight, over all connections.
     #[arg(long, default_value_t = 64)]
     pub(crate) in_flight: u32,
-    /// Open loop instead: requests per second, each timed from when it should have begun.
+    /// Use an open loop with this many requests per second, each timed from its scheduled start.
     #[arg(long, value_name = "PER_SECOND")]
     pub(crate) rate: Option<u32>,
     /// Connections to each node.
@@ -35,35 +33,35 @@ pub(crate) struct Point {
     /// How keys are chosen.
     #[arg(long, value_enum, default_value_t = Keys::Zipf)]
     pub(crate) keys: Keys,
-    /// Keys, all stored beforehand.
+    /// Number of keys; all are written before the measurement.
     #[arg(long, default_value_t = 5_000)]
     pub(crate) records: u32,
-    /// R.
+    /// Read quorum (R).
     #[arg(long, default_value_t = 2)]
     pub(crate) read: u32,
-    /// W.
+    /// Write quorum (W).
     #[arg(long, default_value_t = 2)]
     pub(crate) write: u32,
     /// Conflict policy of the keyspace.
     #[arg(long, value_enum, default_value_t = Policy::Siblings)]
     pub(crate) policy: Policy,
-    /// Clients and nodes speak TLS, with certificates by `merganser cert`.
+    /// Use TLS for clients and nodes, with certificates from `merganser cert`.
     #[arg(skip)]
     pub(crate) tls: bool,
 }
 
-/// What is loaded.
+/// The servers to benchmark.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Target {
     /// Three nodes, N=3.
     #[default]
     Cluster,
-    /// A server that understands the same messages and stores nothing: what gRPC alone costs.
+    /// A baseline server that stores nothing, to measure the cost of gRPC alone.
     Floor,
 }
 
-/// Which requests; the letters are YCSB's.
+/// The request mix, named after the YCSB workloads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 pub(crate) enum Mix {
     /// Puts.
@@ -72,15 +70,15 @@ pub(crate) enum Mix {
     A,
     /// Gets.
     C,
-    /// The value there and back; only at the floor.
+    /// Send a value and receive it back (only with `--target floor`).
     Echo,
 }
 
-/// How requests travel.
+/// How requests are sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Transport {
-    /// A call for each.
+    /// One call per request.
     Unary,
     /// One stream for each connection.
     Pipelined,
@@ -90,9 +88,9 @@ pub(crate) enum Transport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Keys {
-    /// All alike.
+    /// All keys are equally likely.
     Uniform,
-    /// A few of them most of the time; exponent 0.99.
+    /// Zipfian distribution with exponent 0.99: a few keys get most requests.
     Zipf,
 }
 
@@ -100,15 +98,15 @@ pub(crate) enum Keys {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Policy {
-    /// Puts carry the context of the last put to the key; two are never under way at once, or
-    /// siblings would pile up.
+    /// Each put carries the context of the key's previous put. Puts to one key never overlap, so siblings do
+    /// not pile up.
     Siblings,
     /// Puts are blind; the last writer wins.
     Lww,
 }
 
 impl Policy {
-    /// Of the keyspace that has it.
+    /// Returns the name of the benchmark keyspace with this policy.
     pub(crate) fn keyspace(self) -> &'static str {
         match self {
             Policy::Siblings => "bench-siblings",
@@ -116,7 +114,7 @@ impl Policy {
         }
     }
 
-    /// As keyspaces call it.
+    /// Returns the policy's name in keyspace settings.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Policy::Siblings => "siblings",
@@ -126,7 +124,7 @@ impl Policy {
 }
 
 impl Default for Point {
-    /// As on the command line: 1 KiB puts, 64 in flight, W=2.
+    /// Returns the command line's defaults: 1 KiB puts, 64 in flight, W=2.
     fn default() -> Point {
         Point {
             target: Target::Cluster,
@@ -147,33 +145,33 @@ impl Default for Point {
 }
 
 impl Point {
-    /// Whether it can be measured.
+    /// Checks that the configuration is valid.
     pub(crate) fn check(&self) -> anyhow::Result<()> {
         if self.value_bytes > merganser_client::VALUE_BYTES_MAX {
-            bail!("--value is at most 1MiB");
+            bail!("--value must be at most 1MiB");
         }
         if self.in_flight == 0 || self.connections == 0 || self.rate == Some(0) {
-            bail!("--in-flight, --connections and --rate are at least 1");
+            bail!("--in-flight, --connections and --rate must be at least 1");
         }
         if self.records < self.outstanding_max().saturating_mul(2) {
             bail!("--records must be at least twice the requests in flight, or puts wait for one another");
         }
         if self.mix == Mix::Echo && self.target == Target::Cluster {
-            bail!("only --target floor echoes");
+            bail!("--mix echo requires --target floor");
         }
         if self.tls && self.target == Target::Floor {
-            bail!("the floor speaks plaintext only");
+            bail!("--target floor does not support TLS");
         }
         for (name, replicas) in [("--read", self.read), ("--write", self.write)] {
             if !(1..=3).contains(&replicas) {
-                bail!("{name} is 1 to 3: there are three nodes");
+                bail!("{name} must be 1 to 3: there are three nodes");
             }
         }
         Ok(())
     }
 
-    /// Requests that may be under way at once. In an open loop more of them mean that the servers
-    /// do not keep up, and the point fails.
+    /// Returns the limit on requests in flight. If an open loop exceeds it, the servers are not keeping up
+    /// and the measurement fails.
     pub(crate) fn outstanding_max(&self) -> u32 {
         match self.rate {
             Some(_) => self.records / 2,
@@ -222,7 +220,7 @@ impl fmt::Display for Point {
     }
 }
 
-/// `100`, `1KiB`, `10KB`: people mean 1,024 by either.
+/// Parses a size such as `100`, `1KiB` or `10KB`. Both `KB` and `KiB` mean 1,024 bytes.
 fn size(text: &str) -> Result<usize, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -230,10 +228,10 @@ fn size(text: &str) -> Result<usize, String> {
         "" | "b" => 1,
         "k" | "kb" | "kib" => 1 << 10,
         "m" | "mb" | "mib" => 1 << 20,
-        _ => return Err("say it as 100, 1KiB or 1MiB".into()),
+        _ => return Err("expected a size such as 100, 1KiB or 1MiB".into()),
     };
     let bytes = number.parse::<usize>().ok().and_then(|number| number.checked_mul(unit_bytes));
-    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| "say it as 100, 1KiB or 1MiB".into())
+    bytes.filter(|bytes| *bytes > 0).ok_or_else(|| "expected a size such as 100, 1KiB or 1MiB".into())
 }
 
 pub(crate) fn size_text(bytes: usize) -> String {
@@ -249,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_said_as_people_say_them() {
+    fn sizes_are_parsed_with_units() {
         for (text, bytes) in [("100", 100), ("1KiB", 1024), ("10kb", 10_240), ("1M", 1 << 20)] {
             assert_eq!(size(text), Ok(bytes));
         }

@@ -1,34 +1,33 @@
-//! What processes and the machine have used, as the kernel counts it.
+//! Reads resource usage from `/proc`: CPU time by process and by thread name, and bytes written.
 //!
-//! In: process ids. Out: CPU time, by process and by the name of its threads, and bytes written.
-//! The kernel scales the times to what the scheduler measured; their grain is a hundredth of a
-//! second, which over some seconds is below a percent. Absent: rates; those take two looks.
+//! The values are cumulative, so a rate needs two samples. The kernel scales CPU times to what the scheduler
+//! measured. Their resolution is 10 ms, which is an error of less than one percent over a few seconds.
 
 use anyhow::{Context, Result};
 use rustix::param::clock_ticks_per_second;
 use std::{collections::BTreeMap, fs};
 
-/// Of some processes together.
+/// The combined resource usage of a set of processes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Usage {
-    /// User and system.
+    /// User and system CPU time.
     pub(crate) cpu_us: f64,
-    /// The same by name of thread.
+    /// CPU time by thread name.
     pub(crate) threads_us: BTreeMap<String, f64>,
     /// Bytes that went, or will go, to the disk.
     pub(crate) written_bytes: f64,
 }
 
-/// Of the machine.
+/// The CPU usage of the whole machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Machine {
-    /// Anything but idle, over all CPUs, time stolen by other guests included.
+    /// Non-idle time of all CPUs, including steal time.
     pub(crate) busy_us: f64,
-    /// All of it.
+    /// Total time of all CPUs.
     pub(crate) total_us: f64,
 }
 
-/// What `pids` have used so far.
+/// Returns the cumulative resource usage of `pids`.
 pub(crate) fn usage(pids: &[u32]) -> Result<Usage> {
     let mut sum = Usage::default();
     for pid in pids {
@@ -52,14 +51,14 @@ pub(crate) fn usage(pids: &[u32]) -> Result<Usage> {
     Ok(sum)
 }
 
-/// What the machine has used so far.
+/// Returns the machine's cumulative CPU usage.
 pub(crate) fn machine() -> Result<Machine> {
     let stat = fs::read_to_string("/proc/stat").context("failed to read /proc/stat")?;
     machine_of(&stat).context("/proc/stat is not as expected")
 }
 
 impl Usage {
-    /// From `earlier` to here.
+    /// Returns the usage between `earlier` and this sample.
     pub(crate) fn since(&self, earlier: &Usage) -> Usage {
         let before = |name| earlier.threads_us.get(name).copied().unwrap_or_default();
         Usage {
@@ -70,7 +69,8 @@ impl Usage {
     }
 }
 
-/// Name and CPU time in a `stat` file. The name is in brackets and may hold anything, brackets too.
+/// Parses the name and CPU time from a `stat` file. The name is in parentheses and may itself contain
+/// parentheses.
 fn cpu(stat: &str) -> Option<(String, f64)> {
     let (head, tail) = stat.rsplit_once(')')?;
     let (_, name) = head.split_once('(')?;

@@ -1,13 +1,13 @@
-//! The standard table: its rows, what they are to reach, and how they are shown.
+//! The standard benchmark table: its rows, their performance targets, and their formatting.
 //!
-//! In: nothing but time. Out: Markdown, put between two marks of a document whose prose stays.
-//! Absent: explanations; people write those around the marks.
+//! `write` puts the Markdown between two marker comments in a document and leaves the surrounding prose
+//! unchanged.
 
 use crate::{
     disk,
-    figures::{Costs, Figures, Latency},
+    metrics::{Costs, Latency, Metrics},
     point::{Keys, Mix, Point, Policy, Target, Transport},
-    session::{Session, Settings},
+    runner::{Runner, Settings},
 };
 use anyhow::{Context, Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -18,7 +18,7 @@ const BEGIN: &str = "<!-- measured: begin -->";
 const END: &str = "<!-- measured: end -->";
 const DISK_TIME: Duration = Duration::from_secs(1);
 
-/// What a row is to reach. All optional.
+/// A row's performance targets, all optional.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub(crate) struct Goal {
     server_us_max: Option<f64>,
@@ -30,11 +30,11 @@ pub(crate) struct Goal {
 
 #[derive(Clone, Debug, Serialize)]
 struct Row {
-    figures: Figures,
+    figures: Metrics,
     goal: Goal,
 }
 
-/// Everything that one run found.
+/// The results of one run of the standard table.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
     machine: String,
@@ -44,10 +44,10 @@ pub(crate) struct Report {
     rows: Vec<Row>,
 }
 
-fn floor_rows() -> Vec<(Point, Goal)> {
-    let floor = Point { target: Target::Floor, ..Point::default() };
+fn baseline_rows() -> Vec<(Point, Goal)> {
+    let baseline = Point { target: Target::Floor, ..Point::default() };
     let row = |mix, client, in_flight, value_bytes| {
-        (Point { mix, client, in_flight, value_bytes, ..floor.clone() }, Goal::default())
+        (Point { mix, client, in_flight, value_bytes, ..baseline.clone() }, Goal::default())
     };
     vec![
         row(Mix::Echo, Transport::Unary, 1, 1 << 10),
@@ -107,18 +107,20 @@ pub(crate) async fn measure(settings: Settings, only: &str) -> Result<Report> {
     let seconds = settings.times.seconds;
     let disk_one_writer = disk::sync_latency(&settings.dir, 1, DISK_TIME)?;
     let disk_three_writers = disk::sync_latency(&settings.dir, 3, DISK_TIME)?;
-    let mut session = Session::new(settings);
-    let points: Vec<_> = floor_rows()
+    let mut runner = Runner::new(settings);
+    let points: Vec<_> = baseline_rows()
         .into_iter()
         .chain(cluster_rows())
         .filter(|(point, _)| point.to_string().contains(only))
         .collect();
-    let progress = ProgressBar::new(points.len() as u64)
-        .with_style(ProgressStyle::with_template("{pos}/{len} {bar:20} {msg}").context("a fixed template")?);
+    let progress = ProgressBar::new(points.len() as u64).with_style(
+        ProgressStyle::with_template("{pos}/{len} {bar:20} {msg}")
+            .context("invalid progress bar template")?,
+    );
     let mut rows = Vec::new();
     for (point, goal) in points {
         progress.set_message(point.to_string());
-        rows.push(Row { figures: session.measure(&point).await?, goal });
+        rows.push(Row { figures: runner.measure(&point).await?, goal });
         progress.inc(1);
     }
     progress.finish_and_clear();
@@ -126,36 +128,37 @@ pub(crate) async fn measure(settings: Settings, only: &str) -> Result<Report> {
 }
 
 impl Report {
-    /// The measured part of the document.
+    /// Formats the results as Markdown.
     pub(crate) fn markdown(&self) -> String {
         let mut text = String::new();
         let disk = |latency: &Latency| format!("{:.2} / {:.2} ms", latency.p50_ms, latency.p99_ms);
         let _ = writeln!(
             text,
-            "{}. {} s a row after 1 s of warm-up; 5,000 records, zipf 0.99, incompressible values, unless said.\n\
-             A 1 KiB overwrite and its fdatasync, p50 / p99: {} with one writer, {} with three.\n",
+            "{}. {} s per row after 1 s of warm-up; 5,000 records, zipf 0.99, incompressible values, \
+                 unless noted.\nA 1 KiB overwrite and its fdatasync, p50 / p99: {} with one writer, {} \
+                 with three.\n",
             self.machine,
             self.seconds,
             disk(&self.disk_one_writer),
             disk(&self.disk_three_writers),
         );
-        let (floor, cluster): (Vec<&Row>, Vec<&Row>) =
+        let (baseline, cluster): (Vec<&Row>, Vec<&Row>) =
             self.rows.iter().partition(|row| row.figures.point.target == Target::Floor);
         let _ = writeln!(
             text,
             "| gRPC alone (one process, the same messages, nothing stored) | server µs/op | client µs/op | \
              ops/s | p50 / p99 / p99.9 ms | others' CPU |\n|---|--:|--:|--:|--:|--:|"
         );
-        for Row { figures, .. } in floor {
-            let costs = figures.costs.clone().unwrap_or_default();
+        for Row { figures: metrics, .. } in baseline {
+            let costs = metrics.costs.clone().unwrap_or_default();
             let _ = writeln!(
                 text,
                 "| {} | {:.1} | {:.1} | {} | {} | {:.0} % |",
-                figures.point,
+                metrics.point,
                 costs.server_us,
                 costs.client_us,
-                thousands(figures.per_second),
-                quantiles(&figures.latency),
+                thousands(metrics.per_second),
+                quantiles(&metrics.latency),
                 costs.others_share * 100.0
             );
         }
@@ -165,86 +168,86 @@ impl Report {
              events a turn | appends a sync | written B/op | others' CPU | to reach |\n\
              |---|--:|--:|--:|--:|--:|--:|--:|--:|---|"
         );
-        for Row { figures, goal } in cluster {
-            let counted = figures.nodes.unwrap_or_default();
-            let costs = figures.costs.clone().unwrap_or_default();
+        for Row { figures: metrics, goal } in cluster {
+            let counted = metrics.nodes.unwrap_or_default();
+            let costs = metrics.costs.clone().unwrap_or_default();
             let _ = writeln!(
                 text,
                 "| {} | **{:.1}** | {:.1} | {} | {} | {:.1} | {:.1} | {} | {:.0} % | {} |",
-                figures.point,
+                metrics.point,
                 costs.server_us,
                 costs.client_us,
-                thousands(figures.per_second),
-                quantiles(&figures.latency),
+                thousands(metrics.per_second),
+                quantiles(&metrics.latency),
                 counted.events_per_turn,
                 counted.appends_per_sync,
                 thousands(counted.written_bytes),
                 costs.others_share * 100.0,
-                goal.judge(figures)
+                goal.evaluate(metrics)
             );
         }
         let failed: Vec<_> = self.rows.iter().filter(|row| row.figures.errors > 0).collect();
-        for Row { figures, .. } in failed {
-            let error = figures.error.as_deref().unwrap_or_default();
-            let _ = writeln!(text, "\n{}: {} requests failed, first: {error}", figures.point, figures.errors);
+        for Row { figures: metrics, .. } in failed {
+            let error = metrics.error.as_deref().unwrap_or_default();
+            let _ = writeln!(text, "\n{}: {} requests failed, first: {error}", metrics.point, metrics.errors);
         }
         text
     }
 }
 
 impl Goal {
-    /// What was to be reached, and whether it was.
-    fn judge(&self, figures: &Figures) -> String {
+    /// Formats each target with a mark that shows whether it was met.
+    fn evaluate(&self, metrics: &Metrics) -> String {
         let most = |limit: Option<f64>, found: f64, unit: &str| {
             limit.map(|limit| (format!("≤ {} {unit}", thousands(limit)), found <= limit))
         };
         let least = self
             .per_second_min
-            .map(|limit| (format!("≥ {}/s", thousands(limit)), figures.per_second >= limit));
+            .map(|limit| (format!("≥ {}/s", thousands(limit)), metrics.per_second >= limit));
         let parts = [
-            most(self.server_us_max, figures.costs.as_ref().map_or(0.0, |costs| costs.server_us), "µs"),
+            most(self.server_us_max, metrics.costs.as_ref().map_or(0.0, |costs| costs.server_us), "µs"),
             least,
-            most(self.p50_ms_max, figures.latency.p50_ms, "ms p50"),
-            most(self.p99_ms_max, figures.latency.p99_ms, "ms p99"),
-            most(self.written_bytes_max, figures.nodes.map_or(0.0, |counted| counted.written_bytes), "B"),
+            most(self.p50_ms_max, metrics.latency.p50_ms, "ms p50"),
+            most(self.p99_ms_max, metrics.latency.p99_ms, "ms p99"),
+            most(self.written_bytes_max, metrics.nodes.map_or(0.0, |counted| counted.written_bytes), "B"),
         ];
         let mark = |(text, reached): (String, bool)| format!("{text} {}", if reached { "✓" } else { "✗" });
         parts.into_iter().flatten().map(mark).collect::<Vec<_>>().join(", ")
     }
 }
 
-/// For a point alone.
-pub(crate) fn one(figures: &Figures) -> String {
+/// Formats the results of a single point as text.
+pub(crate) fn format_point(metrics: &Metrics) -> String {
     let mut text = String::new();
-    let _ = writeln!(text, "{}", figures.point);
+    let _ = writeln!(text, "{}", metrics.point);
     let _ = writeln!(
         text,
         "  {} ops/s over {:.1} s, {} failed",
-        thousands(figures.per_second),
-        figures.seconds,
-        figures.errors
+        thousands(metrics.per_second),
+        metrics.seconds,
+        metrics.errors
     );
-    for (name, latency) in [("all", Some(figures.latency)), ("gets", figures.gets), ("puts", figures.puts)] {
+    for (name, latency) in [("all", Some(metrics.latency)), ("gets", metrics.gets), ("puts", metrics.puts)] {
         if let Some(latency) = latency {
             let max_ms = latency.max_ms;
             let _ =
                 writeln!(text, "  p50 / p99 / p99.9 ms of {name}: {}, max {max_ms:.2}", quantiles(&latency));
         }
     }
-    if let Some(Costs { server_us, client_us, threads_us, accounted_bytes, others_share }) = &figures.costs {
+    if let Some(Costs { server_us, client_us, threads_us, accounted_bytes, others_share }) = &metrics.costs {
         let _ = writeln!(text, "  CPU µs/op: servers {server_us:.1}, client {client_us:.1}");
         let threads = threads_us.iter().filter(|(_, us)| **us >= 0.05);
         let threads: Vec<String> = threads.map(|(name, us)| format!("{name} {us:.1}")).collect();
         let _ = writeln!(text, "  by thread: {}", threads.join(", "));
         let _ = writeln!(text, "  written B/op, accounted by the kernel: {}", thousands(*accounted_bytes));
-        let _ = writeln!(text, "  others used {:.0} % of the machine", others_share * 100.0);
+        let _ = writeln!(text, "  other processes used {:.0} % of the machine", others_share * 100.0);
     }
-    if let Some(counted) = figures.nodes {
+    if let Some(counted) = metrics.nodes {
         let _ = writeln!(text, "  written B/op: {}", thousands(counted.written_bytes));
         let _ = writeln!(
             text,
-            "  events a turn {:.1}, appends a sync {:.1}, messages a frame {:.1}; per op: turns {:.2}, \
-             syncs {:.2}, bytes between nodes {}",
+            "  events per iteration {:.1}, appends per sync {:.1}, messages per frame {:.1}; per op: \
+                 iterations {:.2}, syncs {:.2}, bytes between nodes {}",
             counted.events_per_turn,
             counted.appends_per_sync,
             counted.messages_per_frame,
@@ -253,17 +256,17 @@ pub(crate) fn one(figures: &Figures) -> String {
             thousands(counted.peer_bytes)
         );
     }
-    if let Some(error) = &figures.error {
+    if let Some(error) = &metrics.error {
         let _ = writeln!(text, "  first failure: {error}");
     }
     text
 }
 
-/// Replaces what is between the marks of `file`.
+/// Replaces the text between the markers in `file`.
 pub(crate) fn write(file: &Path, measured: &str) -> Result<()> {
     let text = fs::read_to_string(file).with_context(|| format!("failed to read {}", file.display()))?;
     let Some(text) = replaced(&text, measured) else {
-        bail!("{} has no lines `{BEGIN}` and `{END}`, in this order", file.display());
+        bail!("{} must contain the lines `{BEGIN}` and `{END}`, in this order", file.display());
     };
     fs::write(file, text).with_context(|| format!("failed to write {}", file.display()))
 }
@@ -278,7 +281,7 @@ fn quantiles(latency: &Latency) -> String {
     format!("{:.2} / {:.2} / {:.2}", latency.p50_ms, latency.p99_ms, latency.p999_ms)
 }
 
-/// `12,345`; with two digits after the point where it is small and has some.
+/// Formats a number as `12,345`, or with two decimals if it is below 10 and not an integer.
 fn thousands(number: f64) -> String {
     if number < 10.0 && number.fract() != 0.0 {
         return format!("{number:.2}");
@@ -294,7 +297,7 @@ fn thousands(number: f64) -> String {
     text
 }
 
-/// `2 × Some CPU, Linux 6.1`.
+/// Describes the machine, as in `2 × Some CPU, Linux 6.1`.
 fn machine() -> String {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let cpuinfo = read("/proc/cpuinfo");
@@ -315,7 +318,7 @@ mod tests {
         let text = format!("a\n{BEGIN}\nold\n{END}\nb\n");
         let new = replaced(&text, "new").expect("both marks are there");
         assert_eq!(new, format!("a\n{BEGIN}\n\nnew\n{END}\nb\n"));
-        assert_eq!(replaced(&new, "new"), Some(new), "twice is once");
+        assert_eq!(replaced(&new, "new"), Some(new), "replacing is idempotent");
         assert_eq!(replaced(&format!("{END} {BEGIN}"), "new"), None);
     }
 
@@ -330,7 +333,7 @@ mod tests {
 
     #[test]
     fn every_row_of_the_standard_table_can_be_measured_and_has_a_name_of_its_own() {
-        let rows: Vec<_> = floor_rows().into_iter().chain(cluster_rows()).collect();
+        let rows: Vec<_> = baseline_rows().into_iter().chain(cluster_rows()).collect();
         for (point, _) in &rows {
             point.check().expect("a point of the table");
         }

@@ -1,16 +1,16 @@
-//! `merganser bench`: a cluster that runs already, measured from outside.
+//! `merganser bench`: benchmarks a cluster that is already running.
 //!
-//! In: a client of the cluster, a point. Out: figures, without what only the servers' own machines know. It stores records of
-//! its own in a keyspace of its own; they expire by themselves. Absent: starting and stopping nodes; that is `cluster`.
+//! It writes its records to a dedicated keyspace, where they expire automatically. The results omit CPU
+//! usage, which can only be measured on the servers' machines.
 
 use crate::{
     caller::Caller,
     cluster,
-    figures::Figures,
     load::Load,
+    metrics::Metrics,
     point::{Point, Policy, Transport},
     report,
-    session::{Times, observe},
+    runner::{Times, observe},
     workload::Records,
 };
 use anyhow::{Context, Result, anyhow};
@@ -20,10 +20,10 @@ use rand::{SeedableRng, rngs::SmallRng};
 use std::rc::Rc;
 use tokio::task::LocalSet;
 
-/// For which records are kept: longer than any measurement.
+/// Time to live of the benchmark's records, longer than any measurement.
 const TTL_MS: u64 = 2 * 3_600_000;
 
-/// What to ask of a cluster, and for how long.
+/// The workload to run against a cluster, and its duration.
 #[derive(Clone, Debug, Args)]
 pub struct Running {
     #[command(flatten)]
@@ -32,35 +32,36 @@ pub struct Running {
     times: Times,
 }
 
-/// What came out.
+/// The results of a benchmark.
 #[derive(Debug)]
-pub struct Measured(Figures);
+pub struct Measured(Metrics);
 
 impl Measured {
-    /// For people.
+    /// Formats the results as text.
     pub fn text(&self) -> String {
-        report::one(&self.0)
+        report::format_point(&self.0)
     }
 
-    /// For programs.
+    /// Returns the results as JSON.
     pub fn json(&self) -> serde_json::Value {
         serde_json::to_value(&self.0).unwrap_or_default()
     }
 }
 
 impl Running {
-    /// Measures the cluster of `client`, which must reach every node. `tls`: as that client has it.
+    /// Benchmarks the cluster of `client`, which must be able to reach every node. `tls` must match the
+    /// client's TLS settings.
     pub async fn measure(self, client: &Client, tls: Option<&Tls>) -> Result<Measured> {
         self.point.check()?;
-        Ok(Measured(LocalSet::new().run_until(self.figures(client, tls)).await?))
+        Ok(Measured(LocalSet::new().run_until(self.metrics(client, tls)).await?))
     }
 
-    async fn figures(mut self, client: &Client, tls: Option<&Tls>) -> Result<Figures> {
+    async fn metrics(mut self, client: &Client, tls: Option<&Tls>) -> Result<Metrics> {
         let settings = v1::KeyspaceSettings { ttl_ms: Some(TTL_MS), ..v1::KeyspaceSettings::default() };
         let copies = cluster::create_keyspace(client, self.point.policy, settings).await?;
         let topology = client.topology();
         let addresses: Vec<&str> = topology.members().map(|member| &*member.address).collect();
-        // Others than in any run before: a request id that comes again is a retry, and writes nothing.
+        // Seed from the OS: a request id from an earlier run would count as a retry and write nothing.
         let mut random = SmallRng::from_os_rng();
         let Point { value_bytes, records, policy, .. } = self.point;
         let node_of = |key: &[u8]| first_primary(&topology, &addresses, policy, key);
@@ -71,7 +72,7 @@ impl Running {
         let load = Load::new(storing, callers, Rc::clone(&records), SmallRng::from_rng(&mut random));
         load.store_all().await.map_err(|error| anyhow!("failed to store the records: {error}"))?;
 
-        // There may be fewer nodes than a point asks for by itself.
+        // The cluster may have fewer replicas than the configured quorums.
         self.point.read = self.point.read.min(copies);
         self.point.write = self.point.write.min(copies);
         let pipelined = self.point.client == Transport::Pipelined;
@@ -90,7 +91,7 @@ impl Running {
 
 fn first_primary(topology: &Topology, addresses: &[&str], policy: Policy, key: &[u8]) -> Result<usize> {
     let primaries = topology.primaries(policy.keyspace(), key);
-    let first = primaries.first().context("the ring does not know the keyspace")?;
+    let first = primaries.first().context("keyspace not found in the ring")?;
     let found = addresses.iter().position(|address| *address == &*first.address);
-    found.context("the ring names a node that is no member")
+    found.context("the ring names a node that is not a member")
 }

@@ -1,8 +1,7 @@
-//! Clients that ask at a steady rate while something else happens to the cluster, and what they feel of it.
-//!
-//! In: a keyspace, a rate. Out: latency and errors, phase by phase. Absent: what happens meanwhile (`outage`, `beside`).
+//! Clients that send requests at a steady rate and record latency and errors per phase. The `outage` and
+//! `beside` benchmarks disturb the cluster while they run.
 
-use crate::figures::Latency;
+use crate::metrics::Latency;
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use merganser_client::{Client, Keyspace};
@@ -14,24 +13,24 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Keys that the clients use.
+/// Number of keys that the clients use.
 const KEYS: u64 = 10_000;
 
-/// What the measured clients saw in a phase.
-pub(crate) struct Felt {
+/// The latency and errors that the clients saw in one phase.
+pub(crate) struct PhaseStats {
     gets: Histogram<u64>,
     puts: Histogram<u64>,
     pub(crate) errors: u64,
     error: Option<String>,
 }
 
-impl Felt {
-    pub(crate) fn new() -> Felt {
-        Felt { gets: Latency::histogram(), puts: Latency::histogram(), errors: 0, error: None }
+impl PhaseStats {
+    pub(crate) fn new() -> PhaseStats {
+        PhaseStats { gets: Latency::histogram(), puts: Latency::histogram(), errors: 0, error: None }
     }
 
-    /// Also what was seen in another phase.
-    pub(crate) fn add(&mut self, other: Felt) {
+    /// Adds the statistics of another phase.
+    pub(crate) fn add(&mut self, other: PhaseStats) {
         self.gets += other.gets;
         self.puts += other.puts;
         self.errors += other.errors;
@@ -44,7 +43,7 @@ impl Felt {
     }
 }
 
-impl fmt::Display for Felt {
+impl fmt::Display for PhaseStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (what, times) in [("gets", &self.gets), ("puts", &self.puts)] {
             write!(f, "{what} p50 {:.2} ms, p99 {:.2} ms; ", ms(times, 0.5), ms(times, 0.99))?;
@@ -60,14 +59,15 @@ fn ms(histogram: &Histogram<u64>, quantile: f64) -> f64 {
 /// The measured clients.
 pub(crate) struct Clients {
     keys: Keyspace,
-    felt: RefCell<Felt>,
+    stats: RefCell<PhaseStats>,
     stopped: Cell<bool>,
 }
 
 impl Clients {
-    /// They ask `rate` times a second until they are stopped.
+    /// Starts clients that send `rate` requests per second until they are stopped.
     pub(crate) fn start(keys: Keyspace, rate: u32) -> Rc<Clients> {
-        let clients = Rc::new(Clients { keys, felt: RefCell::new(Felt::new()), stopped: Cell::new(false) });
+        let clients =
+            Rc::new(Clients { keys, stats: RefCell::new(PhaseStats::new()), stopped: Cell::new(false) });
         tokio::task::spawn_local(Rc::clone(&clients).run(rate));
         clients
     }
@@ -76,7 +76,7 @@ impl Clients {
         self.stopped.set(true);
     }
 
-    /// Requests at a steady rate, timed from when each should have begun.
+    /// Sends requests at a steady rate, each timed from its scheduled start.
     async fn run(self: Rc<Clients>, rate: u32) {
         let began = Instant::now();
         for number in 0_u64.. {
@@ -86,11 +86,11 @@ impl Clients {
             let intended = began + Duration::from_nanos(number * 1_000_000_000 / u64::from(rate));
             tokio::time::sleep_until(intended.into()).await;
             let clients = Rc::clone(&self);
-            tokio::task::spawn_local(async move { clients.one(number, intended).await });
+            tokio::task::spawn_local(async move { clients.send_request(number, intended).await });
         }
     }
 
-    async fn one(&self, number: u64, intended: Instant) {
+    async fn send_request(&self, number: u64, intended: Instant) {
         let key = format!("steady-{}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % KEYS);
         let puts = number.is_multiple_of(2);
         let outcome = match puts {
@@ -98,19 +98,19 @@ impl Clients {
             false => self.keys.get(&key).await.map(drop),
         };
         let elapsed_ns = u64::try_from(intended.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        let mut felt = self.felt.borrow_mut();
+        let mut stats = self.stats.borrow_mut();
         match outcome {
-            Ok(()) if puts => felt.puts.saturating_record(elapsed_ns),
-            Ok(()) => felt.gets.saturating_record(elapsed_ns),
+            Ok(()) if puts => stats.puts.saturating_record(elapsed_ns),
+            Ok(()) => stats.gets.saturating_record(elapsed_ns),
             Err(error) => {
-                felt.errors += 1;
-                felt.error.get_or_insert(error.to_string());
+                stats.errors += 1;
+                stats.error.get_or_insert(error.to_string());
             }
         }
     }
 
-    pub(crate) fn phase(&self) -> Felt {
-        self.felt.replace(Felt::new())
+    pub(crate) fn phase(&self) -> PhaseStats {
+        self.stats.replace(PhaseStats::new())
     }
 }
 

@@ -1,7 +1,6 @@
-//! What is asked for: keys, values, and the drawing of both. Pure.
+//! Workload generation: keys, values, and the random choice of the next operation. It performs no I/O.
 //!
-//! In: a point, randomness. Out: the next record and whether to write it. A record that a put is
-//! under way for is not drawn for another one where the keyspace keeps siblings. Absent: requests.
+//! In a keyspace that keeps siblings, a record with a put in flight is not chosen for another put.
 
 use crate::point::{Keys, Mix, Policy};
 use anyhow::Result;
@@ -9,7 +8,8 @@ use bytes::Bytes;
 use rand::{Rng, RngCore, rngs::SmallRng};
 use std::cell::{Cell, RefCell};
 
-/// Random bytes that values are cut from, so that no value is made or copied for a request.
+/// Size of the pool of random bytes that values are sliced from, so that requests neither generate nor copy
+/// values.
 const POOL_BYTES: usize = 4 << 20;
 const ZIPF_EXPONENT: f64 = 0.99;
 
@@ -18,17 +18,17 @@ pub(crate) struct Records {
     pub(crate) policy: Policy,
     pub(crate) value_bytes: usize,
     keys: Vec<Bytes>,
-    /// By record: which node is asked.
+    /// For each record, the node that receives its requests.
     nodes: Vec<usize>,
-    /// By record: covers all that was stored there.
+    /// For each record, a causal context that covers all of its writes.
     contexts: RefCell<Vec<Bytes>>,
-    /// By record: a put is under way.
+    /// For each record, whether a put is in flight.
     busy: Vec<Cell<bool>>,
     pool: Bytes,
 }
 
 impl Records {
-    /// `node_of` says which node is asked for a key.
+    /// Creates `count` records. `node_of` returns the node that receives the requests for a key.
     pub(crate) fn new(
         policy: Policy,
         value_bytes: usize,
@@ -36,7 +36,7 @@ impl Records {
         random: &mut SmallRng,
         node_of: impl Fn(&[u8]) -> Result<usize>,
     ) -> Result<Records> {
-        // Others than those of an earlier run in the same cluster, whose contexts are lost.
+        // Use other keys than earlier runs on this cluster, whose contexts are lost.
         let run: u32 = random.random();
         let key = |record| Bytes::from(format!("{run:08x}/{value_bytes}/user{record:010}"));
         let keys: Vec<Bytes> = (0..count).map(key).collect();
@@ -70,36 +70,36 @@ impl Records {
     }
 
     pub(crate) fn set_context(&self, record: usize, context: Bytes) {
-        // Copied: it is a few bytes of a receive buffer that would be kept for its sake.
+        // Copy the context, so that a few bytes do not keep a whole receive buffer alive.
         self.contexts.borrow_mut()[record] = Bytes::copy_from_slice(&context);
     }
 
-    /// Fresh random bytes.
+    /// Returns a random value.
     pub(crate) fn value(&self, random: &mut SmallRng) -> Bytes {
         let start = random.random_range(0..POOL_BYTES);
         self.pool.slice(start..start + self.value_bytes)
     }
 
-    /// False: a put is under way.
-    pub(crate) fn take(&self, record: usize) -> bool {
+    /// Reserves a record for a put. Returns false if another put is in flight, except under `lww`.
+    pub(crate) fn try_reserve(&self, record: usize) -> bool {
         self.policy == Policy::Lww || !self.busy[record].replace(true)
     }
 
-    pub(crate) fn give_back(&self, record: usize) {
+    pub(crate) fn release(&self, record: usize) {
         self.busy[record].set(false);
     }
 }
 
-/// Draws records.
-pub(crate) struct Draw {
+/// Chooses records and operations at random.
+pub(crate) struct Sampler {
     mix: Mix,
-    /// Zipf: cumulative shares of the ranks, and the record of each rank.
+    /// For the Zipfian distribution: the cumulative probability and the record of each rank.
     ranks: Option<(Vec<f64>, Vec<usize>)>,
     records: usize,
 }
 
-impl Draw {
-    pub(crate) fn new(mix: Mix, keys: Keys, records: usize, random: &mut SmallRng) -> Draw {
+impl Sampler {
+    pub(crate) fn new(mix: Mix, keys: Keys, records: usize, random: &mut SmallRng) -> Sampler {
         assert!(records > 0, "a point has records");
         let ranks = (keys == Keys::Zipf).then(|| {
             let mut sum = 0.0;
@@ -116,10 +116,10 @@ impl Draw {
             }
             (shares, of_rank)
         });
-        Draw { mix, ranks, records }
+        Sampler { mix, ranks, records }
     }
 
-    /// Whether the next request writes.
+    /// Returns whether the next request is a put.
     pub(crate) fn writes(&self, random: &mut SmallRng) -> bool {
         match self.mix {
             Mix::W => true,
@@ -128,7 +128,7 @@ impl Draw {
         }
     }
 
-    /// The next record.
+    /// Returns the record for the next request.
     pub(crate) fn record(&self, random: &mut SmallRng) -> usize {
         match &self.ranks {
             None => random.random_range(0..self.records),
@@ -148,7 +148,7 @@ mod tests {
 
     fn shares(keys: Keys) -> Vec<f64> {
         let mut random = SmallRng::seed_from_u64(7);
-        let draw = Draw::new(Mix::W, keys, 1_000, &mut random);
+        let draw = Sampler::new(Mix::W, keys, 1_000, &mut random);
         let mut counts = vec![0_u32; 1_000];
         for _ in 0..200_000 {
             counts[draw.record(&mut random)] += 1;
@@ -172,11 +172,11 @@ mod tests {
     fn a_record_under_way_is_not_taken_twice_unless_the_last_writer_wins() {
         let mut random = SmallRng::seed_from_u64(7);
         let records = Records::new(Policy::Siblings, 10, 2, &mut random, |_| Ok(0)).expect("keys");
-        assert!(records.take(1) && !records.take(1) && records.take(0));
-        records.give_back(1);
-        assert!(records.take(1));
+        assert!(records.try_reserve(1) && !records.try_reserve(1) && records.try_reserve(0));
+        records.release(1);
+        assert!(records.try_reserve(1));
         let records = Records::new(Policy::Lww, 10, 2, &mut random, |_| Ok(0)).expect("keys");
-        assert!(records.take(1) && records.take(1));
+        assert!(records.try_reserve(1) && records.try_reserve(1));
         assert_eq!(records.value(&mut random).len(), 10);
     }
 }

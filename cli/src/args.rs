@@ -1,7 +1,7 @@
-//! The words of the command line.
+//! The top-level command line: [`Cli`], the global options, and options that several commands share.
 //!
-//! In: nothing but clap's attributes. Out: [`Cli`]. The arguments of a command stand beside the
-//! command. Absent: what they do.
+//! The doc comments on clap types are the `--help` text. Each command defines its own arguments in its own
+//! module.
 
 mod parse;
 mod values;
@@ -14,7 +14,7 @@ use clap::{Args, Parser, Subcommand};
 use merganser_client::{Quorum, Strictness};
 use std::{path::PathBuf, time::Duration};
 
-/// A key-value store that lets you say how conflicts end.
+/// A leaderless key-value store with programmable conflict resolution.
 #[derive(Debug, Parser)]
 #[command(name = "merganser", version, propagate_version = true, after_help = EXIT_CODES)]
 pub(crate) struct Cli {
@@ -25,13 +25,13 @@ pub(crate) struct Cli {
 }
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 done · 1 failed · 2 wrong arguments · 3 not found · 4 siblings that nothing settled
-· 5 a write of unknown fate (repeat it, or read the key) · 6 a condition of a write that does not hold";
+Exit codes: 0 success · 1 error · 2 invalid arguments · 3 not found · 4 unresolved siblings
+· 5 write outcome unknown (retry the write, or read the key) · 6 write condition not met";
 
-/// For every command.
+/// Options that every command accepts.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Global {
-    /// A node of the cluster, as HOST or HOST:PORT; separate several with commas.
+    /// Address of a node, as HOST or HOST:PORT; separate several with commas.
     #[arg(
         long = "node",
         alias = "nodes",
@@ -43,31 +43,33 @@ pub(crate) struct Global {
         global = true
     )]
     pub(crate) addresses: Vec<String>,
-    /// Directory with this client's certificates; `none`: plaintext [default: those of a `merganser dev` that was started here].
-    // An empty variable is refused when a command connects, so that it does not stop the others.
+    /// Directory with the client certificates, or `none` for plaintext [default: those of a `merganser dev`
+    /// cluster started in this directory].
+    // An empty variable is rejected only when a command connects, so that it does not break offline commands.
     #[arg(long, value_name = "DIR", env = "MERGANSER_TLS", global = true, value_parser = OsStringValueParser::new().map(PathBuf::from))]
     pub(crate) tls: Option<PathBuf>,
-    /// File with the token that shows who you are [default: MERGANSER_TOKEN, if it is set].
+    /// File with your access token [default: the token in MERGANSER_TOKEN, if set].
     #[arg(long, value_name = "FILE", global = true)]
     pub(crate) token_file: Option<PathBuf>,
-    /// One JSON document on stdout, for programs.
+    /// Print the result as one JSON document on stdout.
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Time for a request with all its retries, such as 500ms, 10s or 1m30s [default: 10s; admin: 30s].
+    /// Timeout for a request including its retries, such as 500ms, 10s or 1m30s [default: 10s; admin
+    /// requests: 30s].
     #[arg(long, value_name = "TIME", value_parser = duration, global = true)]
     pub(crate) timeout: Option<Duration>,
-    /// Have the nodes record where the request spends its time; the trace's id is told on stderr. In the span that TRACEPARENT names, if
-    /// it is set.
+    /// Trace the request on the nodes and print the trace id on stderr. If TRACEPARENT is set, it names the
+    /// parent span.
     #[arg(long, global = true)]
     pub(crate) trace: bool,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a node.
     Serve(crate::serve::ServeArgs),
-    /// Run a whole cluster on this machine, to try things.
+    /// Run a local cluster for development and experiments.
     Dev(crate::dev::DevArgs),
     /// Print the value of a key, or its siblings.
     Get(crate::kv::GetArgs),
@@ -75,47 +77,47 @@ pub(crate) enum Command {
     Put(crate::kv::PutArgs),
     /// Delete a key.
     Del(crate::kv::DelArgs),
-    /// Apply an operation of a replicated type.
+    /// Apply an operation to a replicated data type (CRDT).
     Apply(crate::kv::ApplyArgs),
-    /// Ask a replicated type about its state.
+    /// Query the state of a replicated data type (CRDT).
     Query(crate::kv::QueryArgs),
-    /// Say what became of a write that ended as uncertain.
+    /// Find out whether a write with an uncertain outcome took effect.
     Outcome(crate::outcome::OutcomeArgs),
-    /// Carry out many gets and writes, a JSON object a line.
+    /// Run many gets and writes, given as one JSON object per line.
     Batch(crate::batch::BatchArgs),
-    /// Read the keys of a partition in order, or all of a keyspace.
+    /// Read a partition in key order, or a whole keyspace.
     Scan(crate::scan::ScanArgs),
-    /// As scan, without what the keys hold.
+    /// List keys: like scan, but without the values.
     Keys(crate::scan::ScanArgs),
-    /// Count keys, their bytes and their conflicts: at once and approximately, or --exact.
+    /// Count keys, bytes and conflicts: a quick estimate, or exactly with --exact.
     Count(crate::scan::CountArgs),
-    /// Replication and conflict policy.
+    /// Manage keyspaces, their replication and their conflict policy.
     Keyspace(crate::keyspace::KeyspaceArgs),
-    /// Write, build, check and upload conflict policies.
+    /// Create, build, check and upload conflict resolution plugins.
     Plugin(crate::plugin::PluginArgs),
-    /// Who may do what.
+    /// Manage users, their permissions and their access tokens.
     User(crate::user::UserArgs),
-    /// The nodes and the ring.
+    /// Show the state of the cluster and change its members.
     Cluster(crate::cluster::ClusterArgs),
-    /// Work on the disks of nodes.
+    /// Maintain the storage of nodes.
     Node(crate::node::NodeArgs),
-    /// What holds for a node, and who said so.
+    /// Show or change a node's settings, and see where each value comes from.
     Config(crate::config::ConfigArgs),
-    /// What is wrong with the nodes and their machines, and what to do.
+    /// Diagnose problems with the nodes and their machines, and suggest fixes.
     Doctor(crate::doctor::DoctorArgs),
-    /// Gather what somebody who is to help wants to see, in one archive.
+    /// Collect diagnostic information into a support bundle.
     Support(crate::support::SupportArgs),
-    /// Make the certificates by which nodes and clients know one another.
+    /// Create the TLS certificates that authenticate nodes and clients.
     Cert(crate::cert::CertArgs),
-    /// Look into a node's files, offline.
+    /// Inspect a node's data files offline.
     Inspect(crate::inspect::InspectArgs),
-    /// Store every file of a directory under its path.
+    /// Store every file of a directory, with its path as the key.
     Import(crate::tree::ImportArgs),
-    /// Write the keys of a keyspace to a directory.
+    /// Write the keys of a keyspace to a directory as files.
     Export(crate::tree::ExportArgs),
-    /// Measure a cluster that runs already.
+    /// Benchmark a running cluster.
     Bench(crate::bench::BenchArgs),
-    /// Print what a shell needs to complete these commands.
+    /// Print a shell completion script.
     Completions(crate::reference::CompletionsArgs),
     /// Write a man page for each command.
     Manual(crate::reference::ManualArgs),
@@ -128,7 +130,7 @@ pub(crate) struct Read {
     #[arg(long = "read", value_name = "R")]
     pub(crate) quorum: Option<Quorum>,
     #[command(flatten)]
-    pub(crate) stand_ins: StandIns,
+    pub(crate) stand_ins: Fallbacks,
 }
 
 /// How many replicas must acknowledge a write.
@@ -138,27 +140,27 @@ pub(crate) struct Write {
     #[arg(long = "write", value_name = "W")]
     pub(crate) quorum: Option<Quorum>,
     #[command(flatten)]
-    pub(crate) stand_ins: StandIns,
+    pub(crate) stand_ins: Fallbacks,
 }
 
-/// Whether others may answer for primaries that are away [default: as the keyspace says].
+/// Whether fallback replicas may replace unreachable primaries [default: the keyspace's setting].
 #[derive(Clone, Copy, Debug, Default, Args)]
 #[group(multiple = false)]
-pub(crate) struct StandIns {
-    /// Primaries only.
+pub(crate) struct Fallbacks {
+    /// Use a strict quorum: count only primaries.
     #[arg(long)]
     strict: bool,
-    /// The next nodes of the ring may stand in for primaries that are away.
+    /// Use a sloppy quorum: the next nodes on the ring may replace unreachable primaries.
     #[arg(long)]
     sloppy: bool,
 }
 
-impl StandIns {
+impl Fallbacks {
     pub(crate) fn strictness(self) -> Strictness {
         match self {
-            StandIns { strict: true, .. } => Strictness::Strict,
-            StandIns { sloppy: true, .. } => Strictness::Sloppy,
-            StandIns { .. } => Strictness::Keyspace,
+            Fallbacks { strict: true, .. } => Strictness::Strict,
+            Fallbacks { sloppy: true, .. } => Strictness::Sloppy,
+            Fallbacks { .. } => Strictness::Keyspace,
         }
     }
 }

@@ -1,10 +1,11 @@
-//! Tests of `args`, as tables: a line in, what it means or that it is refused out.
+//! Table-driven tests of `args`: each command line is either accepted with the expected meaning or rejected
+//! with the expected error.
 
 use super::*;
 use clap::{CommandFactory, FromArgMatches as _};
 
 fn parse(line: &str) -> Result<Cli, String> {
-    // Words of a line; `''` is an empty one, and `␣` a space within one.
+    // Splits the line into words; `''` is an empty word, and `␣` is a space within a word.
     let words = line.split(' ').map(|word| word.replace("''", "").replace('␣', " "));
     matches(words).and_then(|matches| Cli::from_arg_matches(&matches)).map_err(|error| error.to_string())
 }
@@ -99,7 +100,7 @@ fn lines_that_are_refused_say_why() {
         ("merganser put carts alice value --blind --context-file f", "cannot be used with"),
         ("merganser put carts alice value --file f", "cannot be used with"),
         ("merganser put carts alice v --timeout 5", "500ms, 10s, 2m, 12h or 30d"),
-        ("merganser put carts alice v --timeout 0s", "more than 0"),
+        ("merganser put carts alice v --timeout 0s", "greater than 0"),
         ("merganser get carts alice --strict --sloppy", "cannot be used with"),
         ("merganser keyspace set carts --durability maybe", "possible values"),
         ("merganser keyspace create carts --n 0", "0 is not in 1"),
@@ -148,7 +149,7 @@ fn durations_have_a_unit_and_a_limit() {
 #[test]
 fn every_field_has_its_bound_and_none_wraps() {
     assert_eq!(write_back_delay("5s"), Ok(Duration::from_secs(5)));
-    assert!(write_back_delay("50d").is_err(), "F16: it became seven hours");
+    assert!(write_back_delay("50d").is_err(), "50 days must not wrap around to seven hours");
     for never in ["never", "0", "0s"] {
         assert_eq!(ttl(never), Ok(Duration::ZERO), "{never}");
     }

@@ -1,13 +1,14 @@
-//! `batch`: many gets and writes, one JSON object a line in, one a line out, in the same order.
+//! `batch`: runs many gets and writes. It reads one JSON object per line and prints one outcome per line, in
+//! the same order.
 //!
 //! ```text
-//!   {"op":"put","key":"ada","value":"3 apples"}            without a context: blind
+//!   {"op":"put","key":"ada","value":"3 apples"}            no context: a blind write
 //!   {"op":"get","key":"orders","sort":"2026-11-30"}
-//!   {"op":"del","key":"ada","context":"0201…"}             the context that a get or a put answered with
+//!   {"op":"del","key":"ada","context":"0201…"}             the context that a get or a put returned
 //! ```
 //!
-//! The lines that have arrived, some hundred at most, are carried out together; the command never waits for more. The input is
-//! finished even if nobody reads the outcomes. A batch is not a transaction.
+//! The lines that have arrived, at most a few hundred, are sent together; the command never waits for more.
+//! All input is processed even if standard output is closed. A batch is not a transaction.
 
 mod request;
 
@@ -28,23 +29,23 @@ use request::{Call, Op, Request};
 use serde_json::{Value, json};
 use std::{collections::HashMap, path::PathBuf};
 
-/// Holds the largest value even if JSON escapes each of its bytes.
+/// The maximum line length. It fits the largest value even if JSON escapes each of its bytes.
 const LINE_BYTES_MAX: usize = 8 * VALUE_BYTES_MAX;
 
 #[derive(Debug, Args)]
-#[command(after_help = r#"One JSON object a line, such as
+#[command(after_help = r#"The input is one JSON object per line, such as
   {"op":"put","key":"ada","value":"3 apples"}
   {"op":"get","key":"orders","sort":"2026-11-30"}
   {"op":"del","key":"ada","context":"0201…"}
   {"op":"apply","key":"cart","value":{"add":"milk"}}
-with key_hex, sort_hex and value_hex for bytes that are not text. A value that is not a string is sent as the JSON
+Use key_hex, sort_hex and value_hex for bytes that are not text. A value that is not a string is sent as the JSON
 that you wrote. A put without a context is blind.
 
-Lines of the same key take effect in order, except that consecutive applies are sent together. A line that fails does not
+Lines for the same key take effect in order, except that consecutive applies are sent together. A line that fails does not
 stop the others: its outcome has "error" and "line", and the exit code is 1."#)]
 pub(crate) struct BatchArgs {
     keyspace: String,
-    /// Where the lines are; `-` is standard input.
+    /// The input file; `-` is standard input.
     #[arg(long, value_name = "FILE", default_value = "-")]
     file: PathBuf,
     #[command(flatten)]
@@ -57,19 +58,19 @@ type Outcome = Result<Value, Error>;
 struct Summary {
     done: u64,
     failed: u64,
-    /// Failed writes that may have been stored all the same.
+    /// Failed writes that may nevertheless have been stored.
     uncertain: u64,
     first_failure: Option<String>,
     last_line: u64,
 }
 
 impl Summary {
-    /// Counts an outcome, and gives what is printed for it.
+    /// Counts an outcome and returns the JSON to print for it.
     fn count(&mut self, line: u64, outcome: Outcome) -> Value {
         self.last_line = line;
         self.done += u64::from(outcome.is_ok());
         outcome.unwrap_or_else(|error| {
-            let told = failure::tell(&error.into());
+            let told = failure::describe(&error.into());
             self.failed += 1;
             self.uncertain += u64::from(told.exit == Exit::Uncertain);
             self.first_failure.get_or_insert_with(|| format!("line {line}: {}", told.message));
@@ -78,7 +79,7 @@ impl Summary {
     }
 
     fn text(&self) -> String {
-        let mut text = format!("{} lines carried out, {} failed", self.done, self.failed);
+        let mut text = format!("{} lines succeeded, {} failed", self.done, self.failed);
         if self.uncertain > 0 {
             text += &format!(" ({} of them may have been written)", self.uncertain);
         }
@@ -103,7 +104,7 @@ pub(crate) async fn batch(args: BatchArgs, global: &Global, output: Output) -> R
             }
         }
         let mut printed = String::new();
-        for (InputLine { line, .. }, outcome) in lines.iter().zip(carry_out(&keys, &lines).await) {
+        for (InputLine { line, .. }, outcome) in lines.iter().zip(execute(&keys, &lines).await) {
             printed += &format!("{}\n", summary.count(line.number, outcome));
         }
         let read = read.with_context(|| format!("failed to read {}", args.file.display()));
@@ -117,14 +118,14 @@ pub(crate) async fn batch(args: BatchArgs, global: &Global, output: Output) -> R
         })?;
     }
     if output.is_stdout_lost() {
-        output.warn("standard output was closed: the input was finished, but not all outcomes were printed");
+        output.warn("standard output was closed: all input was processed, but not all outcomes were printed");
     }
     output.warn(summary.text());
     Ok(if summary.failed == 0 { Exit::Ok } else { Exit::Error })
 }
 
-/// An outcome for each line, in order.
-async fn carry_out(keys: &Keyspace, lines: &[InputLine]) -> Vec<Outcome> {
+/// Executes the lines and returns an outcome for each, in order.
+async fn execute(keys: &Keyspace, lines: &[InputLine]) -> Vec<Outcome> {
     let (mut requests, mut outcomes) = (Vec::new(), Vec::new());
     for (place, InputLine { line, .. }) in lines.iter().enumerate() {
         match line.text.as_deref().map_err(|why| invalid("line", why)).and_then(request::parse) {
@@ -139,8 +140,9 @@ async fn carry_out(keys: &Keyspace, lines: &[InputLine]) -> Vec<Outcome> {
     outcomes.into_iter().map(|(_, outcome)| outcome).collect()
 }
 
-/// Groups of requests that are sent one after the other, so that a line sees what earlier lines did to its key. Consecutive
-/// gets of a key share a group, and so do consecutive applies: a counter would otherwise take a round trip for each line.
+/// Splits the requests into groups that are sent one after the other, so that a line sees what earlier lines
+/// did to its key. Consecutive gets of a key share a group, and so do consecutive applies: a counter would
+/// otherwise take a round trip for each line.
 fn rounds(requests: Vec<(usize, Request)>) -> Vec<Vec<(usize, Request)>> {
     let mut rounds: Vec<Vec<_>> = Vec::new();
     let mut latest = HashMap::new();
@@ -163,7 +165,7 @@ async fn send(keys: &Keyspace, round: Vec<(usize, Request)>) -> Vec<(usize, Outc
         match call {
             Call::Get => gets.push((place, key)),
             Call::Write(write) => writes.push((place, write)),
-            // The client's batches have no form for these two.
+            // The client's batch calls do not support these two.
             Call::GetAfter(context) => singles.push(
                 async move { (place, keys.get_after(key, &context).await.map(|entry| entry_json(&entry))) }
                     .left_future(),

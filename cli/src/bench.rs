@@ -1,6 +1,6 @@
-//! `bench`: what the cluster at these addresses does under load.
+//! `bench`: measures a running cluster under load, and prints the results as text or JSON.
 //!
-//! In: a point. Out: figures, for people or as JSON. Absent: the load, which is `merganser-bench`'s.
+//! The load generator is in the `merganser-bench` crate.
 
 use crate::{args::Global, failure::Exit, output::Output};
 use anyhow::Result;
@@ -9,7 +9,8 @@ use merganser_bench::Running;
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Its keyspaces, bench-siblings and bench-lww, stay; what is in them expires within two hours."
+    after_help = "The keyspaces bench-siblings and bench-lww remain afterwards; their values expire within two \
+         hours."
 )]
 pub(crate) struct BenchArgs {
     #[command(flatten)]

@@ -1,17 +1,17 @@
-//! `cluster status | topology | hints | repair | collection | hot | drain | finalize | renew-context-key | outcome | recover`, and
-//! `invite | preview | commit | pause | resume | abort`.
+//! The `cluster` subcommands: their arguments, their dispatch, and the output of `cluster status` and
+//! `cluster topology`.
 //!
-//! In: the cluster's own words. Out: tables. Every node is asked for itself, because one that
-//! hangs is told of by others only after a while. Absent: what changes something, which has files of its own.
+//! `cluster status` queries every node directly, because the other nodes notice a hung node only after a
+//! delay. The other subcommands are in submodules.
 
-mod basics;
-mod chain;
 mod drain;
 pub(crate) mod foreign;
 mod invite;
+mod metadata;
 mod moves;
 pub(crate) mod progress;
 mod repair_now;
+mod settings;
 mod views;
 
 use crate::{
@@ -46,66 +46,70 @@ pub(crate) struct ClusterArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// The nodes, and how each sees the others.
+    /// Show the nodes, and how each sees the others.
     Status {
-        /// Also what the first node that answers counts.
+        /// Also show the metrics of the first node that responds.
         #[arg(long)]
         metrics: bool,
     },
-    /// Writes that nodes keep for others until they are back.
+    /// Show hints: writes that nodes store for unreachable nodes until those return.
     Hints,
-    /// When the nodes' data was last proven equal, and what is being repaired.
+    /// Show when replicas were last verified to be in sync, and what is being repaired.
     Repair {
-        /// Compare all replicas at once, and end when they were proven equal.
+        /// Compare all replicas now, and wait until they are verified to be in sync.
         #[arg(long, conflicts_with = "every")]
         now: bool,
     },
-    /// What deletes left behind, and how far it is collected.
+    /// Show tombstones and the progress of their garbage collection.
     Collection,
-    /// The keys that are asked for most.
+    /// Show the most requested keys.
     Hot,
-    /// Make a node ready to be stopped: clients go elsewhere, and nothing is left in its memory.
+    /// Prepare a node for shutdown: redirect its clients and flush its memory to disk.
     Drain(drain::DrainArgs),
-    /// Print the token with which one more node joins, or a member that has lost its directory returns.
+    /// Print an invitation token, with which a new node joins or a member that lost its data directory
+    /// returns.
     Invite(invite::InviteArgs),
-    /// What a change of members would move, and the command that commits it. Without flags: all nodes that have joined are added.
+    /// Preview what a membership change would move, and print the command that commits it. Without flags, the
+    /// change adds all nodes that have joined.
     Preview(moves::Edits),
-    /// Begin the change that was previewed. It goes on by itself, while clients work.
+    /// Start the previewed membership change. Rebalancing runs in the background while clients keep working.
     Commit(moves::CommitArgs),
-    /// Copy nothing for now.
+    /// Pause the copying of data for a membership change.
     Pause,
-    /// Go on with a change that was paused.
+    /// Resume a paused membership change.
     Resume,
-    /// Lead the change under way back to where it began, and begin none that waits.
+    /// Roll back the membership change in progress, and cancel the queued ones.
     Abort {
-        /// Only the changes that wait; the one under way goes on.
+        /// Cancel only the queued changes; the one in progress continues.
         #[arg(long)]
         queued: bool,
     },
-    /// After an upgrade of all nodes: none will go back, and what the new release brings may be used.
+    /// Finalize an upgrade of all nodes: enable the new release's features and rule out a rollback.
     Finalize,
-    /// Seal the contexts that clients hold with a new key.
+    /// Rotate the key that signs the causal contexts that clients hold.
     RenewContextKey {
-        /// Refuse at once what the former key sealed: clients read again [default: after the next renewal].
+        /// Reject contexts signed with the previous key immediately, so that clients must read again
+        /// [default: after the next rotation].
         #[arg(long)]
         forget_former: bool,
     },
-    /// Whether a change of a keyspace, plugin or user was made, after an uncertain answer.
+    /// Find out whether a keyspace, plugin or user change with an uncertain outcome took effect.
     Outcome {
-        /// As the uncertain answer named it.
+        /// The id of the change, from the error that reported the uncertain outcome.
         change: String,
     },
-    /// Make changes possible again when most voters have lost their disks for good. Reads and writes never need this.
-    Recover(chain::RecoverArgs),
-    /// The members of the ring; with a key, who holds it.
+    /// Make metadata changes possible again after a majority of the voters permanently lost their disks.
+    /// Reads and writes never need this.
+    Recover(metadata::RecoverArgs),
+    /// Show the members of the ring, or the primaries of one key.
     Topology {
-        /// Whose primaries to show.
+        /// Show the primaries of this key.
         #[arg(long, requires = "keyspace")]
         key: Option<OsString>,
         /// KEY is given as hexadecimal digits.
         #[arg(long, requires = "key")]
         key_hex: bool,
-        /// In which keyspace.
+        /// The keyspace of the key.
         #[arg(long, requires = "key")]
         keyspace: Option<String>,
     },
@@ -122,24 +126,24 @@ pub(crate) async fn run(args: ClusterArgs, global: &Global, output: Output) -> R
             | Action::Topology { .. }
     );
     if args.watch.every.is_some() && !is_view {
-        return Err(Failure::usage("this is no view to watch", "leave --watch out").into());
+        return Err(Failure::usage("this command does not support --watch", "leave --watch out").into());
     }
     let done = match &args.action {
         Action::Drain(args) => drain::run(args, global, output).await,
-        Action::Outcome { change } => chain::outcome(change, global, output).await,
-        Action::Recover(args) => chain::recover(args, global, output).await,
+        Action::Outcome { change } => metadata::outcome(change, global, output).await,
+        Action::Recover(args) => metadata::recover(args, global, output).await,
         Action::Invite(args) => invite::run(args, global, output).await,
         Action::Preview(edits) => moves::preview(edits, global, output).await,
         Action::Commit(args) => moves::commit(args, global, output).await,
-        Action::Pause => moves::steer(Steer::Pause, &global.admin().await?, output).await,
-        Action::Resume => moves::steer(Steer::Resume, &global.admin().await?, output).await,
+        Action::Pause => moves::control_change(Steer::Pause, &global.admin().await?, output).await,
+        Action::Resume => moves::control_change(Steer::Resume, &global.admin().await?, output).await,
         Action::Abort { queued } => {
             let steer = if *queued { Steer::ClearQueue } else { Steer::Abort };
-            moves::steer(steer, &global.admin().await?, output).await
+            moves::control_change(steer, &global.admin().await?, output).await
         }
-        Action::Finalize => basics::finalize(global, output).await,
+        Action::Finalize => settings::finalize(global, output).await,
         Action::RenewContextKey { forget_former } => {
-            basics::renew_context_key(*forget_former, global, output).await
+            settings::renew_context_key(*forget_former, global, output).await
         }
         Action::Repair { now: true } => repair_now::run(global, output).await,
         view => args.watch.show(output, async |output| show(view, global, output).await).await,
@@ -163,23 +167,23 @@ async fn show(view: &Action, global: &Global, output: Output) -> Result<Exit> {
                 None => members(&topology, output),
             }
         }
-        _ => unreachable!("`run` has done what is no view"),
+        _ => unreachable!("`run` handles every action that is not a view"),
     }
 }
 
-/// What one node says of itself.
-type Heard = (NodeStatus, Result<StatusReply, Error>);
+/// A member, and its own response to a status request.
+type MemberStatus = (NodeStatus, Result<StatusReply, Error>);
 
 async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
     let mut first = admin.status().await?;
     first.nodes.sort_by(|a, b| a.name.cmp(&b.name));
-    let heard = first.nodes.iter().map(|node| async {
+    let statuses = first.nodes.iter().map(|node| async {
         let own = admin.status_of(&node.client_address).await;
         (node.clone(), own)
     });
-    let mut heard: Vec<Heard> = join_all(heard).await;
+    let mut statuses: Vec<MemberStatus> = join_all(statuses).await;
     let mut foreign = Vec::from_iter(foreign::of_asked(&first));
-    for (node, own) in &mut heard {
+    for (node, own) in &mut statuses {
         // What another cluster says must not be shown as the member's state.
         if let Some(found) = own.as_ref().ok().and_then(|own| foreign::at_address(&first, node, own)) {
             *own = Err(Error::Refused { reason: found.what.clone() });
@@ -190,19 +194,19 @@ async fn status(admin: &Admin, metrics: bool, output: Output) -> Result<Exit> {
         let lines = foreign
             .iter()
             .map(|Foreign { what, advice }| format!("\n\nANOTHER CLUSTER: {what}\nnext: {advice}"));
-        status_text(&first, &heard, metrics) + &lines.collect::<String>()
+        status_text(&first, &statuses, metrics) + &lines.collect::<String>()
     };
     output.result(text, || {
-        let mut value = status_json(&first, &heard);
+        let mut value = status_json(&first, &statuses);
         value["foreign"] = foreign.iter().map(|it| json!({ "what": it.what, "advice": it.advice })).collect();
         value
     })?;
-    let all_answered = heard.iter().all(|(_, own)| own.is_ok());
+    let all_answered = statuses.iter().all(|(_, own)| own.is_ok());
     Ok(if all_answered && foreign.is_empty() { Exit::Ok } else { Exit::Error })
 }
 
-fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
-    let rows = heard.iter().map(|(node, own)| {
+fn status_text(first: &StatusReply, last_heard: &[MemberStatus], metrics: bool) -> String {
+    let rows = last_heard.iter().map(|(node, own)| {
         let (state, clock, version, up) = match own {
             Ok(own) => {
                 let clock = own_entry(own).map_or_else(String::new, clock_offset);
@@ -212,7 +216,8 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
                 (format!("no answer: {}", error.code()), String::new(), String::new(), String::new())
             }
         };
-        let seen_down: Vec<&str> = heard.iter().filter_map(|(_, other)| sees_down(other, node)).collect();
+        let seen_down: Vec<&str> =
+            last_heard.iter().filter_map(|(_, other)| sees_down(other, node)).collect();
         let seen = if seen_down.is_empty() { "all".into() } else { format!("not {}", seen_down.join(", ")) };
         let share = format!("{:.1} %", node.share * 100.0);
         let address = node.client_address.clone();
@@ -221,28 +226,29 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
     let header = ["NODE", "CLIENTS", "ZONE", "SHARE", "STATE", "REACHED BY", "CLOCK", "UP FOR", "VERSION"];
     let mut text = format!("cluster {}\n{}", first.cluster, table(&header, rows));
     if let Some(chain) = &first.chain {
-        text += &format!("\n{}", chain::text(chain));
+        text += &format!("\n{}", metadata::text(chain));
     }
-    let insecure = heard.iter().filter(|(_, own)| own.as_ref().is_ok_and(|own| own.insecure));
+    let insecure = last_heard.iter().filter(|(_, own)| own.as_ref().is_ok_and(|own| own.insecure));
     let insecure: Vec<&str> = insecure.map(|(node, _)| node.name.as_str()).collect();
     if !insecure.is_empty() {
         let names = insecure.join(", ");
         text.push_str(&format!(
-            "\ninsecure: {names} (plaintext; whoever reaches the ports reads and writes everything)"
+            "\ninsecure: {names} (plaintext; anyone who can reach the ports can read and write all \
+                 data)"
         ));
     }
-    if let Some(line) = basics::protocol_line(heard.iter().filter_map(|(_, own)| own.as_ref().ok())) {
+    if let Some(line) = settings::protocol_line(last_heard.iter().filter_map(|(_, own)| own.as_ref().ok())) {
         text.push_str(&line);
     }
-    text.extend(progress_of(heard).map(|progress| progress.text()));
+    text.extend(progress_of(last_heard).map(|progress| progress.text()));
     let peers = first.nodes.iter().filter(|node| node.link() != Link::Self_).map(|node| {
-        let heard = node.last_heard_ms.map_or_else(|| "never".into(), |ms| format!("{ms} ms ago"));
+        let last_heard = node.last_heard_ms.map_or_else(|| "never".into(), |ms| format!("{ms} ms ago"));
         vec![
             node.name.clone(),
             health_name(node).into(),
             link_name(node.link()).into(),
             format!("{:.2}", node.phi),
-            heard,
+            last_heard,
             clock_offset(node),
             format!("{:016x}", node.disk),
             node.boots.to_string(),
@@ -251,31 +257,32 @@ fn status_text(first: &StatusReply, heard: &[Heard], metrics: bool) -> String {
     });
     let header = ["PEER", "HEALTH", "LINK", "PHI", "LAST HEARD", "CLOCK", "DISK", "BOOTS", "INCARNATION"];
     text += &format!("\n\nas {} sees them\n{}", first.node, table(&header, peers));
-    for (at, refused) in refused_links(heard) {
-        text += &format!("\nnot linked: {at} and {}: {}", refused.name, refused.link_refused);
+    for (at, refused) in refused_links(last_heard) {
+        text += &format!("\nconnection refused between {at} and {}: {}", refused.name, refused.link_refused);
     }
     if metrics {
         let rows = first.metrics.iter().map(|m| vec![m.name.clone(), number(m.value), m.help.clone()]);
-        text += &format!("\n\nmetrics of {}\n{}", first.node, table(&["METRIC", "VALUE", "MEANS"], rows));
+        text +=
+            &format!("\n\nmetrics of {}\n{}", first.node, table(&["METRIC", "VALUE", "DESCRIPTION"], rows));
     }
     text
 }
 
-fn progress_of(heard: &[Heard]) -> Option<Progress<'_>> {
-    Progress::of(heard.iter().filter_map(|(_, own)| own.as_ref().ok()))
+fn progress_of(statuses: &[MemberStatus]) -> Option<Progress<'_>> {
+    Progress::of(statuses.iter().filter_map(|(_, own)| own.as_ref().ok()))
 }
 
-/// Links that were refused, as each node that answers says.
-fn refused_links(heard: &[Heard]) -> Vec<(&str, &NodeStatus)> {
+/// Returns the refused peer connections, each with the name of the node that reports it.
+fn refused_links(statuses: &[MemberStatus]) -> Vec<(&str, &NodeStatus)> {
     let mut refused = Vec::new();
-    for own in heard.iter().filter_map(|(_, own)| own.as_ref().ok()) {
+    for own in statuses.iter().filter_map(|(_, own)| own.as_ref().ok()) {
         let links = own.nodes.iter().filter(|node| !node.link_refused.is_empty());
         refused.extend(links.map(|node| (own.node.as_str(), node)));
     }
     refused
 }
 
-/// What a node that answers says of itself.
+/// Returns the responding node's own entry in its status reply.
 fn own_entry(own: &StatusReply) -> Option<&NodeStatus> {
     own.nodes.iter().find(|node| node.link() == Link::Self_)
 }
@@ -288,7 +295,7 @@ fn own_state(own: &StatusReply) -> &'static str {
     }
 }
 
-/// By how much a clock is ahead of another.
+/// Formats how far the node's clock is ahead, with the error bound.
 fn clock_offset(node: &NodeStatus) -> String {
     let known = |ahead_ms: i64| format!("{ahead_ms:+} ms ±{}", node.clock_error_ms);
     node.clock_ahead_ms.map_or_else(|| "unknown".into(), known)
@@ -305,15 +312,15 @@ fn health_name(node: &NodeStatus) -> &'static str {
     }
 }
 
-/// The name of the node that answered `other`, if it cannot reach `node`.
+/// Returns the name of the node that sent `other`, if that node cannot reach `node`.
 fn sees_down<'a>(other: &'a Result<StatusReply, Error>, node: &NodeStatus) -> Option<&'a str> {
     let other = other.as_ref().ok()?;
     let seen = other.nodes.iter().find(|seen| seen.name == node.name)?;
     (seen.link() == Link::Down).then_some(other.node.as_str())
 }
 
-fn status_json(first: &StatusReply, heard: &[Heard]) -> Value {
-    let node = |(node, own): &Heard| {
+fn status_json(first: &StatusReply, statuses: &[MemberStatus]) -> Value {
+    let node = |(node, own): &MemberStatus| {
         let mut value = json!({
             "name": node.name,
             "client_address": node.client_address,
@@ -343,7 +350,7 @@ fn status_json(first: &StatusReply, heard: &[Heard]) -> Value {
         };
         value
     };
-    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(chain::to_json), "members": progress_of(heard).map(|progress| progress.json()), "nodes": heard.iter().map(node).collect::<Vec<_>>() })
+    json!({ "cluster": first.cluster, "chain": first.chain.as_ref().map(metadata::to_json), "members": progress_of(statuses).map(|progress| progress.json()), "nodes": statuses.iter().map(node).collect::<Vec<_>>() })
 }
 
 fn peer_json(node: &NodeStatus) -> Value {
@@ -420,7 +427,7 @@ fn member_json(member: &Member) -> Value {
     })
 }
 
-/// Whole numbers without a point.
+/// Formats a number: whole numbers without a decimal point, others with three decimals.
 fn number(value: f64) -> String {
     if value.fract() == 0.0 && value.abs() < 1e15 { format!("{value:.0}") } else { format!("{value:.3}") }
 }

@@ -1,13 +1,14 @@
-//! `config show | set`: what holds for a node, who said so, and the few things that change while it runs.
+//! `config show | set`: shows a node's effective settings with the source of each, and changes the few that
+//! can change at run time.
 //!
-//! In: a node that runs, or a file. Out: a row for each key; secrets as their length. Absent: writing files: what is to outlive a restart is
-//! the operator's to write down.
+//! `show` reads from a running node or from a file, and prints only the length of a secret. `set` never
+//! writes a file: to keep a change across restarts, the operator must edit the configuration.
 
 use crate::{
     args::Global,
     connect,
     failure::{self, Exit, Failure},
-    members::Which,
+    members::NodeSelection,
     output::{Output, table},
 };
 use anyhow::Result;
@@ -26,22 +27,24 @@ pub(crate) struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// What holds for the node that --node names, and where each value came from.
+    /// Show the effective settings of the node given by --node, and the source of each value.
     Show {
-        /// Of a node that would start here with this file, and this environment.
+        /// Instead, show the settings that a node would have if it started here with this file and this
+        /// environment.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// Only what is not as it is by default.
+        /// Show only settings that differ from their defaults.
         #[arg(long)]
         changed: bool,
     },
-    /// Change a throttle until the node stops: repair.mb_per_s, repair.scrub_mb_per_s, repair.transfer_mb_per_s.
+    /// Change a rate limit until the node stops: repair.mb_per_s, repair.scrub_mb_per_s,
+    /// repair.transfer_mb_per_s.
     Set {
-        /// Such as repair.mb_per_s=8.
+        /// The setting, such as repair.mb_per_s=8.
         #[arg(value_name = "KEY=VALUE", value_parser = crate::serve::setting)]
         setting: (String, String),
         #[command(flatten)]
-        which: Which,
+        which: NodeSelection,
     },
 }
 
@@ -60,7 +63,7 @@ pub(crate) fn run(args: ConfigArgs, global: &Global, output: Output) -> Result<E
         }
         Action::Show { config: None, changed } => connect::block_on(async {
             let admin = global.admin().await?;
-            let this = Which::default().members(&admin).await?.remove(0);
+            let this = NodeSelection::default().members(&admin).await?.remove(0);
             show(admin.config_of(&this.client_address).await?, changed, output)
         }),
         Action::Set { setting: (key, value), which } => {
@@ -77,10 +80,13 @@ fn show(mut settings: Vec<Setting>, changed: bool, output: Output) -> Result<Exi
     Ok(Exit::Ok)
 }
 
-async fn set(key: &str, value: &str, which: &Which, global: &Global, output: Output) -> Result<Exit> {
+async fn set(key: &str, value: &str, which: &NodeSelection, global: &Global, output: Output) -> Result<Exit> {
     if !LIVE.contains(&key) {
-        let what = format!("`{key}` does not change while a node runs");
-        let hint = format!("change the file and start the node again; while it runs: {}", LIVE.join(", "));
+        let what = format!("`{key}` cannot be changed while a node is running");
+        let hint = format!(
+            "edit the configuration file and restart the node; these settings can change at run time: {}",
+            LIVE.join(", ")
+        );
         return Err(Failure::usage(what, hint).into());
     }
     let admin = global.admin().await?;
@@ -90,8 +96,10 @@ async fn set(key: &str, value: &str, which: &Which, global: &Global, output: Out
     for (member, answer) in members.iter().zip(answers) {
         match answer {
             Ok(former) => {
-                output
-                    .note(format_args!("{}: {key} was {former}, and is {value} until it stops", member.name));
+                output.note(format_args!(
+                    "{}: {key} was {former}, and is {value} until the node stops",
+                    member.name
+                ));
                 changed.push(json!({ "node": member.name, "former": former }));
             }
             Err(error) => failed.push((member.name.as_str(), error)),
@@ -107,11 +115,11 @@ async fn set(key: &str, value: &str, which: &Which, global: &Global, output: Out
         }
         return Ok(Exit::Ok);
     };
-    let error = anyhow::Error::new(first).context(format!("{key} was not set at {names}"));
+    let error = anyhow::Error::new(first).context(format!("{key} was not set on {names}"));
     if !output.json {
         return Err(error);
     }
-    let told = failure::tell(&error);
+    let told = failure::describe(&error);
     json["error"] = told.json()["error"].take();
     output.result(String::new, || json)?;
     Ok(told.exit)

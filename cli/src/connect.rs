@@ -1,7 +1,4 @@
-//! From the global arguments to a client.
-//!
-//! In: addresses, time limit. Out: a connected client, and a place to run futures. Absent:
-//! commands.
+//! Builds a client from the global options, and runs the futures of commands.
 
 use crate::args::{Global, Read, Write};
 use crate::failure::Failure;
@@ -15,33 +12,34 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-/// Runs a command's future on this thread. What the client warns of, such as a node that cannot be reached, goes to stderr.
+/// Runs a command's future on this thread. The client's warnings, such as about an unreachable node, go to
+/// stderr.
 pub(crate) fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
     let lines = lines.without_time().with_target(false).with_level(false);
     let warnings = Targets::new().with_target("merganser_client", LevelFilter::WARN);
-    let _told = tracing_subscriber::registry().with(lines.with_filter(warnings)).set_default();
+    let _log_guard = tracing_subscriber::registry().with(lines.with_filter(warnings)).set_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let done = runtime.block_on(command);
-    // A thread may be waiting for standard input, which nothing can call back.
+    // A thread may be blocked reading standard input, and that read cannot be cancelled.
     runtime.shutdown_background();
     done
 }
 
-/// Where `merganser dev` puts what its clients need, if it is not told another directory.
-const OF_DEV: &str = "merganser-data/client";
-/// The span in which a command runs, as tools hand it on.
+/// Where `merganser dev` puts the client certificates by default.
+const DEV_CLIENT_DIR: &str = "merganser-data/client";
+/// The environment variable in which tools pass the parent span of a command.
 const TRACEPARENT: &str = "TRACEPARENT";
-/// For --tls.
+/// The value of --tls that selects plaintext.
 const PLAINTEXT: &str = "none";
 
 impl Global {
-    /// A client with what every command says.
+    /// Connects a client that is configured by the global options.
     pub(crate) async fn connect(&self) -> Result<Client> {
         Ok(self.traced(self.builder()?.connect(self.addresses.iter()).await?))
     }
 
-    /// The client within the trace that --trace or the environment asks for.
+    /// Attaches the client to the trace that --trace or TRACEPARENT requests, if any.
     pub(crate) fn traced(&self, client: Client) -> Client {
         let outer = std::env::var(TRACEPARENT).ok();
         match self.trace.then(|| traceparent(outer.as_deref())).or(outer) {
@@ -52,7 +50,7 @@ impl Global {
 
     pub(crate) fn builder(&self) -> Result<Builder> {
         if self.addresses.iter().any(String::is_empty) {
-            let hint = "set it to HOST:PORT of one node or several, separated by commas, or unset it";
+            let hint = "set it to HOST:PORT of one or more nodes, separated by commas, or unset it";
             return Err(Failure::usage("MERGANSER_NODE has an empty address", hint).into());
         }
         let mut builder = Client::builder();
@@ -84,14 +82,14 @@ impl Global {
                 return Err(Failure::usage("MERGANSER_TLS is empty", hint).into());
             }
             Some(given) => given,
-            None if Path::new(OF_DEV).is_dir() && are_local => Path::new(OF_DEV),
+            None if Path::new(DEV_CLIENT_DIR).is_dir() && are_local => Path::new(DEV_CLIENT_DIR),
             None => return Ok(None),
         };
         Ok(Some(Tls::read(dir)?))
     }
 
-    /// Admin calls to the nodes that the user names, first one first, and to no others, with the time that the user gives them:
-    /// an operator asks the node that is in trouble, and is answered by that node.
+    /// Returns an admin client that contacts only the nodes given by --node, in order, with the timeout given
+    /// by --timeout. An operator who queries a troubled node thus gets the response of that node.
     pub(crate) async fn admin(&self) -> Result<merganser_client::Admin> {
         let client = self.builder()?.follow_topology(false).connect(self.addresses.iter()).await?;
         let admin = client.admin();
@@ -102,19 +100,20 @@ impl Global {
     }
 }
 
-/// Whether the address is on this machine, without asking a resolver.
+/// Returns whether the address is on this machine, without a DNS lookup.
 fn is_local(address: &str) -> bool {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest);
     address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback())
         || address.rsplit_once(':').is_some_and(|(host, _)| host.eq_ignore_ascii_case("localhost"))
 }
 
-/// An empty variable is a common way to send no token, and also what a failed `$(cat FILE)` leaves: the user is told, once.
+/// Reads the access token from `MERGANSER_TOKEN`, and warns once if the variable is empty. An empty variable
+/// is a common way to send no token, but also the result of a failed `$(cat FILE)`.
 fn token_of_environment() -> Result<Option<Token>> {
     static WARNED: std::sync::Once = std::sync::Once::new();
     if std::env::var_os("MERGANSER_TOKEN").is_some_and(|token| token.is_empty()) {
         WARNED.call_once(|| {
-            // Whoever closed stderr does not want to know.
+            // Ignore the error if stderr is closed.
             let _ =
                 writeln!(std::io::stderr().lock(), "warning: MERGANSER_TOKEN is empty, so no token is sent");
         });
@@ -122,11 +121,12 @@ fn token_of_environment() -> Result<Option<Token>> {
     Ok(Token::from_env()?)
 }
 
-/// A span that is recorded, below the outer one or in a trace of its own, which is told.
+/// Returns a sampled `traceparent` value in the trace of `outer`, or in a new trace, and prints the trace id
+/// on stderr.
 fn traceparent(outer: Option<&str>) -> String {
     let own = format!("{:032x}", rand::random::<u128>().max(1));
     let trace = outer.and_then(|outer| outer.split('-').nth(1)).unwrap_or(&own);
-    // Whoever closed stderr does not want to know.
+    // Ignore the error if stderr is closed.
     let _ = writeln!(std::io::stderr().lock(), "trace {trace}");
     let span = match outer.and_then(|outer| outer.split('-').nth(2)) {
         Some(span) => span.to_owned(),
@@ -135,13 +135,13 @@ fn traceparent(outer: Option<&str>) -> String {
     format!("00-{trace}-{span}-01")
 }
 
-/// The keyspace with the quorums that the user asks for.
+/// Returns a handle to the keyspace with the read quorum from the command line.
 pub(crate) fn reader(client: &Client, name: &str, read: &Read) -> Keyspace {
     let keys = client.keyspace(name).with_read(read.quorum.unwrap_or_default());
     keys.with_strictness(read.stand_ins.strictness())
 }
 
-/// As [`reader`], for writes.
+/// Returns a handle to the keyspace with the write quorum from the command line.
 pub(crate) fn writer(client: &Client, name: &str, write: &Write) -> Keyspace {
     let keys = client.keyspace(name).with_write(write.quorum.unwrap_or_default());
     keys.with_strictness(write.stand_ins.strictness())

@@ -1,8 +1,8 @@
-//! A causal context in a file, so that a shell user can carry one from a get to a put.
+//! Stores a causal context in a file, so that a command-line user can carry it from a get to a put.
 //!
-//! One line: `merganser-context 1 <keyspace> <key> <context> <crc32>`, keyspace, key and
-//! context in hex. In: a path. Out: the context, if the file is whole and of the
-//! key asked about: a context of another key would only be refused later and say less.
+//! The file has one line, `merganser-context 1 <keyspace> <key> <context> <crc32>`, with keyspace, key and
+//! context in hex. Reading checks that the file is intact and belongs to the requested key. The cluster would
+//! also reject another key's context, but later and with a less helpful error.
 
 use crate::{
     failure::Failure,
@@ -47,7 +47,7 @@ pub(crate) fn read(path: &Path, keyspace: &str, key: &[u8]) -> Result<Context> {
     Ok(Context::from_bytes(context))
 }
 
-/// Replaces the file, whole or not at all.
+/// Replaces the file atomically.
 pub(crate) fn write(path: &Path, keyspace: &str, key: &[u8], context: &Context) -> Result<()> {
     let body =
         format!("{MAGIC} {VERSION} {} {} {}", hex(keyspace.as_bytes()), hex(key), hex(context.as_bytes()));
@@ -119,6 +119,6 @@ mod tests {
         assert!(refusal(&text.replacen('1', "2", 1), "carts", b"alice").contains("checksum"));
         assert!(refusal("hello\n", "carts", b"alice").contains("not a context file"));
         let missing = read(&directory.path().join("none"), "carts", b"alice").unwrap_err();
-        assert_eq!(crate::failure::tell(&missing).hint, "get the key with the same --context-file first");
+        assert_eq!(crate::failure::describe(&missing).hint, "get the key with the same --context-file first");
     }
 }

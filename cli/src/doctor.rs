@@ -1,11 +1,9 @@
-//! `doctor`: what is wrong, and what to do.
+//! `doctor`: diagnoses problems and suggests fixes. It changes nothing.
 //!
-//! ```text
-//!   a cluster that runs   each node is asked what is wrong with it and its machine; what only all of them together show comes besides
-//!   --config FILE         whether a node could start here
-//! ```
+//! By default, it asks each node of a running cluster to check itself and its machine, and adds the checks
+//! that need all nodes. With `--config FILE`, it checks whether a node could start on this machine.
 //!
-//! In: nodes, or a file. Out: what is not as it should be, worst first; exit code 1 where something does not work. Absent: mending it.
+//! Findings are printed worst first. The exit code is 1 if any of them is `broken`.
 
 use crate::{
     args::Global,
@@ -27,23 +25,27 @@ use std::{collections::BTreeSet, path::PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct DoctorArgs {
-    /// Whether a node could start here with this file: directory, ports, certificates, other nodes.
+    /// Instead, check whether a node could start here with this file: directory, ports, certificates, other
+    /// nodes.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Also what is as it should be.
+    /// Also show the checks that passed.
     #[arg(long)]
     all: bool,
 }
 
-/// Of which node; empty: of the cluster.
-type Found = (String, Finding);
+/// A finding and the name of its node. The name is empty for a finding about the whole cluster.
+type NodeFinding = (String, Finding);
 
 pub(crate) fn run(args: &DoctorArgs, global: &Global, output: Output) -> Result<Exit> {
     let mut found = match &args.config {
         Some(file) => {
             let config = Config::load(Some(file), &[]).map_err(crate::serve::failure)?;
             let name = config.node.name.clone();
-            merganser_server::examine(&config).into_iter().map(|it| (name.clone(), of_start(it))).collect()
+            merganser_server::examine(&config)
+                .into_iter()
+                .map(|it| (name.clone(), from_startup_check(it)))
+                .collect()
         }
         None => connect::block_on(async { examine(&global.admin().await?).await })?,
     };
@@ -57,7 +59,7 @@ pub(crate) fn run(args: &DoctorArgs, global: &Global, output: Output) -> Result<
                     json!({
                         "node": node,
                         "area": finding.area,
-                        "verdict": word(finding.verdict()),
+                        "verdict": verdict_name(finding.verdict()),
                         "what": finding.what,
                         "advice": finding.advice,
                     })
@@ -69,28 +71,28 @@ pub(crate) fn run(args: &DoctorArgs, global: &Global, output: Output) -> Result<
     Ok(if works { Exit::Ok } else { Exit::Error })
 }
 
-fn text(found: &[Found], all: bool) -> String {
+fn text(found: &[NodeFinding], all: bool) -> String {
     let wrong = found.iter().filter(|(_, finding)| finding.verdict() != Verdict::Sound).count();
-    let row = |(node, finding): &Found| {
+    let row = |(node, finding): &NodeFinding| {
         let what = match finding.advice.as_str() {
             "" => finding.what.clone(),
             advice => format!("{}\n  → {advice}", finding.what),
         };
-        vec![node.clone(), finding.area.clone(), word(finding.verdict()).into(), what]
+        vec![node.clone(), finding.area.clone(), verdict_name(finding.verdict()).into(), what]
     };
     let shown = found.iter().filter(|(_, finding)| all || finding.verdict() != Verdict::Sound);
     let shown: Vec<_> = shown.map(row).collect();
     let sum = match wrong {
-        0 => format!("{} things were looked at; all are as they should be", found.len()),
-        _ => format!("{wrong} of {} things that were looked at are not as they should be", found.len()),
+        0 => format!("all {} checks passed", found.len()),
+        _ => format!("{wrong} of {} checks found problems", found.len()),
     };
     match shown.is_empty() {
         true => sum,
-        false => format!("{}\n\n{sum}", table(&["NODE", "AREA", "IS", "WHAT, AND WHAT TO DO"], shown)),
+        false => format!("{}\n\n{sum}", table(&["NODE", "AREA", "STATUS", "FINDING AND ADVICE"], shown)),
     }
 }
 
-fn word(verdict: Verdict) -> &'static str {
+fn verdict_name(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Unspecified => "unknown",
         Verdict::Sound => "sound",
@@ -99,7 +101,7 @@ fn word(verdict: Verdict) -> &'static str {
     }
 }
 
-fn of_start(finding: merganser_server::Finding) -> Finding {
+fn from_startup_check(finding: merganser_server::Finding) -> Finding {
     let verdict = match finding.verdict {
         merganser_server::Verdict::Sound => Verdict::Sound,
         merganser_server::Verdict::Warning => Verdict::Warning,
@@ -108,7 +110,7 @@ fn of_start(finding: merganser_server::Finding) -> Finding {
     Finding { area: finding.area.into(), verdict: verdict.into(), what: finding.what, advice: finding.advice }
 }
 
-async fn examine(admin: &Admin) -> Result<Vec<Found>> {
+async fn examine(admin: &Admin) -> Result<Vec<NodeFinding>> {
     let mut asked = admin.status().await?;
     asked.nodes.sort_by(|a, b| a.name.cmp(&b.name));
     let all = &asked.nodes;
@@ -117,46 +119,47 @@ async fn examine(admin: &Admin) -> Result<Vec<Found>> {
         (admin.examine(address).await, admin.status_of(address).await)
     };
     let answers = join_all(all.iter().map(ask)).await;
-    let mut found = Vec::from_iter(foreign::of_asked(&asked).map(|it| (asked.node.clone(), of_foreign(it))));
+    let mut found =
+        Vec::from_iter(foreign::of_asked(&asked).map(|it| (asked.node.clone(), foreign_finding(it))));
     let mut statuses = Vec::new();
     for (member, (findings, status)) in all.iter().zip(answers) {
         if let Some(other) =
             status.as_ref().ok().and_then(|answer| foreign::at_address(&asked, member, answer))
         {
-            found.push((member.name.clone(), of_foreign(other)));
+            found.push((member.name.clone(), foreign_finding(other)));
             continue;
         }
         match findings {
             Ok(findings) => found.extend(findings.into_iter().map(|finding| (member.name.clone(), finding))),
-            Err(error) => found.push((member.name.clone(), silent(member, &error))),
+            Err(error) => found.push((member.name.clone(), unreachable_finding(member, &error))),
         }
         statuses.extend(status);
     }
-    found.extend(together(&statuses).map(|finding| (String::new(), finding)));
+    found.extend(check_versions(&statuses).map(|finding| (String::new(), finding)));
     Ok(found)
 }
 
-fn of_foreign(Foreign { what, advice }: Foreign) -> Finding {
+fn foreign_finding(Foreign { what, advice }: Foreign) -> Finding {
     Finding { area: "peers".into(), verdict: Verdict::Broken.into(), what, advice }
 }
 
-fn silent(member: &NodeStatus, error: &Error) -> Finding {
+fn unreachable_finding(member: &NodeStatus, error: &Error) -> Finding {
     Finding {
         area: "ports".into(),
         verdict: Verdict::Broken.into(),
-        what: format!("no answer at {} from here: {}", member.client_address, error.what()),
-        advice: "start the node, or see whether its machine and its port for clients can be reached".into(),
+        what: format!("no response at {} from this machine: {}", member.client_address, error.what()),
+        advice: "start the node, or check that its machine and its client port are reachable".into(),
     }
 }
 
-/// What one node alone cannot tell.
-fn together(statuses: &[StatusReply]) -> Option<Finding> {
+/// Checks what no single node can check: that all nodes run the same version.
+fn check_versions(statuses: &[StatusReply]) -> Option<Finding> {
     let versions: BTreeSet<&str> = statuses.iter().map(|status| status.version.as_str()).collect();
     (versions.len() > 1).then(|| Finding {
         area: "versions".into(),
         verdict: Verdict::Warning.into(),
         what: format!("nodes run {}", versions.into_iter().collect::<Vec<_>>().join(" and ")),
-        advice: "finish the upgrade: bring all to the newer one".into(),
+        advice: "finish the upgrade: upgrade all nodes to the newer version".into(),
     })
 }
 
@@ -164,8 +167,8 @@ fn together(statuses: &[StatusReply]) -> Option<Finding> {
 mod tests {
     use super::*;
 
-    fn of(verdict: Verdict, what: &str) -> Found {
-        let advice = if verdict == Verdict::Sound { "" } else { "mend it" };
+    fn of(verdict: Verdict, what: &str) -> NodeFinding {
+        let advice = if verdict == Verdict::Sound { "" } else { "fix it" };
         let (what, advice) = (what.into(), advice.into());
         ("a".into(), Finding { area: "disk".into(), verdict: verdict.into(), what, advice })
     }
@@ -175,19 +178,19 @@ mod tests {
         let found = [of(Verdict::Broken, "it is full"), of(Verdict::Sound, "it is fast")];
         let short = text(&found, false);
         assert!(
-            short.contains("it is full") && short.contains("→ mend it") && !short.contains("fast"),
+            short.contains("it is full") && short.contains("→ fix it") && !short.contains("fast"),
             "{short}"
         );
-        assert!(short.ends_with("1 of 2 things that were looked at are not as they should be"), "{short}");
+        assert!(short.ends_with("1 of 2 checks found problems"), "{short}");
         assert!(text(&found, true).contains("it is fast"));
-        assert_eq!(text(&found[1..], false), "1 things were looked at; all are as they should be");
+        assert_eq!(text(&found[1..], false), "all 1 checks passed");
     }
 
     #[test]
-    fn two_releases_in_one_cluster_are_told() {
+    fn two_releases_in_one_cluster_are_reported() {
         let status = |version: &str| StatusReply { version: version.into(), ..Default::default() };
-        assert_eq!(together(&[status("0.1.0"), status("0.1.0")]), None);
-        let told = together(&[status("0.2.0"), status("0.1.0")]).map(|finding| finding.what);
-        assert_eq!(told.as_deref(), Some("nodes run 0.1.0 and 0.2.0"));
+        assert_eq!(check_versions(&[status("0.1.0"), status("0.1.0")]), None);
+        let what = check_versions(&[status("0.2.0"), status("0.1.0")]).map(|finding| finding.what);
+        assert_eq!(what.as_deref(), Some("nodes run 0.1.0 and 0.2.0"));
     }
 }

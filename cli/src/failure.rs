@@ -1,18 +1,18 @@
-//! How commands fail: exit codes, and the two lines that a user gets.
+//! How commands fail: exit codes, and the message and hint that a user sees.
 //!
-//! In: an `anyhow::Error`, most often around a [`Failure`] of ours or an error of the client.
-//! Out: [`Told`]. Exit codes are part of the interface:
+//! [`describe`] converts an `anyhow::Error`, which usually wraps a [`Failure`] or a client error, into an
+//! [`ErrorReport`]. The exit codes are part of the public interface:
 //!
 //! | 0 | 1 | 2 | 3 | 4 | 5 | 6 |
 //! |---|---|---|---|---|---|---|
-//! | done | failed | wrong arguments | not found | siblings that nothing settled | a write of unknown fate | a condition that does not hold |
+//! | success | error | invalid arguments | not found | unresolved siblings | write outcome unknown | write condition not met |
 
 use crate::output::hex;
 use merganser_client::Error;
 use serde_json::{Value, json};
 use std::fmt;
 
-/// How the process ends.
+/// The exit code of the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
     Ok = 0,
@@ -24,7 +24,7 @@ pub(crate) enum Exit {
     Changed = 6,
 }
 
-/// Something that a command found wrong itself.
+/// An error that the CLI itself detected.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     code: &'static str,
@@ -34,18 +34,18 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// What happened, and what to do next.
+    /// Creates a failure with exit code 1. `what` describes the problem, and `hint` the next step.
     pub(crate) fn new(code: &'static str, what: impl Into<String>, hint: impl Into<String>) -> Failure {
         Failure { code, what: what.into(), hint: hint.into(), exit: Exit::Error }
     }
 
-    /// The arguments make no sense together.
+    /// Creates a failure for invalid arguments, with exit code 2.
     pub(crate) fn usage(what: impl Into<String>, hint: impl Into<String>) -> Failure {
         Failure { exit: Exit::Usage, ..Failure::new("usage", what, hint) }
     }
 
-    /// With another exit code than 1.
-    pub(crate) fn exits(self, exit: Exit) -> Failure {
+    /// Sets the exit code.
+    pub(crate) fn with_exit(self, exit: Exit) -> Failure {
         Failure { exit, ..self }
     }
 }
@@ -58,9 +58,9 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
-/// What a user, or a program, is told.
+/// An error as it is shown to a user or a program.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Told {
+pub(crate) struct ErrorReport {
     pub(crate) code: &'static str,
     pub(crate) message: String,
     pub(crate) hint: String,
@@ -68,7 +68,7 @@ pub(crate) struct Told {
     facts: Value,
 }
 
-impl Told {
+impl ErrorReport {
     pub(crate) fn json(&self) -> Value {
         let mut error = json!({ "code": self.code, "message": self.message, "hint": self.hint });
         if let (Value::Object(error), Value::Object(facts)) = (&mut error, &self.facts) {
@@ -78,15 +78,15 @@ impl Told {
     }
 }
 
-pub(crate) fn tell(error: &anyhow::Error) -> Told {
+pub(crate) fn describe(error: &anyhow::Error) -> ErrorReport {
     let context = |inner: &str| {
-        // What commands said around the error, outermost first, unless it is the error itself.
+        // The context that commands added around the error, outermost first, without the error itself.
         let around: Vec<String> =
             error.chain().map(ToString::to_string).take_while(|text| text != inner).collect();
         around.iter().map(|text| format!("{text}: ")).collect::<String>()
     };
     if let Some(failure) = error.chain().find_map(|cause| cause.downcast_ref::<Failure>()) {
-        return Told {
+        return ErrorReport {
             code: failure.code,
             message: format!("{}{}", context(&failure.to_string()), failure.what),
             hint: failure.hint.clone(),
@@ -95,7 +95,7 @@ pub(crate) fn tell(error: &anyhow::Error) -> Told {
         };
     }
     if let Some(client) = error.chain().find_map(|cause| cause.downcast_ref::<Error>()) {
-        return Told {
+        return ErrorReport {
             code: client.code(),
             message: format!("{}{}", context(&client.to_string()), client.what()),
             hint: client.hint().into(),
@@ -103,25 +103,26 @@ pub(crate) fn tell(error: &anyhow::Error) -> Told {
             facts: facts(client),
         };
     }
-    Told {
+    ErrorReport {
         code: "failed",
-        message: once(error.as_ref()),
+        message: format_chain(error.as_ref()),
         hint: String::new(),
         exit: Exit::Error,
         facts: json!({}),
     }
 }
 
-/// An error and what caused it, each told once: many say in their own text what their cause says again.
-pub(crate) fn once(error: &dyn std::error::Error) -> String {
-    let mut told = error.to_string();
+/// Formats an error and its causes. Skips a cause whose text is already there, because many errors include
+/// their cause in their own message.
+pub(crate) fn format_chain(error: &dyn std::error::Error) -> String {
+    let mut message = error.to_string();
     for cause in std::iter::successors(error.source(), |cause| cause.source()) {
         let text = cause.to_string();
-        if !told.contains(&text) {
-            told = format!("{told}: {text}");
+        if !message.contains(&text) {
+            message = format!("{message}: {text}");
         }
     }
-    told
+    message
 }
 
 fn exit_of(error: &Error) -> Exit {
@@ -141,8 +142,8 @@ fn facts(error: &Error) -> Value {
             json!({ "missing": missing.iter().map(ToString::to_string).collect::<Vec<_>>() })
         }
         Error::UncertainChange { change } => json!({ "change": change }),
-        Error::NotEnoughReplicas { needed, reachable, refilling } => {
-            json!({ "needed": needed, "reachable": reachable, "refilling": refilling })
+        Error::NotEnoughReplicas { needed, reachable, refilling: rebuilding } => {
+            json!({ "needed": needed, "reachable": reachable, "refilling": rebuilding })
         }
         Error::NoMajority { needed, reachable } => {
             json!({ "needed": needed, "reachable": reachable })
@@ -197,33 +198,33 @@ mod tests {
             (anyhow::Error::new(unresolved), Exit::Siblings, "unresolved"),
             (anyhow::Error::new(Error::ContextRequired), Exit::Error, "context_required"),
             (anyhow::Error::new(Failure::usage("a", "b")), Exit::Usage, "usage"),
-            (anyhow::Error::new(Failure::new("x", "a", "b").exits(Exit::Siblings)), Exit::Siblings, "x"),
+            (anyhow::Error::new(Failure::new("x", "a", "b").with_exit(Exit::Siblings)), Exit::Siblings, "x"),
         ];
         for (error, exit, code) in rows {
-            let told = tell(&error);
-            assert_eq!((told.exit, told.code), (exit, code));
-            assert!(!told.hint.is_empty());
-            assert_eq!(told.json()["error"]["code"], code);
+            let report = describe(&error);
+            assert_eq!((report.exit, report.code), (exit, code));
+            assert!(!report.hint.is_empty());
+            assert_eq!(report.json()["error"]["code"], code);
         }
     }
 
     #[test]
     fn what_a_command_said_around_an_error_comes_first_and_nothing_twice() {
         let error = Err::<(), _>(Error::ContextRequired).context("alice").context("import").unwrap_err();
-        assert_eq!(tell(&error).message, "import: alice: a write without a context");
+        assert_eq!(describe(&error).message, "import: alice: the write has no causal context");
         let plain = anyhow::anyhow!("inner").context("outer");
-        assert_eq!(tell(&plain).message, "outer: inner");
-        let retold = merganser_server::Error::from(std::io::Error::other("permission denied"));
-        assert_eq!(once(&retold), "cannot start: permission denied");
+        assert_eq!(describe(&plain).message, "outer: inner");
+        let wrapped = merganser_server::Error::from(std::io::Error::other("permission denied"));
+        assert_eq!(format_chain(&wrapped), "cannot start: permission denied");
         assert_eq!(
-            tell(&anyhow::Error::new(retold).context("serve")).message,
+            describe(&anyhow::Error::new(wrapped).context("serve")).message,
             "serve: cannot start: permission denied"
         );
     }
 
     #[test]
-    fn facts_stand_beside_code_and_hint() {
+    fn facts_are_included_with_code_and_hint() {
         let error = anyhow::Error::new(Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 });
-        assert_eq!(tell(&error).json()["error"]["reachable"], 1);
+        assert_eq!(describe(&error).json()["error"]["reachable"], 1);
     }
 }

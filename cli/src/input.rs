@@ -1,7 +1,7 @@
-//! Lines of a file or of standard input, for commands that work while they read.
+//! Reads the lines of a file or of standard input, for commands that work while they read.
 //!
-//! A thread reads ahead by a bounded amount and hands each line over as soon as it is complete, so an idle pipe holds
-//! nothing back.
+//! A thread reads ahead by a bounded amount and passes on each line as soon as it is complete, so an idle
+//! pipe delays nothing.
 
 use anyhow::{Context as _, Result};
 use merganser_text::{Line, Lines};
@@ -13,9 +13,10 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// Lines that are read ahead.
+/// The maximum number of lines that are read ahead.
 pub(crate) const LINES_AHEAD: usize = 500;
-/// Bytes of all lines that are read and not yet dropped. A longer line is handed over alone.
+/// The maximum total size of the lines that have been read and not yet dropped. A longer line is passed on
+/// alone.
 const BYTES_AHEAD: usize = 16 << 20;
 
 /// A line that is not blank.
@@ -24,7 +25,7 @@ pub(crate) struct InputLine {
     _memory: OwnedSemaphorePermit,
 }
 
-/// Whether a path stands for standard input or output.
+/// Returns whether the path is `-`, which means standard input or output.
 pub(crate) fn is_dash(path: &Path) -> bool {
     path == Path::new("-")
 }

@@ -1,9 +1,8 @@
-//! How a key is named on the command line, and how a key is printed so that what is printed can be typed in again.
+//! Parses keys from the command line, and prints keys in a form that can be typed in again.
 //!
-//! A key is any bytes. As an argument a key is the bytes of the argument, or with `--key-hex` the bytes that the
-//! hexadecimal digits stand for. In print a key stands as it is where a terminal and a shell show every character of it,
-//! in quotes where a shell needs them, and as `--key-hex DIGITS` elsewhere. In: arguments, keys of the cluster. Out: bytes, text. Absent: limits of keys,
-//! which the cluster checks.
+//! A key can be any bytes. An argument is used as it is, or decoded from hexadecimal with `--key-hex`. A key
+//! is printed as it is if every character is visible, in quotes if a Unix shell needs them, and otherwise as
+//! `--key-hex DIGITS`. The cluster, not the CLI, enforces the limits on keys.
 
 use crate::{
     failure::Failure,
@@ -18,18 +17,18 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 #[derive(Debug, Args)]
 pub(crate) struct KeyArgs {
     pub(crate) keyspace: String,
-    /// The key's bytes as they are, or hexadecimal digits with --key-hex.
+    /// The key, used byte for byte, or hexadecimal digits with --key-hex.
     key: OsString,
-    /// KEY is given as hexadecimal digits, as other commands print keys that are no plain text.
+    /// KEY is given as hexadecimal digits, which is how other commands print keys that are not plain text.
     #[arg(long)]
     key_hex: bool,
-    /// The place of the key among those with the same KEY, which `scan` shows in this order.
+    /// The sort key, which orders the entries that share KEY (a partition). `scan` lists them in this order.
     #[arg(long, value_name = "SORT_KEY")]
     sort: Option<OsString>,
 }
 
 impl KeyArgs {
-    /// The key itself.
+    /// Returns the full key, including the sort key.
     pub(crate) fn key(&self) -> Result<Vec<u8>> {
         let key = bytes(&self.key, self.key_hex)?;
         match &self.sort {
@@ -39,7 +38,7 @@ impl KeyArgs {
     }
 }
 
-/// The bytes of a key that was given as an argument.
+/// Returns the bytes of a key that was given as an argument.
 pub(crate) fn bytes(argument: &OsStr, is_hex: bool) -> Result<Vec<u8>> {
     if !is_hex {
         return Ok(argument.to_owned().into_vec());
@@ -51,7 +50,7 @@ pub(crate) fn bytes(argument: &OsStr, is_hex: bool) -> Result<Vec<u8>> {
     })
 }
 
-/// A key in print.
+/// Formats a key as command-line arguments.
 pub(crate) fn shown(key: &[u8]) -> String {
     let plain = |part| std::str::from_utf8(part).ok().and_then(argument);
     match merganser_client::key_parts(key) {
@@ -63,7 +62,8 @@ pub(crate) fn shown(key: &[u8]) -> String {
     .unwrap_or_else(|| format!("--key-hex {}", hex(key)))
 }
 
-/// The text as one argument of a shell. None: a reader would not see each character, or the text would be taken for an option.
+/// Quotes the text as one argument for a Unix shell. Returns `None` if a character would be invisible, or if
+/// the text would be parsed as an option.
 fn argument(text: &str) -> Option<String> {
     let is_quoting = |c: char| " \\\"`$&|;<>()*?[]{}!#~".contains(c);
     let is_unfit = |c: char| c == '\'' || (c.is_whitespace() && c != ' ');

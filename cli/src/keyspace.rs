@@ -1,7 +1,7 @@
 //! `keyspace create | set | show | list | drop | restore | truncate`.
 //!
-//! In: a name and settings. Out: the keyspace as the cluster has it, and which nodes are ready for
-//! it. Absent: checks of the settings; the cluster makes them and names the wrong one.
+//! The commands print the keyspace as the cluster stores it, and which nodes are ready to serve it. The
+//! cluster, not the CLI, validates the settings.
 
 use crate::{
     args::Global,
@@ -30,54 +30,57 @@ enum Action {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Change settings; what is not named stays as it is.
+    /// Change the settings of a keyspace; settings that are not given stay as they are.
     Set {
         name: String,
         #[command(flatten)]
         settings: Settings,
-        /// Set back to the default: siblings-max, delete, durability, write-back-delay, quorums, ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget.
+        /// Reset settings to their defaults: siblings-max, delete, durability, write-back-delay, quorums,
+        /// ttl, key-rate-max, on-unvalidated, plugin-config, plugin-budget.
         #[arg(long, value_name = "SETTING", value_delimiter = ',', value_parser = crate::args::list_item)]
         reset: Vec<String>,
-        /// Only if this is still its revision, as `keyspace show` prints it.
+        /// Apply the change only if the keyspace still has this revision, as `keyspace show` prints it.
         #[arg(long, value_name = "REVISION", default_value = "")]
         if_revision: String,
-        /// Attach another lattice plugin although states of the present one may be stored, which it may not be able to read.
+        /// Switch to another lattice plugin even though it may be unable to read the states that the current
+        /// one has stored.
         #[arg(long)]
         force_lattice_change: bool,
-        /// Never go back to a plugin that the keyspace used before, so that those can be removed.
+        /// Stop retaining the plugins that the keyspace used before, so that they can be removed.
         #[arg(long)]
         forget_former_plugins: bool,
     },
-    /// Settings of a keyspace, and which nodes are ready for it.
+    /// Show the settings of a keyspace, and which nodes are ready to serve it.
     Show {
         name: String,
         #[command(flatten)]
         watch: Watch,
     },
-    /// All keyspaces.
+    /// List all keyspaces.
     List {
-        /// Those that were dropped and can be restored.
+        /// List the dropped keyspaces that can still be restored.
         #[arg(long)]
         dropped: bool,
         #[command(flatten)]
         watch: Watch,
     },
-    /// Take a keyspace away: nobody reads or writes it any more, and its keys go later.
+    /// Drop a keyspace: reads and writes stop now, and its keys are deleted later.
     Drop {
         name: String,
-        /// The name once more.
+        /// The keyspace's name again, to confirm.
         #[arg(long, value_name = "NAME")]
         yes: String,
-        /// How long `keyspace restore` brings it back, such as 1h or 7d; 0: its keys go at once.
+        /// How long `keyspace restore` can bring it back, such as 1h or 7d; with 0, its keys are deleted
+        /// immediately.
         #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::args::keep)]
         keep: std::time::Duration,
     },
-    /// Bring a dropped keyspace back as it was.
+    /// Restore a dropped keyspace with its data.
     Restore { name: String },
-    /// Remove all keys of a keyspace, at once and for ever.
+    /// Delete all keys of a keyspace, immediately and permanently.
     Truncate {
         name: String,
-        /// The name once more.
+        /// The keyspace's name again, to confirm.
         #[arg(long, value_name = "NAME")]
         yes: String,
     },
@@ -85,7 +88,8 @@ enum Action {
 
 #[derive(Debug, Args)]
 struct Settings {
-    /// Replicas of each key; fixed at creation. A smaller cluster keeps one on each node until it grows [default: 3].
+    /// Number of replicas of each key; fixed at creation. A smaller cluster keeps one replica on each node
+    /// until it grows [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     n: Option<u32>,
     /// Replicas that must answer a read [default: a majority].
@@ -94,57 +98,58 @@ struct Settings {
     /// Replicas that must acknowledge a write [default: a majority].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     w: Option<u32>,
-    /// How conflicts end: siblings, lww, resolver:PLUGIN or lattice:PLUGIN [default: siblings].
+    /// The conflict policy: siblings, lww, resolver:PLUGIN or lattice:PLUGIN [default: siblings].
     #[arg(long)]
     policy: Option<String>,
-    /// A file that is handed to the plugin with each call, 64 KiB at most.
+    /// A configuration file that is passed to the plugin with each call; at most 64 KiB.
     #[arg(long, value_name = "FILE")]
     plugin_config: Option<PathBuf>,
-    /// How many times the standard amount of fuel and memory a call of the plugin may use [default: as the plugin says].
+    /// Fuel and memory for each plugin call, as a multiple of the standard amount [default: what the plugin
+    /// declares].
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=merganser_plugin_host::BUDGET_MAX.into()))]
     plugin_budget: Option<u32>,
-    /// What wins if a key is deleted and changed at the same time.
+    /// What wins if a key is deleted and updated concurrently.
     #[arg(long, value_enum)]
     delete: Option<Winner>,
     /// When a write counts as stored [default: sync].
     #[arg(long, value_enum)]
     durability: Option<Stored>,
-    /// Blind puts are refused at this many siblings [default: 64].
+    /// Reject blind puts once a key has this many siblings [default: 64].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     siblings_max: Option<u32>,
-    /// How long after the last write a resolution is stored.
+    /// How long after the last write to a key its resolved value is written back.
     #[arg(long, value_name = "TIME", value_parser = crate::args::write_back_delay)]
     write_back_delay: Option<std::time::Duration>,
-    /// Never store a resolution, only show it.
+    /// Never write resolved values back; resolve only on reads.
     #[arg(long, conflicts_with = "write_back_delay")]
     write_back_never: bool,
-    /// Whether others may stand in for primaries that are away [default: sloppy].
+    /// Whether fallback replicas may replace unreachable primaries [default: sloppy].
     #[arg(long, value_enum)]
     quorums: Option<Counted>,
-    /// Values read as deleted after so long, unless a put says otherwise [default: never].
+    /// Time to live: values read as deleted after this time, unless a put sets its own [default: never].
     #[arg(long, value_name = "TIME", value_parser = crate::args::ttl)]
     ttl: Option<std::time::Duration>,
-    /// Requests per second for any one key at one node; more are refused [default: no limit].
+    /// Maximum requests per second for one key on one node; more are rejected [default: no limit].
     #[arg(long, value_name = "RATE", value_parser = clap::value_parser!(u32).range(1..))]
     key_rate_max: Option<u32>,
-    /// What becomes of a put whose value the plugin did not look at in time [default: keep].
+    /// What to do with a put whose value the plugin did not validate in time [default: keep].
     #[arg(long, value_enum)]
     on_unvalidated: Option<Unvalidated>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Unvalidated {
-    /// It is stored, flagged; in a lattice it is joined once it was validated.
+    /// Store the value and flag it; a lattice merges it once it has been validated.
     Keep,
-    /// It is refused.
+    /// Reject the put.
     Refuse,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Counted {
-    /// Always writable: the next nodes of the ring stand in.
+    /// Stay writable: the next nodes on the ring act as fallback replicas.
     Sloppy,
-    /// Primaries only.
+    /// Count only primaries.
     Strict,
 }
 
@@ -213,7 +218,8 @@ impl Settings {
         })
     }
 
-    /// The flags given that concern only some policies, each with what the names of those policies contain.
+    /// Returns the given flags that apply only to some policies, each with a substring that the names of
+    /// those policies contain.
     fn plugin_flags(&self) -> Vec<(&'static str, &'static str)> {
         let flags = [
             (self.plugin_config.is_some(), ("--plugin-config", ":")),
@@ -225,7 +231,8 @@ impl Settings {
         flags.into_iter().filter_map(|(is_given, flag)| is_given.then_some(flag)).collect()
     }
 
-    /// Fields to set back: those named, and those given with the value that on the wire means "as it is".
+    /// Returns the fields to reset: those in `named`, and those set to a default value that the request would
+    /// otherwise treat as "unchanged".
     fn resets(&self, named: &[String]) -> Vec<String> {
         let wire = |name: &String| match name.to_ascii_lowercase().as_str() {
             "delete" => "delete_semantics".to_owned(),
@@ -267,14 +274,14 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             let keyspace = admin.change_keyspace(&name, update).await?;
             if attaches_resolver {
                 output.note(
-                    "Reads show existing conflicts resolved, but their siblings can stay stored, and counted, until \
-                     the key is written again.",
+                    "Reads now resolve existing conflicts, but the siblings can stay stored, and \
+                         counted, until the key is written again.",
                 );
             }
             keyspace
         }
         Action::Show { name, watch } => {
-            let view = async |output| tell(&admin.keyspace(&name).await?, output);
+            let view = async |output| print_keyspace(&admin.keyspace(&name).await?, output);
             return watch.show(output, view).await;
         }
         Action::List { dropped, watch } => {
@@ -293,9 +300,10 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             confirm(&name, &yes)?;
             let keyspace = admin.drop_keyspace(&name, keep).await?;
             output.note(match keep.is_zero() {
-                true => format!("{name} is dropped, and its keys go now"),
+                true => format!("{name} is dropped, and its keys are being deleted"),
                 false => format!(
-                    "{name} is dropped; `merganser keyspace restore {name}` brings it back until its keys go"
+                    "{name} is dropped; `merganser keyspace restore {name}` brings it back until its \
+                         keys are deleted"
                 ),
             });
             keyspace
@@ -310,16 +318,17 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
     for (flag, _) in plugin_flags.iter().filter(|(_, needed)| !policy.contains(needed)) {
         output.warn(format!("warning: {flag} is stored, but has no effect while the policy is {policy}"));
     }
-    tell(&keyspace, output)
+    print_keyspace(&keyspace, output)
 }
 
-/// Nobody loses a keyspace to a line of his shell's history.
+/// Checks that `--yes` repeats the name, so that editing a line from the command history cannot destroy
+/// another keyspace by accident.
 fn confirm(name: &str, yes: &str) -> Result<()> {
     match name == yes {
         true => Ok(()),
         false => {
-            let what = format!("--yes names {yes:?}, and the keyspace is {name:?}");
-            Err(Failure::usage(what, "say the same name twice").into())
+            let what = format!("--yes names {yes:?}, but the keyspace is {name:?}");
+            Err(Failure::usage(what, "pass the keyspace's name to --yes").into())
         }
     }
 }
@@ -334,7 +343,7 @@ fn list_dropped(keyspaces: &[proto::Keyspace]) -> String {
     table(&["DROPPED", "POLICY", "CAN BE RESTORED FOR"], rows)
 }
 
-fn tell(keyspace: &proto::Keyspace, output: Output) -> Result<Exit> {
+fn print_keyspace(keyspace: &proto::Keyspace, output: Output) -> Result<Exit> {
     output.result(|| show(keyspace), || keyspace_json(keyspace))?;
     Ok(Exit::Ok)
 }
@@ -349,11 +358,11 @@ fn list(keyspaces: &[proto::Keyspace]) -> String {
             settings.policy,
             keyspace.policy_epoch.to_string(),
             if waiting == 0 && keyspace.thin {
-                "all nodes, thin".into()
+                "all nodes, under-replicated".into()
             } else if waiting == 0 {
                 "all nodes".into()
             } else {
-                format!("{waiting} nodes wait")
+                format!("{waiting} nodes not ready")
             },
         ]
     });
@@ -379,7 +388,7 @@ fn show(keyspace: &proto::Keyspace) -> String {
         rows.push((
             "plugin budget",
             match settings.plugin_budget {
-                0 => "as the plugin says".into(),
+                0 => "as the plugin declares".into(),
                 times => times.to_string(),
             },
         ));
@@ -396,7 +405,7 @@ fn show(keyspace: &proto::Keyspace) -> String {
         rows.push(("ttl", format!("{ttl_ms} ms")));
     }
     if settings.key_rate_max > 0 {
-        rows.push(("key rate max", format!("{}/s at a node", settings.key_rate_max)));
+        rows.push(("key rate max", format!("{}/s per node", settings.key_rate_max)));
     }
     rows.push(("revision", keyspace.revision.clone()));
     rows.push(("ready", prepared.ready.join(", ")));

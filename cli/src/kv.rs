@@ -1,9 +1,8 @@
-//! `get`, `put`, `del`, `apply`, `query`.
+//! `get`, `put`, `del`, `apply` and `query`.
 //!
-//! In: keys and values from arguments, files or standard input. Out: values raw on stdout, notes
-//! on stderr, contexts in the file the user names. A write says where its context comes from:
-//! `--context-file`, `--read-first`, or `--blind`. With none of them it carries no context, which only
-//! a lattice keyspace accepts.
+//! Values come from an argument, a file or standard input, and are printed raw on stdout. Notes go to stderr.
+//! A write chooses its causal context with `--context-file`, `--read-first` or `--blind`. Without any of them
+//! it carries no context, which only a lattice keyspace accepts.
 
 use crate::{
     args::{Global, Read, Write},
@@ -30,16 +29,18 @@ use std::{
 pub(crate) struct GetArgs {
     #[command(flatten)]
     at: KeyArgs,
-    /// Show all versions, tombstones too, with no plugin asked.
+    /// Show all versions, including tombstones, without calling a plugin.
     #[arg(long)]
     siblings: bool,
-    /// Print the value of this sibling alone, as numbered by --siblings.
+    /// Print only the value of this sibling, as numbered by --siblings.
     #[arg(long, value_name = "NUMBER", requires = "siblings")]
     pick: Option<usize>,
-    /// Show at least what the context in this file covers, however few replicas are asked.
+    /// Return a state that includes every write covered by the context in this file, whatever the read
+    /// quorum.
     #[arg(long, value_name = "FILE", conflicts_with = "siblings")]
     at_least: Option<PathBuf>,
-    /// Write the context there, for the next put or del of this key; with --pick of an operand that is apart, of that one alone.
+    /// Save the causal context to this file, for the next put or del of this key. With --pick of a
+    /// quarantined operand, the context covers only that operand.
     #[arg(long, value_name = "FILE")]
     context_file: Option<PathBuf>,
     #[command(flatten)]
@@ -49,7 +50,7 @@ pub(crate) struct GetArgs {
 /// Where the bytes to send come from.
 #[derive(Debug, Args)]
 pub(crate) struct Source {
-    /// The value; without it and without --file, standard input. After `--` it may begin with a dash.
+    /// The value [default: read from --file, or from standard input]. After `--` it may begin with a dash.
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
     /// Read the value from this file.
@@ -61,21 +62,22 @@ pub(crate) struct Source {
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub(crate) struct Based {
-    /// Write with the context in this file, and put the new one there.
+    /// Write with the causal context in this file, and save the new context to it.
     #[arg(long, value_name = "FILE")]
     context_file: Option<PathBuf>,
-    /// Get the key first and replace all that is there.
+    /// Read the key first, and replace all versions that the read returns.
     #[arg(long)]
     read_first: bool,
-    /// Deliberately without a context: beside whatever is there.
+    /// Write without a causal context (a blind write): existing versions are not superseded, and can remain
+    /// as siblings.
     #[arg(long)]
     blind: bool,
 }
 
-/// What must hold of the key.
+/// The condition of a conditional write.
 #[derive(Debug, Args)]
 pub(crate) struct Unchanged {
-    /// Refuse it if anything has come since the context was made (exit code 6).
+    /// Fail with exit code 6 if the key has changed since the context was read.
     #[arg(long, requires = "Based", conflicts_with = "blind")]
     if_unchanged: bool,
 }
@@ -90,13 +92,14 @@ pub(crate) struct PutArgs {
     based: Based,
     #[command(flatten)]
     unchanged: Unchanged,
-    /// Refuse it if the key has a value (exit code 6).
+    /// Fail with exit code 6 if the key already has a value.
     #[arg(long, conflicts_with = "Based")]
     if_absent: bool,
-    /// Kept beside the value, such as application/json.
+    /// A content type to store with the value, such as application/json.
     #[arg(long, default_value = "")]
     content_type: String,
-    /// The value reads as deleted after so long, such as 10m or 30d; never: whatever the keyspace says.
+    /// Time to live: the value reads as deleted after this time, such as 10m or 30d. `never` overrides the
+    /// keyspace's time to live.
     #[arg(long, value_name = "TIME", value_parser = crate::args::ttl)]
     ttl: Option<std::time::Duration>,
     #[command(flatten)]
@@ -121,10 +124,11 @@ pub(crate) struct ApplyArgs {
     at: KeyArgs,
     #[command(flatten)]
     bytes: Source,
-    /// Apply it to a state that holds at least what the context in this file covers, and put the new context there.
+    /// Apply the operation to a state that includes every write covered by the context in this file, and save
+    /// the new context to it.
     #[arg(long, value_name = "FILE", conflicts_with = "read_first")]
     context_file: Option<PathBuf>,
-    /// Get the key first and apply it to a state that holds at least what was found.
+    /// Read the key first, and apply the operation to a state that includes everything that the read returns.
     #[arg(long)]
     read_first: bool,
     #[command(flatten)]
@@ -135,10 +139,10 @@ pub(crate) struct ApplyArgs {
 pub(crate) struct QueryArgs {
     #[command(flatten)]
     at: KeyArgs,
-    /// In the plugin's own language; empty = the whole.
+    /// The query, in the plugin's own syntax; empty for the whole value.
     #[arg(default_value = "")]
     path: String,
-    /// Ask a state that holds at least what the context in this file covers.
+    /// Query a state that includes every write covered by the context in this file.
     #[arg(long, value_name = "FILE")]
     context_file: Option<PathBuf>,
     #[command(flatten)]
@@ -155,8 +159,8 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
     };
     if let Some(path) = &args.context_file {
         let picked = args.pick.and_then(|number| entry.siblings().get(number.checked_sub(1)?));
-        let apart = picked.filter(|sibling| !sibling.apart.is_empty());
-        let context = apart.map_or(entry.context(), |sibling| &sibling.context);
+        let quarantined = picked.filter(|sibling| !sibling.apart.is_empty());
+        let context = quarantined.map_or(entry.context(), |sibling| &sibling.context);
         context_file::write(path, name, &key, context)?;
     }
     if let Resolution::Unresolved { reason } = entry.resolution() {
@@ -184,7 +188,10 @@ pub(crate) async fn get(args: GetArgs, global: &Global, output: Output) -> Resul
         (_, true) => output.result(|| describe(entry.siblings()), || Value::Null)?,
         (Err(error), false) => {
             output.note(format!("merganser: {}\n{}", error.what(), describe(entry.siblings())));
-            output.note("  next: look with --siblings --pick, then put one value with --context-file");
+            output.note(
+                "  next: inspect the siblings with --siblings --pick, then put one value with \
+                 --context-file",
+            );
         }
         (Ok(None), false) => output.note("not found"),
     }
@@ -196,15 +203,19 @@ fn pick(entry: &Entry, number: usize, output: Output) -> Result<Exit> {
         Some(Some(value)) if output.json => output.result(String::new, || bytes_json(value))?,
         Some(Some(value)) => output.raw(value)?,
         Some(None) => {
-            return Err(Failure::new("tombstone", format!("sibling {number} is a delete"), "pick another")
-                .exits(Exit::NotFound)
-                .into());
+            return Err(Failure::new(
+                "tombstone",
+                format!("sibling {number} is a tombstone"),
+                "pick another",
+            )
+            .with_exit(Exit::NotFound)
+            .into());
         }
         None => {
             let count = entry.siblings().len();
-            let what = format!("there is no sibling {number}; there are {count}, counted from 1");
+            let what = format!("there is no sibling {number}; there are {count}, numbered from 1");
             return Err(Failure::new("no_sibling", what, "list them with --siblings")
-                .exits(Exit::NotFound)
+                .with_exit(Exit::NotFound)
                 .into());
         }
     }
@@ -331,7 +342,7 @@ fn context_of(based: &Based, keyspace: &str, key: &[u8]) -> Result<Option<Contex
 fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: Output) -> Result<Exit> {
     if let Some(path) = &based.context_file {
         let kept = context_file::write(path, keyspace, key, &written.context);
-        kept.map_err(|error| error.context("the write was carried out, but its context is not kept"))?;
+        kept.map_err(|error| error.context("the write succeeded, but its context could not be saved"))?;
     }
     if output.json {
         output.result(String::new, || written_json(&written))?;
@@ -340,20 +351,20 @@ fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: O
     let (acks, needed) = (written.acks.replicas.join(", "), written.acks.needed);
     let sloppy = match written.acks.stand_ins.join(", ") {
         names if names.is_empty() => String::new(),
-        names => format!("; {names} for others"),
+        names => format!("; fallback replicas: {names}"),
     };
     let dot = written.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
-    let is_unsynced = written.durability.is_some_and(|said| said != proto::Durability::Sync);
+    let is_unsynced = written.durability.is_some_and(|durability| durability != proto::Durability::Sync);
     let unsynced = if is_unsynced { "; not synced yet" } else { "" };
-    let thin = written
+    let counts = written
         .acks
         .thin
-        .map(|thin| format!("; thin: {} of {}", thin.copies, thin.wanted))
+        .map(|counts| format!("; under-replicated: {} of {}", counts.copies, counts.wanted))
         .unwrap_or_default();
-    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy}){unsynced}{thin}"));
+    output.note(format!("written{dot}; acknowledged by {acks} ({needed} needed{sloppy}){unsynced}{counts}"));
     if !written.unvalidated.is_empty() {
         output.note(format!(
-            "the plugin did not look at the value: {}; it is stored unvalidated",
+            "the plugin did not validate the value: {}; it is stored unvalidated",
             written.unvalidated
         ));
     }
@@ -363,18 +374,21 @@ fn finish(written: Written, based: &Based, keyspace: &str, key: &[u8], output: O
     Ok(Exit::Ok)
 }
 
-/// The client's hint speaks to programs; at a shell there is more to say.
+/// Replaces the client's hint, which is written for programmers, with one that names the command-line flags.
 fn explain(error: Error, verb: &str) -> anyhow::Error {
     match error {
         Error::ContextRequired => {
             let what = format!("a {verb} without a context");
             let hint = match verb {
-                // A blind delete is for registers only: elsewhere nobody could say what it deletes.
+                // Only `lww` keyspaces allow a blind delete: elsewhere it would not be defined which versions
+                // it deletes.
                 "delete" => {
-                    "add --read-first to delete what is there, or --context-file FILE of an earlier get"
+                    "add --read-first to delete the current value, or --context-file FILE from an \
+                         earlier get"
                 }
                 _ => {
-                    "add --read-first to replace what is there, --context-file FILE of an earlier get, or --blind"
+                    "add --read-first to replace the current value, --context-file FILE from an \
+                         earlier get, or --blind"
                 }
             };
             Failure::new("context_required", what, hint).into()
@@ -383,7 +397,8 @@ fn explain(error: Error, verb: &str) -> anyhow::Error {
     }
 }
 
-/// Adds the likely cause to a plugin's refusal: the user cannot see it in an editor, and the plugin does not name it.
+/// Adds the input's encoding, as the likely cause, to a plugin's rejection. The user cannot see it in an
+/// editor, and the plugin does not mention it.
 fn with_encoding(error: anyhow::Error, note: Option<&str>) -> anyhow::Error {
     match (note, error.downcast_ref()) {
         (Some(note), Some(Error::InvalidValue { .. })) => {
@@ -393,7 +408,8 @@ fn with_encoding(error: anyhow::Error, note: Option<&str>) -> anyhow::Error {
     }
 }
 
-/// At most one byte more than a value may have, so that the limit is told and not memory spent.
+/// Reads the value. Reads at most one byte more than the size limit, so that oversized input gives an error
+/// without exhausting memory.
 fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
     let limit = VALUE_BYTES_MAX as u64 + 1;
     let mut read = Vec::new();
@@ -402,12 +418,12 @@ fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
         (None, Some(path)) if path.as_path() != Path::new("-") => {
             let file = std::fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut read));
             file.map_err(|error| {
-                Failure::new("file", format!("{}: {error}", path.display()), "name a file that can be read")
+                Failure::new("file", format!("{}: {error}", path.display()), "pass a readable file")
             })?;
         }
         (None, _) if std::io::stdin().is_terminal() => {
             return Err(Failure::usage(
-                format!("no {what}"),
+                format!("no {what} given"),
                 "give it as an argument, with --file, or through a pipe",
             )
             .into());
@@ -417,15 +433,15 @@ fn read_bytes(what: &str, bytes: &Source) -> Result<Bytes> {
         }
     }
     if read.len() as u64 == limit {
-        let told = format!("the {what} has more than {VALUE_BYTES_MAX} bytes");
+        let message = format!("the {what} is larger than {VALUE_BYTES_MAX} bytes");
         return Err(
-            Failure::new("too_large", told, "send less: a value may be split over several keys").into()
+            Failure::new("too_large", message, "send less: a value may be split over several keys").into()
         );
     }
     Ok(Bytes::from(read))
 }
 
-/// One line for each version.
+/// Formats one line for each sibling.
 fn describe(siblings: &[Sibling]) -> String {
     let line = |(index, sibling): (usize, &Sibling)| {
         let dots: Vec<String> = sibling.dots.iter().map(ToString::to_string).collect();
@@ -434,11 +450,11 @@ fn describe(siblings: &[Sibling]) -> String {
             Content::Tombstone => "deleted".into(),
         };
         let merged = if sibling.receipt.is_some() { "  (a stored resolution)" } else { "" };
-        let apart = match sibling.apart.as_str() {
+        let quarantine_note = match sibling.apart.as_str() {
             "" => String::new(),
             why => format!("  ({why})"),
         };
-        format!("{}  {}  {content}{merged}{apart}", index + 1, dots.join(" "))
+        format!("{}  {}  {content}{merged}{quarantine_note}", index + 1, dots.join(" "))
     };
     siblings.iter().enumerate().map(line).collect::<Vec<_>>().join("\n")
 }
@@ -518,7 +534,7 @@ fn acks_json(acks: &proto::Acks) -> Value {
         "needed": acks.needed,
         "sloppy": acks.sloppy,
         "stand_ins": acks.stand_ins,
-        "thin": acks.thin.map(|thin| json!({ "copies": thin.copies, "wanted": thin.wanted })),
+        "thin": acks.thin.map(|counts| json!({ "copies": counts.copies, "wanted": counts.wanted })),
     })
 }
 
@@ -535,11 +551,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_told_to_do_what_is_refused_next() {
+    fn hints_suggest_only_flags_that_work() {
         for (verb, blind_is_offered) in [("put", true), ("delete", false)] {
-            let told = crate::failure::tell(&explain(Error::ContextRequired, verb));
-            assert_eq!(told.hint.contains("--blind"), blind_is_offered, "{verb}: {}", told.hint);
-            assert!(told.hint.contains("--read-first"), "{verb}: {}", told.hint);
+            let report = crate::failure::describe(&explain(Error::ContextRequired, verb));
+            assert_eq!(report.hint.contains("--blind"), blind_is_offered, "{verb}: {}", report.hint);
+            assert!(report.hint.contains("--read-first"), "{verb}: {}", report.hint);
         }
     }
 }

@@ -1,8 +1,9 @@
-//! The one binary: a node, a client, and the tools around them.
+//! The `merganser` program: a node, a client, and the tools around them.
 //!
-//! In: arguments and environment. Out: an exit code (see `failure`). Reading order: `args`, then the
-//! command you are after: `serve` · `dev` · `kv` · `scan` · `keyspace` · `plugin` · `user` · `cluster` · `node` · `config` · `doctor` · `support` · `inspect` · `cert` ·
-//! `tree` (import and export) · `bench` · `reference` (completions, man pages). Absent: any decision of a node; that is `core`, behind `server`.
+//! `args` defines the command line, and `failure` the exit codes. Most commands have a module of the same
+//! name. The exceptions are `kv` (get, put, del, apply, query), `scan` (scan, keys, count), `tree` (import,
+//! export) and `reference` (completions, manual). A node's logic is not here, but in the `core` and `server`
+//! crates.
 
 mod args;
 mod batch;
@@ -43,23 +44,24 @@ use failure::Exit;
 use output::Output;
 use std::process::ExitCode;
 
-/// Of a put, glibc's allocator takes a sixth of the CPU. With this one a put costs some 4 % less.
+/// glibc's allocator takes a sixth of the CPU time of a put. With jemalloc, a put costs about 4 % less.
 #[cfg(not(target_env = "msvc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    // What a node runs as a child: no command for people, so that none of its own is spent on arguments.
+    // A node runs this internal command as a child process, to compile a plugin. It is not for users, so it
+    // skips argument parsing.
     if std::env::args_os().nth(1).is_some_and(|word| word == merganser_server::COMPILE_COMMAND) {
         return merganser_plugin_host::child_main().into();
     }
-    // Wrong arguments end here, with exit code 2.
+    // Invalid arguments exit here, with code 2.
     let matches = args::matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = Output { json: cli.global.json, ..Output::default() };
     let unused = unused_flags::of(&matches);
     if !unused.is_empty() {
-        output.warn(format_args!("warning: this command makes no use of {}", unused.join(", ")));
+        output.warn(format_args!("warning: this command ignores {}", unused.join(", ")));
     }
     cli.global.trace &= !unused.contains(&unused_flags::TRACE);
     let exit = match run(cli, output) {

@@ -1,16 +1,14 @@
-//! Which nodes a command is about.
-//!
-//! In: names, as `cluster status` shows them. Out: the members, with their addresses. Absent: what is asked of them.
+//! Selects the nodes that a command applies to, and resolves their names to members with addresses.
 
 use crate::failure::{Exit, Failure};
 use anyhow::Result;
 use clap::Args;
 use merganser_client::{Admin, proto::NodeStatus};
 
-/// For commands that work on several nodes.
+/// The node selection of commands that can work on several nodes.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Which {
-    /// Names, as `cluster status` shows them [default: the node that --node names].
+pub(crate) struct NodeSelection {
+    /// Node names, as `cluster status` shows them [default: the node given by --node].
     #[arg(value_name = "NODE")]
     names: Vec<String>,
     /// All nodes of the cluster.
@@ -18,8 +16,8 @@ pub(crate) struct Which {
     all: bool,
 }
 
-impl Which {
-    /// By name.
+impl NodeSelection {
+    /// Returns the selected members, sorted by name.
     pub(crate) async fn members(&self, admin: &Admin) -> Result<Vec<NodeStatus>> {
         let status = admin.status().await?;
         let this = std::slice::from_ref(&status.node);
@@ -39,17 +37,17 @@ fn sorted(mut members: Vec<NodeStatus>) -> Vec<NodeStatus> {
     members
 }
 
-/// All members, by name, as the first node that answers knows them.
+/// Returns all members that the first responding node knows, sorted by name.
 pub(crate) async fn all(admin: &Admin) -> Result<Vec<NodeStatus>> {
     Ok(sorted(admin.status().await?.nodes))
 }
 
-/// The one of this name.
+/// Returns the member with this name, or an error that lists all names.
 pub(crate) fn named<'a>(members: &'a [NodeStatus], name: &str) -> Result<&'a NodeStatus> {
     let found = members.iter().find(|member| member.name == name);
     found.ok_or_else(|| {
         let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
-        let hint = format!("there are {}", names.join(", "));
-        Failure::new("not_found", format!("no node is called `{name}`"), hint).exits(Exit::NotFound).into()
+        let hint = format!("the nodes are {}", names.join(", "));
+        Failure::new("not_found", format!("no node is named `{name}`"), hint).with_exit(Exit::NotFound).into()
     })
 }

@@ -1,12 +1,13 @@
-//! `node flush | compact | verify`: work on the disks of nodes, one node after the other, so that the others go on undisturbed.
+//! `node flush | compact | verify`: storage maintenance, on one node at a time so that the others keep
+//! serving undisturbed.
 //!
-//! In: which nodes. Out: how far it is, then a row for each; exit code 1 where something is damaged or failed. Absent: repair; nodes
-//! do that themselves with what other replicas hold.
+//! The commands show progress and then print a row for each node. The exit code is 1 if a node failed or has
+//! damage. Nodes repair damage by themselves, from other replicas.
 
 use crate::{
     args::Global,
     failure::Exit,
-    members::Which,
+    members::NodeSelection,
     output::{Output, size, table},
 };
 use anyhow::Result;
@@ -22,21 +23,22 @@ pub(crate) struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Write what is in memory to a table, so that the next start is quick.
+    /// Flush the data in memory to a table on disk, so that the next start is fast.
     Flush {
         #[command(flatten)]
-        which: Which,
+        which: NodeSelection,
     },
-    /// Merge all tables: gives back the room of what was overwritten, deleted or has expired. Needs room for what is left.
+    /// Merge all tables to reclaim the disk space of overwritten, deleted and expired data. Needs free space
+    /// for the remaining data.
     Compact {
         #[command(flatten)]
-        which: Which,
+        which: NodeSelection,
     },
-    /// Read every table again. What is damaged is repaired from other replicas, by itself.
+    /// Read every table to check for corruption. Damage is repaired automatically from other replicas.
     Verify {
         #[command(flatten)]
-        which: Which,
-        /// How much it may read each second.
+        which: NodeSelection,
+        /// The maximum read rate, in megabytes per second.
         #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u64).range(1..))]
         mb_per_s: u64,
     },
@@ -49,11 +51,11 @@ pub(crate) async fn run(args: NodeArgs, global: &Global, output: Output) -> Resu
     for member in which.members(&admin).await? {
         let bar = output.bar(1, "{prefix} {wide_bar} {percent} %  {eta}");
         bar.set_prefix(member.name.clone());
-        let told = |reply: &WorkReply| {
+        let on_progress = |reply: &WorkReply| {
             bar.set_length(reply.total.max(1));
             bar.set_position(reply.done);
         };
-        let ended = work(&admin, &member.client_address, &args.action, told).await;
+        let ended = work(&admin, &member.client_address, &args.action, on_progress).await;
         bar.finish_and_clear();
         done.push((member.name, ended));
     }
@@ -70,22 +72,22 @@ async fn work(
     admin: &Admin,
     address: &str,
     action: &Action,
-    told: impl FnMut(&WorkReply),
+    on_progress: impl FnMut(&WorkReply),
 ) -> Result<WorkReply, Error> {
     match action {
         Action::Flush { .. } => admin.flush(address).await,
-        Action::Compact { .. } => admin.compact(address, told).await,
-        Action::Verify { mb_per_s, .. } => admin.verify(address, *mb_per_s, told).await,
+        Action::Compact { .. } => admin.compact(address, on_progress).await,
+        Action::Verify { mb_per_s, .. } => admin.verify(address, *mb_per_s, on_progress).await,
     }
 }
 
 fn text(action: &Action, done: &[(String, Result<WorkReply, Error>)]) -> String {
     let outcome = |reply: &WorkReply| match action {
         Action::Flush { .. } => "flushed".to_owned(),
-        Action::Compact { .. } => "merged".to_owned(),
-        Action::Verify { .. } if reply.damaged_pieces == 0 => format!("sound: {} read", size(reply.done)),
+        Action::Compact { .. } => "compacted".to_owned(),
+        Action::Verify { .. } if reply.damaged_pieces == 0 => format!("no damage: {} read", size(reply.done)),
         Action::Verify { .. } => {
-            format!("{} damaged pieces; other replicas refill them", reply.damaged_pieces)
+            format!("{} damaged pieces; they are repaired from other replicas", reply.damaged_pieces)
         }
     };
     let rows = done.iter().map(|(name, ended)| match ended {

@@ -1,7 +1,7 @@
-//! `outcome`: what became of a write that ended as uncertain.
+//! `outcome`: finds out whether a write with an uncertain outcome took effect.
 //!
-//! In: a key, and the request id or dot that the write's error named. Out: one sentence; the exit code of an uncertain write where it
-//! stays uncertain. Absent: the value; see `get`.
+//! The write is identified by its key and by the request id or dot from its error. If no replica that
+//! responds knows the write, the exit code is again that of an uncertain write.
 
 use crate::{
     args::{Global, Read},
@@ -19,7 +19,7 @@ use serde_json::json;
 pub(crate) struct OutcomeArgs {
     #[command(flatten)]
     at: KeyArgs,
-    /// Which write: its request id (32 hexadecimal digits) or its dot (ACTOR:COUNTER), as its error said.
+    /// The write's request id (32 hexadecimal digits) or dot (ACTOR:COUNTER), from its error message.
     #[arg(long, value_name = "ID", value_parser = write_id)]
     of: WriteId,
     #[command(flatten)]
@@ -34,19 +34,21 @@ fn write_id(text: &str) -> Result<WriteId, &'static str> {
         }
         None => Some(WriteId::Request(RequestId(from_hex(text)?.try_into().ok()?))),
     };
-    parsed().ok_or("give 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
+    parsed().ok_or("expected 32 hexadecimal digits, or a dot such as 793fdf5d688bb71e:3")
 }
 
 pub(crate) async fn run(args: OutcomeArgs, global: &Global, output: Output) -> Result<Exit> {
     let keys = reader(&global.connect().await?, &args.at.keyspace, &args.read);
     let (effect, dot, text) = match keys.outcome(args.at.key()?, args.of).await? {
-        WriteEffect::Live(dot) => ("live", Some(dot), format!("written as {dot}, and still there")),
+        WriteEffect::Live(dot) => ("live", Some(dot), format!("written as {dot}, and still current")),
         WriteEffect::Replaced(dot) => {
             ("replaced", Some(dot), format!("written as {dot}, and replaced since"))
         }
-        WriteEffect::Unknown => {
-            ("unknown", None, "no replica that answered knows the write; --read ALL asks them all".into())
-        }
+        WriteEffect::Unknown => (
+            "unknown",
+            None,
+            "no replica that responded knows the write; use --read ALL to query all replicas".into(),
+        ),
     };
     output.result(|| text, || json!({ "effect": effect, "dot": dot.map(|dot| dot.to_string()) }))?;
     Ok(if dot.is_some() { Exit::Ok } else { Exit::Uncertain })

@@ -1,9 +1,11 @@
-//! What goes to the terminal, to a pipe, or to a program.
+//! Prints results, notes and errors for terminals, pipes and programs.
 //!
-//! In: values, notes, tables, JSON. Out: values and tables on stdout, notes on stderr; with
-//! `--json` one JSON document on stdout and nothing else. A reader that closes its pipe changes neither
-//! what a command does nor its exit code: the rest of the output is dropped. Any other failure to write stdout fails the command.
-//! Nothing here uses the printing macros, which would panic. Absent: colours.
+//! Values and tables go to stdout, and notes to stderr. With `--json`, stdout gets one JSON document and
+//! nothing else.
+//!
+//! If the reader closes its pipe, the rest of the output is dropped, and neither the command's effect nor its
+//! exit code changes. Any other failure to write to stdout fails the command. Nothing here uses the printing
+//! macros, which would panic.
 
 use crate::failure::{Exit, Failure};
 use serde_json::Value;
@@ -15,33 +17,33 @@ use std::{
 /// Whether a write to stdout has failed.
 static STDOUT_LOST: AtomicBool = AtomicBool::new(false);
 
-/// How this run of the binary speaks.
+/// The output mode of this run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Output {
-    /// For programs.
+    /// Whether to print JSON instead of text.
     pub(crate) json: bool,
-    /// Each result takes the place of the one before, where there is a screen.
-    pub(crate) again: bool,
+    /// Whether each result replaces the previous one on a terminal, as with `--watch`.
+    pub(crate) redraw: bool,
 }
 
-/// To the first place of the screen, and all of it empty.
+/// The escape sequence that moves the cursor to the top left and clears the screen.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
 impl Output {
-    /// Raw bytes; on a terminal a line end is added where there is none.
+    /// Prints raw bytes. On a terminal, adds a final newline if there is none.
     pub(crate) fn raw(&self, bytes: &[u8]) -> io::Result<()> {
         let end = if io::stdout().is_terminal() && !bytes.ends_with(b"\n") { "\n" } else { "" };
         print(&[bytes, end.as_bytes()])
     }
 
-    /// A result: `text` for people, `json` for programs.
+    /// Prints a result: `json` with `--json`, and `text` otherwise.
     pub(crate) fn result(
         &self,
         text: impl FnOnce() -> String,
         json: impl FnOnce() -> Value,
     ) -> io::Result<()> {
         let line = if self.json { json().to_string() } else { clean(&text()) };
-        let before = match self.again && !self.json {
+        let before = match self.redraw && !self.json {
             true if io::stdout().is_terminal() => CLEAR,
             true => "\n",
             false => "",
@@ -49,8 +51,8 @@ impl Output {
         print(&[before, &line, "\n"].map(str::as_bytes))
     }
 
-    /// A result that cannot be asked for again, such as a new token: here a closed pipe is a failure too. `hint` says how to get
-    /// another.
+    /// Prints a result that cannot be retrieved again, such as a new access token. Here a closed pipe is a
+    /// failure too. `hint` says how to get a replacement.
     pub(crate) fn only_copy(
         &self,
         text: impl FnOnce() -> String,
@@ -69,38 +71,38 @@ impl Output {
         ))
     }
 
-    /// Whether nothing more can be printed. A command that only reads stops then.
+    /// Returns whether stdout can no longer be written. A command that only reads should then stop.
     pub(crate) fn is_stdout_lost(&self) -> bool {
         STDOUT_LOST.load(Ordering::Relaxed)
     }
 
-    /// For people only, beside the result.
+    /// Prints a note on stderr, unless the output is JSON.
     pub(crate) fn note(&self, text: impl std::fmt::Display) {
         if !self.json {
             self.warn(text);
         }
     }
 
-    /// On stderr, also with `--json`: for what stdout does not say.
+    /// Prints on stderr even with `--json`, for information that the result does not contain.
     pub(crate) fn warn(&self, text: impl std::fmt::Display) {
-        // The exit code is all that is left to whoever has closed stderr.
+        // If stderr is closed, only the exit code can report a problem.
         let _ = writeln!(io::stderr().lock(), "{}", clean(&text.to_string()));
     }
 
-    /// Why the command failed: what happened, then what to do next.
+    /// Prints an error and its hint, and returns the exit code.
     pub(crate) fn error(&self, error: &anyhow::Error) -> Exit {
-        let told = crate::failure::tell(error);
-        if self.json && self.result(String::new, || told.json()).is_ok() && !self.is_stdout_lost() {
-            return told.exit;
+        let report = crate::failure::describe(error);
+        if self.json && self.result(String::new, || report.json()).is_ok() && !self.is_stdout_lost() {
+            return report.exit;
         }
-        self.warn(format_args!("merganser: {}", told.message));
-        if !told.hint.is_empty() {
-            self.warn(format_args!("  next: {}", told.hint));
+        self.warn(format_args!("merganser: {}", report.message));
+        if !report.hint.is_empty() {
+            self.warn(format_args!("  next: {}", report.hint));
         }
-        told.exit
+        report.exit
     }
 
-    /// A progress bar on stderr, hidden where nobody would see it.
+    /// Returns a progress bar on stderr. It is hidden with `--json`, or if stderr is not a terminal.
     pub(crate) fn bar(&self, length: u64, template: &str) -> indicatif::ProgressBar {
         let bar = if self.json || !io::stderr().is_terminal() {
             indicatif::ProgressBar::hidden()
@@ -124,15 +126,17 @@ fn print(parts: &[&[u8]]) -> io::Result<()> {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Ok(()),
         kind => {
-            let what =
-                format!("failed to write to standard output: {error}; any change that was made stands");
+            let what = format!(
+                "failed to write to standard output: {error}; any change that was made remains in \
+                     effect"
+            );
             Err(io::Error::new(kind, what))
         }
     }
 }
 
-/// A text with each character that a terminal would obey, or show as nothing, in escaped form: names, versions and reasons
-/// come from plugins, peers and other clients. Line ends and tabs stay.
+/// Escapes control characters and invisible characters, except newlines and tabs. Names, versions and reasons
+/// come from plugins, peers and other clients, and must not be able to control the terminal.
 pub(crate) fn clean(text: &str) -> String {
     let is_hidden = |c: char| match c {
         '\n' | '\t' => false,
@@ -151,7 +155,7 @@ pub(crate) fn clean(text: &str) -> String {
     cleaned
 }
 
-/// Bytes as a program can take them: text where they are text, hex otherwise.
+/// Encodes bytes for JSON: as text if they are valid UTF-8, and as hex otherwise.
 pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
     match std::str::from_utf8(bytes) {
         Ok(text) => serde_json::json!({ "encoding": "utf-8", "data": text }),
@@ -159,13 +163,13 @@ pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
     }
 }
 
-/// Lower-case hex.
+/// Encodes bytes as lower-case hex.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
     digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
 }
 
-/// The other way round; none where it is not hex.
+/// Decodes hex. Returns `None` if the text is not valid hex.
 pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     if !text.is_ascii() || !text.len().is_multiple_of(2) {
         return None;
@@ -174,12 +178,12 @@ pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(digits(at)?, 16).ok()).collect()
 }
 
-/// For people: 1,536 → `1.5 KiB`.
+/// Formats a byte count with a binary unit, such as KiB.
 pub(crate) fn size(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
 }
 
-/// A table in the plainest style, aligned by columns.
+/// Formats a table with aligned columns and no borders.
 pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
     let mut table = comfy_table::Table::new();
     table.load_style(comfy_table::presets::NOTHING).set_header(header.iter().copied());

@@ -1,7 +1,7 @@
-//! `completions` and `manual`: the definition of the arguments, for shells and for `man`.
+//! `completions` and `manual`: generate shell completion scripts and man pages.
 //!
-//! In: the same clap definition that parses. Out: a script on stdout, pages in a directory. Absent: any text of
-//! its own, so that neither can say anything but what the program does.
+//! Both come from the clap definition that parses the arguments and have no text of their own, so they always
+//! match the program.
 
 use crate::{args::Cli, failure::Exit, output::Output};
 use anyhow::{Context, Result};
@@ -11,16 +11,18 @@ use serde_json::json;
 use std::{fs, path::PathBuf};
 
 #[derive(Debug, Args)]
-#[command(after_help = "For bash, now: source <(merganser completions bash)")]
+#[command(
+    after_help = "To enable completion in the current bash session: source <(merganser completions bash)"
+)]
 pub(crate) struct CompletionsArgs {
-    /// Which shell.
+    /// The shell to generate the script for.
     shell: Shell,
 }
 
 #[derive(Debug, Args)]
 #[command(after_help = "To read one: man -l DIR/merganser-put.1")]
 pub(crate) struct ManualArgs {
-    /// Where the pages go; made if missing.
+    /// Directory for the man pages; created if missing.
     dir: PathBuf,
 }
 
@@ -33,7 +35,7 @@ pub(crate) fn completions(args: &CompletionsArgs, output: Output) -> Result<Exit
 
 pub(crate) fn manual(args: &ManualArgs, output: Output) -> Result<Exit> {
     let dir = args.dir.display();
-    fs::create_dir_all(&args.dir).with_context(|| format!("failed to make {dir}"))?;
+    fs::create_dir_all(&args.dir).with_context(|| format!("failed to create {dir}"))?;
     clap_mangen::generate_to(Cli::command(), &args.dir)
         .with_context(|| format!("failed to write man pages to {dir}"))?;
     output.result(|| format!("man pages are in {dir}"), || json!({ "dir": dir.to_string() }))?;

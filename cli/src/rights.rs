@@ -1,8 +1,10 @@
-//! Names the right that a command needs, where its first call needs a lesser one.
+//! Corrects permission errors, so that they name the right that the whole command needs instead of the lesser
+//! one that its first call needs.
 
 use merganser_client::Error;
 
-/// For commands that need `operator` and begin by asking for the status, which needs `metrics`. Granting `metrics` would not help.
+/// Replaces a missing `metrics` right with `operator` in the error. Use it for commands that need `operator`
+/// but first request the status, which needs `metrics`. Granting only `metrics` would not help.
 pub(crate) fn needs_operator(mut error: anyhow::Error) -> anyhow::Error {
     if let Some(Error::MissingRight { right, reason, .. }) = error.downcast_mut::<Error>()
         && right == "metrics"
@@ -21,8 +23,8 @@ mod tests {
         for (lacking, named) in [("metrics", "operator"), ("publish", "publish")] {
             let (principal, right, reason) = ("ada".into(), lacking.into(), String::new());
             let error = Error::MissingRight { principal, right, keyspace: String::new(), reason };
-            let told = crate::failure::tell(&needs_operator(error.into()));
-            assert_eq!(told.message, format!("ada lacks the right {named}"));
+            let report = crate::failure::describe(&needs_operator(error.into()));
+            assert_eq!(report.message, format!("ada lacks the right {named}"));
         }
     }
 }

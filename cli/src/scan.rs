@@ -1,6 +1,7 @@
-//! `scan` and `keys`: what there is in a keyspace, or in one partition of it, with values or without.
+//! `scan`, `keys` and `count`: list or count the keys of a keyspace or of one partition.
 //!
-//! In: a keyspace, which keys of it. Out: a line for each key, as other commands take it, and behind it what it holds. Absent: files; see `export`.
+//! Each key is printed on its own line, in the form that other commands accept. `scan` adds the value after a
+//! tab. To write values to files, use `export`.
 
 use crate::{
     args::Global,
@@ -20,31 +21,31 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// Keys that are asked for at once; with what they hold fewer.
+/// The number of keys in a page. Pages that include values are smaller (`PAGE_VALUES`).
 const PAGE_KEYS: u64 = 1_000;
 const PAGE_VALUES: u64 = 250;
-/// Characters of a value that a line shows.
+/// The length of the longest value that a line shows; for a longer one it shows the size.
 const SHOWN_MAX: usize = 120;
 
-/// Some keys of a keyspace.
+/// A range of keys in a keyspace.
 #[derive(Debug, Args)]
 pub(crate) struct Range {
     keyspace: String,
-    /// Only keys with this partition key, in the order of their sort keys [default: all keys, in an order that only the cluster knows].
+    /// Only keys with this partition key, ordered by sort key [default: all keys, in an unspecified order].
     partition: Option<OsString>,
     /// PARTITION is given as hexadecimal digits.
     #[arg(long, requires = "partition")]
     key_hex: bool,
-    /// Only sort keys that begin so.
+    /// Only sort keys with this prefix.
     #[arg(long, value_name = "SORT_KEY", requires = "partition")]
     prefix: Option<OsString>,
-    /// From this sort key on.
+    /// Start at this sort key (inclusive).
     #[arg(long, value_name = "SORT_KEY", requires = "partition")]
     from: Option<OsString>,
-    /// Up to this sort key, without it.
+    /// End before this sort key (exclusive).
     #[arg(long, value_name = "SORT_KEY", requires = "partition")]
     to: Option<OsString>,
-    /// Read all of the keyspace in so many segments at the same time; their keys come mixed.
+    /// Read the whole keyspace in this many parallel segments; their keys are interleaved.
     #[arg(long, value_name = "NUMBER", conflicts_with = "partition", value_parser = clap::value_parser!(u32).range(1..=32))]
     parallel: Option<u32>,
     /// How many replicas must answer for each key: ONE, QUORUM, ALL or a number [default: the keyspace's].
@@ -56,14 +57,14 @@ pub(crate) struct Range {
 pub(crate) struct ScanArgs {
     #[command(flatten)]
     range: Range,
-    /// The last sort key first.
+    /// List in descending order of sort key.
     #[arg(long, requires = "partition")]
     backwards: bool,
-    /// So many keys at most [default: all].
+    /// The maximum number of keys [default: all].
     #[arg(long, value_name = "NUMBER", conflicts_with = "parallel", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
-    /// Begin where an earlier scan ended, as that one said, with all else as it was.
-    #[arg(long, value_name = "PLACE", conflicts_with = "parallel", value_parser = place)]
+    /// Continue an earlier scan from the page token that it printed. All other arguments must be the same.
+    #[arg(long, value_name = "PAGE_TOKEN", conflicts_with = "parallel", value_parser = page_token)]
     page: Option<Bytes>,
 }
 
@@ -71,18 +72,19 @@ pub(crate) struct ScanArgs {
 pub(crate) struct CountArgs {
     #[command(flatten)]
     range: Range,
-    /// Look at every key; --read does so, too [default: what one replica has kept, where expired values count until they are collected].
+    /// Count exactly, by reading every key; --read implies this [default: use the counts that one replica
+    /// keeps, which include expired values until they are collected].
     #[arg(long)]
     exact: bool,
 }
 
-fn place(digits: &str) -> Result<Bytes, String> {
+fn page_token(digits: &str) -> Result<Bytes, String> {
     let bytes = from_hex(digits).filter(|bytes| !bytes.is_empty());
-    bytes.map(Bytes::from).ok_or_else(|| "give the digits that an earlier scan ended with".into())
+    bytes.map(Bytes::from).ok_or_else(|| "expected the page token that an earlier scan ended with".into())
 }
 
 impl Range {
-    /// One for each segment.
+    /// Returns one scan for each segment.
     async fn scans(&self, global: &Global) -> Result<Vec<Scan>> {
         let client = global.connect().await?;
         let keyspace = client.keyspace(&self.keyspace).with_read(self.read.unwrap_or_default());
@@ -124,11 +126,11 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
         Ok(page)
     };
     let json = |item: &Result<Bare, Error>| match item {
-        Ok(Bare::Value { .. }) => unreachable!("pages for JSON are of entries"),
+        Ok(Bare::Value { .. }) => unreachable!("JSON pages contain only entries"),
         Ok(Bare::Entry(entry)) => {
             let mut json = entry_json(entry);
             json["key"] = bytes_json(entry.key());
-            // Which replicas have answered is not said key by key.
+            // A scan does not report for each key which replicas responded.
             json.as_object_mut().map(|json| json.remove("acks"));
             json
         }
@@ -138,15 +140,15 @@ pub(crate) async fn scan(args: ScanArgs, global: &Global, output: Output) -> Res
     Ok(if any_failed.get() { Exit::Error } else { Exit::Ok })
 }
 
-/// How many keys there are: as the nodes have kept it, or by looking at each.
+/// Counts keys: from the counts that the nodes keep, or exactly by reading each key.
 pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> Result<Exit> {
     let scans = args.range.scans(global).await?;
     let bar = output.bar(0, "{human_pos} keys {wide_msg}");
     let is_exact = args.exact || args.range.read.is_some();
     let count = async |scan: &Scan| {
         let mut shown = 0;
-        let told = |counts: &Counts| bar.inc(counts.keys - std::mem::replace(&mut shown, counts.keys));
-        if is_exact { scan.count_exactly(told).await } else { scan.count(told).await }
+        let on_progress = |counts: &Counts| bar.inc(counts.keys - std::mem::replace(&mut shown, counts.keys));
+        if is_exact { scan.count_exactly(on_progress).await } else { scan.count(on_progress).await }
     };
     let counts =
         try_join_all(scans.iter().map(count)).await?.into_iter().reduce(add_counts).unwrap_or_default();
@@ -177,7 +179,7 @@ pub(crate) async fn count(args: CountArgs, global: &Global, output: Output) -> R
     Ok(Exit::Ok)
 }
 
-/// Page after page, of all segments at the same time.
+/// Fetches and prints all pages, for all segments concurrently.
 async fn run<T>(
     (args, page_max): (&ScanArgs, u64),
     (global, output): (&Global, Output),
@@ -188,53 +190,55 @@ async fn run<T>(
     let segment = async |scan: Scan| {
         let scan = if args.backwards { scan.backwards() } else { scan };
         let (mut from, mut left) = (args.page.clone(), args.limit.unwrap_or(u64::MAX));
-        let mut told: Vec<Value> = Vec::new();
+        let mut items: Vec<Value> = Vec::new();
         loop {
             let page = page(scan.clone().page_limit(left.min(page_max) as u32), from.clone()).await;
             let can_resume = page.is_err() && from != args.page && args.range.parallel.is_none();
             if let Some(from) = from.filter(|_| can_resume) {
-                output.note(format!("the rest of the keys: --page {}", hex(&from)));
+                output.note(format!("to resume the scan: --page {}", hex(&from)));
             }
             let page = page?;
             left = left.saturating_sub(page.items.len() as u64);
             if output.json {
-                told.extend(page.items.iter().map(&json));
+                items.extend(page.items.iter().map(&json));
             } else if !page.items.is_empty() {
                 let lines: Vec<String> = page.items.iter().map(&line).collect();
                 output.result(|| lines.join("\n"), || Value::Null)?;
             }
             if output.is_stdout_lost() {
-                return Ok((told, None));
+                return Ok((items, None));
             }
             from = page.next;
             if from.is_none() || left == 0 {
-                return anyhow::Ok((told, from));
+                return anyhow::Ok((items, from));
             }
         }
     };
     let segments = try_join_all(args.range.scans(global).await?.into_iter().map(segment)).await?;
     let next = segments.iter().find_map(|(_, from)| from.as_deref().map(hex));
     if output.json {
-        let told: Vec<Value> = segments.into_iter().flat_map(|(told, _)| told).collect();
-        output.result(String::new, || json!({ "items": told, "next": next }))?;
+        let items: Vec<Value> = segments.into_iter().flat_map(|(items, _)| items).collect();
+        output.result(String::new, || json!({ "items": items, "next": next }))?;
     } else if let Some(next) = next {
-        output.note(format!("there may be more: go on with --page {next}"));
+        output.note(format!("there may be more: continue with --page {next}"));
     }
     Ok(())
 }
 
-/// How long ago that was, in words.
+/// Returns the time since a Unix timestamp in milliseconds, for display.
 fn age(ms_since_1970: u64) -> indicatif::HumanDuration {
     let at = SystemTime::UNIX_EPOCH + Duration::from_millis(ms_since_1970);
     indicatif::HumanDuration(SystemTime::now().duration_since(at).unwrap_or_default())
 }
 
-/// A key, and what it holds as far as a line can show that.
+/// Formats a key and its value as one line.
 fn line(item: &Result<Bare, Error>) -> String {
     let entry = match item {
         Ok(Bare::Value { key, value }) => return format!("{}\t{}", key::shown(key), shown(value)),
         Ok(Bare::Entry(entry)) => entry,
-        Err(error) => return format!("failed: {}", failure::tell(&anyhow::anyhow!(error.what())).message),
+        Err(error) => {
+            return format!("failed: {}", failure::describe(&anyhow::anyhow!(error.what())).message);
+        }
     };
     let held = match entry.value() {
         Ok(Some(value)) => shown(value),

@@ -1,13 +1,13 @@
-//! `support`: what somebody who is to help would ask for, in one archive.
+//! `support`: collects diagnostic information into a support bundle.
 //!
 //! ```text
-//!   the program's own views, as JSON ─┐
-//!   each node's configuration ────────┼─▶ merganser-support-1797935400.tar.gz, readable to its owner alone
-//!   files that are named, such as logs┘
+//!   output of the CLI's views, as JSON ─┐
+//!   each node's configuration ──────────┼─▶ merganser-support-1797935400.tar.gz, mode 0600
+//!   extra files, such as logs ──────────┘
 //! ```
 //!
-//! In: a cluster, as far as it answers. Out: the archive, also where some views fail: why they do is what somebody wants to know. Absent:
-//! keys, values, secrets, and the configurations of plugins, which may hold any of these.
+//! The archive is written even if some commands fail, because their errors are useful too. It never collects
+//! keys, values, secrets, or plugin configurations, which may contain any of these.
 
 use crate::{
     args::Global,
@@ -15,7 +15,7 @@ use crate::{
     failure::Exit,
     members,
     output::Output,
-    whole_file::{self, For},
+    whole_file::{self, ReadableBy},
 };
 use anyhow::{Context as _, Result};
 use clap::Args;
@@ -29,15 +29,16 @@ use std::{
 
 #[derive(Debug, Args)]
 pub(crate) struct SupportArgs {
-    /// Where it goes [default: a file here, named by the seconds since 1970].
+    /// The archive to write [default: merganser-support-UNIX_TIME.tar.gz in the current directory].
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Also this file, such as a node's log. It is added as it is, and may name keys.
+    /// Also include this file, such as a node's log. It is added unchanged, and may contain keys.
     #[arg(long = "with", value_name = "FILE")]
     files: Vec<PathBuf>,
 }
 
-/// File names and the commands that fill them. `cluster hot` is none of them: it tells keys.
+/// The file names, and the commands whose output they hold. `cluster hot` is left out because it reveals
+/// keys.
 const VIEWS: &[(&str, &[&str])] = &[
     ("doctor", &["doctor", "--all"]),
     ("status", &["cluster", "status"]),
@@ -48,38 +49,37 @@ const VIEWS: &[(&str, &[&str])] = &[
     ("keyspaces", &["keyspace", "list"]),
     ("plugins", &["plugin", "list"]),
 ];
-/// What operators hand to plugins is theirs.
+/// The JSON field that is redacted, because a plugin's configuration may be confidential.
 const HIDDEN: &str = "plugin_config";
 
 const README: &str = "\
-What `merganser support` saw of a cluster. Each file is what the command of its name says with --json, and `config-NODE.json`
-what `merganser config show` says of a node. Where a command failed, its file says why.
-
-No file holds keys, values or secrets, but for those that were added by hand (`added/`).
-
-Logs are with the service manager of each machine:
+This bundle was collected by `merganser support`. Each file holds the --json output of the command of the same name, and
+`config-NODE.json` holds that of `merganser config show` for one node. If a command failed, its file contains the error.
+No file contains keys, values or secrets, except possibly those that were added by hand (`added/`).
+Logs are kept by the service manager of each machine. To include one:
   journalctl -u merganser --since -2h > NODE.log, then: merganser support --with NODE.log
 ";
 
 pub(crate) fn run(args: &SupportArgs, global: &Global, output: Output) -> Result<Exit> {
     let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     add(&mut archive, "README.txt", README.as_bytes())?;
-    let mut silent = Vec::new();
+    let mut incomplete = Vec::new();
     let bar = output.bar(VIEWS.len() as u64, "{wide_bar} {msg}");
     for (name, command) in VIEWS {
         bar.set_message(*name);
-        let (said, failed) = ask(global, &global.addresses, command)?;
-        silent.extend(failed.then(|| (*name).to_owned()));
-        add(&mut archive, &format!("{name}.json"), &pretty(said))?;
+        let (result, failed) = run_command(global, &global.addresses, command)?;
+        incomplete.extend(failed.then(|| (*name).to_owned()));
+        add(&mut archive, &format!("{name}.json"), &pretty(result))?;
         bar.inc(1);
     }
     bar.finish_and_clear();
-    // Where no node answers, nobody knows the others.
+    // If no node responds, the members are unknown.
     let nodes = connect::block_on(async { members::all(&global.admin().await?).await }).unwrap_or_default();
     for node in nodes {
-        let (said, failed) = ask(global, std::slice::from_ref(&node.client_address), &["config", "show"])?;
-        silent.extend(failed.then(|| format!("the configuration of {}", node.name)));
-        add(&mut archive, &format!("config-{}.json", node.name), &pretty(said))?;
+        let (result, failed) =
+            run_command(global, std::slice::from_ref(&node.client_address), &["config", "show"])?;
+        incomplete.extend(failed.then(|| format!("the configuration of {}", node.name)));
+        add(&mut archive, &format!("config-{}.json", node.name), &pretty(result))?;
     }
     for file in &args.files {
         let bytes = std::fs::read(file).with_context(|| format!("failed to read {}", file.display()))?;
@@ -88,22 +88,22 @@ pub(crate) fn run(args: &SupportArgs, global: &Global, output: Output) -> Result
     }
     let bytes = archive.into_inner()?.finish()?;
     let to = args.to.clone().unwrap_or_else(|| format!("merganser-support-{}.tar.gz", now()).into());
-    whole_file::replace(&to, &bytes, For::Owner)?;
+    whole_file::replace(&to, &bytes, ReadableBy::Owner)?;
     output.result(
         || {
-            let lacks = match silent.is_empty() {
+            let lacks = match incomplete.is_empty() {
                 true => String::new(),
-                false => format!("\nnot whole, and each file says why: {}", silent.join(", ")),
+                false => format!("\nincomplete (each file contains the error): {}", incomplete.join(", ")),
             };
             format!("{}{lacks}", to.display())
         },
-        || json!({ "file": to.to_string_lossy(), "bytes": bytes.len(), "failed": silent }),
+        || json!({ "file": to.to_string_lossy(), "bytes": bytes.len(), "failed": incomplete }),
     )?;
     Ok(Exit::Ok)
 }
 
-/// What a command of this program says, and whether it failed.
-fn ask(global: &Global, nodes: &[String], command: &[&str]) -> Result<(Value, bool)> {
+/// Runs a command of this program, and returns its redacted JSON output and whether it failed.
+fn run_command(global: &Global, nodes: &[String], command: &[&str]) -> Result<(Value, bool)> {
     let mut asked = Command::new(std::env::current_exe().context("failed to find this program")?);
     asked.arg("--json").arg("--node").arg(nodes.join(","));
     if let Some(tls) = &global.tls {
@@ -120,21 +120,21 @@ fn ask(global: &Global, nodes: &[String], command: &[&str]) -> Result<(Value, bo
     let mut value = serde_json::from_str(&text).unwrap_or_else(|_| {
         json!({ "said": text, "error": String::from_utf8_lossy(&said.stderr), "status": said.status.to_string() })
     });
-    hide(&mut value);
+    redact(&mut value);
     Ok((value, !said.status.success()))
 }
 
-fn hide(value: &mut Value) {
+fn redact(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match name == HIDDEN && !value.is_null() {
                     true => *value = "hidden".into(),
-                    false => hide(value),
+                    false => redact(value),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(hide),
+        Value::Array(items) => items.iter_mut().for_each(redact),
         _ => {}
     }
 }
@@ -160,10 +160,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_operators_hand_to_plugins_is_hidden_wherever_it_stands() {
+    fn plugin_configurations_are_redacted_at_any_depth() {
         let mut value =
             json!({ "keyspaces": [{ "name": "carts", "plugin_config": "ff" }, { "plugin_config": null }] });
-        hide(&mut value);
+        redact(&mut value);
         assert_eq!(
             value,
             json!({ "keyspaces": [{ "name": "carts", "plugin_config": "hidden" }, { "plugin_config": null }] })

@@ -1,6 +1,7 @@
-//! Global flags that a command has no use for.
+//! Finds the global flags that a command ignores.
 //!
-//! They are named on stderr and not refused, because scripts and aliases pass the same global flags to every command.
+//! They cause a warning instead of an error, because scripts and aliases pass the same global flags to every
+//! command.
 
 use clap::{ArgMatches, parser::ValueSource};
 
@@ -11,7 +12,8 @@ const CONNECTION: [Flag; 4] =
     [("addresses", "--node"), ("tls", "--tls"), ("token_file", "--token-file"), ("timeout", "--timeout")];
 pub(crate) const TRACE: &str = "--trace";
 
-/// The flags that were typed and have no effect on the command. Environment variables do not count.
+/// Returns the flags on the command line that have no effect on the command. Environment variables do not
+/// count.
 pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
     let Some((command, arguments)) = matches.subcommand() else { return Vec::new() };
     let (action, arguments) = arguments.subcommand().unwrap_or(("", arguments));

@@ -1,7 +1,7 @@
-//! `user`: who may do what.
+//! `user`: manages users (principals, in the API), their rights and their access tokens.
 //!
-//! In: names, and rights as they are granted. Out: principals; a new token on stdout, alone, so that it can go to a file; beside it
-//! what to do next. Absent: whether a change may be, which the cluster says.
+//! A new access token is printed alone on stdout, so that it can be redirected to a file; advice goes to
+//! stderr. The cluster, not the CLI, decides whether a change is allowed.
 
 use crate::{
     args::{Global, duration},
@@ -19,9 +19,9 @@ use serde_json::{Value, json};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const RIGHTS: &str = "\
-Rights of keyspaces: read, write, admin (create it, change its settings), attach (let a plugin settle its conflicts) and
-feed, as read:carts, read:shop-* (all whose names begin so) or read:* (all; quote it for your shell).
-Rights of the cluster: publish (push and remove plugins), approve, operator (principals; figures, too), metrics.";
+Keyspace rights: read, write, admin (create the keyspace, change its settings), attach (let a plugin resolve its conflicts)
+and feed. Write them as read:carts, read:shop-* (all keyspaces with this prefix) or read:* (all; quote it for your shell).
+Cluster rights: publish (push and remove plugins), approve, operator (manage users; includes metrics), metrics.";
 
 #[derive(Debug, Args)]
 pub(crate) struct UserArgs {
@@ -31,54 +31,56 @@ pub(crate) struct UserArgs {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Add somebody, and print his token. With the first one the cluster is closed to everybody else.
+    /// Add a user and print their access token. Adding the first user turns on access control for the whole
+    /// cluster.
     #[command(after_help = RIGHTS)]
     Add {
-        /// 1 to 64 letters, digits or - _ . @; of a certificate's holder, as in `cert client`; `anyone` is everybody.
+        /// The user's name: 1 to 64 letters, digits or - _ . @. For a certificate holder, use the name from
+        /// `cert client`; `anyone` means everyone.
         name: String,
-        /// What he may do, such as read:carts.
+        /// The rights to grant, such as read:carts.
         #[arg(value_name = "RIGHT", value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
-        /// The token ends after this time [default: never].
+        /// The access token expires after this time [default: never].
         #[arg(long, value_name = "TIME", value_parser = duration)]
         expires: Option<Duration>,
-        /// He shows a certificate.
+        /// Create no access token; the user authenticates with a client certificate.
         #[arg(long, conflicts_with = "expires")]
         without_token: bool,
     },
-    /// All principals, their rights, and when their tokens end.
+    /// List all users, their rights, and when their access tokens expire.
     List,
-    /// Let somebody do more.
+    /// Grant rights to a user.
     #[command(after_help = RIGHTS)]
     Grant {
         name: String,
         #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
     },
-    /// Let somebody do less.
+    /// Revoke rights from a user.
     Revoke {
         name: String,
-        /// As it was granted.
+        /// The rights to revoke, written as they were granted.
         #[arg(value_name = "RIGHT", required = true, value_delimiter = ',', value_parser = right)]
         rights: Vec<String>,
     },
-    /// Print another token for somebody. The former one ends.
+    /// Issue and print a new access token for a user. The previous token stops working.
     Renew {
         name: String,
-        /// The new token ends after this time [default: never].
+        /// The new token expires after this time [default: never].
         #[arg(long, value_name = "TIME", value_parser = duration)]
         expires: Option<Duration>,
-        /// For so long the former token holds, too [default: not at all].
+        /// Keep the previous token valid for this long [default: revoke it immediately].
         #[arg(long, value_name = "TIME", value_parser = duration)]
         overlap: Option<Duration>,
     },
-    /// Remove somebody, with his tokens.
+    /// Remove a user and their access tokens.
     Remove { name: String },
-    /// Whom the cluster takes you for.
+    /// Show which user the cluster authenticates you as.
     Whoami,
 }
 
-/// The same text, if it grants something.
+/// Validates a right, and returns it in canonical form.
 fn right(text: &str) -> Result<String, String> {
     // Rights and the names of keyspaces are all in lower case.
     text.trim()
@@ -109,7 +111,7 @@ pub(crate) async fn run(args: UserArgs, global: &Global, output: Output) -> Resu
         }
         Command::Remove { name } => {
             let reply = admin.remove_principal(&name).await?;
-            told_to_all(&reply, output);
+            note_waiting_nodes(&reply, output);
             output.result(
                 || format!("removed {name}"),
                 || json!({ "removed": name, "waiting": reply.waiting }),
@@ -136,16 +138,19 @@ fn changed(reply: &PrincipalReply, output: Output) -> Result<()> {
     let may = format!("{} may {}", principal.name, rights(&principal));
     if !reply.token.is_empty() {
         output.note(&may);
-        output.note("His token is below, and is told this once. To use it: MERGANSER_TOKEN, or a file and --token-file.");
+        output.note(
+            "The access token below is shown only once. Pass it in MERGANSER_TOKEN, or in a file with \
+             --token-file.",
+        );
     }
     if !reply.operator_token_file.is_empty() {
         let (file, node) = (&reply.operator_token_file, &reply.node);
         output.note(format!(
-            "The cluster is closed now: whoever shows nothing may do nothing.\n\
-             `operator` may do everything; his token is on the machine of node {node}: --token-file {file}"
+            "Access control is now on: unauthenticated clients have no rights.\n\
+             `operator` may do everything; its token is on the machine of node {node}: --token-file {file}"
         ));
     }
-    told_to_all(reply, output);
+    note_waiting_nodes(reply, output);
     let text = || if reply.token.is_empty() { may } else { reply.token.clone() };
     let json = || {
         let mut json = principal_json(&principal);
@@ -164,22 +169,25 @@ fn changed(reply: &PrincipalReply, output: Output) -> Result<()> {
     Ok(output.only_copy(text, json, format!("get another: merganser user renew {name}{operator}"))?)
 }
 
-/// Nodes that are away judge by what they knew.
-fn told_to_all(reply: &PrincipalReply, output: Output) {
+/// Names the nodes that do not have the change yet. Until they do, they authorize requests by the old state.
+fn note_waiting_nodes(reply: &PrincipalReply, output: Output) {
     if !reply.waiting.is_empty() {
-        output.note(format!("Not known yet at {}, until it is back.", reply.waiting.join(", ")));
+        output.note(format!(
+            "Not yet applied on {}; each node gets the change when it is back.",
+            reply.waiting.join(", ")
+        ));
     }
 }
 
 async fn whoami(admin: &Admin, output: Output) -> Result<Exit> {
     let reply = admin.who_am_i().await?;
     let text = || match &reply.principal {
-        _ if reply.open => "the cluster has no principals: everybody may do everything".into(),
+        _ if reply.open => "the cluster has no users: everyone may do everything".into(),
         Some(principal) => format!("{}, who may {}", principal.name, rights(principal)),
         None if !reply.certificate_of.is_empty() => {
-            format!("node {}, whose certificate may do what an operator may", reply.certificate_of)
+            format!("node {}, whose certificate has the rights of an operator", reply.certificate_of)
         }
-        None => "nobody that the cluster knows, who may do what `anyone` may".into(),
+        None => "an unknown user, who has the rights of `anyone`".into(),
     };
     let json = || {
         json!({
@@ -198,27 +206,29 @@ fn rights(principal: &Principal) -> String {
 
 fn list(principals: &[Principal]) -> String {
     if principals.is_empty() {
-        return "there are none: everybody may do everything; `merganser user add` closes the cluster".into();
+        return "there are no users: everyone may do everything; `merganser user add` turns on access control".into();
     }
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let rows = principals.iter().map(|principal| {
-        let tokens =
-            principal.tokens.iter().map(|token| format!("{} {}", token.id, ends(token.expires_ms, now)));
+        let tokens = principal
+            .tokens
+            .iter()
+            .map(|token| format!("{} {}", token.id, expiry_text(token.expires_ms, now)));
         let tokens: Vec<String> = tokens.collect();
         vec![principal.name.clone(), rights(principal), tokens.join(", ")]
     });
-    table(&["NAME", "MAY", "TOKENS"], rows)
+    table(&["NAME", "RIGHTS", "TOKENS"], rows)
 }
 
-/// When a token ends, which is never if it says 0.
-fn ends(expires_ms: u64, now: Duration) -> String {
+/// Describes when an access token expires. An `expires_ms` of 0 means never.
+fn expiry_text(expires_ms: u64, now: Duration) -> String {
     const HOUR: u64 = 3_600;
     match Duration::from_millis(expires_ms).saturating_sub(now).as_secs() {
-        _ if expires_ms == 0 => "never ends".into(),
-        0 => "has ended".into(),
-        left if left < 2 * HOUR => format!("ends in {} min", left.div_ceil(60)),
-        left if left < 48 * HOUR => format!("ends in {} h", left / HOUR),
-        left => format!("ends in {} d", left / HOUR / 24),
+        _ if expires_ms == 0 => "never expires".into(),
+        0 => "expired".into(),
+        left if left < 2 * HOUR => format!("expires in {} min", left.div_ceil(60)),
+        left if left < 48 * HOUR => format!("expires in {} h", left / HOUR),
+        left => format!("expires in {} d", left / HOUR / 24),
     }
 }
 
@@ -236,11 +246,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_says_when_it_ends() {
-        let rows = [(0, "never ends"), (999, "has ended"), (1_000, "has ended"), (61_000, "ends in 1 min")];
-        let later = [(7_201_000, "ends in 2 h"), (200_000_000, "ends in 2 d")];
+    fn a_token_shows_when_it_expires() {
+        let rows = [(0, "never expires"), (999, "expired"), (1_000, "expired"), (61_000, "expires in 1 min")];
+        let later = [(7_201_000, "expires in 2 h"), (200_000_000, "expires in 2 d")];
         for (expires_ms, expected) in rows.into_iter().chain(later) {
-            assert_eq!(ends(expires_ms, Duration::from_secs(1)), expected, "{expires_ms}");
+            assert_eq!(expiry_text(expires_ms, Duration::from_secs(1)), expected, "{expires_ms}");
         }
     }
 

@@ -1,7 +1,8 @@
-//! `--watch`: a view again and again.
+//! `--watch`: repeats a read-only command at an interval.
 //!
-//! In: a view. Out: the same view as it is now, in place of the last one on a terminal, one after the other elsewhere; with
-//! `--json` a document a line. A view that fails is told and tried again. It ends with Ctrl-C, or its reader. Absent: views.
+//! On a terminal, each result replaces the previous one; elsewhere, the results follow one another. With
+//! `--json`, each result is one line. A failure is reported and the command is tried again. It runs until
+//! Ctrl-C, or until stdout is closed.
 
 use crate::{args::duration, failure::Exit, output::Output};
 use anyhow::Result;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct Watch {
-    /// Show it again and again, as often as is said [default: 2s].
+    /// Refresh the output at this interval [default: 2s].
     #[arg(
         long = "watch",
         value_name = "TIME",
@@ -30,7 +31,7 @@ impl Watch {
         view: impl AsyncFn(Output) -> Result<Exit>,
     ) -> Result<Exit> {
         let Some(every) = self.every else { return view(output).await };
-        let output = Output { again: true, ..output };
+        let output = Output { redraw: true, ..output };
         loop {
             let exit = view(output).await.unwrap_or_else(|error| output.error(&error));
             if output.is_stdout_lost() {

@@ -1,6 +1,6 @@
-//! Files that are replaced whole: whoever reads one finds the old or the new, and never a part.
+//! Replaces files atomically: a reader sees the old contents or the new, never a part.
 //!
-//! In: a path and bytes. Out: the file, synced. Absent: directories.
+//! The new file is synced before it is renamed into place. Its directory is neither created nor synced.
 
 use anyhow::{Context as _, Result};
 use std::{
@@ -10,20 +10,20 @@ use std::{
     path::Path,
 };
 
-/// Who may read it.
+/// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum For {
-    /// It holds a key or a secret.
+pub(crate) enum ReadableBy {
+    /// Only the file's owner, because it holds a private key or a secret.
     Owner,
     All,
 }
 
-pub(crate) fn replace(file: &Path, bytes: &[u8], readers: For) -> Result<()> {
+pub(crate) fn replace(file: &Path, bytes: &[u8], readers: ReadableBy) -> Result<()> {
     let mut next = file.as_os_str().to_owned();
     next.push(".next");
     let mode = match readers {
-        For::Owner => 0o600,
-        For::All => 0o644,
+        ReadableBy::Owner => 0o600,
+        ReadableBy::All => 0o644,
     };
     let write = || -> std::io::Result<()> {
         let options = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).clone();

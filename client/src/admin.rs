@@ -1,11 +1,11 @@
-//! What operators ask for: keyspaces, plugins, principals, the state of the cluster.
+//! Administrative calls for keyspaces, plugins, users (principals) and the cluster.
 //!
-//! In: names, settings, a module's bytes. Out: the wire's own messages, which are plain data here.
-//! What changes something is repeated only where the earlier attempt had no effect for certain. An upload is
-//! never sent to another node once one has got it: a module that brings a node down would bring all down.
+//! The calls take and return the generated gRPC messages. A call that changes something is retried only if
+//! the previous attempt certainly had no effect. Once a node has received a plugin upload, it is never sent
+//! to another node, because a module that crashes one node would crash them all.
 
 use crate::{
-    client::{Client, Repeat, Times},
+    client::{Client, RetryMode, Timeouts},
     error::Error,
     link::{Link, MESSAGE_BYTES_MAX},
     token::Channel,
@@ -19,37 +19,38 @@ use merganser_proto::v1::{
 use std::{sync::Arc, time::Duration};
 use tonic::{Response, Status};
 
-/// Of a module, in one message.
+/// Size of each chunk of a plugin upload.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Admin calls of a cluster.
+/// A handle for administrative calls, created by [`Client::admin`].
 #[derive(Clone, Debug)]
 pub struct Admin {
     pub(crate) client: Client,
     pub(crate) timeout: Duration,
 }
 
-/// A change of a keyspace.
+/// A change to a keyspace, for [`Admin::change_keyspace`].
 #[derive(Clone, Debug, Default)]
 pub struct KeyspaceUpdate {
-    /// Fields at their zero value, or absent, stay as they are.
+    /// The new settings. Fields that are absent or have their zero value are left unchanged.
     pub settings: v1::KeyspaceSettings,
-    /// Fields that go back to their defaults.
+    /// Names of the settings to reset to their defaults.
     pub reset: Vec<String>,
-    /// The revision that the change was made for; empty: whatever it is.
+    /// Applies the change only if the keyspace still has this revision. If empty, any revision is accepted.
     pub if_revision: String,
-    /// Another lattice module is wanted although states of the present one may be stored.
+    /// Allows switching to another lattice plugin even though states written by the current one may be
+    /// stored.
     pub force_lattice_change: bool,
-    /// Modules that the keyspace used before are kept for it no longer.
+    /// Stops retaining the plugins that the keyspace used before, so that they can be removed.
     pub forget_former_plugins: bool,
 }
 
-/// How far an upload is.
+/// The progress of a plugin upload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UploadProgress {
     /// Bytes handed to the connection.
     pub sent_bytes: u64,
-    /// Bytes of the module.
+    /// Size of the module in bytes.
     pub total_bytes: u64,
 }
 
@@ -59,27 +60,28 @@ impl Admin {
         Admin { client, timeout }
     }
 
-    /// The same calls with another time limit. 30 s: plugins are compiled on every node.
+    /// Returns a handle with a different timeout. The default is 30 s, or the client's timeout if that is
+    /// longer, because plugins are compiled on every node.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Admin {
         Admin { timeout, ..self.clone() }
     }
 
-    /// Creates a keyspace; [`Error::AlreadyExists`] if the name is taken.
+    /// Creates a keyspace. Fails with [`Error::AlreadyExists`] if the name is taken.
     pub async fn create_keyspace(
         &self,
         name: &str,
         settings: v1::KeyspaceSettings,
     ) -> Result<v1::Keyspace, Error> {
         let request = v1::CreateKeyspaceRequest { name: name.into(), settings: Some(settings) };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).create(request).await
         });
-        of_reply(reply.await?.keyspace)
+        required_field(reply.await?.keyspace)
     }
 
-    /// Changes settings; fields at their zero value stay as they were, those named in `reset` go
-    /// back to their defaults.
+    /// Updates a keyspace's settings. Fields with their zero value are left unchanged, and the settings named
+    /// in `reset` return to their defaults.
     pub async fn update_keyspace(
         &self,
         name: &str,
@@ -90,7 +92,8 @@ impl Admin {
         self.change_keyspace(name, update).await
     }
 
-    /// As [`Admin::update_keyspace`], with all that an update may say. [`Error::Conflict`] if another change came first.
+    /// Like [`Admin::update_keyspace`], with all the options of [`KeyspaceUpdate`]. Fails with
+    /// [`Error::Conflict`] if another change was applied first.
     pub async fn change_keyspace(&self, name: &str, update: KeyspaceUpdate) -> Result<v1::Keyspace, Error> {
         let KeyspaceUpdate { settings, reset, if_revision, force_lattice_change, forget_former_plugins } =
             update;
@@ -102,68 +105,71 @@ impl Admin {
             force_lattice_change,
             forget_former_plugins,
         };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).update(request).await
         });
-        of_reply(reply.await?.keyspace)
+        required_field(reply.await?.keyspace)
     }
 
-    /// A keyspace and which nodes are ready for it.
+    /// Returns a keyspace's settings and which nodes are ready to serve it.
     pub async fn keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
         let request = v1::GetKeyspaceRequest { name: name.into() };
-        let reply = self
-            .ask(Repeat::Read, request, |link, request| async move { keyspaces(&link).get(request).await });
-        of_reply(reply.await?.keyspace)
+        let reply = self.call(RetryMode::Read, request, |link, request| async move {
+            keyspaces(&link).get(request).await
+        });
+        required_field(reply.await?.keyspace)
     }
 
-    /// Drops a keyspace: nobody reads or writes it from now on. It can be restored for as long as `keep` says, then its keys go on every
-    /// node.
+    /// Drops a keyspace, which immediately stops all reads and writes. It can be restored for the duration of
+    /// `keep`; after that, every node deletes its keys.
     pub async fn drop_keyspace(&self, name: &str, keep: Duration) -> Result<v1::Keyspace, Error> {
         let keep_ms = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
         let request = v1::DropKeyspaceRequest { name: name.into(), keep_ms };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).drop(request).await
         });
-        of_reply(reply.await?.keyspace)
+        required_field(reply.await?.keyspace)
     }
 
-    /// Brings a dropped keyspace back as it was; [`Error::NotFound`] if its time is over.
+    /// Restores a dropped keyspace. Fails with [`Error::NotFound`] if its retention period has ended.
     pub async fn restore_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
         let request = v1::RestoreKeyspaceRequest { name: name.into() };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).restore(request).await
         });
-        of_reply(reply.await?.keyspace)
+        required_field(reply.await?.keyspace)
     }
 
-    /// Removes all keys of a keyspace, which stays. They cannot be restored, and contexts of before are refused.
+    /// Deletes all keys of a keyspace but keeps the keyspace. The keys cannot be restored, and contexts
+    /// issued before the truncation are rejected.
     pub async fn truncate_keyspace(&self, name: &str) -> Result<v1::Keyspace, Error> {
         let request = v1::TruncateKeyspaceRequest { name: name.into() };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             keyspaces(&link).truncate(request).await
         });
-        of_reply(reply.await?.keyspace)
+        required_field(reply.await?.keyspace)
     }
 
-    /// All keyspaces.
+    /// Lists all keyspaces.
     pub async fn keyspaces(&self) -> Result<Vec<v1::Keyspace>, Error> {
         self.list_keyspaces(false).await
     }
 
-    /// Keyspaces that were dropped and can be restored, with the time until when.
+    /// Lists the dropped keyspaces that can still be restored, each with the end of its retention period.
     pub async fn dropped_keyspaces(&self) -> Result<Vec<v1::Keyspace>, Error> {
         self.list_keyspaces(true).await
     }
 
     async fn list_keyspaces(&self, dropped: bool) -> Result<Vec<v1::Keyspace>, Error> {
         let request = v1::ListKeyspacesRequest { dropped };
-        let reply = self
-            .ask(Repeat::Read, request, |link, request| async move { keyspaces(&link).list(request).await });
+        let reply = self.call(RetryMode::Read, request, |link, request| async move {
+            keyspaces(&link).list(request).await
+        });
         Ok(reply.await?.keyspaces)
     }
 
-    /// Uploads a module in chunks. An empty name means the one that the module gives itself.
-    /// `progress` is called as chunks are taken by the connection.
+    /// Uploads a plugin module in chunks. If `name` is empty, the name that the module declares is used.
+    /// `progress` is called each time a chunk is handed to the connection.
     pub async fn upload_plugin(
         &self,
         name: &str,
@@ -173,221 +179,228 @@ impl Admin {
         let module: Bytes = module.into();
         let progress = Arc::new(progress);
         let header = v1::UploadHeader { name: name.into(), size_bytes: module.len() as u64 };
-        self.ask_long(Repeat::Never, (header, module), move |link, (header, module)| {
+        self.call_slow(RetryMode::IfNoEffect, (header, module), move |link, (header, module)| {
             let progress = Arc::clone(&progress);
             async move { plugins(&link).upload(stream::iter(parts(header, module, progress))).await }
         })
         .await
     }
 
-    /// A plugin by name or by hash in hex.
+    /// Looks up a plugin by name or by hexadecimal hash.
     pub async fn plugin(&self, plugin: &str) -> Result<v1::Plugin, Error> {
         let request = v1::GetPluginRequest { plugin: plugin.into() };
-        let reply =
-            self.ask(Repeat::Read, request, |link, request| async move { plugins(&link).get(request).await });
-        of_reply(reply.await?.plugin)
+        let reply = self
+            .call(RetryMode::Read, request, |link, request| async move { plugins(&link).get(request).await });
+        required_field(reply.await?.plugin)
     }
 
-    /// All plugins, built-in ones too.
+    /// Lists all plugins, including the built-in ones.
     pub async fn plugins(&self) -> Result<Vec<v1::Plugin>, Error> {
         let request = v1::ListPluginsRequest {};
-        let reply = self
-            .ask(Repeat::Read, request, |link, request| async move { plugins(&link).list(request).await });
+        let reply =
+            self.call(
+                RetryMode::Read,
+                request,
+                |link, request| async move { plugins(&link).list(request).await },
+            );
         Ok(reply.await?.plugins)
     }
 
     /// Removes a plugin that no keyspace refers to.
     pub async fn remove_plugin(&self, plugin: &str) -> Result<v1::Plugin, Error> {
         let request = v1::RemovePluginRequest { plugin: plugin.into() };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             plugins(&link).remove(request).await
         });
-        of_reply(reply.await?.plugin)
+        required_field(reply.await?.plugin)
     }
 
-    /// Adds a principal, and with the first one another, `operator`. The reply has his token, which is told this once.
+    /// Adds a user. Adding the first user also creates the user `operator`. The reply contains the access
+    /// token, which cannot be retrieved later.
     pub async fn add_principal(&self, request: v1::AddPrincipalRequest) -> Result<v1::PrincipalReply, Error> {
-        self.ask_long(
-            Repeat::Never,
-            request,
-            |link, request| async move { principals(&link).add(request).await },
-        )
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
+            principals(&link).add(request).await
+        })
         .await
     }
 
-    /// Changes what a principal may do.
+    /// Grants or revokes a user's rights.
     pub async fn update_principal(
         &self,
         request: v1::UpdatePrincipalRequest,
     ) -> Result<v1::PrincipalReply, Error> {
-        self.ask_long(Repeat::Never, request, |link, request| async move {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             principals(&link).update(request).await
         })
         .await
     }
 
-    /// Gives a principal another token.
+    /// Issues a new access token for a user.
     pub async fn renew_token(&self, request: v1::RenewTokenRequest) -> Result<v1::PrincipalReply, Error> {
-        self.ask_long(Repeat::Never, request, |link, request| async move {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             principals(&link).renew(request).await
         })
         .await
     }
 
-    /// Removes a principal with his tokens.
+    /// Removes a user and their access tokens.
     pub async fn remove_principal(&self, name: &str) -> Result<v1::PrincipalReply, Error> {
         let request = v1::RemovePrincipalRequest { name: name.into() };
-        self.ask_long(Repeat::Never, request, |link, request| async move {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             principals(&link).remove(request).await
         })
         .await
     }
 
-    /// All principals. None: the cluster is open.
+    /// Lists all users. An empty list means that access control is off.
     pub async fn principals(&self) -> Result<Vec<v1::Principal>, Error> {
         let request = v1::ListPrincipalsRequest {};
-        let reply = self
-            .ask(Repeat::Read, request, |link, request| async move { principals(&link).list(request).await });
+        let reply = self.call(RetryMode::Read, request, |link, request| async move {
+            principals(&link).list(request).await
+        });
         Ok(reply.await?.principals)
     }
 
-    /// Whom the cluster takes this client for.
+    /// Returns the identity that the cluster has authenticated this client as.
     pub async fn who_am_i(&self) -> Result<v1::WhoAmIReply, Error> {
         let request = v1::WhoAmIRequest {};
-        self.ask(
-            Repeat::Read,
-            request,
-            |link, request| async move { principals(&link).who_am_i(request).await },
-        )
+        self.call(RetryMode::Read, request, |link, request| async move {
+            principals(&link).who_am_i(request).await
+        })
         .await
     }
 
-    /// The state of the node that answers first, and how it sees the others.
+    /// Returns the status of the first node that responds, including its view of the other nodes.
     pub async fn status(&self) -> Result<v1::StatusReply, Error> {
-        self.ask(Repeat::Read, v1::StatusRequest {}, |link, request| async move {
+        self.call(RetryMode::Read, v1::StatusRequest {}, |link, request| async move {
             cluster(&link).status(request).await
         })
         .await
     }
 
-    /// The state of the node at `address`, and how it sees the others.
+    /// Returns the status of the node at `address`, including its view of the other nodes.
     pub async fn status_of(&self, address: &str) -> Result<v1::StatusReply, Error> {
-        self.ask_one(address, |mut node| async move { node.status(v1::StatusRequest {}).await }).await
+        self.call_one(address, |mut node| async move { node.status(v1::StatusRequest {}).await }).await
     }
 
-    /// Lets nodes keep for one another what an earlier release does not read. There is no way back.
+    /// Finalizes an upgrade: nodes may then store data that earlier releases cannot read. This cannot be
+    /// undone.
     pub async fn finalize(&self) -> Result<v1::FinalizeReply, Error> {
         let request = v1::FinalizeRequest {};
-        self.ask_long(Repeat::Never, request, |link, request| async move {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).finalize(request).await
         })
         .await
     }
 
-    /// Seals contexts with a new key. `forget_former`: what former ones sealed is refused at once, and not only after two more renewals.
+    /// Rotates the key that signs causal contexts. With `forget_former`, contexts signed with earlier keys
+    /// are rejected immediately instead of after two more rotations.
     pub async fn renew_context_key(&self, forget_former: bool) -> Result<v1::RenewContextKeyReply, Error> {
         let request = v1::RenewContextKeyRequest { forget_former };
-        self.ask_long(Repeat::Never, request, |link, request| async move {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).renew_context_key(request).await
         })
         .await
     }
 
-    /// Whether a change holds that was answered [`Error::UncertainChange`]. The answer is final.
+    /// Returns whether a change that failed with [`Error::UncertainChange`] was applied. The answer is final.
     pub async fn change_holds(&self, change: &str) -> Result<bool, Error> {
         let request = v1::GetChangeRequest { change: change.into() };
-        let reply = self.ask_long(Repeat::Read, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::Read, request, |link, request| async move {
             cluster(&link).get_change(request).await
         });
         Ok(reply.await?.holds)
     }
 
-    /// Lets operators change things again when most voters have lost their disks. `lost`: members that are stopped for good.
+    /// Makes cluster metadata changes possible again after a majority of the voters have lost their disks.
+    /// `lost` names the members that are permanently stopped.
     pub async fn recover(&self, lost: Vec<String>) -> Result<v1::Chain, Error> {
         let request = v1::RecoverRequest { lost };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).recover(request).await
         });
-        of_reply(reply.await?.chain)
+        required_field(reply.await?.chain)
     }
 
-    /// One more member, which holds no keys until a change adds it. Answers the token with which the node starts.
+    /// Invites a new member, which holds no keys until a membership change adds it. The reply contains the
+    /// invitation token that the new node starts with.
     pub async fn invite(&self, request: v1::InviteRequest) -> Result<v1::InviteReply, Error> {
-        self.ask_long(
-            Repeat::Never,
-            request,
-            |link, request| async move { cluster(&link).invite(request).await },
-        )
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
+            cluster(&link).invite(request).await
+        })
         .await
     }
 
-    /// What these edits of the members would do; without any, what adding all candidates would. Nothing is changed.
+    /// Previews the effect of these membership edits without applying them. With no edits, previews adding
+    /// all candidates.
     pub async fn preview(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
-        self.ask_preview(v1::PreviewRequest { edits, queue: false }).await
+        self.send_preview(v1::PreviewRequest { edits, queue: false }).await
     }
 
-    /// As [`Admin::preview`], on the members as they will be after the changes that are under way or wait.
+    /// Like [`Admin::preview`], but starts from the membership that will result from all running and queued
+    /// changes.
     pub async fn preview_queued(&self, edits: Vec<v1::Edit>) -> Result<v1::PreviewReply, Error> {
-        self.ask_preview(v1::PreviewRequest { edits, queue: true }).await
+        self.send_preview(v1::PreviewRequest { edits, queue: true }).await
     }
 
-    async fn ask_preview(&self, request: v1::PreviewRequest) -> Result<v1::PreviewReply, Error> {
-        self.ask_long(
-            Repeat::Never,
-            request,
-            |link, request| async move { cluster(&link).preview(request).await },
-        )
+    async fn send_preview(&self, request: v1::PreviewRequest) -> Result<v1::PreviewReply, Error> {
+        self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
+            cluster(&link).preview(request).await
+        })
         .await
     }
 
-    /// Begins the change that a preview has named `plan`. The change goes on by itself; [`Admin::status`] tells how far it is.
+    /// Starts a previewed membership change; `plan` is the id that the preview returned. The change runs in
+    /// the background, and [`Admin::status`] reports its progress.
     pub async fn commit(&self, edits: Vec<v1::Edit>, plan: String) -> Result<v1::Members, Error> {
-        self.ask_commit(v1::CommitRequest { edits, plan, queue: false }).await
+        self.send_commit(v1::CommitRequest { edits, plan, queue: false }).await
     }
 
-    /// As [`Admin::commit`], for a plan of [`Admin::preview_queued`]. The change begins at its turn, or ends with a refusal then.
+    /// Like [`Admin::commit`], for a plan from [`Admin::preview_queued`]. When the change reaches the front
+    /// of the queue, it either starts or is rejected.
     pub async fn commit_queued(&self, edits: Vec<v1::Edit>, plan: String) -> Result<v1::Members, Error> {
-        self.ask_commit(v1::CommitRequest { edits, plan, queue: true }).await
+        self.send_commit(v1::CommitRequest { edits, plan, queue: true }).await
     }
 
-    async fn ask_commit(&self, request: v1::CommitRequest) -> Result<v1::Members, Error> {
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+    async fn send_commit(&self, request: v1::CommitRequest) -> Result<v1::Members, Error> {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).commit(request).await
         });
-        of_reply(reply.await?.members)
+        required_field(reply.await?.members)
     }
 
-    /// Pauses, resumes or aborts the change of members that is under way.
+    /// Pauses, resumes or aborts the running membership change.
     pub async fn steer(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
         let request = v1::SteerRequest { steer: steer.into() };
-        let reply = self.ask_long(Repeat::Never, request, |link, request| async move {
+        let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).steer(request).await
         });
-        of_reply(reply.await?.members)
+        required_field(reply.await?.members)
     }
 
-    /// What the node at `address` keeps for others.
+    /// Returns statistics on the hints that the node at `address` stores for other nodes.
     pub async fn hints_of(&self, address: &str) -> Result<v1::HintsReply, Error> {
-        self.ask_one(address, |mut node| async move { node.hints(v1::HintsRequest {}).await }).await
+        self.call_one(address, |mut node| async move { node.hints(v1::HintsRequest {}).await }).await
     }
 
-    /// How equal the data of the node at `address` is to that of the others.
+    /// Returns the anti-entropy and scrub status of the node at `address`.
     pub async fn repair_of(&self, address: &str) -> Result<v1::RepairReply, Error> {
-        self.ask_one(address, |mut node| async move { node.repair(v1::RepairRequest {}).await }).await
+        self.call_one(address, |mut node| async move { node.repair(v1::RepairRequest {}).await }).await
     }
 
-    /// How far the node at `address` has collected what deletes left behind.
+    /// Returns the tombstone garbage collection status of the node at `address`.
     pub async fn collection_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
-        self.ask_one(address, |mut node| async move { node.collection(v1::CollectionRequest {}).await }).await
+        self.call_one(address, |mut node| async move { node.collection(v1::CollectionRequest {}).await })
+            .await
     }
 
-    /// The keys that the node at `address` is asked about most.
+    /// Returns the most frequently requested keys of the node at `address`.
     pub async fn hot_keys_of(&self, address: &str) -> Result<v1::HotKeysReply, Error> {
-        self.ask_one(address, |mut node| async move { node.hot_keys(v1::HotKeysRequest {}).await }).await
+        self.call_one(address, |mut node| async move { node.hot_keys(v1::HotKeysRequest {}).await }).await
     }
 
-    /// One node is asked for itself, once.
-    async fn ask_one<R, F>(
+    /// Calls one specific node, without retries.
+    async fn call_one<R, F>(
         &self,
         address: &str,
         call: impl Fn(ClusterClient<Channel>) -> F,
@@ -403,9 +416,9 @@ impl Admin {
         self.client.attempt(&address, self.timeout.min(Duration::from_secs(5)), &attempt).await
     }
 
-    async fn ask<Q, R, F>(
+    async fn call<Q, R, F>(
         &self,
-        repeat: Repeat,
+        repeat: RetryMode,
         request: Q,
         call: impl Fn(Arc<Link>, Q) -> F,
     ) -> Result<R, Error>
@@ -413,16 +426,19 @@ impl Admin {
         Q: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        // Reads go on to the next node as those of keys do.
-        let times =
-            Times { whole: self.timeout, attempt: self.client.inner.settings.attempt_timeout, hedged: true };
-        self.ask_within(times, repeat, request, call).await
+        // Admin reads fail over to the next node in the same way as key reads.
+        let times = Timeouts {
+            total: self.timeout,
+            attempt: self.client.inner.settings.attempt_timeout,
+            hedged: true,
+        };
+        self.call_with_timeouts(times, repeat, request, call).await
     }
 
-    /// As `ask`; what makes the cluster work may take all the time there is.
-    async fn ask_long<Q, R, F>(
+    /// Like `call`, for slow operations: a single attempt may use the whole timeout, and is not hedged.
+    async fn call_slow<Q, R, F>(
         &self,
-        repeat: Repeat,
+        repeat: RetryMode,
         request: Q,
         call: impl Fn(Arc<Link>, Q) -> F,
     ) -> Result<R, Error>
@@ -430,14 +446,14 @@ impl Admin {
         Q: Clone,
         F: Future<Output = Result<Response<R>, Status>>,
     {
-        let times = Times { whole: self.timeout, attempt: self.timeout, hedged: false };
-        self.ask_within(times, repeat, request, call).await
+        let times = Timeouts { total: self.timeout, attempt: self.timeout, hedged: false };
+        self.call_with_timeouts(times, repeat, request, call).await
     }
 
-    async fn ask_within<Q, R, F>(
+    async fn call_with_timeouts<Q, R, F>(
         &self,
-        times: Times,
-        repeat: Repeat,
+        times: Timeouts,
+        repeat: RetryMode,
         request: Q,
         call: impl Fn(Arc<Link>, Q) -> F,
     ) -> Result<R, Error>
@@ -446,7 +462,7 @@ impl Admin {
         F: Future<Output = Result<Response<R>, Status>>,
     {
         self.client
-            .ask(None, times, repeat, |link, _| {
+            .call_with_retries(None, times, repeat, |link, _| {
                 let reply = call(Arc::clone(&link), request.clone());
                 async move { reply.await.map(Response::into_inner).map_err(|status| link.error(&status)) }
             })
@@ -470,7 +486,8 @@ fn cluster(link: &Link) -> ClusterClient<Channel> {
     ClusterClient::new(link.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
-/// The header, then the chunks; tells `progress` when each is taken.
+/// Returns the messages of an upload: the header, then the chunks. Calls `progress` as each chunk is
+/// consumed.
 fn parts(
     header: v1::UploadHeader,
     module: Bytes,
@@ -486,6 +503,6 @@ fn parts(
     std::iter::once(first).chain(chunks)
 }
 
-fn of_reply<T>(field: Option<T>) -> Result<T, Error> {
-    field.ok_or_else(|| Error::protocol("a reply without its one field"))
+fn required_field<T>(field: Option<T>) -> Result<T, Error> {
+    field.ok_or_else(|| Error::protocol("reply is missing a required field"))
 }

@@ -1,7 +1,7 @@
-//! What a put or a delete is based on, as the wire says it.
+//! The causal basis of a put or delete: a context, a condition, or an explicitly blind write.
 //!
-//! In: contexts that the caller holds. Out: the fields of a request that say so, of which one is set at most. Absent: whether the
-//! keyspace accepts that.
+//! Converts the basis to request fields, of which at most one is set. The server checks whether the keyspace
+//! allows it.
 
 use crate::Context;
 use bytes::Bytes;
@@ -10,26 +10,26 @@ use merganser_proto::v1;
 /// What a write is based on.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Basis<'a> {
-    /// Replaces what this covers.
+    /// Replaces the versions that this context covers.
     Context(&'a Context),
-    /// The same, if there is nothing else.
+    /// Like `Context`, but only if the key has no other versions.
     Unchanged(&'a Context),
-    /// That there is no value.
+    /// Requires that the key has no value.
     Absent,
-    /// Deliberately nothing.
+    /// Deliberately writes without a context.
     Blind,
-    /// Not said.
-    Unsaid,
+    /// Sets none of the fields, as in a lattice merge.
+    Unspecified,
 }
 
 impl Basis<'_> {
-    /// A put without a value.
+    /// Returns a put request with only the basis fields set.
     pub(crate) fn put(self) -> v1::PutRequest {
         let (context, blind, if_unchanged_since, if_absent) = self.fields();
         v1::PutRequest { context, blind, if_unchanged_since, if_absent, ..v1::PutRequest::default() }
     }
 
-    /// A delete of no key yet. None is based on there being no value.
+    /// Returns a delete request with only the basis fields set. A delete has no `if_absent` condition.
     pub(crate) fn delete(self) -> v1::DeleteRequest {
         let (context, blind, if_unchanged_since, _) = self.fields();
         v1::DeleteRequest { context, blind, if_unchanged_since, ..v1::DeleteRequest::default() }
@@ -39,11 +39,12 @@ impl Basis<'_> {
         let none = Bytes::new;
         match self {
             Basis::Context(context) => (context.to_wire(), false, none(), false),
-            // Whoever saw nothing at all says so in other words.
+            // An empty context means that the read found nothing, which the protocol expresses as
+            // `if_absent`.
             Basis::Unchanged(context) => (none(), false, context.to_wire(), context.is_empty()),
             Basis::Absent => (none(), false, none(), true),
             Basis::Blind => (none(), true, none(), false),
-            Basis::Unsaid => (none(), false, none(), false),
+            Basis::Unspecified => (none(), false, none(), false),
         }
     }
 }

@@ -1,13 +1,13 @@
-//! Many gets or writes at once: sorted by the node that holds each key, one call to each node,
-//! and an outcome for each item in the order given.
+//! Batched gets and writes. Items are grouped by the node that holds their key, each group is sent in one
+//! call, and the results are returned in the original order.
 //!
 //! ```text
-//!  items ─▶ by first candidate ─▶ parts (≤ 1,000 items, ≤ 3 MiB) ─▶ one attempt each, together
-//!                                        └── items that another attempt may cure ─▶ one by one
+//!  items ─▶ by first candidate ─▶ parts (≤ 1,000 items, ≤ 3 MiB) ─▶ one attempt each, concurrently
+//!                                        └── items with a retryable error ─▶ retried individually
 //! ```
 //!
-//! Not a transaction: items succeed and fail each on its own. A write that is tried again keeps
-//! its request id. Absent: waiting for more items; a batch is what the caller hands in.
+//! A batch is not a transaction: each item succeeds or fails independently. A retried write keeps its request
+//! id. The client never waits to accumulate more items.
 
 use crate::{
     Keyspace,
@@ -17,7 +17,7 @@ use crate::{
     entry::{Entry, Written},
     error::Error,
     link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, until_of},
-    retry::{self, Fate},
+    retry::{self, WriteAttempts},
 };
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
@@ -27,85 +27,85 @@ use merganser_proto::v1::{
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The wire's limit.
+/// The protocol's limit on the items in one batch.
 const ITEMS_MAX: usize = 1000;
-/// Well below what a node takes as one message.
+/// Target size of one part, well below a node's message size limit.
 const PART_BYTES_MAX: usize = 3 << 20;
-/// Items of a batch that are tried one by one at the same time.
+/// Maximum number of items that are retried individually at the same time.
 const SINGLE_IN_FLIGHT: usize = 64;
 
-/// One write of a batch.
+/// One write in a [`Keyspace::batch_write`].
 #[derive(Clone, Debug)]
 pub enum Write {
-    /// As [`Keyspace::put`].
+    /// See [`Keyspace::put`].
     Put {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// At most 1 MiB.
+        /// The value: at most 1 MiB.
         value: Bytes,
-        /// Of the read or write that this put is based on.
+        /// The context of the read or write that this put is based on.
         context: Context,
     },
-    /// As [`Keyspace::put_if_unchanged`].
+    /// See [`Keyspace::put_if_unchanged`].
     PutIfUnchanged {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// At most 1 MiB.
+        /// The value: at most 1 MiB.
         value: Bytes,
-        /// Covers all that may be there.
+        /// The put succeeds only if this context covers all versions of the key.
         context: Context,
     },
-    /// As [`Keyspace::put_if_absent`].
+    /// See [`Keyspace::put_if_absent`].
     PutIfAbsent {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// At most 1 MiB.
+        /// The value: at most 1 MiB.
         value: Bytes,
     },
-    /// As [`Keyspace::put_blind`].
+    /// See [`Keyspace::put_blind`].
     PutBlind {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// At most 1 MiB.
+        /// The value: at most 1 MiB.
         value: Bytes,
     },
-    /// As [`Keyspace::join`].
+    /// See [`Keyspace::join`].
     Join {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// At most 1 MiB.
+        /// The value: at most 1 MiB.
         value: Bytes,
     },
-    /// As [`Keyspace::delete`].
+    /// See [`Keyspace::delete`].
     Delete {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// Covers what is deleted.
+        /// The context that covers the versions to delete.
         context: Context,
     },
-    /// As [`Keyspace::delete_if_unchanged`].
+    /// See [`Keyspace::delete_if_unchanged`].
     DeleteIfUnchanged {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// Covers all that may be there.
+        /// The delete succeeds only if this context covers all versions of the key.
         context: Context,
     },
-    /// As [`Keyspace::delete_blind`].
+    /// See [`Keyspace::delete_blind`].
     DeleteBlind {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
     },
-    /// As [`Keyspace::apply`].
+    /// See [`Keyspace::apply`].
     Apply {
-        /// 1 to 256 bytes.
+        /// The key: 1 to 256 bytes.
         key: Bytes,
-        /// In the plugin's own language.
+        /// The operation, in the format that the plugin defines.
         op: Bytes,
     },
 }
 
 impl Keyspace {
-    /// Many gets; an outcome for each key, in order.
+    /// Reads many keys and returns one result per key, in order.
     pub async fn batch_get<K: AsRef<[u8]>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -123,12 +123,13 @@ impl Keyspace {
                 (Outcome::Get(reply), Some(Request::Get(asked))) => {
                     Entry::from_wire(self.clone(), &asked, reply)
                 }
-                _ => Err(Error::protocol("another kind of reply than a get's")),
+                _ => Err(Error::protocol("unexpected reply type for a get")),
             })
             .collect()
     }
 
-    /// Many writes; an outcome for each, in order. Not a transaction.
+    /// Performs many writes and returns one result per write, in order. This is not a transaction: each write
+    /// succeeds or fails independently.
     pub async fn batch_write(&self, writes: impl IntoIterator<Item = Write>) -> Vec<Result<Written, Error>> {
         let requests: Vec<_> = writes.into_iter().map(|write| self.write_request(write)).collect();
         let sent: Vec<Option<Request>> = requests.iter().map(|request| request.clone().ok()).collect();
@@ -138,10 +139,10 @@ impl Keyspace {
             .map(|(outcome, request)| match (outcome, request) {
                 (Ok(Outcome::Write(reply)), Some(request)) => {
                     let written = Written::from_wire(reply, None);
-                    self.learn(&key_of(Some(&request)), &basis_of(&request), &written.context);
+                    self.update_session(&key_of(Some(&request)), &basis_of(&request), &written.context);
                     Ok(written)
                 }
-                (Ok(_), _) => Err(Error::protocol("another kind of reply than a write's")),
+                (Ok(_), _) => Err(Error::protocol("unexpected reply type for a write")),
                 (Err(Error::Uncertain(mut facts)), Some(request)) => {
                     let keyspace = self.clone();
                     facts.pending = Some(PendingWrite { keyspace, request, sent_before: Some(began) });
@@ -164,7 +165,7 @@ impl Keyspace {
                 Request::Put(self.put_request(&key, value, Basis::Absent)?)
             }
             Write::PutBlind { key, value } => Request::Put(self.put_request(&key, value, Basis::Blind)?),
-            Write::Join { key, value } => Request::Put(self.put_request(&key, value, Basis::Unsaid)?),
+            Write::Join { key, value } => Request::Put(self.put_request(&key, value, Basis::Unspecified)?),
             Write::Delete { key, context } => {
                 Request::Delete(self.delete_request(&key, Basis::Context(&context)))
             }
@@ -195,18 +196,18 @@ impl Keyspace {
         let parts = parts
             .into_iter()
             .flat_map(|(node, items)| split(items).into_iter().map(move |part| (Arc::clone(&node), part)));
-        let said = join_all(parts.map(|(node, items)| self.say(node, items))).await;
+        let results = join_all(parts.map(|(node, items)| self.attempt_part(node, items))).await;
         let mut again = Vec::new();
-        for (index, request, outcome) in said.into_iter().flatten() {
+        for (index, request, outcome) in results.into_iter().flatten() {
             match outcome {
-                Err(error) if retry::is_curable(&error) || is_reply_too_large(&error) => {
+                Err(error) if retry::is_retryable(&error) || is_reply_too_large(&error) => {
                     again.push((index, request, error));
                 }
                 outcome => outcomes[index] = Some(outcome),
             }
         }
         let again = again.into_iter().map(|(index, request, first)| async move {
-            (index, self.once_more(&request, first, deadline).await)
+            (index, self.retry_item(&request, first, deadline).await)
         });
         let mut again = stream::iter(again).buffer_unordered(SINGLE_IN_FLIGHT);
         while let Some((index, outcome)) = again.next().await {
@@ -215,8 +216,8 @@ impl Keyspace {
         outcomes.into_iter().map(|outcome| outcome.expect("each item is in one part")).collect()
     }
 
-    /// One attempt for one part.
-    async fn say(
+    /// Makes one attempt to send a part of a batch to `node`.
+    async fn attempt_part(
         &self,
         node: Arc<str>,
         items: Vec<(usize, Request)>,
@@ -224,13 +225,13 @@ impl Keyspace {
         let limit = self.timeout().min(self.client().inner.settings.attempt_timeout);
         let attempt = |link: Arc<Link>, limit| {
             let part = items.iter().map(|(_, request)| with_timeout(request.clone(), limit)).collect();
-            say(link, part, limit)
+            send_part(link, part, limit)
         };
         let outcomes = match self.client().attempt(&node, limit, &attempt).await {
             Ok(outcomes) if outcomes.len() == items.len() => outcomes,
             Ok(outcomes) => {
                 let (got, sent) = (outcomes.len(), items.len());
-                let error = Error::protocol(format!("{got} outcomes for {sent} items of a batch"));
+                let error = Error::protocol(format!("received {got} results for a batch of {sent} items"));
                 items.iter().map(|_| Err(error.clone())).collect()
             }
             Err(error) => items.iter().map(|_| Err(error.clone())).collect(),
@@ -239,8 +240,8 @@ impl Keyspace {
         items.map(|((index, request), outcome)| (index, request, outcome)).collect()
     }
 
-    /// An item on its own, after its first attempt ended in `first`.
-    async fn once_more(&self, request: &Request, first: Error, deadline: Instant) -> Result<Outcome, Error> {
+    /// Retries one item individually after its first attempt failed with `first`.
+    async fn retry_item(&self, request: &Request, first: Error, deadline: Instant) -> Result<Outcome, Error> {
         let remaining: Duration = deadline.duration_since(Instant::now());
         if remaining.is_zero() {
             return Err(first);
@@ -254,24 +255,24 @@ impl Keyspace {
             Ok(outcome) => Ok(outcome),
             Err(error) if matches!(request, Request::Get(_)) => Err(error),
             Err(error) => {
-                let mut fate = Fate::default();
-                fate.note(&first);
+                let mut fate = WriteAttempts::default();
+                fate.record(&first);
                 Err(fate.outcome(error))
             }
         }
     }
 }
 
-/// Says a part of a batch to a node; an outcome for each item, in order.
-async fn say(
+/// Sends a part of a batch to a node and returns one result per item, in order.
+async fn send_part(
     link: Arc<Link>,
     mut part: Vec<Request>,
     limit: Duration,
 ) -> Result<Vec<Result<Outcome, Error>>, Error> {
     let deadline = Instant::now() + limit;
     if part.iter_mut().any(|request| until_of(request).is_some()) {
-        let moment = link.moment(deadline).await?;
-        part.iter_mut().filter_map(until_of).for_each(|until| *until = Some(moment));
+        let node_deadline = link.node_deadline(deadline).await?;
+        part.iter_mut().filter_map(until_of).for_each(|until| *until = Some(node_deadline));
     }
     let (mut gets, mut writes) = (Vec::new(), Vec::new());
     for request in part {
@@ -281,42 +282,42 @@ async fn say(
             Request::Delete(delete) => writes.push(write_item::Write::Delete(delete)),
             Request::Apply(apply) => writes.push(write_item::Write::Apply(apply)),
             Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
-                return Err(Error::protocol("only gets and writes have batches"));
+                return Err(Error::protocol("only gets and writes can be batched"));
             }
         }
     }
-    assert!(gets.is_empty() || writes.is_empty(), "a batch is of one kind");
+    assert!(gets.is_empty() || writes.is_empty(), "a batch must not mix gets and writes");
     if writes.is_empty() {
-        let reply = link.kv().batch_get(taking_large_reply(v1::BatchGetRequest { items: gets })).await;
+        let reply = link.kv().batch_get(with_reply_limit(v1::BatchGetRequest { items: gets })).await;
         let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
-        return Ok(items.into_iter().map(got).collect());
+        return Ok(items.into_iter().map(get_result).collect());
     }
     let items = writes.into_iter().map(|write| v1::WriteItem { write: Some(write) }).collect();
-    let reply = link.kv().batch_write(taking_large_reply(v1::BatchWriteRequest { items })).await;
+    let reply = link.kv().batch_write(with_reply_limit(v1::BatchWriteRequest { items })).await;
     let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
-    Ok(items.into_iter().map(written).collect())
+    Ok(items.into_iter().map(write_result).collect())
 }
 
-/// A call that says how large a reply this client takes.
-fn taking_large_reply<T>(batch: T) -> tonic::Request<T> {
+/// Wraps a batch in a request whose header announces the largest reply that this client accepts.
+fn with_reply_limit<T>(batch: T) -> tonic::Request<T> {
     let mut call = tonic::Request::new(batch);
     call.metadata_mut().insert(merganser_proto::metadata::MAX_REPLY_BYTES, MESSAGE_BYTES_MAX.into());
     call
 }
 
-fn got(item: v1::GetOutcome) -> Result<Outcome, Error> {
+fn get_result(item: v1::GetOutcome) -> Result<Outcome, Error> {
     match item.outcome {
         Some(get_outcome::Outcome::Reply(reply)) => Ok(Outcome::Get(reply)),
         Some(get_outcome::Outcome::Problem(problem)) => Err(Error::from_problem(problem)),
-        None => Err(Error::protocol("an item of a batch without an outcome")),
+        None => Err(Error::protocol("batch item has no outcome")),
     }
 }
 
-fn written(item: v1::WriteOutcome) -> Result<Outcome, Error> {
+fn write_result(item: v1::WriteOutcome) -> Result<Outcome, Error> {
     match item.outcome {
         Some(write_outcome::Outcome::Reply(reply)) => Ok(Outcome::Write(reply)),
         Some(write_outcome::Outcome::Problem(problem)) => Err(Error::from_problem(problem)),
-        None => Err(Error::protocol("an item of a batch without an outcome")),
+        None => Err(Error::protocol("batch item has no outcome")),
     }
 }
 
@@ -331,7 +332,7 @@ fn key_of(request: Option<&Request>) -> Bytes {
     }
 }
 
-/// Parts of at most [`ITEMS_MAX`] items and about [`PART_BYTES_MAX`] bytes, in order.
+/// Splits items, in order, into parts of at most [`ITEMS_MAX`] items and about [`PART_BYTES_MAX`] bytes.
 fn split(items: Vec<(usize, Request)>) -> Vec<Vec<(usize, Request)>> {
     let mut parts: Vec<Vec<(usize, Request)>> = Vec::new();
     let mut bytes = 0;

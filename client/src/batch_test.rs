@@ -1,4 +1,4 @@
-//! Tests of `batch`: how items are cut into parts.
+//! Tests for splitting a batch into parts.
 
 use super::*;
 

@@ -1,8 +1,6 @@
-//! Settings of a client, and how it comes about.
-//!
-//! In: settings, addresses. Out: a client that is connected. Absent: what it does with them (`client`).
+//! Client settings, and the [`Builder`] that sets them and connects.
 
-use crate::{Client, error::Error, link::Connect, retry::Patience, tls::Tls, token::Token};
+use crate::{Client, error::Error, link::Connect, retry::RetryPolicy, tls::Tls, token::Token};
 use std::{sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint};
 
@@ -14,12 +12,12 @@ pub(crate) struct Settings {
     pub(crate) connect: Connect,
     pub(crate) hedge_after: Duration,
     pub(crate) seed: Option<u64>,
-    pub(crate) patience: Patience,
+    pub(crate) retry_policy: RetryPolicy,
     pub(crate) pipelined: bool,
     pub(crate) follow_topology: bool,
 }
 
-/// Settings of a client before it connects.
+/// Configures and connects a [`Client`]. Created by [`Client::builder`].
 #[derive(Clone, Debug)]
 pub struct Builder {
     settings: Settings,
@@ -35,86 +33,91 @@ impl Builder {
                 connect: Connect::new(|endpoint| endpoint.connect_lazy()),
                 hedge_after: Duration::from_millis(250),
                 seed: None,
-                patience: Patience::default(),
+                retry_policy: RetryPolicy::default(),
                 pipelined: false,
                 follow_topology: true,
             },
         }
     }
 
-    /// Time for a whole request, its retries included, unless the call says otherwise. 10 s.
+    /// Sets the timeout for a whole request, including retries.
+    /// [`Keyspace::with_timeout`](crate::Keyspace::with_timeout) overrides it. Default: 10 s.
     pub fn timeout(mut self, timeout: Duration) -> Builder {
         self.settings.timeout = timeout;
         self
     }
 
-    /// Time for one attempt: after it the next node is asked. 3 s.
+    /// Sets the timeout for one attempt, after which the client tries the next node. Default: 3 s.
     pub fn attempt_timeout(mut self, timeout: Duration) -> Builder {
         self.settings.attempt_timeout = timeout;
         self
     }
 
-    /// Time for a connection to come about, and for the first answer of a node that a write goes to. 2 s.
+    /// Sets the timeout for establishing a connection, and for the first response from a node that a write is
+    /// sent to. Default: 2 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> Builder {
         self.settings.connect_timeout = timeout;
         self
     }
 
-    /// When a node has left a read unanswered for so long, and for four times as long as slow answers take,
-    /// the next one is asked too, and the first answer counts. 250 ms; `Duration::MAX`: never.
+    /// Sets the minimum delay before a read is hedged. If a node has not responded after this delay and after
+    /// four times the recent tail latency, the read is also sent to the next node, and the first response
+    /// wins. `Duration::MAX` disables hedging. Default: 250 ms.
     pub fn hedge_after(mut self, after: Duration) -> Builder {
         self.settings.hedge_after = after;
         self
     }
 
-    /// How connections come about, for those who go through a proxy or a Unix socket: gets an
-    /// endpoint with all settings made, gives a channel. [`Endpoint::connect_lazy`].
+    /// Sets a custom connector, for example to use a proxy or a Unix socket. It receives a fully configured
+    /// endpoint and returns a channel. Default: [`Endpoint::connect_lazy`].
     pub fn connector(mut self, connect: impl Fn(Endpoint) -> Channel + Send + Sync + 'static) -> Builder {
         self.settings.connect.make = Connect::new(connect).make;
         self
     }
 
-    /// Speaks TLS with the nodes, and shows them who this client is. Not given: plaintext.
+    /// Enables TLS, and authenticates this client to the nodes with the given certificate. Default:
+    /// plaintext.
     pub fn tls(mut self, tls: Tls) -> Builder {
         self.settings.connect.tls = Some(tls);
         self
     }
 
-    /// Shows this token to the nodes, for a cluster that has principals. It goes before the certificate.
+    /// Sets the access token for a cluster that has users. It takes precedence over the client certificate.
     pub fn token(mut self, token: Token) -> Builder {
         self.settings.connect.token = Some(token);
         self
     }
 
-    /// Draws request ids and jitter from a seed. For simulations: two clients with one seed take
-    /// each other's writes for repetitions of their own.
+    /// Seeds the random generator for request ids and jitter. Only for simulations: the writes of two clients
+    /// with the same seed are mistaken for retries of each other.
     #[doc(hidden)]
     pub fn seed(mut self, seed: u64) -> Builder {
         self.settings.seed = Some(seed);
         self
     }
 
-    /// Attempts at most; 1 = no retries. 10.
+    /// Sets the maximum number of attempts per request; 1 disables retries. Default: 10.
     pub fn attempts_max(mut self, attempts: u32) -> Builder {
-        self.settings.patience.attempts_max = attempts.max(1);
+        self.settings.retry_policy.attempts_max = attempts.max(1);
         self
     }
 
-    /// One stream to each node instead of a call for each request: some ten times cheaper when
-    /// many requests are in flight. Off.
+    /// Sends requests over one stream per node instead of one call per request. This is about ten times
+    /// cheaper when many requests are in flight. Default: off.
     pub fn pipelined(mut self, pipelined: bool) -> Builder {
         self.settings.pipelined = pipelined;
         self
     }
 
-    /// Whether to route by the ring. Off, every request goes to the first of the given addresses
-    /// that answers. On.
+    /// Sets whether requests are routed by the ring. If off, every request goes to the first of the given
+    /// addresses that responds. Default: on.
     pub fn follow_topology(mut self, follow: bool) -> Builder {
         self.settings.follow_topology = follow;
         self
     }
 
-    /// Connects: any node of the cluster will do, several are safer.
+    /// Connects to the cluster. The address of any one node is enough, but several allow connecting while one
+    /// is down.
     pub async fn connect(
         self,
         addresses: impl IntoIterator<Item = impl Into<String>>,
@@ -123,7 +126,7 @@ impl Builder {
         if seeds.is_empty() {
             return Err(Error::InvalidArgument {
                 field: "addresses".into(),
-                reason: "at least one is needed".into(),
+                reason: "at least one is required".into(),
             });
         }
         Client::start(self.settings, seeds).await

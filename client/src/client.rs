@@ -1,8 +1,8 @@
-//! The client itself: links to nodes, and the loop that makes a request succeed if it
-//! can.
+//! The [`Client`], its connections to nodes, and the request loop.
 //!
-//! In: settings; requests. Out: outcomes within their deadline. The loop only carries out what
-//! `routing` and `retry` decide. Absent: what a request means; that is `keyspace` and `entry`.
+//! The loop makes attempts until a request succeeds, fails permanently or reaches its deadline. It only
+//! carries out the decisions of `routing`, `retry` and `hedge`. The requests themselves are built in
+//! `keyspace` and `entry`.
 
 use crate::{
     Admin, Builder, KEY_BYTES_MAX, Keyspace,
@@ -11,7 +11,7 @@ use crate::{
     error::Error,
     hedge::Hedge,
     link::Link,
-    retry::{self, Fate, Standing, Step},
+    retry::{self, RetryState, Step, WriteAttempts},
     routing::Topology,
     topology,
 };
@@ -33,7 +33,7 @@ use std::{
 };
 use tokio::{task::AbortHandle, time::Instant};
 
-/// A cluster. Cheap to clone; all clones share their connections.
+/// A client for one cluster. It is cheap to clone, and all clones share their connections.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) inner: Arc<Inner>,
@@ -47,55 +47,55 @@ pub(crate) struct Inner {
     pub(crate) links: Mutex<HashMap<Arc<str>, Arc<Link>>>,
     pub(crate) topology: RwLock<Arc<Topology>>,
     random: Mutex<StdRng>,
-    /// The first half of this client's request ids …
-    session: u64,
-    /// … and the last one's second half.
+    /// The first half of this client's request ids, chosen at random.
+    client_id: u64,
+    /// The second half of the most recent request id.
     sequence: AtomicU64,
     hedge: Hedge,
     follower: Mutex<Option<AbortHandle>>,
-    /// Tries members that have never answered; see `reach`.
+    /// The task that probes members that have never responded; see `reach`.
     pub(crate) search: Mutex<Option<AbortHandle>>,
 }
 
-/// How long a request may take.
+/// The timeouts of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Times {
-    /// With all its attempts and pauses.
-    pub(crate) whole: Duration,
-    /// One attempt.
+pub(crate) struct Timeouts {
+    /// Timeout for the whole request, including all attempts and backoff.
+    pub(crate) total: Duration,
+    /// Timeout for one attempt.
     pub(crate) attempt: Duration,
-    /// Whether a second node is asked while the first is silent.
+    /// Whether a second node is tried while the first has not responded.
     pub(crate) hedged: bool,
 }
 
-/// Who is asked next.
+/// The next attempt to start.
 #[derive(Clone, Copy, Debug)]
-enum Next {
-    Nobody,
+enum NextAttempt {
+    None,
     At(usize, Instant),
-    /// The one after this one, if it goes on saying nothing.
-    IfSilent {
+    /// Hedge: try the node after `candidate` if `candidate` still has not responded after the hedge delay.
+    Hedge {
         candidate: usize,
         since: Instant,
     },
 }
 
-/// How a request may be repeated.
+/// When a request may be retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Repeat {
-    /// It changes nothing.
+pub(crate) enum RetryMode {
+    /// The request changes nothing, so retrying is always safe.
     Read,
-    /// It carries a request id; its fate is kept track of.
+    /// The request has a request id. The client tracks whether any attempt may have taken effect.
     Write,
-    /// Only where it had no effect for certain.
-    Never,
+    /// The request is retried only if it certainly had no effect.
+    IfNoEffect,
 }
 
 impl Client {
-    /// Connects; at least one seed.
+    /// Connects to the cluster. `seeds` must not be empty.
     pub(crate) async fn start(settings: Settings, seeds: Vec<Arc<str>>) -> Result<Client, Error> {
         let mut random = settings.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
-        let session = random.random();
+        let client_id = random.random();
         let inner = Inner {
             hedge: Hedge::new(settings.hedge_after),
             settings,
@@ -103,12 +103,12 @@ impl Client {
             links: Mutex::default(),
             topology: RwLock::new(Arc::new(Topology::empty())),
             random: Mutex::new(random),
-            session,
+            client_id,
             sequence: AtomicU64::new(0),
             follower: Mutex::default(),
             search: Mutex::default(),
         };
-        let client = Client::of(Arc::new(inner));
+        let client = Client::from_inner(Arc::new(inner));
         for seed in &client.inner.seeds {
             client.inner.link(seed)?;
         }
@@ -118,43 +118,45 @@ impl Client {
         Ok(client)
     }
 
-    /// Connects with default settings: any node of the cluster will do, several are safer.
+    /// Connects with the default settings. The address of any one node is enough, but several allow
+    /// connecting while one is down.
     pub async fn connect(addresses: impl IntoIterator<Item = impl Into<String>>) -> Result<Client, Error> {
         Client::builder().connect(addresses).await
     }
 
-    /// Settings first.
+    /// Returns a [`Builder`] for connecting with custom settings.
     pub fn builder() -> Builder {
         Builder::new()
     }
 
-    /// The keys of a keyspace. Whether it exists shows with the first request.
+    /// Returns a handle to a keyspace. Whether the keyspace exists is not checked until the first request.
     pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
         Keyspace::new(self.clone(), name.into())
     }
 
-    /// The same cluster; nodes tell their part of what is asked through it in the caller's own trace. `traceparent` names the caller's
-    /// span as the header of W3C Trace Context does: `00-TRACE-SPAN-FLAGS`. What is none is left out of every trace.
+    /// Returns a client whose requests the nodes record as part of the caller's trace. `traceparent`
+    /// identifies the caller's span in W3C Trace Context format: `00-TRACE-SPAN-FLAGS`. An invalid value is
+    /// ignored.
     #[must_use]
     pub fn within_trace(&self, traceparent: &str) -> Client {
         Client { trace: Some(traceparent.into()), ..self.clone() }
     }
 
-    pub(crate) fn of(inner: Arc<Inner>) -> Client {
+    pub(crate) fn from_inner(inner: Arc<Inner>) -> Client {
         Client { inner, trace: None }
     }
 
-    /// What operators ask for.
+    /// Returns a handle for administrative calls.
     pub fn admin(&self) -> Admin {
         Admin::new(self.clone())
     }
 
-    /// The ring as this client knows it now.
+    /// Returns the client's current view of the ring.
     pub fn topology(&self) -> Arc<Topology> {
         Arc::clone(&self.inner.topology.read())
     }
 
-    /// A request about one key, repeated until it succeeds, cannot, or time is up.
+    /// Sends a request for one key, retrying until it succeeds, fails permanently or times out.
     pub(crate) async fn request(
         &self,
         target: Target<'_>,
@@ -164,7 +166,7 @@ impl Client {
         self.request_counted(target, timeout, request, &AtomicU32::new(0), None).await
     }
 
-    /// A request that was sent before, at that moment, in another way.
+    /// Retries a request that was first sent by other means, such as a batch, at `sent_before`.
     pub(crate) async fn request_again(
         &self,
         target: Target<'_>,
@@ -175,7 +177,7 @@ impl Client {
         self.request_counted(target, timeout, request, &AtomicU32::new(0), Some(sent_before)).await
     }
 
-    /// As [`Client::request`]; counts how often it is sent.
+    /// Like [`Client::request`], and counts the attempts in `attempts`.
     async fn request_counted(
         &self,
         target: Target<'_>,
@@ -185,18 +187,20 @@ impl Client {
         sent_before: Option<Instant>,
     ) -> Result<Outcome, Error> {
         let repeat = match request {
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => Repeat::Read,
-            Request::Put(_) | Request::Delete(_) | Request::Apply(_) => Repeat::Write,
+            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
+                RetryMode::Read
+            }
+            Request::Put(_) | Request::Delete(_) | Request::Apply(_) => RetryMode::Write,
         };
-        // A page of keys takes far longer than a get: its time says nothing of a node that is slow.
+        // A scan page takes far longer than a get, so its latency does not indicate a slow node.
         let hedged = !matches!(request, Request::Scan(_));
-        let times = Times { whole: timeout, attempt: self.inner.settings.attempt_timeout, hedged };
+        let times = Timeouts { total: timeout, attempt: self.inner.settings.attempt_timeout, hedged };
         let began = Instant::now();
-        self.ask(Some(target), times, repeat, |link, limit| {
+        self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
             let is_first = attempts.fetch_add(1, Ordering::Relaxed) == 0;
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
-                tell_of_first_attempt(&mut request, first.elapsed());
+                mark_as_retry(&mut request, first.elapsed());
             }
             let traceparent = self.trace.as_deref().unwrap_or_default().to_owned();
             async move { link.call(request, limit, &traceparent).await }
@@ -204,49 +208,50 @@ impl Client {
         .await
     }
 
-    /// Asks node after node as `retry` decides, and where `times` allow it two at once as `hedge`
-    /// decides. `attempt` gets a node and the time that the node may take.
-    pub(crate) async fn ask<T, F>(
+    /// Tries one node after another, as `retry` decides. If `times` allows hedging, two attempts may run at
+    /// once, as `hedge` decides. `attempt` receives a node and the time that the node may take.
+    pub(crate) async fn call_with_retries<T, F>(
         &self,
         target: Option<Target<'_>>,
-        times: Times,
-        repeat: Repeat,
+        times: Timeouts,
+        repeat: RetryMode,
         attempt: impl Fn(Arc<Link>, Duration) -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let settings = &self.inner.settings;
-        let deadline = Instant::now() + times.whole;
+        let deadline = Instant::now() + times.total;
         let candidates = self.inner.candidates(target);
-        let hedged = times.hedged && repeat == Repeat::Read && candidates.len() > 1;
-        let mut fate = Fate::default();
+        let hedged = times.hedged && repeat == RetryMode::Read && candidates.len() > 1;
+        let mut fate = WriteAttempts::default();
         let mut attempts = 0;
-        let mut under_way = FuturesUnordered::new();
-        let mut next = Next::At(0, Instant::now());
-        // Who was asked first of those who are.
+        let mut in_flight = FuturesUnordered::new();
+        let mut next = NextAttempt::At(0, Instant::now());
+        // The node of the earliest attempt in flight, until it responds.
         let mut silent = None;
-        // That a node misses others says more than that one of those others gave no answer.
+        // "Not enough replicas" is more informative than a later timeout at one of the missing replicas.
         let mut too_few: Option<(usize, Error)> = None;
-        // Why a node was not reached says more than that the deadline ended the last attempt.
+        // The reason why a node was unreachable is more informative than a last attempt that hit the
+        // deadline.
         let mut unreached = None;
         loop {
-            let alone = under_way.is_empty();
+            let alone = in_flight.is_empty();
             let (candidate, began, outcome) = tokio::select! {
                 biased;
-                Some(ended) = under_way.next() => ended,
+                Some(ended) = in_flight.next() => ended,
                 candidate = self.when_due(next, candidates.len()) => {
                     let began = Instant::now();
                     let limit = deadline.duration_since(began).min(times.attempt);
                     attempts += 1;
                     let asked = self.attempt(&candidates[candidate], limit, &attempt);
-                    under_way.push(async move { (candidate, began, asked.await) });
-                    // Of one request two attempts at most are under way.
-                    next = Next::Nobody;
+                    in_flight.push(async move { (candidate, began, asked.await) });
+                    // At most two attempts of a request are in flight.
+                    next = NextAttempt::None;
                     if alone {
                         silent = Some(candidate);
-                        if hedged && self.inner.hedge.after() < limit && attempts < settings.patience.attempts_max {
-                            next = Next::IfSilent { candidate, since: began };
+                        if hedged && self.inner.hedge.delay() < limit && attempts < settings.retry_policy.attempts_max {
+                            next = NextAttempt::Hedge { candidate, since: began };
                         }
                     }
                     continue;
@@ -258,77 +263,79 @@ impl Client {
             let error = match outcome {
                 Ok(reply) => {
                     if hedged {
-                        self.inner.hedge.note(began.elapsed());
+                        self.inner.hedge.record(began.elapsed());
                     }
-                    let cut_off = too_few.map(|(node, _)| node).filter(|node| *node != candidate);
-                    for outdone in silent.into_iter().chain(cut_off) {
-                        self.inner.note_outdone(&candidates[outdone]);
+                    let isolated = too_few.map(|(node, _)| node).filter(|node| *node != candidate);
+                    for slower in silent.into_iter().chain(isolated) {
+                        self.inner.demote(&candidates[slower]);
                     }
                     return Ok(reply);
                 }
                 Err(error) => error,
             };
-            fate.note(&error);
+            fate.record(&error);
             if matches!(error, Error::NotEnoughReplicas { .. } | Error::NoMajority { .. }) {
                 too_few = Some((candidate, error.clone()));
             }
-            let standing = Standing {
+            let state = RetryState {
                 attempts,
                 candidate,
                 candidates: candidates.len(),
                 remaining: deadline.duration_since(Instant::now()),
             };
-            if matches!(error, Error::Unavailable { .. }) && !standing.remaining.is_zero() {
+            if matches!(error, Error::Unavailable { .. }) && !state.remaining.is_zero() {
                 unreached = Some(error.clone());
             }
             let jitter = self.inner.random.lock().random();
             let step = match repeat {
-                Repeat::Never if matches!(error, Error::Unavailable { sent: true, .. }) => {
-                    tracing::debug!(%error, "a change got no answer");
+                RetryMode::IfNoEffect if matches!(error, Error::Unavailable { sent: true, .. }) => {
+                    tracing::debug!(%error, "no response to an admin change");
                     return Err(Error::UncertainChange { change: None });
                 }
-                // Another attempt would be cut short, and leave uncertain what is certain now.
-                Repeat::Never if standing.remaining < 2 * began.elapsed() => Step::GiveUp,
-                Repeat::Never if may_have_had_effect(&error) => Step::GiveUp,
-                _ => retry::next(&settings.patience, standing, &error, jitter),
+                // Another attempt would hit the deadline, and turn a definite failure into an uncertain one.
+                RetryMode::IfNoEffect if state.remaining < 2 * began.elapsed() => Step::GiveUp,
+                RetryMode::IfNoEffect if may_have_had_effect(&error) => Step::GiveUp,
+                _ => retry::next(&settings.retry_policy, state, &error, jitter),
             };
             match step {
-                // The other attempt may yet succeed, unless this one is for certain all that will be.
-                Step::GiveUp if !under_way.is_empty() && retry::is_curable(&error) => next = Next::Nobody,
+                // The other attempt may still succeed, unless this error is permanent.
+                Step::GiveUp if !in_flight.is_empty() && retry::is_retryable(&error) => {
+                    next = NextAttempt::None
+                }
                 Step::GiveUp => {
                     let error = too_few
                         .map(|(_, error)| error)
                         .or(unreached)
                         .filter(|_| matches!(error, Error::Unavailable { .. }))
                         .unwrap_or(error);
-                    return Err(if repeat == Repeat::Write { fate.outcome(error) } else { error });
+                    return Err(if repeat == RetryMode::Write { fate.outcome(error) } else { error });
                 }
-                Step::Ask { candidate, after } => {
-                    tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "asking again");
-                    next = Next::At(candidate, Instant::now() + after);
+                Step::Retry { candidate, after } => {
+                    tracing::debug!(%error, attempts, next = &*candidates[candidate], ?after, "retrying request");
+                    next = NextAttempt::At(candidate, Instant::now() + after);
                 }
             }
         }
     }
 
-    /// Who is to be asked, once somebody is.
-    async fn when_due(&self, next: Next, candidates: usize) -> usize {
+    /// Waits until the next attempt is due, and returns the index of its candidate.
+    async fn when_due(&self, next: NextAttempt, candidates: usize) -> usize {
         match next {
-            Next::Nobody => std::future::pending().await,
-            Next::At(candidate, due) => {
+            NextAttempt::None => std::future::pending().await,
+            NextAttempt::At(candidate, due) => {
                 if due > Instant::now() {
                     tokio::time::sleep_until(due).await;
                 }
                 candidate
             }
-            Next::IfSilent { candidate, since } => {
-                tokio::time::sleep_until(since + self.inner.hedge.after()).await;
+            NextAttempt::Hedge { candidate, since } => {
+                tokio::time::sleep_until(since + self.inner.hedge.delay()).await;
                 (candidate + 1) % candidates
             }
         }
     }
 
-    /// One attempt at one node.
+    /// Makes one attempt at one node.
     pub(crate) async fn attempt<T, F>(
         &self,
         address: &Arc<str>,
@@ -338,28 +345,30 @@ impl Client {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        // The address may be one that a node told: that it is no address is no reason to give up.
+        // The address may come from a node's topology. If it is malformed, try the next node.
         let link = self.inner.link(address).map_err(|error| Error::Unavailable {
             node: address.to_string(),
             reason: error.what(),
             sent: false,
         })?;
-        let outcome = match tokio::time::timeout(limit, attempt(Arc::clone(&link), told(limit))).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(Error::Unavailable {
-                node: address.to_string(),
-                reason: format!("no answer within {} ms", limit.as_millis()),
-                sent: true,
-            }),
-        };
-        self.inner.note(&link, outcome.as_ref().err());
+        let outcome =
+            match tokio::time::timeout(limit, attempt(Arc::clone(&link), server_timeout(limit))).await {
+                Ok(outcome) => outcome,
+                Err(_) => Err(Error::Unavailable {
+                    node: address.to_string(),
+                    reason: format!("no response within {} ms", limit.as_millis()),
+                    sent: true,
+                }),
+            };
+        self.inner.record_result(&link, outcome.as_ref().err());
         outcome
     }
 
-    /// Of a session and a sequence: types remember whole runs of them in little room.
+    /// Returns a new request id: the client's random id followed by a sequence number. Replicated types store
+    /// runs of consecutive ids compactly.
     pub(crate) fn request_id(&self) -> [u8; 16] {
         let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed) + 1;
-        (u128::from(self.inner.session) << 64 | u128::from(sequence)).to_be_bytes()
+        (u128::from(self.inner.client_id) << 64 | u128::from(sequence)).to_be_bytes()
     }
 }
 
@@ -372,8 +381,9 @@ impl fmt::Debug for Client {
 /// A keyspace and a key in it.
 pub(crate) type Target<'a> = (&'a str, &'a [u8]);
 
-/// A node is told a little less than we wait, so that its typed answer comes before we give up.
-fn told(limit: Duration) -> Duration {
+/// Returns the timeout to send to a node. It is slightly shorter than the client's own, so that the node's
+/// typed error arrives before the client gives up.
+fn server_timeout(limit: Duration) -> Duration {
     limit - (limit / 10).min(Duration::from_millis(250))
 }
 
@@ -396,8 +406,9 @@ pub(crate) fn with_timeout(mut request: Request, limit: Duration) -> Request {
     request
 }
 
-/// A retry says how long ago it was first sent, so that a register's write counts as of then.
-fn tell_of_first_attempt(request: &mut Request, ago: Duration) {
+/// Marks a retry with the time since its first attempt, so that an `lww` write is timestamped as of that
+/// attempt.
+fn mark_as_retry(request: &mut Request, ago: Duration) {
     let ago_ms = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX).max(1);
     match request {
         Request::Put(put) => put.retry_of_ms_ago = ago_ms,
@@ -411,7 +422,7 @@ fn tell_of_first_attempt(request: &mut Request, ago: Duration) {
 }
 
 impl Inner {
-    /// At least one, because there is at least one seed.
+    /// Returns the nodes to try, in order. Never empty, because there is at least one seed.
     pub(crate) fn candidates(&self, target: Option<Target<'_>>) -> Vec<Arc<str>> {
         let topology = Arc::clone(&self.topology.read());
         let candidates = topology.candidates(target, &self.seeds, |address| self.reach(address));
@@ -432,7 +443,8 @@ impl Inner {
     }
 
     pub(crate) fn set_topology(&self, topology: Topology) {
-        // Connections to nodes that left are closed; the seeds stay, they are the way back.
+        // Close connections to nodes that have left. Keep the seeds, which the client needs to rediscover the
+        // cluster.
         let kept = |address: &str| {
             topology.members().any(|member| *member.address == *address)
                 || self.seeds.iter().any(|seed| **seed == *address)
@@ -441,7 +453,7 @@ impl Inner {
         *self.topology.write() = Arc::new(topology);
     }
 
-    pub(crate) fn followed_by(&self, follower: AbortHandle) {
+    pub(crate) fn set_follower(&self, follower: AbortHandle) {
         *self.follower.lock() = Some(follower);
     }
 }
@@ -459,7 +471,7 @@ impl Drop for Inner {
 pub(crate) struct PendingWrite {
     pub(crate) keyspace: Keyspace,
     pub(crate) request: Request,
-    /// When it was first sent; None: not yet.
+    /// When the write was first sent, or `None` if it has not been sent yet.
     pub(crate) sent_before: Option<Instant>,
 }
 
@@ -480,7 +492,7 @@ impl PendingWrite {
             Request::Delete(delete) => Ok(&delete.key),
             Request::Apply(apply) => Ok(&apply.key),
             Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
-                Err(Error::protocol("a read is not a write"))
+                Err(Error::protocol("expected a write request, found a read"))
             }
         }
     }
@@ -496,10 +508,10 @@ impl PendingWrite {
         match client.request_counted(target, timeout, &self.request, &attempts, sent_before).await {
             Ok(Outcome::Write(reply)) => {
                 let written = Written::from_wire(reply, Some(attempts.load(Ordering::Relaxed)));
-                self.keyspace.learn(key, &basis_of(&self.request), &written.context);
+                self.keyspace.update_session(key, &basis_of(&self.request), &written.context);
                 Ok(written)
             }
-            Ok(_) => Err(Error::protocol("another kind of reply than the request's")),
+            Ok(_) => Err(Error::protocol("unexpected reply type for the request")),
             Err(Error::Uncertain(mut facts)) => {
                 facts.pending = Some(PendingWrite { sent_before: Some(began), ..self.clone() });
                 Err(Error::Uncertain(facts))
@@ -509,7 +521,7 @@ impl PendingWrite {
     }
 }
 
-/// The context that a write replaces, if it has one: the one that it is answered with covers that.
+/// Returns the context that a write replaces, if any. The context in the write's reply covers it.
 pub(crate) fn basis_of(request: &Request) -> Vec<Bytes> {
     let (context, unchanged_since) = match request {
         Request::Put(put) => (&put.context, &put.if_unchanged_since),

@@ -1,28 +1,29 @@
-//! The causal context of a key, as the server made it.
+//! The opaque causal context of a key.
 //!
-//! In: bytes of a reply, or of a file where a user keeps them between two commands. Out: the same
-//! bytes. Absent: any constructor that invents one, and any look inside: the server seals it.
+//! The server creates and signs contexts. The client only stores the bytes and sends them back; it never
+//! inspects or constructs a context.
 
 use bytes::Bytes;
 use std::fmt;
 
-/// What a read or write saw. Send it with the next write of the same key.
+/// A causal context: records which versions of a key a read or write has seen. Pass it to the next write of
+/// the same key.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Context(Bytes);
 
 impl Context {
-    /// A context that was stored outside of this process, by [`Context::as_bytes`]. Bytes that
-    /// the cluster did not make are refused by it ([`crate::Error::InvalidContext`]).
+    /// Restores a context that was saved with [`Context::as_bytes`]. The cluster rejects bytes that it did
+    /// not issue, with [`crate::Error::InvalidContext`].
     pub fn from_bytes(bytes: impl Into<Bytes>) -> Context {
         Context(bytes.into())
     }
 
-    /// For a file.
+    /// Returns the encoded context, for example to save it in a file.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// True where nothing was seen.
+    /// Returns whether the context covers no versions.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

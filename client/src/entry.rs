@@ -1,7 +1,8 @@
-//! A key as a read showed it, together with the context of that read.
+//! The results of reads and writes.
 //!
-//! In: replies. Out: [`Entry`], which writes with its own context and takes over the one that
-//! the write answers with: forgetting it takes more effort than keeping it. Absent: merging.
+//! An [`Entry`] holds a key's versions together with the context of the read. It writes with that context and
+//! then keeps the context that the write returns, so callers do not have to track contexts. It never merges
+//! siblings.
 
 use crate::{
     Keyspace,
@@ -13,47 +14,50 @@ use bytes::Bytes;
 use merganser_core::id::Dot;
 use merganser_proto::v1;
 
-/// Whether there is something under a key.
+/// Whether a key has a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// Never written, or deleted so long ago that nothing remembers.
+    /// The key was never written, or its tombstone has been garbage collected.
     NotFound,
-    /// One value or several.
+    /// The key has one value or several siblings.
     Found,
-    /// Deleted; the context knows of it.
+    /// The key was deleted. The context covers the delete.
     Deleted,
 }
 
-/// One of several concurrent versions.
+/// One of the concurrent versions of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sibling {
-    /// The bytes, or that this version is a delete.
+    /// The value, or a tombstone if this version is a delete.
     pub content: Content,
-    /// Every write that put these bytes.
+    /// The dots (unique write ids) of all writes that stored these bytes.
     pub dots: Vec<Dot>,
-    /// When it was written, as the writing node's clock told: for people, not for order.
+    /// When the version was written, by the writing node's clock. For display only; do not use it for
+    /// ordering.
     pub stamp: v1::Stamp,
-    /// As the writer said.
+    /// The content type that the writer specified.
     pub content_type: String,
-    /// Where this version is the stored result of a resolution.
+    /// Set if this version is a resolver's stored result. Identifies the inputs and the plugin.
     pub receipt: Option<v1::Receipt>,
-    /// Why an operand of a lattice is joined with nothing: it was not validated yet, or is set aside. Empty: it is not one.
+    /// Why this lattice operand is excluded from the merged value: it has not been validated yet, or it is
+    /// quarantined. Empty for all other versions.
     pub apart: String,
-    /// Of an operand that is apart: covers it alone, so that a delete with this context removes it and nothing else.
+    /// If `apart` is set, a context that covers only this operand. A delete with it removes the operand and
+    /// nothing else.
     pub context: Context,
 }
 
-/// What a version holds.
+/// The content of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Bytes.
+    /// A value.
     Value(Bytes),
-    /// A delete.
+    /// A delete marker.
     Tombstone,
 }
 
 impl Sibling {
-    /// Its bytes, unless it is a delete.
+    /// Returns the value, or `None` for a tombstone.
     pub fn value(&self) -> Option<&Bytes> {
         match &self.content {
             Content::Value(value) => Some(value),
@@ -65,7 +69,7 @@ impl Sibling {
         let content = match sibling.content {
             Some(v1::sibling::Content::Value(value)) => Content::Value(value),
             Some(v1::sibling::Content::Tombstone(_)) => Content::Tombstone,
-            None => return Err(Error::protocol("a sibling without content")),
+            None => return Err(Error::protocol("sibling has no content")),
         };
         Ok(Sibling {
             content,
@@ -79,14 +83,15 @@ impl Sibling {
     }
 }
 
-/// When a version reads as deleted.
+/// When a version expires, after which it reads as deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expiry {
-    /// It has no time to live.
+    /// The version has no TTL.
     Never,
-    /// At this time, in milliseconds since 1970.
+    /// The version expires at this Unix time, in milliseconds.
     AtMs(u64),
-    /// The node is of an earlier release and does not say, or the entry was written since it was read.
+    /// The node runs an earlier release that does not report expiry, or the entry has been written since it
+    /// was read.
     Unknown,
 }
 
@@ -100,24 +105,24 @@ impl Expiry {
     }
 }
 
-/// What became of the conflict, if there was one.
+/// How a read handled conflicting versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// One version, nothing to settle.
+    /// There was no conflict.
     NoneNeeded,
-    /// The value shown is what the keyspace's plugin made of the siblings.
+    /// The keyspace's plugin computed the value from the siblings.
     Resolved {
-        /// BLAKE3 of the plugin.
+        /// The BLAKE3 hash of the plugin.
         plugin_hash: Bytes,
-        /// Under which policy epoch.
+        /// The policy epoch under which the plugin ran.
         policy_epoch: u64,
     },
-    /// No plugin answer is shown.
+    /// The plugin did not resolve the conflict.
     Unresolved {
-        /// Why.
+        /// Why the conflict is unresolved.
         reason: String,
     },
-    /// Siblings are what the keyspace's policy, or this call, asked for.
+    /// The siblings are returned unmerged, because the keyspace's policy or the call requested that.
     Siblings,
 }
 
@@ -137,24 +142,28 @@ impl Resolution {
     }
 }
 
-/// What a write answered.
+/// The result of a successful write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Written {
-    /// The write's own dot.
+    /// The dot (unique id) of the write.
     pub dot: Option<Dot>,
-    /// Covers the write and what it saw: the context for the next write of this key.
+    /// The context for the next write of this key. It covers this write and the versions that it was based
+    /// on.
     pub context: Context,
-    /// Which replicas acknowledged.
+    /// The replicas that acknowledged the write.
     pub acks: v1::Acks,
-    /// How those replicas hold the write. None: the node is of an earlier release, and does not say.
+    /// How durably those replicas stored the write. `None` if the node runs an earlier release that does not
+    /// report it.
     pub durability: Option<v1::Durability>,
-    /// Concurrent versions at the coordinator, this one included: more than 1 = a race was lost.
+    /// The number of concurrent versions at the coordinator, including this one. More than 1 means that the
+    /// write raced with another.
     pub siblings: u32,
-    /// Why the plugin did not look at the value in time: it is stored, and in a lattice joined only once it was validated.
-    /// Empty: it was, or there is no plugin to ask.
+    /// Why the plugin did not validate the value in time. The value is stored anyway, but a lattice merges it
+    /// only after validation. Empty if the value was validated or the keyspace has no plugin.
     pub unvalidated: String,
-    /// How often it was sent; unknown of a part of a batch. What was sent more than once may have been
-    /// carried out by two nodes, apart; then it has two dots, and this is the one that answered.
+    /// How many times the write was sent, or `None` for an item of a batch. A write that was sent more than
+    /// once may have been applied independently by two nodes. It then has two dots, and `dot` is the one from
+    /// the node that replied.
     pub attempts: Option<u32>,
 }
 
@@ -164,7 +173,7 @@ impl Written {
             dot: reply.dot.map(error::dot),
             context: Context::from_bytes(reply.context),
             acks: reply.acks.unwrap_or_default(),
-            durability: reply.durability.and_then(|said| said.try_into().ok()),
+            durability: reply.durability.and_then(|durability| durability.try_into().ok()),
             siblings: reply.siblings,
             unvalidated: reply.unvalidated,
             attempts,
@@ -172,7 +181,7 @@ impl Written {
     }
 }
 
-/// A key as it was read, ready to be written.
+/// The result of reading a key. It keeps the causal context, so that writes through it replace what was read.
 #[derive(Clone, Debug)]
 pub struct Entry {
     keyspace: Keyspace,
@@ -187,13 +196,13 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// From the reply to a get.
+    /// Builds an entry from the reply to a get.
     pub(crate) fn from_wire(
         keyspace: Keyspace,
-        asked: &v1::GetRequest,
+        request: &v1::GetRequest,
         reply: v1::GetReply,
     ) -> Result<Entry, Error> {
-        check_session(&asked.at_least, reply.heeds_at_least)?;
+        check_session(&request.at_least, reply.heeds_at_least)?;
         let state = match reply.state() {
             v1::State::NotFound => State::NotFound,
             v1::State::Found => State::Found,
@@ -203,10 +212,10 @@ impl Entry {
         let siblings: Vec<Sibling> =
             reply.siblings.into_iter().map(Sibling::from_wire).collect::<Result<_, _>>()?;
         if state == State::Found && siblings.is_empty() {
-            return Err(Error::protocol("a key that is found, without a value"));
+            return Err(Error::protocol("key is reported as found but has no value"));
         }
-        let (key, context) = (asked.key.clone(), Context::from_bytes(reply.context));
-        keyspace.learn(&key, &asked.at_least, &context);
+        let (key, context) = (request.key.clone(), Context::from_bytes(reply.context));
+        keyspace.update_session(&key, &request.at_least, &context);
         Ok(Entry {
             keyspace,
             key,
@@ -220,20 +229,22 @@ impl Entry {
         })
     }
 
-    /// The key.
+    /// Returns the key.
     pub fn key(&self) -> &[u8] {
         &self.key
     }
 
-    /// Whether there is something.
+    /// Returns whether the key has a value.
     pub fn state(&self) -> State {
         self.state
     }
 
-    /// The value; none where nothing is found. [`Error::Unresolved`] where there are siblings:
-    /// then look at [`Entry::siblings`] and [`Entry::put`] what they should become.
+    /// Returns the value, or `None` if the key is missing or deleted.
+    ///
+    /// Fails with [`Error::Unresolved`] if the key has siblings. In that case, merge [`Entry::siblings`] and
+    /// write the result with [`Entry::put`].
     pub fn value(&self) -> Result<Option<&Bytes>, Error> {
-        // Operands that are apart are shown beside the value.
+        // Unvalidated and quarantined operands are listed next to the value, but do not conflict with it.
         let shown: Vec<&Sibling> = self.siblings.iter().filter(|sibling| sibling.apart.is_empty()).collect();
         match (self.state, shown.as_slice()) {
             (State::Found, [one]) => Ok(one.value()),
@@ -241,7 +252,7 @@ impl Entry {
                 let several = &self.siblings;
                 let why = match &self.resolution {
                     Resolution::Unresolved { reason } => reason.as_str(),
-                    _ => "the keyspace keeps them",
+                    _ => "the keyspace keeps siblings",
                 };
                 let reason = format!("{} concurrent versions ({why})", several.len());
                 Err(Error::Unresolved { reason })
@@ -250,61 +261,63 @@ impl Entry {
         }
     }
 
-    /// Everything shown: one version where settled.
+    /// Returns all versions that the read returned. A resolved conflict has a single version.
     pub fn siblings(&self) -> &[Sibling] {
         &self.siblings
     }
 
-    /// When each of [`Entry::siblings`] expires, in the same order.
+    /// Returns when each of [`Entry::siblings`] expires, in the same order.
     pub fn expiries(&self) -> &[Expiry] {
         &self.expiries
     }
 
-    /// Covers what was shown, or what was written through this entry last.
+    /// Returns the context of the read, or of the last write through this entry.
     pub fn context(&self) -> &Context {
         &self.context
     }
 
-    /// What became of the conflict.
+    /// Returns how the read handled conflicting versions.
     pub fn resolution(&self) -> &Resolution {
         &self.resolution
     }
 
-    /// Which replicas answered the last read or write.
+    /// Returns the replicas that responded to the last read or write.
     pub fn acks(&self) -> &v1::Acks {
         &self.acks
     }
 
-    /// Replaces everything this entry shows. In a lattice keyspace: joins `value` to it.
+    /// Replaces all versions in this entry with `value`. In a lattice keyspace, merges `value` into the
+    /// state.
     pub async fn put(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
         let value = value.into();
         let written = match self.context.is_empty() {
-            // The read saw nothing at all, so there is nothing that this put could overlook.
+            // The read found no versions, so there is no context to send.
             true => self.keyspace.put_blind(&self.key, value.clone()).await,
             false => self.keyspace.put(&self.key, value.clone(), &self.context).await,
         };
-        self.after(written, Some(value))
+        self.record_write(written, Some(value))
     }
 
-    /// As [`Entry::put`], if nothing has come since; otherwise [`Error::Changed`], with nothing done: [`Entry::refresh`], and decide anew.
+    /// Like [`Entry::put`], but only if the key has not changed since this entry was read or written.
+    /// Otherwise writes nothing and fails with [`Error::Changed`]; call [`Entry::refresh`] and decide again.
     pub async fn put_if_unchanged(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
         let value = value.into();
         let written = self.keyspace.put_if_unchanged(&self.key, value.clone(), &self.context).await;
-        self.after(written, Some(value))
+        self.record_write(written, Some(value))
     }
 
-    /// Deletes everything this entry shows.
+    /// Deletes all versions in this entry.
     pub async fn delete(&mut self) -> Result<Written, Error> {
         let written = self.keyspace.delete(&self.key, &self.context).await;
-        self.after(written, None)
+        self.record_write(written, None)
     }
 
-    /// Tries the last write again if it ended in [`Error::Uncertain`]: as the same write, so that
-    /// a node that knows of it does not do it again. None if there is no such write.
+    /// Retries the last write if it failed with [`Error::Uncertain`]. The retry has the same request id, so a
+    /// node that knows of the write does not apply it again. Returns `None` if there is no such write.
     pub async fn retry(&mut self) -> Option<Result<Written, Error>> {
         let (uncertain, value) = self.uncertain.clone()?;
         let written = uncertain.retry().await;
-        Some(self.after(written, value))
+        Some(self.record_write(written, value))
     }
 
     /// Reads the key again.
@@ -313,7 +326,11 @@ impl Entry {
         Ok(())
     }
 
-    fn after(&mut self, written: Result<Written, Error>, value: Option<Bytes>) -> Result<Written, Error> {
+    fn record_write(
+        &mut self,
+        written: Result<Written, Error>,
+        value: Option<Bytes>,
+    ) -> Result<Written, Error> {
         self.uncertain = match &written {
             Err(Error::Uncertain(facts)) => Some(((**facts).clone(), value.clone())),
             _ => None,

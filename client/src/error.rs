@@ -1,8 +1,8 @@
-//! Why a request failed: one variant for each thing a caller may want to do about it.
+//! The client's [`Error`] type, with one variant for each way in which a caller may want to react.
 //!
-//! In: gRPC statuses and the `Problem`s inside them or beside other outcomes. Out: [`Error`], with
-//! the facts in fields, a stable [`Error::code`] and a [`Error::hint`] of what to do next.
-//! Absent: whether to try again; that is `retry`.
+//! Errors are decoded from gRPC statuses and from the `Problem` messages in status details, batches and
+//! pipelines. Each has structured fields, a stable [`Error::code`] and an [`Error::hint`] with the next step.
+//! The `retry` module decides which errors are retried.
 
 use crate::{
     Context,
@@ -16,230 +16,239 @@ use prost::Message;
 use std::{fmt, time::Duration};
 use tonic::{Code, Status};
 
-/// Where the server puts its `Problem`s.
+/// The type name of a `Problem` in gRPC status details.
 const PROBLEM_TYPE: &str = "merganser.v1.Problem";
 
-/// Why a request failed. Only [`Error::Uncertain`] and [`Error::UncertainChange`] leave open whether something was written.
+/// Why a request failed. Only [`Error::Uncertain`] and [`Error::UncertainChange`] mean that a write may have
+/// taken effect.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Error {
-    /// No node answered. Where `sent`, a node may still have received the request.
+    /// No node responded. If `sent` is true, a node may still have received the request.
     Unavailable {
         /// The last node tried.
         node: String,
-        /// What went wrong with it.
+        /// Why the attempt at that node failed.
         reason: String,
         /// Whether the request may have left this process.
         sent: bool,
     },
-    /// Nothing was changed: fewer replicas within reach than the quorum needs.
+    /// Fewer replicas are reachable than the quorum requires. Nothing was changed.
     NotEnoughReplicas {
-        /// What the quorum needs.
+        /// The number of replicas that the quorum requires.
         needed: u32,
-        /// What the coordinator could reach.
+        /// The number of replicas that the coordinator could reach.
         reachable: u32,
-        /// More that answered and do not count: their disks were replaced, and are being refilled.
+        /// The number of additional replicas that responded but do not count, because their replaced disks
+        /// are being rebuilt.
         refilling: u32,
     },
-    /// The write may or may not become visible.
+    /// The write may or may not take effect. See [`Uncertain`] for how to retry it or check its outcome.
     Uncertain(Box<Uncertain>),
-    /// Nothing was changed: an operator's change needs a majority of the voters.
+    /// An administrative change could not reach a majority of the voters. Nothing was changed.
     NoMajority {
-        /// A majority; all, for the first change of a cluster.
+        /// The number of voters required: a majority, or all of them for a cluster's first change.
         needed: u32,
-        /// Voters that agreed, or could have.
+        /// The number of voters that agreed or could have agreed.
         reachable: u32,
     },
-    /// An operator's change may or may not be made.
+    /// An administrative change may or may not take effect.
     UncertainChange {
-        /// For [`crate::Admin::change_holds`]. None: the node that was asked gave no answer.
+        /// The id to pass to [`crate::Admin::change_holds`]. `None` if the node did not respond.
         change: Option<String>,
     },
-    /// The key has too many siblings, or too many bytes in them, for a put that does not replace enough of them.
+    /// The key's siblings exceed the limit on their number or total size, and the put does not replace enough
+    /// of them.
     SiblingLimit {
-        /// How many it has.
+        /// The number of siblings that the key has.
         siblings: u32,
-        /// How many a blind put may find.
+        /// The number of siblings at which blind puts are rejected.
         limit: u32,
-        /// What they would come to with this put.
+        /// The total size that the siblings would have after this put.
         size_bytes: u64,
-        /// What they may come to.
+        /// The limit on the total size of the siblings.
         limit_bytes: u64,
-        /// Covers them.
+        /// A context that covers all the siblings.
         context: Context,
     },
-    /// A lattice's key holds too much that its plugin has not joined.
+    /// A lattice key has too many operands, or too many bytes in operands, that its plugin has not merged.
     OperandLimit {
-        /// How many operands it has.
+        /// The number of unmerged operands.
         operands: u32,
-        /// How many a put may find.
+        /// The limit on the number of unmerged operands.
         operands_max: u32,
-        /// Bytes of all of them, with the put.
+        /// The total size of the operands, including this put.
         size_bytes: u64,
-        /// How many there may be.
+        /// The limit on the total size of the operands.
         size_bytes_max: u64,
-        /// Covers them.
+        /// A context that covers all the operands.
         context: Context,
     },
-    /// The key is not as the condition of the write says. Nothing was done.
+    /// The condition of a conditional write was not met. Nothing was changed.
     Changed {
-        /// Covers what was found, unseen.
+        /// A context that covers the versions found. A write with it replaces them without having read them.
         context: Context,
     },
-    /// No replica within reach holds all that a context or a session covers. Nothing was done.
+    /// No reachable replica has all the writes that a context or session covers. Nothing was changed.
     Stale {
-        /// Of each run of writes that is missing the last one, 16 at most.
+        /// The last dot of each missing run of writes; at most 16.
         missing: Vec<Dot>,
-        /// Of a get: what there is without them. None: that could not be read in time either.
+        /// For a get, the entry without the missing writes. `None` if that could not be read in time either.
         found: Option<Box<Entry>>,
     },
-    /// A key, value, or reply beyond its limit.
+    /// A key, value or reply exceeds its size limit.
     TooLarge {
-        /// `key`, `value`, `reply`, …
+        /// What is too large, such as `key`, `value` or `reply`.
         what: String,
-        /// Its size.
+        /// The actual size.
         size_bytes: u64,
-        /// The most there may be.
+        /// The size limit.
         limit_bytes: u64,
     },
-    /// The keyspace's plugin refused the value or the operation.
+    /// The keyspace's plugin rejected the value or operation.
     InvalidValue {
-        /// In the plugin's own words.
+        /// The kind of error, as reported by the plugin.
         kind: String,
-        /// In the plugin's own words.
+        /// The plugin's error message.
         reason: String,
     },
-    /// A put or delete without a context that did not say `blind`.
+    /// A put or delete has no context and is not marked as blind.
     ContextRequired,
-    /// The context is not one that this cluster made for this key.
+    /// The context was not issued by this cluster for this key.
     InvalidContext {
-        /// True: its seal does not match. False: it does not even parse.
+        /// True if the signature does not match; false if the context is malformed.
         forged: bool,
     },
-    /// A context or page token was sealed with a key that the nodes which were asked do not know yet. Nothing was done.
+    /// A context or page token was signed with a key that the contacted nodes do not know yet. Nothing was
+    /// changed.
     UnknownSeal,
-    /// No keyspace has this name.
+    /// The keyspace does not exist.
     UnknownKeyspace {
-        /// The name.
+        /// The name of the keyspace.
         keyspace: String,
     },
-    /// The node has too much to do.
+    /// The node is overloaded.
     Overloaded {
-        /// When to ask again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
-    /// The disk of a node is full: it takes nothing but deletes. Nothing was changed.
+    /// A node's disk is full, so it accepts only deletes. Nothing was changed.
     DiskFull {
-        /// Whose.
+        /// The name of the node.
         node: String,
     },
-    /// More requests for this one key than its keyspace allows at one node.
+    /// Requests for this key exceed the keyspace's per-key rate limit at one node.
     KeyTooHot {
-        /// When to ask again.
+        /// How long to wait before retrying.
         retry_after: Duration,
     },
-    /// Nothing was changed: the write came to the node when it was already given up, or by the time of an earlier
-    /// boot of it.
+    /// The write reached the node after its deadline, or its deadline refers to an earlier boot of the node.
+    /// Nothing was changed.
     Late,
-    /// Nothing was changed: another request of this key came with the same id.
+    /// The request id was already used for a different request on this key. Nothing was changed.
     RequestIdReused,
-    /// The request makes no sense.
+    /// The request is invalid.
     InvalidArgument {
-        /// Which field.
+        /// The name of the invalid field.
         field: String,
-        /// Why.
+        /// Why the field is invalid.
         reason: String,
     },
-    /// One value was asked for, and there are siblings that nothing settled.
+    /// A single value was required, but the key has unresolved siblings.
     Unresolved {
-        /// Why not.
+        /// Why the siblings are unresolved.
         reason: String,
     },
-    /// The clock of a node is off those of the others: it takes no writes that a clock orders (`lww`) or ends (with a time to
-    /// live). Nothing was changed.
+    /// A node's clock is skewed relative to the other nodes, so it rejects `lww` writes and writes with a
+    /// TTL. Nothing was changed.
     ClockSkew {
-        /// Whose.
+        /// The name of the node.
         node: String,
-        /// Negative: behind.
+        /// How far the node's clock is ahead. Negative if it is behind.
         ahead_ms: i64,
     },
-    /// A node is about to be stopped and takes no more requests. Nothing was changed.
+    /// A node is drained for shutdown and no longer accepts requests. Nothing was changed.
     NotServing {
-        /// Which.
+        /// The name of the node.
         node: String,
     },
-    /// Whoever asks may not do this, or nobody knows who asks. Nothing was changed.
+    /// The caller is not authenticated or lacks a required right. Nothing was changed.
     MissingRight {
-        /// Whom the cluster takes this client for; empty: nobody that it knows.
+        /// The authenticated user. Empty if the caller is not authenticated.
         principal: String,
-        /// What he would need: `read`, `write`, `admin`, …; empty: to be somebody is enough.
+        /// The required right, such as `read`, `write` or `admin`. Empty if any authenticated user is
+        /// allowed.
         right: String,
-        /// Of which keyspace; empty: it is a right of the whole cluster, or none is named.
+        /// The keyspace that the right applies to. Empty if the right is cluster-wide or no keyspace is
+        /// named.
         keyspace: String,
-        /// The node's words.
+        /// The node's error message.
         reason: String,
     },
-    /// Something of this name exists already.
+    /// An object with this name already exists.
     AlreadyExists {
-        /// What.
+        /// The node's error message, which names the object.
         what: String,
     },
-    /// Nothing of this name exists.
+    /// No object with this name exists.
     NotFound {
-        /// What.
+        /// The node's error message, which names the object.
         what: String,
     },
-    /// Another operator's change came first; nothing was done.
+    /// A concurrent administrative change was applied first. Nothing was changed.
     Conflict {
-        /// What.
+        /// The node's error message.
         what: String,
-        /// The revision that it has now; empty: it was being changed all the time.
+        /// The current revision. Empty if the object kept changing.
         revision: String,
     },
-    /// The cluster has as much of this as it may.
+    /// A cluster-wide limit has been reached.
     LimitReached {
-        /// Of what.
+        /// What is limited.
         what: String,
-        /// How much there may be.
+        /// The limit.
         limit: u64,
-        /// Of plugins: some that no keyspace needs, as they can be named to be removed.
+        /// For the plugin limit: some plugins that no keyspace uses, in a form accepted for removal.
         unused: Vec<String>,
     },
-    /// The state of the cluster forbids it.
+    /// The request is not allowed in the cluster's current state.
     Refused {
-        /// Why.
+        /// Why the request was refused.
         reason: String,
     },
-    /// The node answered with something that this client does not understand, or failed inside.
+    /// The node had an internal error, or sent a reply that this client does not understand.
     Server {
         /// The gRPC code.
         code: u32,
-        /// The node's words.
+        /// The error message.
         reason: String,
     },
 }
 
-/// A write of unknown fate.
+/// A write that may or may not take effect. It can be [retried](Uncertain::retry) or
+/// [checked](Uncertain::is_visible).
 #[derive(Clone, Debug)]
 pub struct Uncertain {
-    /// The dot it has if it becomes visible, where a coordinator told.
+    /// The dot that the write has if it takes effect. `None` if no coordinator reported one.
     pub dot: Option<Dot>,
-    /// Replicas that are known to have it.
+    /// The replicas that are known to have the write.
     pub replicas: Vec<String>,
-    /// How many were needed.
+    /// The number of acknowledgements that the quorum required.
     pub needed: u32,
-    /// What happened last.
+    /// The most recent failure.
     pub cause: String,
-    /// Covers the write; empty where nobody told.
+    /// A context that covers the write. Empty if no coordinator reported one.
     pub(crate) context: Context,
-    /// The write itself; none for one item of a raw reply.
+    /// The write, for retrying. `None` in an error that was only decoded from a reply.
     pub(crate) pending: Option<PendingWrite>,
 }
 
 impl Uncertain {
-    /// Tries once more, for another full timeout, with the same request id. Where a node knows what became of an earlier
-    /// attempt, the write has no second effect (see `request_id` in `kv.proto` for how long that is so, and where not); in an
-    /// `lww` keyspace it counts as of the first attempt.
+    /// Retries the write with the same request id and a new full timeout.
+    ///
+    /// A node that knows the outcome of an earlier attempt does not apply the write again; see `request_id`
+    /// in `kv.proto` for the limits of this deduplication. In an `lww` keyspace, the write keeps the time of
+    /// its first attempt.
     pub async fn retry(&self) -> Result<Written, Error> {
         match &self.pending {
             Some(pending) => pending.send().await,
@@ -249,7 +258,7 @@ impl Uncertain {
 }
 
 impl Error {
-    /// A stable name of the variant, for programs that print errors.
+    /// Returns a stable, machine-readable name for the kind of error.
     pub fn code(&self) -> &'static str {
         match self {
             Error::Unavailable { .. } => "unavailable",
@@ -285,26 +294,31 @@ impl Error {
         }
     }
 
-    /// What happened, as a fragment that completes "failed: …".
+    /// Returns a description of the failure, without advice. It reads well after "failed: ".
     pub fn what(&self) -> String {
         match self {
-            Error::Unavailable { node, reason, .. } => format!("no node answered; {node}: {reason}"),
+            Error::Unavailable { node, reason, .. } => format!("no node responded; {node}: {reason}"),
             Error::NotEnoughReplicas { needed, reachable, refilling: 0 } => {
-                format!("{needed} replicas are needed and {reachable} can be reached; nothing was changed")
+                format!("not enough replicas: {needed} required, {reachable} reachable; nothing was changed")
             }
-            Error::NotEnoughReplicas { needed, reachable, refilling } => {
+            Error::NotEnoughReplicas { needed, reachable, refilling: rebuilding } => {
                 format!(
-                    "{needed} replicas are needed and {reachable} can answer, beside {refilling} whose disk is being refilled"
+                    "not enough replicas: {needed} required, {reachable} available, {rebuilding} \
+                         more rebuilding a replaced disk"
                 )
             }
             Error::NoMajority { needed, reachable } => {
-                format!("nothing was changed: {needed} voters must agree, and {reachable} can")
+                format!(
+                    "no majority of voters: {needed} required, {reachable} available; nothing was changed"
+                )
             }
             Error::UncertainChange { change: None } => {
-                "the node got the change and gave no answer; the change may or may not be made".to_owned()
+                "the node received the change but did not respond; the change may or may not take \
+                     effect"
+                    .to_owned()
             }
             Error::UncertainChange { change: Some(change) } => {
-                format!("the change {change} may or may not be made")
+                format!("the change {change} may or may not take effect")
             }
             Error::Uncertain(write) => {
                 let dot = write.dot.map(|dot| format!(" as {dot}")).unwrap_or_default();
@@ -317,59 +331,70 @@ impl Error {
             }
             Error::SiblingLimit { siblings, size_bytes, limit_bytes, .. } if size_bytes > limit_bytes => {
                 format!(
-                    "the key has {siblings} siblings; with this put they would have {size_bytes} bytes, at most {limit_bytes} are allowed"
+                    "sibling size limit exceeded: the key has {siblings} siblings, which would total \
+                         {size_bytes} bytes with this put; the limit is {limit_bytes}"
                 )
             }
             Error::SiblingLimit { siblings, limit, .. } => {
-                format!("the key has {siblings} siblings and a blind put may find {limit} at most")
+                format!("too many siblings: the key has {siblings}, and the limit for a blind put is {limit}")
             }
             Error::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, .. } => format!(
-                "the key holds {operands} operands of {size_bytes} bytes that are not joined; at most {operands_max} of {size_bytes_max} bytes are allowed"
+                "too many unmerged operands: the key has {operands} totaling {size_bytes} bytes; the \
+                     limit is {operands_max} totaling {size_bytes_max} bytes"
             ),
             Error::Changed { .. } => {
-                "the key has changed, or has a value, against the condition of the write; nothing was done"
+                "write condition failed: the key has changed or already has a value; nothing was \
+                     changed"
                     .into()
             }
             Error::Stale { .. } => {
-                "no replica within reach holds all that the context covers; nothing was done".into()
+                "no reachable replica has all the writes that the context covers; nothing was changed".into()
             }
             Error::TooLarge { what, size_bytes, limit_bytes } => {
-                format!("{what} of {size_bytes} bytes; at most {limit_bytes} are allowed")
+                format!("{what} too large: {size_bytes} bytes; the limit is {limit_bytes}")
             }
             Error::InvalidValue { kind, reason } => {
-                format!("the keyspace's plugin refused it ({kind}): {reason}")
+                format!("rejected by the keyspace's plugin ({kind}): {reason}")
             }
-            Error::ContextRequired => "a write without a context".into(),
+            Error::ContextRequired => "the write has no causal context".into(),
             Error::InvalidContext { forged: true } => {
-                "the context was not made by this cluster for this key".into()
+                "the context was not issued by this cluster for this key".into()
             }
-            Error::InvalidContext { forged: false } => "the bytes given as a context are not one".into(),
+            Error::InvalidContext { forged: false } => "malformed causal context".into(),
             Error::UnknownSeal => {
-                "the node does not know the key that has sealed the token; nothing was done".into()
+                "the context or page token was signed with a key that the node does not know; \
+                     nothing was changed"
+                    .into()
             }
-            Error::UnknownKeyspace { keyspace } => format!("no keyspace is called `{keyspace}`"),
+            Error::UnknownKeyspace { keyspace } => format!("keyspace `{keyspace}` does not exist"),
             Error::Overloaded { retry_after } => {
-                format!("the node has too much to do; it asks for {} ms", retry_after.as_millis())
+                format!("node overloaded; retry after {} ms", retry_after.as_millis())
             }
             Error::DiskFull { node } => {
-                format!("the disk at node {node} is full: only deletes are taken there; nothing was changed")
+                format!("disk full on node {node}: it accepts only deletes; nothing was changed")
             }
             Error::KeyTooHot { retry_after } => {
-                format!("too many ask for this key; the node asks for {} ms", retry_after.as_millis())
+                format!("rate limit exceeded for this key; retry after {} ms", retry_after.as_millis())
             }
             Error::RequestIdReused => {
-                "the request id was used for another request of this key; nothing was changed".into()
+                "the request id was already used for a different request on this key; nothing was \
+                     changed"
+                    .into()
             }
             Error::Late => "the write reached the node too late; nothing was changed".into(),
             Error::InvalidArgument { field, reason } => format!("`{field}`: {reason}"),
             Error::Unresolved { reason } => format!("the key is unresolved: {reason}"),
             Error::ClockSkew { node, ahead_ms } => format!(
-                "the clock of node {node} is {} ms {} those of most members, and it takes no writes that a clock orders or ends; nothing was changed",
+                "clock skew: node {node} is {} ms {} the majority of members, so it rejects lww \
+                     writes and writes with a TTL; nothing was changed",
                 ahead_ms.unsigned_abs(),
                 if *ahead_ms < 0 { "behind" } else { "ahead of" }
             ),
             Error::NotServing { node } => {
-                format!("node {node} is about to be stopped and takes no more requests; nothing was changed")
+                format!(
+                    "node {node} is drained for shutdown and no longer accepts requests; nothing was \
+                     changed"
+                )
             }
             Error::MissingRight { principal, right, keyspace, reason } => {
                 let right = match (right.as_str(), keyspace.as_str()) {
@@ -389,81 +414,98 @@ impl Error {
                 format!("{what}: the limit is {limit}")
             }
             Error::LimitReached { what, limit, unused } => {
-                format!("{what}: the limit is {limit}; nobody uses {}", unused.join(", "))
+                format!("{what}: the limit is {limit}; unused: {}", unused.join(", "))
             }
             Error::Refused { reason } => reason.clone(),
             Error::Server { code, reason } => {
-                format!("the node failed ({:?}): {reason}", Code::from(*code as i32))
+                format!("server error ({:?}): {reason}", Code::from(*code as i32))
             }
         }
     }
 
-    /// What to do next. Empty where [`Error::what`] says it already.
+    /// Returns advice on what to do next. Empty if [`Error::what`] already includes it.
     pub fn hint(&self) -> &'static str {
         match self {
             Error::Unavailable { reason, .. } => tls::advice(reason).unwrap_or(
-                "check that a node runs at that address and whether it speaks TLS, or name others",
+                "check that a node is running at that address and whether it uses TLS, or specify \
+                     other addresses",
             ),
-            Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or ask for a smaller quorum",
+            Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or use a smaller quorum",
             Error::NoMajority { .. } => {
-                "keys are read and written as before; start the other voters, or if they are gone for good see `merganser cluster recover --help`"
+                "key reads and writes are not affected; start the other voters, or if they are \
+                     permanently lost, see `merganser cluster recover --help`"
             }
             Error::UncertainChange { change: None } => {
-                "see by `merganser cluster status` that most voters run, and look at what holds before you ask again"
+                "check with `merganser cluster status` that a majority of the voters is running, and \
+                     check whether the change was applied before retrying"
             }
             Error::UncertainChange { .. } => {
-                "`merganser cluster outcome CHANGE` says which, once most voters are there"
+                "run `merganser cluster outcome CHANGE` to find out, once a majority of the voters \
+                     is available"
             }
             Error::Uncertain(_) => {
-                "look its outcome up, or retry the same write: a node that knows of it does not do it again"
+                "check the write's outcome, or retry the same write: a node that knows of it does \
+                     not apply it again"
             }
-            Error::SiblingLimit { .. } => "get the key, settle its siblings, and put with that context",
+            Error::SiblingLimit { .. } => "get the key, resolve its siblings, and put with that context",
             Error::OperandLimit { .. } => {
-                "try again once the plugin has joined them, or get the siblings, see why it has not, and delete them"
+                "retry once the plugin has merged them, or get the siblings to see why it has not, \
+                     and delete them"
             }
-            Error::Changed { .. } => "get the key again, and decide anew",
+            Error::Changed { .. } => "get the key again and decide whether to repeat the write",
             Error::Stale { .. } => "try again, or get the key again and use the context of that reply",
             Error::TooLarge { what, .. } => match what.as_str() {
                 "key" => "choose a shorter key",
                 "context" => "get the key again and write with the context of that reply",
-                "result" => "ask for a part of the state, by its path",
-                "state" => "make the state smaller first: remove or clear what it holds",
-                "reply" => "get it with a streaming call, or ask for less",
-                "module" => "build the plugin smaller: optimise for size, strip it",
+                "result" => "query a part of the state by its path",
+                "state" => "shrink the state first by removing or clearing its contents",
+                "reply" => "use a streaming get, or request less data",
+                "module" => "make the plugin smaller: optimize for size and strip it",
                 "content_type" => "choose a shorter content type",
                 _ => "send less: a value may be split over several keys",
             },
             Error::InvalidValue { .. } => {
-                "a write: send what the plugin of this keyspace accepts; a read: ask as it does, or look at what is stored"
+                "for a write, send a value that the keyspace's plugin accepts; for a read, use a \
+                     query that it accepts, or inspect the stored value"
             }
-            Error::ContextRequired => "get the key and write with its context, or write blind on purpose",
+            Error::ContextRequired => {
+                "get the key and write with its context, or explicitly request a blind write"
+            }
             Error::InvalidContext { .. } => "get the key again and write with the context of that reply",
-            Error::UnknownSeal => "try again; if it stays so, the token is of another cluster: read anew",
+            Error::UnknownSeal => {
+                "try again; if the error persists, the token belongs to another cluster, so read again"
+            }
             Error::UnknownKeyspace { .. } => {
-                "create it with `merganser keyspace create NAME`; if it was dropped, `merganser keyspace restore NAME` brings it back"
+                "create it with `merganser keyspace create NAME`; if it was dropped, restore it with \
+                     `merganser keyspace restore NAME`"
             }
-            Error::Overloaded { .. } => "try again later, or send less at once",
+            Error::Overloaded { .. } => "try again later, or send fewer concurrent requests",
             Error::DiskFull { .. } => {
-                "make room on that node's disk, or delete what nobody needs: it takes values again by itself"
+                "free up disk space on that node, or delete unneeded keys; it resumes accepting \
+                     writes automatically"
             }
-            Error::KeyTooHot { .. } => "ask for it less often, or raise the keyspace's key_rate_max",
+            Error::KeyTooHot { .. } => "request the key less often, or raise the keyspace's key_rate_max",
             Error::RequestIdReused => {
-                "draw a new id for each request, and repeat it with each retry of that request"
+                "generate a new id for each request, and reuse it only for retries of that request"
             }
-            Error::Late => "try again; if it stays, the network or the node holds requests back for seconds",
-            Error::InvalidArgument { .. } => "change the request; it will not succeed as it is",
+            Error::Late => {
+                "try again; if the error persists, the network or the node is delaying requests by seconds"
+            }
+            Error::InvalidArgument { .. } => "correct the request; retrying it unchanged will not succeed",
             Error::Unresolved { .. } => {
-                "get the siblings: the plugin may answer later; otherwise delete those that it refuses, or put one value with their context"
+                "get the siblings: the plugin may resolve them later; otherwise delete the ones that \
+                     it rejects, or put one value with their context"
             }
-            Error::ClockSkew { .. } => "ask another node, and set the clock of that machine right (NTP)",
-            Error::NotServing { .. } => "ask another node",
+            Error::ClockSkew { .. } => "use another node, and correct the clock of that machine (NTP)",
+            Error::NotServing { .. } => "use another node",
             Error::MissingRight { principal, .. } if principal.is_empty() => {
-                "show a token of this cluster (MERGANSER_TOKEN, --token-file), or a certificate (--tls) whose name is a principal's"
+                "provide an access token for this cluster (MERGANSER_TOKEN, --token-file), or a \
+                     client certificate (--tls) issued to a user's name"
             }
             Error::MissingRight { .. } => {
-                "ask an operator for it, who gives it with `merganser user grant`, or show another token"
+                "ask an operator to grant it with `merganser user grant`, or use another access token"
             }
-            Error::AlreadyExists { .. } => "choose another name, or change the one there is",
+            Error::AlreadyExists { .. } => "choose another name, or update the existing one",
             Error::NotFound { what } if what.starts_with("there is no keyspace") => {
                 "see `merganser keyspace list`; `merganser keyspace list --dropped` shows those that can be restored"
             }
@@ -473,20 +515,20 @@ impl Error {
             Error::NotFound { what } if what.starts_with("there is no principal") => {
                 "see `merganser user list`"
             }
-            Error::NotFound { .. } => "list those there are",
-            Error::Conflict { .. } => "look at it as it is now, and change it again if that is still wanted",
-            Error::LimitReached { .. } => "remove some that nobody uses",
+            Error::NotFound { .. } => "list the existing ones to check the name",
+            Error::Conflict { .. } => "check the current state, and repeat the change if it is still needed",
+            Error::LimitReached { .. } => "remove some that are unused",
             Error::Refused { .. } => "",
-            Error::Server { .. } => "look into the node's log",
+            Error::Server { .. } => "check the node's log",
         }
     }
 
-    /// From a unary call's status. `node` is whom we asked.
+    /// Converts the status of a unary call to `node`.
     pub(crate) fn from_status(node: &str, status: &Status) -> Error {
         if let Some(problem) = problem_of(status) {
             return Error::from_problem(problem);
         }
-        // tonic keeps the cause of what happened on this side; a status sent by a node has none.
+        // tonic attaches a source to errors that occurred locally. A status sent by a node has none.
         let local = std::error::Error::source(status).is_some();
         match status.code() {
             Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Aborted => {
@@ -496,11 +538,13 @@ impl Error {
                     sent: !never_connected(status),
                 }
             }
-            // Every node has these services, and ends each answer with a gRPC status: something else is at that address (F28).
-            // It may also be a proxy that has lost its node; only "no such service" is sure to have done nothing.
+            // Every node implements these services and ends each response with a gRPC status, so something
+            // else is listening at that address. It may be a proxy that lost its backend, so only
+            // `Unimplemented` proves that the request had no effect.
             code if code == Code::Unimplemented || is_no_grpc(status) => Error::Unavailable {
                 node: node.into(),
-                reason: "what answers there is no node of this store, or one of another version".into(),
+                reason: "the server at that address is not a Merganser node, or runs a different version"
+                    .into(),
                 sent: code != Code::Unimplemented,
             },
             _ if local => Error::Unavailable { node: node.into(), reason: reason(status), sent: true },
@@ -508,7 +552,7 @@ impl Error {
         }
     }
 
-    /// From an outcome beside others, or the detail of a status.
+    /// Converts a `Problem` from a batch, a pipeline or the details of a status.
     pub(crate) fn from_problem(problem: v1::Problem) -> Error {
         let Some(detail) = problem.detail else { return from_code(problem.code, problem.message) };
         match detail {
@@ -582,7 +626,7 @@ impl Error {
         }
     }
 
-    /// A reply that the protocol does not allow.
+    /// Returns the error for a reply that violates the protocol.
     pub(crate) fn protocol(reason: impl Into<String>) -> Error {
         Error::Server { code: Code::Internal as u32, reason: reason.into() }
     }
@@ -603,15 +647,15 @@ pub(crate) fn dot(dot: v1::Dot) -> Dot {
     Dot { actor: ActorId(dot.actor), counter: dot.counter }
 }
 
-/// The `Problem` among a status's details. Details that do not decode are as good as none: the
-/// code still tells what to do.
+/// Extracts the `Problem` from a status's details. Undecodable details are ignored, because the status code
+/// is enough to classify the error.
 fn problem_of(status: &Status) -> Option<v1::Problem> {
     let details = tonic_types::Status::decode(status.details()).ok()?.details;
     let problem = details.into_iter().find(|any| any.type_url.ends_with(PROBLEM_TYPE))?;
     v1::Problem::decode(problem.value.as_slice()).ok()
 }
 
-/// What a code says where no detail came with it.
+/// Classifies an error that has no details by its gRPC code.
 fn from_code(code: u32, message: String) -> Error {
     match Code::from(code as i32) {
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Aborted => {
@@ -629,24 +673,24 @@ fn from_code(code: u32, message: String) -> Error {
     }
 }
 
-/// True where not even a connection came about, so that the node saw nothing of the request.
+/// Returns whether connecting failed, in which case the node cannot have seen the request.
 fn never_connected(status: &Status) -> bool {
     causes(status).any(|cause| cause.is::<tonic::ConnectError>())
 }
 
-/// True where the answer was HTTP without the status that gRPC ends with. The library says so in its words alone.
+/// Returns whether the response was HTTP without a gRPC status. tonic reports this only in the message text.
 fn is_no_grpc(status: &Status) -> bool {
     let message = status.message();
     message.contains("grpc-status header missing") || message.contains("missing grpc-status trailer")
 }
 
-/// The innermost cause says most: "Connection refused (os error 111)".
+/// Describes the innermost cause, which is the most specific: "Connection refused (os error 111)".
 fn reason(status: &Status) -> String {
     match causes(status).last() {
         Some(cause) => tls::explain(cause).unwrap_or_else(|| match cause.to_string() {
-            // How an alert of TLS reads to whoever expects HTTP/2.
+            // This is how a TLS alert looks to a client that expects plaintext HTTP/2.
             words if words.contains("frame with invalid size") => tls::NO_PLAINTEXT.into(),
-            words => tls::explain_words(&words).unwrap_or(words),
+            words => tls::explain_message(&words).unwrap_or(words),
         }),
         None => status.message().to_owned(),
     }

@@ -1,5 +1,5 @@
-//! Tests of `error`: each detail of the wire becomes its variant, and what does not decode still
-//! becomes a decision.
+//! Tests that each `Problem` detail maps to its variant, and that a status without usable details is still
+//! classified.
 
 use super::*;
 use v1::problem::Detail;
@@ -45,7 +45,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
                 }),
             ),
             "not_enough_replicas",
-            "2 replicas are needed and 1 can be reached; nothing was changed",
+            "not enough replicas: 2 required, 1 reachable; nothing was changed",
         ),
         (
             problem(
@@ -71,7 +71,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
                 }),
             ),
             "sibling_limit",
-            "the key has 65 siblings and a blind put may find 64 at most",
+            "too many siblings: the key has 65, and the limit for a blind put is 64",
         ),
         (
             problem(
@@ -85,22 +85,23 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
                 }),
             ),
             "operand_limit",
-            "the key holds 64 operands of 70 bytes that are not joined; at most 64 of 100 bytes are allowed",
+            "too many unmerged operands: the key has 64 totaling 70 bytes; the limit is 64 totaling \
+                 100 bytes",
         ),
         (
             problem(Code::ResourceExhausted, Detail::DiskFull(v1::DiskFull { node: "b".into() })),
             "disk_full",
-            "the disk at node b is full: only deletes are taken there; nothing was changed",
+            "disk full on node b: it accepts only deletes; nothing was changed",
         ),
         (
             problem(Code::Aborted, Detail::Changed(v1::Changed { context: vec![1].into() })),
             "changed",
-            "the key has changed, or has a value, against the condition of the write; nothing was done",
+            "write condition failed: the key has changed or already has a value; nothing was changed",
         ),
         (
             problem(Code::Unavailable, Detail::Stale(v1::Stale::default())),
             "stale",
-            "no replica within reach holds all that the context covers; nothing was done",
+            "no reachable replica has all the writes that the context covers; nothing was changed",
         ),
         (
             problem(
@@ -108,7 +109,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
                 Detail::TooLarge(v1::TooLarge { what: "reply".into(), size_bytes: 5, limit_bytes: 4 }),
             ),
             "too_large",
-            "reply of 5 bytes; at most 4 are allowed",
+            "reply too large: 5 bytes; the limit is 4",
         ),
         (
             problem(
@@ -116,32 +117,33 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
                 Detail::InvalidValue(v1::InvalidValue { kind: "json".into(), reason: "not one".into() }),
             ),
             "invalid_value",
-            "the keyspace's plugin refused it (json): not one",
+            "rejected by the keyspace's plugin (json): not one",
         ),
         (
             problem(Code::FailedPrecondition, Detail::ContextRequired(v1::ContextRequired {})),
             "context_required",
-            "a write without a context",
+            "the write has no causal context",
         ),
         (
             problem(Code::FailedPrecondition, Detail::InvalidContext(v1::InvalidContext { reason: 3 })),
             "unknown_seal",
-            "the node does not know the key that has sealed the token; nothing was done",
+            "the context or page token was signed with a key that the node does not know; nothing \
+                 was changed",
         ),
         (
             problem(Code::InvalidArgument, Detail::InvalidContext(v1::InvalidContext { reason: 2 })),
             "invalid_context",
-            "the context was not made by this cluster for this key",
+            "the context was not issued by this cluster for this key",
         ),
         (
             problem(Code::NotFound, Detail::UnknownKeyspace(v1::UnknownKeyspace { keyspace: "x".into() })),
             "unknown_keyspace",
-            "no keyspace is called `x`",
+            "keyspace `x` does not exist",
         ),
         (
             problem(Code::ResourceExhausted, Detail::Overloaded(v1::Overloaded { retry_after_ms: 40 })),
             "overloaded",
-            "the node has too much to do; it asks for 40 ms",
+            "node overloaded; retry after 40 ms",
         ),
         (
             problem(
@@ -162,18 +164,18 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
         (
             problem(Code::Unavailable, Detail::ClockSkew(v1::ClockSkew { ahead_ms: -900, node: "b".into() })),
             "clock_skew",
-            "the clock of node b is 900 ms behind those of most members, and it takes no writes that a clock orders or ends; \
-             nothing was changed",
+            "clock skew: node b is 900 ms behind the majority of members, so it rejects lww writes \
+                 and writes with a TTL; nothing was changed",
         ),
         (
             problem(Code::Unavailable, Detail::NotServing(v1::NotServing { node: "b".into() })),
             "not_serving",
-            "node b is about to be stopped and takes no more requests; nothing was changed",
+            "node b is drained for shutdown and no longer accepts requests; nothing was changed",
         ),
         (
             problem(Code::ResourceExhausted, Detail::KeyTooHot(v1::KeyTooHot { retry_after_ms: 7 })),
             "key_too_hot",
-            "too many ask for this key; the node asks for 7 ms",
+            "rate limit exceeded for this key; retry after 7 ms",
         ),
         (
             problem(Code::Aborted, Detail::Late(v1::Late {})),
@@ -198,12 +200,13 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
         (problem(Code::Unauthenticated, missing("", "", "")), "missing_right", "as told"),
     ];
     for (problem, code, what) in rows {
-        // The same, whether it comes in a status or beside other outcomes.
+        // The result is the same whether the problem arrives in a status or in a batch.
         for error in [Error::from_status("n", &status_with(&problem)), Error::from_problem(problem.clone())] {
             assert_eq!(error.code(), code);
             assert_eq!(error.what(), what);
-            let told = if code == "refused" { what.to_owned() } else { format!("{what}; {}", error.hint()) };
-            assert_eq!(error.to_string(), told);
+            let displayed =
+                if code == "refused" { what.to_owned() } else { format!("{what}; {}", error.hint()) };
+            assert_eq!(error.to_string(), displayed);
         }
     }
 }
@@ -228,13 +231,13 @@ fn a_status_without_a_detail_is_read_by_its_code() {
 }
 
 #[test]
-fn details_that_do_not_decode_are_as_good_as_none() {
+fn undecodable_details_are_ignored() {
     let status = Status::with_details(Code::NotFound, "gone", vec![0xff; 9].into());
     assert_eq!(Error::from_status("n", &status).code(), "not_found");
 }
 
 #[test]
-fn a_node_that_tells_it_is_unavailable_may_have_seen_the_request() {
+fn a_node_that_reports_unavailable_may_have_seen_the_request() {
     let error = Error::from_status("n", &Status::unavailable("shutting down"));
     assert!(matches!(error, Error::Unavailable { sent: true, .. }));
 }
@@ -248,7 +251,7 @@ fn a_connection_that_never_came_about_sent_nothing() {
 }
 
 #[test]
-fn nobody_is_told_to_split_what_cannot_be_split() {
+fn hint_suggests_splitting_only_for_values() {
     for (what, may_be_split) in
         [("value", true), ("key", false), ("context", false), ("result", false), ("module", false)]
     {

@@ -1,8 +1,8 @@
-//! The keys of one keyspace, and how its calls differ from the defaults.
+//! The [`Keyspace`] handle: reads and writes of single keys, and per-handle options.
 //!
-//! In: keys, values, contexts. Out: entries and written contexts. A put has a name for each thing that it may mean:
-//! [`Keyspace::put`] with a context, [`Keyspace::put_if_unchanged`] and [`Keyspace::put_if_absent`] on a condition,
-//! [`Keyspace::put_blind`] without a context on purpose, [`Keyspace::join`] where the keyspace is a lattice. Absent: admin calls.
+//! Each kind of put has its own method, so that a context cannot be omitted by accident: [`Keyspace::put`]
+//! takes a context, [`Keyspace::put_if_unchanged`] and [`Keyspace::put_if_absent`] are conditional,
+//! [`Keyspace::put_blind`] deliberately has no context, and [`Keyspace::join`] merges into a lattice.
 
 use crate::{
     VALUE_BYTES_MAX,
@@ -18,31 +18,31 @@ use merganser_core::request::AT_LEAST_MAX;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request, quorum::Level};
 use std::{fmt, sync::Arc, time::Duration};
 
-/// How many replicas must answer.
+/// How many of a key's N replicas must respond to a read or acknowledge a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Quorum {
-    /// The keyspace's own number.
+    /// The keyspace's configured R or W.
     #[default]
     Keyspace,
-    /// One.
+    /// One replica.
     One,
-    /// A majority of N.
+    /// A majority of the N replicas.
     Majority,
-    /// All N.
+    /// All N replicas.
     All,
-    /// So many, 1 to N.
+    /// This many replicas, from 1 to N.
     Replicas(u32),
 }
 
-/// Whether stand-ins may answer for primaries that are away.
+/// Whether fallback replicas count toward a quorum when primaries are unreachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strictness {
-    /// As the keyspace says.
+    /// Uses the keyspace's setting.
     #[default]
     Keyspace,
-    /// Primaries only: with R + W > N a read sees every write acknowledged before it.
+    /// Only primaries count. With R + W > N, a read sees every write that was acknowledged before it.
     Strict,
-    /// Stand-ins count; the reply says so where they did.
+    /// Fallback replicas count too. The reply reports when they were used.
     Sloppy,
 }
 
@@ -69,7 +69,7 @@ impl Quorum {
 impl std::str::FromStr for Quorum {
     type Err = String;
 
-    /// `ONE`, `QUORUM`, `ALL`, or a number.
+    /// Parses `ONE`, `QUORUM`, `ALL` or a number.
     fn from_str(text: &str) -> Result<Quorum, String> {
         match text.to_ascii_uppercase().as_str() {
             "ONE" => Ok(Quorum::One),
@@ -77,7 +77,7 @@ impl std::str::FromStr for Quorum {
             "ALL" => Ok(Quorum::All),
             number => match number.parse::<u32>() {
                 Ok(replicas) if replicas > 0 => Ok(Quorum::Replicas(replicas)),
-                _ => Err(format!("`{text}` is not a quorum; use ONE, QUORUM, ALL or a number from 1")),
+                _ => Err(format!("`{text}` is not a quorum; use ONE, QUORUM, ALL or a positive number")),
             },
         }
     }
@@ -95,7 +95,8 @@ impl fmt::Display for Quorum {
     }
 }
 
-/// A handle to one keyspace. Cheap to clone; the `with_*` methods give a changed one.
+/// A handle for reading and writing one keyspace, created by [`Client::keyspace`]. It is cheap to clone. The
+/// `with_*` methods return a copy with different options.
 #[derive(Clone, Debug)]
 pub struct Keyspace {
     client: Client,
@@ -109,18 +110,19 @@ pub struct Keyspace {
     session: Option<Arc<Session>>,
 }
 
-/// What a plugin answered to a query.
+/// The result of a [`Keyspace::query`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queried {
-    /// Whether there is something under the key.
+    /// Whether the key has a value.
     pub state: State,
-    /// In the plugin's own language.
+    /// The result, in the format that the plugin defines.
     pub result: Bytes,
-    /// Covers what the answer was made from.
+    /// The context of the state that was queried.
     pub context: Context,
-    /// Unresolved where operands of the key are not in the state that was asked: which, and why.
+    /// [`Resolution::Unresolved`] if some operands of the key are not part of the queried state; the reason
+    /// lists them and says why.
     pub resolution: Resolution,
-    /// Which replicas answered.
+    /// The replicas that responded.
     pub acks: v1::Acks,
 }
 
@@ -141,14 +143,17 @@ impl Keyspace {
         }
     }
 
-    /// Its name.
+    /// Returns the name of the keyspace.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The same keys, in a new session: a read through this handle, its clones, and the entries that it gives, shows at least what was read and
-    /// written through them before, also at [`Quorum::One`], for the last 8,192 keys. It asks further replicas where those that answer first lag.
-    /// [`Error::Stale`] where nobody within reach holds as much: the error brings what there is.
+    /// Returns a handle with a new read-your-writes session.
+    ///
+    /// A read through this handle, its clones or its entries reflects everything that was previously read or
+    /// written through them, even at [`Quorum::One`]. The session tracks the last 8,192 keys. If the first
+    /// replicas to respond are behind, more replicas are read. If no reachable replica is up to date, the
+    /// read fails with [`Error::Stale`], which includes the data that is available.
     #[must_use]
     pub fn with_session(&self) -> Keyspace {
         Keyspace { session: Some(Arc::default()), ..self.clone() }
@@ -158,49 +163,51 @@ impl Keyspace {
         self.session.as_deref()
     }
 
-    /// What a read of a key has to cover.
+    /// Returns the contexts that a read of `key` must cover in this session.
     fn at_least(&self, key: &[u8]) -> Vec<Bytes> {
         self.session.as_ref().map(|session| session.known(key)).unwrap_or_default()
     }
 
-    /// A reply to a request of a key that covered, or replaced, these contexts.
-    pub(crate) fn learn(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
+    /// Records the `context` of a reply in the session, if there is one. It supersedes the `covered`
+    /// contexts.
+    pub(crate) fn update_session(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
         if let Some(session) = &self.session {
-            session.learn(key, covered, context);
+            session.record(key, covered, context);
         }
     }
 
-    /// The same keys, read at another quorum.
+    /// Returns a handle that reads with the given quorum.
     #[must_use]
     pub fn with_read(&self, read: Quorum) -> Keyspace {
         Keyspace { read, ..self.clone() }
     }
 
-    /// The same keys, with or without stand-ins for primaries that are away.
+    /// Returns a handle that uses strict or sloppy quorums.
     #[must_use]
     pub fn with_strictness(&self, strictness: Strictness) -> Keyspace {
         Keyspace { strictness, ..self.clone() }
     }
 
-    /// The same keys; what is put reads as deleted after so long. [`Duration::ZERO`]: never, whatever the keyspace says.
+    /// Returns a handle whose puts expire after `ttl` and then read as deleted. With [`Duration::ZERO`] they
+    /// never expire, regardless of the keyspace's default TTL.
     #[must_use]
     pub fn with_ttl(&self, ttl: Duration) -> Keyspace {
         Keyspace { ttl: Some(ttl), ..self.clone() }
     }
 
-    /// The same keys, written at another quorum.
+    /// Returns a handle that writes with the given quorum.
     #[must_use]
     pub fn with_write(&self, write: Quorum) -> Keyspace {
         Keyspace { write, ..self.clone() }
     }
 
-    /// The same keys, with another time for a whole request.
+    /// Returns a handle with a different timeout for each request, including its retries.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Keyspace {
         Keyspace { timeout, ..self.clone() }
     }
 
-    /// The same keys; values put through it are marked with this content type.
+    /// Returns a handle whose puts store the given content type with the value.
     #[must_use]
     pub fn with_content_type(&self, content_type: impl Into<String>) -> Keyspace {
         Keyspace { content_type: content_type.into(), ..self.clone() }
@@ -222,18 +229,18 @@ impl Keyspace {
         self.read.to_wire(self.strictness)
     }
 
-    /// The key as the keyspace's policy shows it.
+    /// Reads a key, and resolves conflicts according to the keyspace's policy.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Entry, Error> {
         self.get_as(key.as_ref(), v1::Want::Resolved).await
     }
 
-    /// All versions of the key, tombstones too, with no plugin asked.
+    /// Reads all versions of a key, including tombstones, without calling the plugin.
     pub async fn get_siblings(&self, key: impl AsRef<[u8]>) -> Result<Entry, Error> {
         self.get_as(key.as_ref(), v1::Want::Siblings).await
     }
 
-    /// As [`Keyspace::get`], of a state that holds at least what the context covers, or [`Error::Stale`]. A session does this by itself
-    /// ([`Keyspace::with_session`]).
+    /// Like [`Keyspace::get`], but the result includes every write that `context` covers, or the read fails
+    /// with [`Error::Stale`]. A session ([`Keyspace::with_session`]) does this automatically.
     pub async fn get_after(&self, key: impl AsRef<[u8]>, context: &Context) -> Result<Entry, Error> {
         let mut get = self.get_request(key.as_ref(), v1::Want::Resolved);
         if !context.is_empty() {
@@ -251,7 +258,7 @@ impl Keyspace {
         check_key(&get.key)?;
         let began = tokio::time::Instant::now();
         match self.get_within(&get, self.timeout).await {
-            // A gRPC status has no room for values.
+            // A gRPC status cannot carry values, so read the available data separately.
             Err(Error::Stale { missing, .. }) => {
                 get.at_least.clear();
                 let found = self.get_within(&get, self.timeout.saturating_sub(began.elapsed())).await;
@@ -265,7 +272,7 @@ impl Keyspace {
         let request = Request::Get(get.clone());
         match self.client.request((&self.name, &get.key), timeout, &request).await? {
             Outcome::Get(reply) => Entry::from_wire(self.clone(), get, reply),
-            _ => Err(Error::protocol("another kind of reply than a get's")),
+            _ => Err(Error::protocol("unexpected reply type for a get")),
         }
     }
 
@@ -277,12 +284,13 @@ impl Keyspace {
             want: want as i32,
             timeout_ms: 0,
             at_least: self.at_least(key),
-            // A key that has one is sent whole, here as everywhere.
+            // The sort key, if any, is always sent as part of `key`.
             sort_key: Bytes::new(),
         }
     }
 
-    /// Replaces what `context` covers. [`Entry::put`] does this with the right context.
+    /// Writes `value`, replacing the versions that `context` covers. [`Entry::put`] supplies the context
+    /// automatically.
     pub async fn put(
         &self,
         key: impl AsRef<[u8]>,
@@ -293,9 +301,12 @@ impl Keyspace {
         self.send(Request::Put(put)).await
     }
 
-    /// Replaces what `context` covers if R replicas hold nothing else; otherwise [`Error::Changed`], with nothing done. It is no lock: of two
-    /// at the same time both may be carried out. Then they are siblings ([`Written::siblings`] says so), and in an `lww` keyspace the later one stays.
-    /// [`Entry::put_if_unchanged`] does this with the right context.
+    /// Like [`Keyspace::put`], but only if R replicas have no version that `context` does not cover.
+    /// Otherwise writes nothing and fails with [`Error::Changed`]. [`Entry::put_if_unchanged`] supplies the
+    /// context automatically.
+    ///
+    /// This is not a lock: two concurrent conditional puts may both succeed. They then become siblings, which
+    /// [`Written::siblings`] reports; in an `lww` keyspace, the later one wins.
     pub async fn put_if_unchanged(
         &self,
         key: impl AsRef<[u8]>,
@@ -306,8 +317,8 @@ impl Keyspace {
         self.send(Request::Put(put)).await
     }
 
-    /// Stores a value if R replicas hold none; otherwise [`Error::Changed`], with nothing done. As little a lock as
-    /// [`Keyspace::put_if_unchanged`].
+    /// Writes `value` only if R replicas have no value for the key. Otherwise writes nothing and fails with
+    /// [`Error::Changed`]. Like [`Keyspace::put_if_unchanged`], this is not a lock.
     pub async fn put_if_absent(
         &self,
         key: impl AsRef<[u8]>,
@@ -317,26 +328,27 @@ impl Keyspace {
         self.send(Request::Put(put)).await
     }
 
-    /// Stores a value without having looked: beside whatever is there, as one more sibling (in an
-    /// `lww` keyspace: over it).
+    /// Writes `value` without a context, so it becomes a sibling of any existing versions. In an `lww`
+    /// keyspace, it overwrites them.
     pub async fn put_blind(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Result<Written, Error> {
         let put = self.put_request(key.as_ref(), value.into(), Basis::Blind)?;
         self.send(Request::Put(put)).await
     }
 
-    /// Lattice keyspaces: joins `value` to the state. Needs no context.
+    /// Merges `value` into the state of a key in a lattice keyspace. No context is needed.
     pub async fn join(&self, key: impl AsRef<[u8]>, value: impl Into<Bytes>) -> Result<Written, Error> {
-        let put = self.put_request(key.as_ref(), value.into(), Basis::Unsaid)?;
+        let put = self.put_request(key.as_ref(), value.into(), Basis::Unspecified)?;
         self.send(Request::Put(put)).await
     }
 
-    /// Deletes what `context` covers. [`Entry::delete`] does this with the right context.
+    /// Deletes the versions that `context` covers. [`Entry::delete`] supplies the context automatically.
     pub async fn delete(&self, key: impl AsRef<[u8]>, context: &Context) -> Result<Written, Error> {
         let delete = self.delete_request(key.as_ref(), Basis::Context(context));
         self.send(Request::Delete(delete)).await
     }
 
-    /// Deletes what `context` covers if R replicas hold nothing else; otherwise [`Error::Changed`], with nothing done.
+    /// Like [`Keyspace::delete`], but only if R replicas have no version that `context` does not cover.
+    /// Otherwise deletes nothing and fails with [`Error::Changed`].
     pub async fn delete_if_unchanged(
         &self,
         key: impl AsRef<[u8]>,
@@ -346,21 +358,23 @@ impl Keyspace {
         self.send(Request::Delete(delete)).await
     }
 
-    /// `lww` keyspaces: deletes whatever is older.
+    /// Deletes any older value of the key without a context. Only for `lww` keyspaces.
     pub async fn delete_blind(&self, key: impl AsRef<[u8]>) -> Result<Written, Error> {
         let delete = self.delete_request(key.as_ref(), Basis::Blind);
         self.send(Request::Delete(delete)).await
     }
 
-    /// Applies an operation of the keyspace's replicated type, in its plugin's language. Applied
-    /// once, however often it is retried.
+    /// Applies an operation to the keyspace's replicated type, such as a counter or set. The plugin defines
+    /// the format of `op`. Retries are deduplicated by request id; see `ApplyRequest` in `kv.proto` for the
+    /// limits.
     pub async fn apply(&self, key: impl AsRef<[u8]>, op: impl Into<Bytes>) -> Result<Written, Error> {
         let apply = self.apply_request(key.as_ref(), op.into())?;
         self.send(Request::Apply(apply)).await
     }
 
-    /// As [`Keyspace::apply`], on a state that holds at least what the context covers: the context of an earlier get, query
-    /// or write of this key. [`Error::Stale`] where no such state is within reach; then nothing was done.
+    /// Like [`Keyspace::apply`], on a state that includes every write that `context` covers. The context
+    /// comes from an earlier get, query or write of this key. If no such state is reachable, changes nothing
+    /// and fails with [`Error::Stale`].
     pub async fn apply_after(
         &self,
         key: impl AsRef<[u8]>,
@@ -372,12 +386,13 @@ impl Keyspace {
         self.send(Request::Apply(apply)).await
     }
 
-    /// A projection of the state, made by the plugin; an empty path means the whole.
+    /// Queries the state of a replicated type through its plugin. An empty `path` selects the whole state.
     pub async fn query(&self, key: impl AsRef<[u8]>, path: impl Into<Bytes>) -> Result<Queried, Error> {
         self.query_of(key, path.into(), Bytes::new()).await
     }
 
-    /// As [`Keyspace::query`], of a state that holds at least what the context covers, or [`Error::Stale`].
+    /// Like [`Keyspace::query`], but the state includes every write that `context` covers, or the query fails
+    /// with [`Error::Stale`].
     pub async fn query_after(
         &self,
         key: impl AsRef<[u8]>,
@@ -399,13 +414,13 @@ impl Keyspace {
             at_least: self.at_least(key.as_ref()),
             sort_key: Bytes::new(),
         };
-        // One place is the context's.
+        // `context` counts toward the limit.
         query.at_least.truncate(AT_LEAST_MAX - 1);
         let (key, covered) = (query.key.clone(), query.at_least.clone());
         let request = Request::Query(query);
         let Outcome::Query(reply) = self.client.request((&self.name, &key), self.timeout, &request).await?
         else {
-            return Err(Error::protocol("another kind of reply than a query's"));
+            return Err(Error::protocol("unexpected reply type for a query"));
         };
         check_session(&covered, reply.heeds_at_least)?;
         let state = match reply.state() {
@@ -414,7 +429,7 @@ impl Keyspace {
             v1::State::Deleted => State::Deleted,
         };
         let context = Context::from_bytes(reply.context);
-        self.learn(&key, &covered, &context);
+        self.update_session(&key, &covered, &context);
         Ok(Queried {
             state,
             result: reply.result,
@@ -477,20 +492,20 @@ impl Keyspace {
     }
 }
 
-/// Nodes of earlier releases read as if nothing had been asked of them.
-pub(crate) fn check_session(asked: &[Bytes], is_heeded: bool) -> Result<(), Error> {
-    match asked.is_empty() || is_heeded {
+/// Fails if the node ignored the session's contexts, as nodes of earlier releases do.
+pub(crate) fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
+    match asked.is_empty() || is_supported {
         true => Ok(()),
-        false => Err(Error::protocol("the node is of an earlier release, which knows no sessions")),
+        false => Err(Error::protocol("the node runs an earlier release that does not support sessions")),
     }
 }
 
-/// Zero stays zero, which is never; what is shorter than a millisecond is one.
+/// Converts a TTL to milliseconds. Zero means no expiry, so a nonzero TTL becomes at least 1 ms.
 fn ttl_ms(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(u64::from(!ttl.is_zero()))
 }
 
-/// Refused here already, so that a megabyte too many is not sent ten times.
+/// Rejects an oversized value locally, to avoid sending it at all.
 fn check_size(what: &str, bytes: &Bytes) -> Result<(), Error> {
     if bytes.len() <= VALUE_BYTES_MAX {
         return Ok(());

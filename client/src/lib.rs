@@ -1,30 +1,37 @@
-//! The client: what a program imports to talk to a Merganser cluster.
+//! The Rust client for a Merganser cluster.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), merganser_client::Error> {
 //! let client = merganser_client::Client::connect(["127.0.0.1:7401"]).await?;
 //! let carts = client.keyspace("carts");
 //!
-//! let mut cart = carts.get("alice").await?; //  an Entry: value or siblings, and their context
-//! cart.put("3 apples").await?; //               writes with that context, and keeps the new one
-//! cart.put("4 apples").await?; //               so no read is needed in between
+//! let mut cart = carts.get("alice").await?; // An Entry: the value or siblings, and their context.
+//! cart.put("3 apples").await?; // Writes with that context and keeps the new one,
+//! cart.put("4 apples").await?; // so no read is needed in between.
 //! # Ok(()) }
 //! ```
 //!
+//! Connect a [`Client`] to any nodes of the cluster, then read and write through a [`Keyspace`]. A read
+//! returns an [`Entry`], which holds the key's value (or its concurrent versions, called siblings) and the
+//! causal [`Context`] for the next write. [`Admin`] manages keyspaces, plugins, users and nodes. Failed
+//! requests return an [`Error`], whose variants correspond to what the caller can do next.
+//!
+//! The client follows the cluster's ring and sends each request directly to a replica of its key. It retries
+//! failed attempts until the request's timeout. It does not cache values, offer transactions or merge
+//! siblings, and it never creates a causal context itself.
+//!
+//! # Internal structure
+//!
 //! ```text
 //!  Keyspace ── request ──▶ client (deadline, retries) ──▶ link (one node) ──▶ gRPC
-//!     │                       │ who next? when?             └ unary calls, or one pipeline
+//!     │                       │ which node, and when?       └ unary calls, or one pipeline
 //!     ▼                       ▼
-//!   Entry                  routing · retry · hedge    pure decisions, tested as tables
+//!   Entry                  routing · retry · hedge    decisions without I/O
 //!   (keeps the context)       ▲
-//!                          topology · reach   follow the ring of the cluster, and who answers
+//!                          topology · reach   track the ring and which nodes respond
 //! ```
 //!
-//! In: addresses of any nodes, keys, values. Out: entries, written contexts, and one [`Error`]
-//! whose variants say what to do. A request goes straight to a replica of its key, which the
-//! client finds with the ring of `merganser-core` (docs/decisions/code-structure.md).
-//! Absent on purpose: caches, transactions, merging (siblings are shown, never settled here),
-//! and any way to make a causal context up.
+//! Routing uses the ring of `merganser-core` (see docs/decisions/code-structure.md).
 
 mod admin;
 mod basis;
@@ -60,14 +67,14 @@ pub use error::{Error, Uncertain};
 pub use keyspace::{Keyspace, Queried, Quorum, Strictness};
 pub use merganser_core::id::{ActorId, Dot, RequestId};
 pub use merganser_core::request::{WriteEffect, WriteId};
-/// The messages of the wire, for the plain data that admin calls carry.
+/// The generated gRPC messages. Admin calls take and return them as plain data.
 pub use merganser_proto::v1 as proto;
 pub use routing::{Member, Topology};
 pub use scan::{Bare, Page, Scan, add_counts, key, key_parts};
 pub use tls::Tls;
 pub use token::Token;
 
-/// Longest key, in bytes, with its sort key.
+/// Maximum length of a key in bytes, including its sort key.
 pub const KEY_BYTES_MAX: usize = 256;
-/// Largest value, in bytes.
+/// Maximum size of a value in bytes.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;

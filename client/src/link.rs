@@ -1,16 +1,15 @@
-//! One node as this client reaches it: its connection, whether it failed lately, and how a
-//! request is said to it.
+//! The connection to one node, and its recent health.
 //!
-//! In: a request as the pipeline knows it. Out: an outcome, typed errors. A reply too large for a
-//! message comes back through `GetStream`, without the caller noticing. Absent: retries, and
-//! which node to choose.
+//! A `Link` makes single attempts, as unary calls or over a pipeline, and returns typed errors. If the reply
+//! to a get exceeds the message size limit, it transparently repeats the get with `GetStream`. Retries and
+//! the choice of node are up to the caller.
 
 use crate::{
     error::Error,
     node_time::NodeTime,
     pipeline::Pipeline,
     tls::{self, Tls},
-    token::{Channel, Shows, Token},
+    token::{Channel, ClientHeaders, Token},
 };
 use bytes::{Bytes, BytesMut};
 use merganser_proto::v1::{
@@ -31,18 +30,18 @@ use tonic::{
     transport::{self, Endpoint},
 };
 
-/// Messages that this client takes, batches included. What is larger comes as a stream.
+/// The largest message that this client accepts, including batches. Larger replies are streamed.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 80 << 20;
-/// Sibling sets that this client puts together from a stream, all values counted.
+/// The limit on the total size of the values in a streamed reply.
 const STREAMED_BYTES_MAX: usize = 256 << 20;
-/// How long a node that failed is asked last.
+/// How long a node is tried last after it has failed.
 const FAILING_FOR: Duration = Duration::from_secs(5);
 
-/// Makes a channel of an endpoint.
+/// How to create and authenticate a channel to an endpoint.
 #[derive(Clone)]
 pub(crate) struct Connect {
     pub(crate) make: Arc<dyn Fn(Endpoint) -> transport::Channel + Send + Sync>,
-    /// None: plaintext.
+    /// `None` for plaintext.
     pub(crate) tls: Option<Tls>,
     pub(crate) token: Option<Token>,
 }
@@ -59,23 +58,24 @@ impl std::fmt::Debug for Connect {
     }
 }
 
-/// A node.
+/// The connection to one node.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) address: Arc<str>,
     pub(crate) channel: Channel,
-    /// Where the client is pipelined: the open stream, if any.
+    /// `Some` if pipelining is enabled. Holds the open stream, if any.
     pipeline: Option<Mutex<Option<Arc<Pipeline>>>>,
     failed: Mutex<Option<Instant>>,
-    /// A node has answered there at least once.
+    /// Whether a node has ever responded at this address.
     answered: AtomicBool,
     connect_timeout: Duration,
-    /// Held while it is asked for: many requests, one question.
+    /// The node's clock. The lock is held while fetching it, so that concurrent requests share one `Now`
+    /// call.
     time: tokio::sync::Mutex<Option<NodeTime>>,
 }
 
 impl Link {
-    /// Requires: inside a tokio runtime. Connects with the first request.
+    /// Creates a link that connects on the first request. Must be called inside a tokio runtime.
     pub(crate) fn new(
         address: Arc<str>,
         pipelined: bool,
@@ -87,7 +87,7 @@ impl Link {
                 return Err(Error::InvalidArgument {
                     field: "address".into(),
                     reason: format!(
-                        "`{address}` asks for TLS, and this client has no certificates (--tls DIR)"
+                        "`{address}` requires TLS, but this client has no certificates (--tls DIR)"
                     ),
                 });
             }
@@ -111,14 +111,14 @@ impl Link {
             .http2_keep_alive_interval(Duration::from_secs(5))
             .keep_alive_timeout(Duration::from_secs(3))
             .keep_alive_while_idle(true)
-            // Room for a value or two in flight per stream, so that 1 MiB needs no extra round trips.
+            // Allow a value or two in flight per stream, so that 1 MiB needs no extra round trips.
             .initial_stream_window_size(2 << 20)
             .initial_connection_window_size(8 << 20);
         let endpoint = match &connect.tls {
             Some(tls) => tls.apply(endpoint)?,
             None => endpoint,
         };
-        let channel = InterceptedService::new((connect.make)(endpoint), Shows(connect.token.clone()));
+        let channel = InterceptedService::new((connect.make)(endpoint), ClientHeaders(connect.token.clone()));
         let pipeline = pipelined.then(|| Mutex::new(None));
         Ok(Link {
             address,
@@ -131,7 +131,7 @@ impl Link {
         })
     }
 
-    /// True for a while after a failure, so that others are asked first.
+    /// Returns whether the node failed recently, in which case other nodes are tried first.
     pub(crate) fn failing(&self) -> bool {
         self.failed.lock().is_some_and(|at| at.elapsed() < FAILING_FOR)
     }
@@ -140,16 +140,16 @@ impl Link {
         self.answered.load(Ordering::Relaxed)
     }
 
-    /// Takes note of how a request to this node ended.
-    pub(crate) fn note(&self, failed: bool) {
+    /// Records whether a request to this node failed.
+    pub(crate) fn record_result(&self, failed: bool) {
         *self.failed.lock() = failed.then(Instant::now);
         if !failed {
-            self.note_answer();
+            self.record_response();
         }
     }
 
-    /// A node is there, whatever it has said.
-    pub(crate) fn note_answer(&self) {
+    /// Records that a node responded, even if with an error.
+    pub(crate) fn record_response(&self) {
         self.answered.store(true, Ordering::Relaxed);
     }
 
@@ -159,7 +159,8 @@ impl Link {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// One attempt, for which its caller waits until `limit` from now. `traceparent`: his span, or nothing.
+    /// Makes one attempt, which the caller abandons after `limit`. `traceparent` is the caller's span, or
+    /// empty.
     pub(crate) async fn call(
         &self,
         mut request: Request,
@@ -167,56 +168,57 @@ impl Link {
         traceparent: &str,
     ) -> Result<Outcome, Error> {
         let deadline = Instant::now() + limit;
-        let Some(until) = until_of(&mut request) else { return self.say(request, traceparent).await };
-        *until = Some(self.moment(deadline).await?);
-        match self.say(request.clone(), traceparent).await {
-            // Started again since it told its time, or told it with much delay.
+        let Some(until) = until_of(&mut request) else { return self.send(request, traceparent).await };
+        *until = Some(self.node_deadline(deadline).await?);
+        match self.send(request.clone(), traceparent).await {
+            // The node has restarted since it reported its clock, or that report was badly delayed.
             Err(Error::Late) if self.forget_time().await => {
                 if let Some(until) = until_of(&mut request) {
-                    *until = Some(self.moment(deadline).await?);
+                    *until = Some(self.node_deadline(deadline).await?);
                 }
-                self.say(request, traceparent).await
+                self.send(request, traceparent).await
             }
             outcome => outcome,
         }
     }
 
-    /// The node's own time at `deadline`, or a little before. Asks the node where nothing is known.
-    pub(crate) async fn moment(&self, deadline: Instant) -> Result<v1::Moment, Error> {
+    /// Converts `deadline` to the node's clock, erring on the early side. Fetches the node's clock if
+    /// necessary.
+    pub(crate) async fn node_deadline(&self, deadline: Instant) -> Result<v1::Moment, Error> {
         let mut time = self.time.lock().await;
         let known = match *time {
             Some(known) if !known.is_stale() => known,
-            older => match (self.ask_time().await, older) {
-                (Ok(told), _) => *time.insert(told),
+            older => match (self.fetch_time().await, older) {
+                (Ok(fetched), _) => *time.insert(fetched),
                 (Err(_), Some(older)) if !older.is_too_old() => older,
                 (Err(error), _) => return Err(error),
             },
         };
-        Ok(known.moment(deadline))
+        Ok(known.uptime_at(deadline))
     }
 
-    /// True: it will be asked for anew.
+    /// Discards the cached clock so that it is fetched again. Returns whether one was cached.
     pub(crate) async fn forget_time(&self) -> bool {
         self.time.lock().await.take().is_some()
     }
 
-    async fn ask_time(&self) -> Result<NodeTime, Error> {
+    async fn fetch_time(&self) -> Result<NodeTime, Error> {
         let mut kv = self.kv();
         let asked = kv.now(v1::NowRequest {});
         let reply = if self.has_answered() {
             asked.await
         } else {
-            // Something may take connections there and never speak.
-            let silent = |_| Err(Status::unavailable("it takes connections and says nothing"));
+            // The other end may accept connections and never respond.
+            let silent = |_| Err(Status::unavailable("connection accepted, but no response received"));
             tokio::time::timeout(self.connect_timeout, asked).await.unwrap_or_else(silent)
         };
         let reply = reply.map_err(|status| self.not_sent(&status))?;
-        let told = reply.into_inner().moment;
-        told.map(NodeTime::new).ok_or_else(|| Error::protocol("a node tells its time without a moment"))
+        let uptime = reply.into_inner().moment;
+        uptime.map(NodeTime::new).ok_or_else(|| Error::protocol("the reply to `Now` has no time"))
     }
 
-    /// As [`Link::error`], of a question before the request itself. Every node can answer that one: whoever fails at it is as
-    /// good as none.
+    /// Like [`Link::error`], for the `Now` call that precedes a write. Every node can serve that call, so a
+    /// server error counts as unavailability, and the write itself was not sent.
     fn not_sent(&self, status: &Status) -> Error {
         match self.error(status) {
             Error::Unavailable { node, reason, .. } => Error::Unavailable { node, reason, sent: false },
@@ -227,7 +229,7 @@ impl Link {
         }
     }
 
-    async fn say(&self, request: Request, traceparent: &str) -> Result<Outcome, Error> {
+    async fn send(&self, request: Request, traceparent: &str) -> Result<Outcome, Error> {
         let get = match &request {
             Request::Get(get) => Some(get.clone()),
             _ => None,
@@ -248,26 +250,26 @@ impl Link {
         let mut kv = self.kv();
         let outcome = match request {
             Request::Get(get) => {
-                kv.get(within(get, traceparent)).await.map(|reply| Outcome::Get(reply.into_inner()))
+                kv.get(traced(get, traceparent)).await.map(|reply| Outcome::Get(reply.into_inner()))
             }
             Request::Put(put) => {
-                kv.put(within(put, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
+                kv.put(traced(put, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
             }
             Request::Delete(delete) => {
-                kv.delete(within(delete, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
+                kv.delete(traced(delete, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
             }
             Request::Apply(apply) => {
-                kv.apply(within(apply, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
+                kv.apply(traced(apply, traceparent)).await.map(|reply| Outcome::Write(reply.into_inner()))
             }
             Request::Query(query) => {
-                kv.query(within(query, traceparent)).await.map(|reply| Outcome::Query(reply.into_inner()))
+                kv.query(traced(query, traceparent)).await.map(|reply| Outcome::Query(reply.into_inner()))
             }
             Request::GetOutcome(asked) => kv
-                .get_outcome(within(asked, traceparent))
+                .get_outcome(traced(asked, traceparent))
                 .await
                 .map(|reply| Outcome::GetOutcome(reply.into_inner())),
             Request::Scan(scan) => {
-                kv.scan(within(scan, traceparent)).await.map(|reply| Outcome::Scan(reply.into_inner()))
+                kv.scan(traced(scan, traceparent)).await.map(|reply| Outcome::Scan(reply.into_inner()))
             }
         };
         outcome.map_err(|status| self.error(&status))
@@ -293,7 +295,7 @@ impl Link {
         pipeline.call(request, traceparent).await
     }
 
-    /// A get whose reply comes in pieces.
+    /// Performs a get whose reply is streamed in chunks.
     pub(crate) async fn get_stream(&self, get: v1::GetRequest) -> Result<v1::GetReply, Error> {
         let mut frames = self.kv().get_stream(get).await.map_err(|status| self.error(&status))?.into_inner();
         let mut assembly: Option<Assembly> = None;
@@ -304,7 +306,7 @@ impl Link {
                 _ => return Err(Error::protocol("frames of a streamed get are out of order")),
             }
         }
-        assembly.ok_or_else(|| Error::protocol("a streamed get without a header"))?.finish()
+        assembly.ok_or_else(|| Error::protocol("streamed get has no header"))?.finish()
     }
 
     pub(crate) fn error(&self, status: &Status) -> Error {
@@ -319,17 +321,17 @@ impl Link {
     }
 }
 
-/// A host and a port, and nothing that this client would not keep to.
+/// Checks that `address` is exactly `HOST:PORT`, with no parts that the client would ignore.
 fn check_address(address: &str) -> Result<(), &'static str> {
     if address.contains("://") {
-        return Err("leave the scheme out");
+        return Err("remove the scheme");
     }
     if address.contains(char::is_whitespace) {
-        return Err("it has a space; separate several addresses with commas");
+        return Err("it contains whitespace; separate multiple addresses with commas");
     }
-    let (host, port) = address.rsplit_once(':').ok_or("there is no port")?;
+    let (host, port) = address.rsplit_once(':').ok_or("the port is missing")?;
     if host.is_empty() || (host.contains(':') && !(host.starts_with('[') && host.ends_with(']'))) {
-        return Err("there is no host, or an IPv6 one without brackets");
+        return Err("the host is missing, or is an IPv6 address without brackets");
     }
     match port.parse::<u16>() {
         Ok(1..) if port.bytes().all(|byte| byte.is_ascii_digit()) => Ok(()),
@@ -337,8 +339,9 @@ fn check_address(address: &str) -> Result<(), &'static str> {
     }
 }
 
-/// The request with the caller's span in its headers; a text that no header holds is no span.
-fn within<T>(message: T, traceparent: &str) -> tonic::Request<T> {
+/// Wraps `message` in a request with a `traceparent` header, unless the value is empty or not a valid header
+/// value.
+fn traced<T>(message: T, traceparent: &str) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     if let (false, Ok(value)) = (traceparent.is_empty(), traceparent.parse()) {
         request.metadata_mut().insert("traceparent", value);
@@ -346,7 +349,7 @@ fn within<T>(message: T, traceparent: &str) -> tonic::Request<T> {
     request
 }
 
-/// Where a write says until when somebody waits for it; a read need not.
+/// Returns the deadline field of a write. Reads have none.
 pub(crate) fn until_of(request: &mut Request) -> Option<&mut Option<v1::Moment>> {
     match request {
         Request::Put(put) => Some(&mut put.until),
@@ -356,7 +359,7 @@ pub(crate) fn until_of(request: &mut Request) -> Option<&mut Option<v1::Moment>>
     }
 }
 
-/// True where the node, or our own decoder, finds the reply larger than a message may be.
+/// Returns whether the node or the local decoder rejected the reply as too large for one message.
 pub(crate) fn is_reply_too_large(error: &Error) -> bool {
     match error {
         Error::TooLarge { what, .. } => what == "reply",
@@ -365,7 +368,7 @@ pub(crate) fn is_reply_too_large(error: &Error) -> bool {
     }
 }
 
-/// A streamed reply while it comes in.
+/// Reassembles a streamed reply.
 struct Assembly {
     reply: v1::GetReply,
     values: Vec<BytesMut>,
@@ -376,7 +379,7 @@ struct Assembly {
 impl Assembly {
     fn new(reply: v1::GetReply) -> Assembly {
         let values: Vec<BytesMut> = reply.siblings.iter().map(|_| BytesMut::new()).collect();
-        // A tombstone has no bytes, so no chunk need come for it.
+        // A tombstone has no value, so it needs no chunks.
         let complete = reply.siblings.iter().map(is_tombstone).collect();
         Assembly { reply, values, complete, total: 0 }
     }
@@ -384,7 +387,9 @@ impl Assembly {
     fn add(&mut self, chunk: &v1::get_frame::Chunk) -> Result<(), Error> {
         let index = chunk.index as usize;
         if self.complete.get(index) != Some(&false) {
-            return Err(Error::protocol(format!("a chunk for sibling {index}, which has no more to come")));
+            return Err(Error::protocol(format!(
+                "unexpected chunk for sibling {index}, which is complete or does not exist"
+            )));
         }
         self.total += chunk.bytes.len();
         if self.total > STREAMED_BYTES_MAX {

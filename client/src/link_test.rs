@@ -1,4 +1,4 @@
-//! Tests of `link`: putting a streamed reply together.
+//! Tests for reassembling streamed replies and validating addresses.
 
 use super::*;
 use v1::{get_frame::Chunk, sibling::Content};
@@ -30,7 +30,7 @@ fn pieces_of_several_values_come_together_in_any_interleaving() {
 }
 
 #[test]
-fn frames_that_make_no_whole_are_refused() {
+fn incomplete_or_surplus_frames_are_rejected() {
     let rows = [
         ("an end in the middle", vec![chunk(0, "x", false)]),
         ("no chunk at all", vec![]),
@@ -44,7 +44,7 @@ fn frames_that_make_no_whole_are_refused() {
 }
 
 #[tokio::test]
-async fn an_address_that_is_none_is_named() {
+async fn invalid_address_error_names_the_field() {
     for address in ["", "no spaces allowed", "http://"] {
         let error = Link::new(
             address.into(),
@@ -58,7 +58,7 @@ async fn an_address_that_is_none_is_named() {
 }
 
 #[test]
-fn addresses_that_are_none_are_refused_before_anything_is_dialled() {
+fn invalid_addresses_are_rejected_before_dialing() {
     for right in ["127.0.0.1:7401", "http://db.example:7401", "[::1]:7401"] {
         assert_eq!(check_address(right.strip_prefix("http://").unwrap_or(right)), Ok(()), "{right}");
     }

@@ -1,45 +1,47 @@
-//! What this client knows of a node's own time: until when an attempt is worth something there.
+//! Tracks a node's monotonic clock, so that write deadlines can be expressed in the node's own time.
 //!
-//! A request may lie in the socket of a node that stands still, or in the network. This client gives it up and asks
-//! another node; carried out late, it would be a second effect. So each write says until when somebody waits for it, by the time
-//! of the node that it goes to. In: a node's answers to `Now`. Out: moments of that node, rather too early than too late: by as
-//! much as the answer took. Absent: wall clocks, which need not agree.
+//! A request can be delayed in the network or in the socket of a paused node. The client then abandons it and
+//! retries elsewhere, and if the original were applied late, the write would take effect twice. Each write
+//! therefore carries a deadline on the clock of the receiving node, which the client learns from `Now`. The
+//! estimate errs on the early side, by at most the latency of that reply. Wall clocks are not used, because
+//! they need not agree.
 
 use merganser_proto::v1;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Asked anew after so long: until then clocks drift apart by some milliseconds at most.
+/// How long a clock reading is used before it is refreshed. Clocks drift apart by at most a few milliseconds
+/// in this time.
 const FRESH_FOR: Duration = Duration::from_secs(30);
-/// Of no use after so long.
+/// How long a clock reading remains usable if it cannot be refreshed.
 const KNOWN_FOR: Duration = Duration::from_secs(300);
 
-/// See the head of this file.
+/// A reading of a node's clock, and the local time at which it arrived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NodeTime {
-    told: v1::Moment,
-    /// When it was told, by this client's time.
+    reading: v1::Moment,
+    /// When the reading arrived, on the client's clock.
     at: Instant,
 }
 
 impl NodeTime {
-    /// Just told.
-    pub(crate) fn new(told: v1::Moment) -> NodeTime {
-        NodeTime { told, at: Instant::now() }
+    /// Records a reading that has just arrived.
+    pub(crate) fn new(on_progress: v1::Moment) -> NodeTime {
+        NodeTime { reading: on_progress, at: Instant::now() }
     }
 
-    /// That of the node at an instant of this client, or a little before.
-    pub(crate) fn moment(&self, at: Instant) -> v1::Moment {
+    /// Converts a local instant to the node's clock, erring on the early side.
+    pub(crate) fn uptime_at(&self, at: Instant) -> v1::Moment {
         let since = at.saturating_duration_since(self.at).as_millis() as u64;
-        v1::Moment { running_ms: self.told.running_ms.saturating_add(since), ..self.told }
+        v1::Moment { running_ms: self.reading.running_ms.saturating_add(since), ..self.reading }
     }
 
-    /// Whether it is time to ask again.
+    /// Returns whether the reading should be refreshed.
     pub(crate) fn is_stale(&self) -> bool {
         self.at.elapsed() > FRESH_FOR
     }
 
-    /// Whether it says nothing any more.
+    /// Returns whether the reading is too old to use.
     pub(crate) fn is_too_old(&self) -> bool {
         self.at.elapsed() > KNOWN_FOR
     }

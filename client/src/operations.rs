@@ -1,7 +1,7 @@
-//! What operators want of one node: calls that go to the address that is named, and to no other, and may take long.
+//! Maintenance operations on a single node.
 //!
-//! In: an address, what is wanted; a closure that hears how far it is. Out: the node's last word. Absent: retries: the caller
-//! knows whether the same is wanted twice.
+//! Each call goes only to the given address and is never retried; the caller decides whether to repeat it.
+//! Long-running calls report progress to a callback and return the node's final reply.
 
 use crate::{
     admin::Admin,
@@ -13,100 +13,118 @@ use merganser_proto::v1::{self, operations_client::OperationsClient};
 use std::{sync::Arc, time::Duration};
 use tonic::{Response, Status, Streaming};
 
-/// For whatever is answered at once.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(10);
+/// Timeout for calls that a node responds to immediately.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Admin {
-    /// Sends clients of the node at `address` to other nodes, until its next start or [`Admin::resume`]; done once the node may
-    /// be stopped.
+    /// Drains the node at `address`: it redirects clients to other nodes until it restarts or
+    /// [`Admin::resume`] is called. Returns once the node can safely be stopped. `on_progress` receives each
+    /// progress report.
     pub async fn drain(
         &self,
         address: &str,
-        told: impl FnMut(&v1::DrainReply),
+        on_progress: impl FnMut(&v1::DrainReply),
     ) -> Result<v1::DrainReply, Error> {
-        self.follow(address, |mut node| async move { node.drain(v1::DrainRequest {}).await }, told).await
+        self.call_with_progress(
+            address,
+            |mut node| async move { node.drain(v1::DrainRequest {}).await },
+            on_progress,
+        )
+        .await
     }
 
-    /// A drained node takes requests again.
+    /// Makes the drained node at `address` accept requests again.
     pub async fn resume(&self, address: &str) -> Result<v1::ResumeReply, Error> {
-        self.ask_node(address, |mut node| async move { node.resume(v1::ResumeRequest {}).await }).await
+        self.call_node(address, |mut node| async move { node.resume(v1::ResumeRequest {}).await }).await
     }
 
-    /// Makes a table of what the node at `address` has in memory.
+    /// Flushes the memtables of the node at `address` to disk.
     pub async fn flush(&self, address: &str) -> Result<v1::WorkReply, Error> {
-        self.follow(address, |mut node| async move { node.flush(v1::FlushRequest {}).await }, |_| {}).await
+        self.call_with_progress(
+            address,
+            |mut node| async move { node.flush(v1::FlushRequest {}).await },
+            |_| {},
+        )
+        .await
     }
 
-    /// Merges all tables of the node at `address`.
+    /// Compacts all tables of the node at `address`.
     pub async fn compact(
         &self,
         address: &str,
-        told: impl FnMut(&v1::WorkReply),
+        on_progress: impl FnMut(&v1::WorkReply),
     ) -> Result<v1::WorkReply, Error> {
-        self.follow(address, |mut node| async move { node.compact(v1::CompactRequest {}).await }, told).await
+        self.call_with_progress(
+            address,
+            |mut node| async move { node.compact(v1::CompactRequest {}).await },
+            on_progress,
+        )
+        .await
     }
 
-    /// Reads every table of the node at `address` again; 0: at 64 MiB a second.
+    /// Verifies every table of the node at `address` by reading it at up to `mb_per_s` MiB per second. 0
+    /// means 64.
     pub async fn verify(
         &self,
         address: &str,
         mb_per_s: u64,
-        told: impl FnMut(&v1::WorkReply),
+        on_progress: impl FnMut(&v1::WorkReply),
     ) -> Result<v1::WorkReply, Error> {
         let call = |mut node: OperationsClient<Channel>| async move {
             node.verify(v1::VerifyRequest { mb_per_s }).await
         };
-        self.follow(address, call, told).await
+        self.call_with_progress(address, call, on_progress).await
     }
 
-    /// Compares all that the node at `address` holds with the other replicas, until it was proven equal.
+    /// Runs anti-entropy between the node at `address` and the other replicas, until all its data is proven
+    /// to be in sync.
     pub async fn repair_now(
         &self,
         address: &str,
-        told: impl FnMut(&v1::RepairNowReply),
+        on_progress: impl FnMut(&v1::RepairNowReply),
     ) -> Result<v1::RepairNowReply, Error> {
         let call = |mut node: OperationsClient<Channel>| async move {
             node.repair_now(v1::RepairNowRequest {}).await
         };
-        self.follow(address, call, told).await
+        self.call_with_progress(address, call, on_progress).await
     }
 
-    /// The node at `address` asks the plugin of a keyspace again, also where it had failed.
+    /// Makes the node at `address` call a keyspace's plugin again, including for keys on which it had failed.
     pub async fn rearm_plugin(&self, address: &str, keyspace: &str) -> Result<v1::RearmPluginReply, Error> {
         let request = v1::RearmPluginRequest { keyspace: keyspace.into() };
         let call = |mut node: OperationsClient<Channel>| {
             let request = request.clone();
             async move { node.rearm_plugin(request).await }
         };
-        self.ask_node(address, call).await
+        self.call_node(address, call).await
     }
 
-    /// The configuration of the node at `address`, and who said what.
+    /// Returns the configuration of the node at `address`, with the source of each setting.
     pub async fn config_of(&self, address: &str) -> Result<Vec<v1::Setting>, Error> {
         let call = |mut node: OperationsClient<Channel>| async move {
             node.show_config(v1::ShowConfigRequest {}).await
         };
-        Ok(self.ask_node(address, call).await?.settings)
+        Ok(self.call_node(address, call).await?.settings)
     }
 
-    /// Changes a throttle of the node at `address` until it stops; answers the former value.
+    /// Changes a rate limit of the node at `address` until the node stops. Returns the previous value.
     pub async fn set_config(&self, address: &str, key: &str, value: &str) -> Result<String, Error> {
         let request = v1::SetConfigRequest { key: key.into(), value: value.into() };
         let call = |mut node: OperationsClient<Channel>| {
             let request = request.clone();
             async move { node.set_config(request).await }
         };
-        Ok(self.ask_node(address, call).await?.former)
+        Ok(self.call_node(address, call).await?.former)
     }
 
-    /// What is wrong with the node at `address` and its machine, as far as it can tell.
+    /// Runs diagnostic checks on the node at `address` and its machine.
     pub async fn examine(&self, address: &str) -> Result<Vec<v1::Finding>, Error> {
         let call =
             |mut node: OperationsClient<Channel>| async move { node.examine(v1::ExamineRequest {}).await };
-        Ok(self.ask_node(address, call).await?.findings)
+        Ok(self.call_node(address, call).await?.findings)
     }
 
-    async fn ask_node<R, F>(
+    async fn call_node<R, F>(
         &self,
         address: &str,
         call: impl Fn(OperationsClient<Channel>) -> F,
@@ -118,27 +136,27 @@ impl Admin {
             let reply = call(operations(&link));
             async move { reply.await.map(Response::into_inner).map_err(|status| link.error(&status)) }
         };
-        self.client.attempt(&address.into(), ANSWERS_WITHIN.min(self.timeout), &attempt).await
+        self.client.attempt(&address.into(), RESPONSE_TIMEOUT.min(self.timeout), &attempt).await
     }
 
-    /// Tells of each reply; the last one is the answer.
-    async fn follow<R, F>(
+    /// Makes a streaming call, passes each reply to `on_progress`, and returns the last one.
+    async fn call_with_progress<R, F>(
         &self,
         address: &str,
         call: impl Fn(OperationsClient<Channel>) -> F,
-        mut told: impl FnMut(&R),
+        mut on_progress: impl FnMut(&R),
     ) -> Result<R, Error>
     where
         F: Future<Output = Result<Response<Streaming<R>>, Status>>,
     {
-        let mut replies = self.ask_node(address, call).await?;
+        let mut replies = self.call_node(address, call).await?;
         let failed = |status: Status| Error::from_status(address, &status);
         let mut last = None;
         while let Some(reply) = replies.message().await.map_err(failed)? {
-            told(&reply);
+            on_progress(&reply);
             last = Some(reply);
         }
-        last.ok_or_else(|| Error::protocol("a stream that ended before its first word"))
+        last.ok_or_else(|| Error::protocol("stream ended without a reply"))
     }
 }
 

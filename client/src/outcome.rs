@@ -1,7 +1,7 @@
-//! What became of a write whose answer was uncertain, or never came.
+//! Looks up the outcome of a write whose result was uncertain or never arrived.
 //!
-//! In: a key, and the write's request id or dot. Out: whether the write was carried out. Absent: a sure "never"; a replica that is away
-//! may hold the write.
+//! A write is identified by its key and its request id or dot. A lookup can confirm that a write was applied,
+//! but never that it was not, because an unreachable replica may have it.
 
 use crate::{Error, Keyspace, RequestId, Uncertain, WriteEffect, WriteId, error};
 use bytes::Bytes;
@@ -10,7 +10,8 @@ use merganser_proto::v1::{
 };
 
 impl Keyspace {
-    /// What became of a write of this key, as far as the replicas of a read know. `OutcomeRequest` in `kv.proto` says for how long they do.
+    /// Looks up the outcome of a write to `key` on a read quorum of replicas. See `OutcomeRequest` in
+    /// `kv.proto` for how long replicas remember a write.
     pub async fn outcome(&self, key: impl AsRef<[u8]>, write: WriteId) -> Result<WriteEffect, Error> {
         let write = match write {
             WriteId::Request(id) => Write::RequestId(Bytes::copy_from_slice(&id.0)),
@@ -26,25 +27,27 @@ impl Keyspace {
         let Outcome::GetOutcome(reply) =
             self.client().request((self.name(), key.as_ref()), self.timeout(), &request).await?
         else {
-            return Err(Error::protocol("another kind of reply than an outcome"));
+            return Err(Error::protocol("unexpected reply type for an outcome request"));
         };
         match (reply.effect(), reply.dot.map(error::dot)) {
             (Effect::Unknown, _) => Ok(WriteEffect::Unknown),
             (Effect::Live, Some(dot)) => Ok(WriteEffect::Live(dot)),
             (Effect::Replaced, Some(dot)) => Ok(WriteEffect::Replaced(dot)),
-            (_, None) => Err(Error::protocol("a write that was carried out, without its dot")),
+            (_, None) => Err(Error::protocol("applied write has no dot")),
         }
     }
 }
 
 impl Uncertain {
-    /// By this any process can ask for the write's [outcome](Keyspace::outcome).
+    /// Returns the write's request id, with which any process can look up its [outcome](Keyspace::outcome).
     pub fn request_id(&self) -> Option<RequestId> {
         self.pending.as_ref()?.request_id()
     }
 
-    /// Whether the write can be seen: a replica that was asked holds the write, or what replaced it. False: none knows of it, and it may still
-    /// come from another. An error where too few replicas answer, and of a lattice's write that no coordinator has answered.
+    /// Returns whether a contacted replica has the write or a version that replaced it.
+    ///
+    /// `false` is not final: the write may still arrive from another replica. Fails if too few replicas
+    /// respond, or for a lattice write to which no coordinator has responded.
     pub async fn is_visible(&self) -> Result<bool, Error> {
         let Some((pending, id)) = self.pending.as_ref().zip(self.request_id()) else {
             return Err(Error::Uncertain(Box::new(self.clone())));

@@ -1,4 +1,4 @@
-//! All requests to one node over one stream in each direction.
+//! Multiplexes all requests to one node over a single bidirectional stream.
 //!
 //! ```text
 //!  call ──▶ waiting[id] = oneshot ──▶ queue ──▶ Kv.Pipeline ──▶ node
@@ -6,8 +6,8 @@
 //!    └────────────── waiting.remove(id) ◀── reader task ◀─────────┘   any order
 //! ```
 //!
-//! In: requests. Out: their outcomes. When the stream ends, everybody who waits hears of it, and
-//! the next request opens another one. Absent: retries.
+//! When the stream ends, all pending requests fail, and the next request opens a new stream. Retries are up
+//! to the caller.
 
 use crate::{error::Error, token::Channel};
 use merganser_proto::v1::{self, kv_client::KvClient, pipeline_reply::Outcome, pipeline_request::Request};
@@ -22,12 +22,12 @@ use std::{
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-/// Requests that wait for the connection to take them.
+/// Maximum number of requests queued for sending.
 const QUEUE_MAX: usize = 1024;
 
 type Waiter = oneshot::Sender<Result<Outcome, Error>>;
 
-/// One stream.
+/// An open `Kv.Pipeline` stream.
 #[derive(Debug)]
 pub(crate) struct Pipeline {
     address: Arc<str>,
@@ -39,12 +39,13 @@ pub(crate) struct Pipeline {
 #[derive(Debug, Default)]
 struct Waiting {
     by_id: HashMap<u64, Waiter>,
-    /// Why the stream ended; from then on nobody may begin to wait.
+    /// Why the stream ended. Once this is set, no new waiter may be added.
     closed: Option<Error>,
 }
 
 impl Pipeline {
-    /// Requires: inside a tokio runtime. The stream lives until it fails or the pipeline is dropped.
+    /// Opens a stream, which stays open until it fails or the pipeline is dropped. Must be called inside a
+    /// tokio runtime.
     pub(crate) fn open(address: Arc<str>, mut kv: KvClient<Channel>) -> Pipeline {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
         let waiting: Arc<Mutex<Waiting>> = Arc::default();
@@ -73,8 +74,8 @@ impl Pipeline {
             }
             waiting.by_id.insert(id, waiter);
         }
-        // A caller who gives up leaves nothing behind.
-        let _leave = Leave { waiting: &self.waiting, id };
+        // Removes the waiter if the caller cancels the request.
+        let _guard = WaiterGuard { waiting: &self.waiting, id };
         let message = v1::PipelineRequest { id, request: Some(request), traceparent: traceparent.to_owned() };
         if self.queue.send(message).await.is_err() {
             tracing::debug!("the pipeline closed while a request was queued");
@@ -86,18 +87,18 @@ impl Pipeline {
     }
 }
 
-struct Leave<'a> {
+struct WaiterGuard<'a> {
     waiting: &'a Mutex<Waiting>,
     id: u64,
 }
 
-impl Drop for Leave<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.waiting.lock().by_id.remove(&self.id);
     }
 }
 
-/// Hands out replies until the stream ends; says why it did.
+/// Delivers replies to their waiters until the stream ends, and returns why it ended.
 async fn read(
     address: &str,
     mut replies: tonic::Streaming<v1::PipelineReply>,
@@ -106,12 +107,12 @@ async fn read(
     loop {
         match replies.message().await {
             Ok(Some(reply)) => {
-                // Nobody waits any more: its caller gave up.
+                // The caller may have canceled the request.
                 let Some(waiter) = waiting.lock().by_id.remove(&reply.id) else { continue };
                 let outcome = match reply.outcome {
                     Some(Outcome::Problem(problem)) => Err(Error::from_problem(problem)),
                     Some(outcome) => Ok(outcome),
-                    None => Err(Error::protocol("a pipelined reply without an outcome")),
+                    None => Err(Error::protocol("pipelined reply has no outcome")),
                 };
                 let _ = waiter.send(outcome);
             }
@@ -122,10 +123,10 @@ async fn read(
 }
 
 fn close(address: &str, waiting: &Mutex<Waiting>, ended: Error) {
-    // However the stream ended, for a request in flight it is a connection lost: a status of the
-    // stream says nothing about any one request.
+    // The stream's status says nothing about any individual request, so requests in flight see a lost
+    // connection.
     let ended = match ended {
-        // It was refused before it began.
+        // These errors are passed on as they are: the stream may have been rejected before it began.
         Error::Unavailable { .. } | Error::MissingRight { .. } => ended,
         other => lost(address, &other.what()),
     };
@@ -134,7 +135,7 @@ fn close(address: &str, waiting: &Mutex<Waiting>, ended: Error) {
         waiting.closed = Some(ended.clone());
         waiting.by_id.drain().collect()
     };
-    // In the order in which they came.
+    // Fail the requests in the order in which they were made.
     waiters.sort_unstable_by_key(|(id, _)| *id);
     for (_, waiter) in waiters {
         let _ = waiter.send(Err(ended.clone()));

@@ -1,12 +1,10 @@
-//! Members that cannot be reached where they are said to be.
+//! Handles members that are unreachable at their advertised addresses.
 //!
-//! Nodes tell each other's client addresses as their configuration has them. From where this client runs such an address may be
-//! silent (a private network, a container's), or somebody else's. The first request that meets one waits for it; from then
-//! on no request does: whoever never answered is asked last, and meanwhile all of them are tried at once, again and again,
-//! until each has answered.
-//!
-//! In: an address that failed and never answered. Out: one warning; links that know that they are answered. Absent: the
-//! order in which nodes are asked (`routing`).
+//! Nodes advertise the client addresses in their configuration. From where the client runs, such an address
+//! may not respond (a private or container network), or may belong to another service. Only the first request
+//! to hit one waits for it. After that, the client logs one warning, tries members that have never responded
+//! last, and probes all of them concurrently in the background until each has responded. `routing` uses the
+//! resulting [`Reach`] to order the nodes.
 
 use crate::{client::Inner, error::Error, link::Link, routing::Topology};
 use futures::future::join_all;
@@ -16,59 +14,62 @@ use std::{
 };
 use tokio::{task::AbortHandle, time::Instant};
 
-/// Pause before members that did not answer are tried again.
-const TRY_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// The delay between probes of members that have not responded.
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How a node's address has done so far, best first.
+/// How reachable an address has been, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reach {
-    /// It has answered, and not failed lately.
-    Answers,
-    /// Nothing was heard from there yet, and nothing speaks against it.
+    /// The node has responded and has not failed recently.
+    Responsive,
+    /// The node has not responded yet, but there is no reason to suspect it.
     Untried,
-    /// It failed lately, or never answered where another one did not either.
-    Fails,
+    /// The node failed recently, or has never responded while another member is known to be unreachable.
+    Failing,
 }
 
 impl Inner {
     pub(crate) fn reach(&self, address: &str) -> Reach {
         let link = self.links.lock().get(address).cloned();
         match link {
-            Some(link) if link.failing() => Reach::Fails,
-            Some(link) if link.has_answered() => Reach::Answers,
-            _ if self.is_searching() => Reach::Fails,
+            Some(link) if link.failing() => Reach::Failing,
+            Some(link) if link.has_answered() => Reach::Responsive,
+            _ if self.is_probing() => Reach::Failing,
             _ => Reach::Untried,
         }
     }
 
-    /// Takes note of how a request to a node ended. Only a success gives a node its place back: a node that is cut off still answers.
-    pub(crate) fn note(self: &Arc<Self>, link: &Link, error: Option<&Error>) {
+    /// Records the result of a request to a node. Only a success restores a node's rank, because a
+    /// partitioned node still responds with errors.
+    pub(crate) fn record_result(self: &Arc<Self>, link: &Link, error: Option<&Error>) {
         match error {
-            None => link.note(false),
+            None => link.record_result(false),
             Some(Error::Unavailable { reason, .. }) => {
-                link.note(true);
-                self.doubt(link, Some(reason));
+                link.record_result(true);
+                self.start_probing(link, Some(reason));
             }
             Some(Error::NotServing { .. }) => {
-                link.note_answer();
-                link.note(true);
+                link.record_response();
+                link.record_result(true);
             }
-            Some(_) => link.note_answer(),
+            Some(_) => link.record_response(),
         }
     }
 
-    /// A node that was asked later has succeeded, while this one was silent or reached too few others. A silent one may just be far away.
-    pub(crate) fn note_outdone(self: &Arc<Self>, address: &str) {
+    /// Demotes a node that had not responded, or reached too few replicas, when a later attempt at another
+    /// node succeeded. A node that had not responded may merely be far away.
+    pub(crate) fn demote(self: &Arc<Self>, address: &str) {
         let link = self.links.lock().get(address).cloned();
         if let Some(link) = link {
-            link.note(true);
-            self.doubt(&link, None);
+            link.record_result(true);
+            self.start_probing(&link, None);
         }
     }
 
-    /// Begins to try all who have never answered, if this is one of them. `reason`: why it is certain that it cannot be reached.
-    fn doubt(self: &Arc<Self>, link: &Link, reason: Option<&str>) {
-        // Of one that is down the others have said so.
+    /// Starts probing all members that have never responded, if `link` is one of them. `reason` is set if the
+    /// node is known to be unreachable.
+    fn start_probing(self: &Arc<Self>, link: &Link, reason: Option<&str>) {
+        // The topology already reports members that are down.
         let is_up = |topology: &Topology| {
             topology.members().any(|member| member.up && *member.address == *link.address)
         };
@@ -78,53 +79,54 @@ impl Inner {
         let mut search = self.search.lock();
         if search.as_ref().is_none_or(AbortHandle::is_finished) {
             if let Some(reason) = reason {
-                warn_of(link, reason);
+                warn_unreachable(link, reason);
             }
-            let searched = search_members(Arc::downgrade(self), reason.is_some());
+            let searched = probe_members(Arc::downgrade(self), reason.is_some());
             *search = Some(tokio::spawn(searched).abort_handle());
         }
     }
 
-    fn is_searching(&self) -> bool {
+    fn is_probing(&self) -> bool {
         self.search.lock().as_ref().is_some_and(|search| !search.is_finished())
     }
 
-    /// Members that are up, as far as others know, and have never answered this client.
-    fn unheard(&self) -> Vec<Arc<Link>> {
+    /// Returns the members that the topology reports as up, but that have never responded to this client.
+    fn unconfirmed_members(&self) -> Vec<Arc<Link>> {
         let topology = Arc::clone(&self.topology.read());
         let up = topology.members().filter(|member| member.up);
-        // An address that is none is not tried.
+        // Skip malformed addresses.
         up.filter_map(|member| self.link(&member.address).ok()).filter(|link| !link.has_answered()).collect()
     }
 }
 
-fn warn_of(link: &Link, reason: &str) {
+fn warn_unreachable(link: &Link, reason: &str) {
     tracing::warn!(
-        "a node is said to be at {}, and cannot be reached there ({reason}); other nodes are asked instead",
+        "a node advertises the address {}, but is unreachable there ({reason}); using other nodes \
+             instead",
         link.address
     );
 }
 
-/// `warned`: the user knows.
-async fn search_members(inner: Weak<Inner>, mut warned: bool) {
+/// Probes members until all have responded. `warned` is true if the warning has already been logged.
+async fn probe_members(inner: Weak<Inner>, mut warned: bool) {
     loop {
         let Some(client) = inner.upgrade() else { return };
-        let unheard = client.unheard();
+        let unheard = client.unconfirmed_members();
         let limit = client.settings.attempt_timeout;
         drop(client);
         if unheard.is_empty() {
             return;
         }
         join_all(unheard.iter().map(|link| async move {
-            let told = tokio::time::timeout(limit, link.moment(Instant::now())).await;
-            link.note(!matches!(told, Ok(Ok(_))));
+            let result = tokio::time::timeout(limit, link.node_deadline(Instant::now())).await;
+            link.record_result(!matches!(result, Ok(Ok(_))));
         }))
         .await;
         if let Some(silent) = unheard.iter().find(|link| !warned && !link.has_answered()) {
-            warn_of(silent, "no answer");
+            warn_unreachable(silent, "no response");
             warned = true;
         }
         drop(unheard);
-        tokio::time::sleep(TRY_AGAIN_AFTER).await;
+        tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

@@ -1,44 +1,44 @@
-//! What to do after a request failed. Pure: facts in, a step out; jitter is handed in.
+//! The retry policy: whether, where and when to retry a failed attempt. It does no I/O, and the caller
+//! supplies the jitter.
 //!
-//! In: the error, which attempt it was, how much time is left. Out: give up, or ask this or
-//! the next node after a pause. Three rules:
+//! It follows three rules:
 //!
-//! 1. Only what another attempt may cure is tried again.
-//! 2. All attempts of one write carry one request id, so that a node that knows of one does not do it again. After
-//!    `Uncertain` the same node is asked first: it knows the write by its id.
-//! 3. An attempt of unknown fate is never forgotten: whatever fails afterwards, the outcome of the
-//!    write is uncertain ([`Fate`]).
+//! 1. Only errors that another attempt may fix are retried.
+//! 2. All attempts of a write carry the same request id, so that a node that knows of one does not apply it
+//!    again. After `Uncertain`, the same node is tried first, because it recognizes the id.
+//! 3. Once an attempt has had an unknown outcome, the write is reported as uncertain, however later attempts
+//!    fail ([`WriteAttempts`]).
 
 use crate::context::Context;
 use crate::error::{Error, Uncertain};
 use std::time::Duration;
 use tonic::Code;
 
-/// How patient a client is.
+/// The limits on attempts and backoff.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Patience {
-    /// Attempts at most, the first included.
+pub(crate) struct RetryPolicy {
+    /// The maximum number of attempts, including the first.
     pub(crate) attempts_max: u32,
-    /// The pause before the first repetition; doubles with each.
+    /// The backoff before the first retry. It doubles with each retry.
     pub(crate) pause: Duration,
-    /// No pause is longer.
+    /// The maximum backoff.
     pub(crate) pause_max: Duration,
 }
 
-impl Default for Patience {
-    fn default() -> Patience {
-        Patience { attempts_max: 10, pause: Duration::from_millis(20), pause_max: Duration::from_secs(1) }
+impl Default for RetryPolicy {
+    fn default() -> RetryPolicy {
+        RetryPolicy { attempts_max: 10, pause: Duration::from_millis(20), pause_max: Duration::from_secs(1) }
     }
 }
 
-/// Where a request stands when an attempt has failed.
+/// The state of a request after an attempt has failed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Standing {
-    /// Attempts made, this one included.
+pub(crate) struct RetryState {
+    /// The number of attempts made, including this one.
     pub(crate) attempts: u32,
-    /// Index of the node just asked.
+    /// The index of the node that was just tried.
     pub(crate) candidate: usize,
-    /// How many nodes there are to ask.
+    /// The number of nodes that can be tried.
     pub(crate) candidates: usize,
     /// Time left for the whole request.
     pub(crate) remaining: Duration,
@@ -48,51 +48,51 @@ pub(crate) struct Standing {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Step {
     GiveUp,
-    Ask { candidate: usize, after: Duration },
+    Retry { candidate: usize, after: Duration },
 }
 
-/// `jitter` is between 0 and 1.
-pub(crate) fn next(patience: &Patience, standing: Standing, error: &Error, jitter: f64) -> Step {
-    if standing.attempts >= patience.attempts_max || standing.candidates == 0 {
+/// Decides what to do after a failed attempt. `jitter` is between 0 and 1.
+pub(crate) fn next(policy: &RetryPolicy, state: RetryState, error: &Error, jitter: f64) -> Step {
+    if state.attempts >= policy.attempts_max || state.candidates == 0 {
         return Step::GiveUp;
     }
-    let other = (standing.candidate + 1) % standing.candidates;
-    let first_round = (standing.attempts as usize) < standing.candidates;
-    let pause = pause(patience, standing.attempts, jitter);
+    let other = (state.candidate + 1) % state.candidates;
+    let first_round = (state.attempts as usize) < state.candidates;
+    let pause = pause(policy, state.attempts, jitter);
     let (candidate, after) = match error {
-        // Another node may well be fine: no reason to wait until all were asked once.
+        // Another node may be healthy, so do not back off until each has been tried once.
         Error::Unavailable { .. } | Error::Late if first_round => (other, Duration::ZERO),
-        // What broke inside one node (its disk, say) need not be broken in the next; asking the
-        // same one again would change nothing.
+        // An internal failure, such as a disk error, is local to one node. Retrying there would not help.
         error if is_internal(error) && first_round => (other, Duration::ZERO),
-        // Nor does a disk that is full get room within a request's time; another node's may have some.
+        // A full disk will not be freed within the request's timeout, but another node may have disk space.
         Error::DiskFull { .. } if first_round => (other, Duration::ZERO),
-        // Nor is a clock set right; those of most nodes are.
+        // Nor will a skewed clock be corrected, but most nodes' clocks are accurate.
         Error::ClockSkew { .. } if first_round => (other, Duration::ZERO),
-        // Another one may reach a replica that holds as much.
+        // Another node may reach a replica that is up to date.
         Error::Stale { .. } if first_round => (other, Duration::ZERO),
-        // A node that was cut off has missed a renewal of the key that seals; the others have not.
+        // A partitioned node may have missed a rotation of the signing key that the others know of.
         Error::UnknownSeal if first_round => (other, Duration::ZERO),
-        // One that is stopped while the others work.
+        // The node is drained for shutdown, and the others are still serving.
         Error::NotServing { .. } if first_round => (other, Duration::ZERO),
-        // One node that misses the others may be cut off. Where a second one does, the others may be away for a while.
-        Error::NotEnoughReplicas { .. } if first_round && standing.attempts == 1 => (other, Duration::ZERO),
+        // One node that reaches too few replicas may be partitioned. If a second one does too, the replicas
+        // are probably down, so back off.
+        Error::NotEnoughReplicas { .. } if first_round && state.attempts == 1 => (other, Duration::ZERO),
         Error::Unavailable { .. }
         | Error::NotEnoughReplicas { .. }
         | Error::NoMajority { .. }
         | Error::NotServing { .. }
         | Error::Late => (other, pause),
-        Error::Uncertain(_) => (standing.candidate, pause),
+        Error::Uncertain(_) => (state.candidate, pause),
         Error::Overloaded { retry_after } | Error::KeyTooHot { retry_after } => {
             (other, pause.max(*retry_after))
         }
         _ => return Step::GiveUp,
     };
-    if after >= standing.remaining { Step::GiveUp } else { Step::Ask { candidate, after } }
+    if after >= state.remaining { Step::GiveUp } else { Step::Retry { candidate, after } }
 }
 
-/// True where another attempt may end otherwise.
-pub(crate) fn is_curable(error: &Error) -> bool {
+/// Returns whether another attempt may have a different result.
+pub(crate) fn is_retryable(error: &Error) -> bool {
     use Error::{
         ClockSkew, DiskFull, KeyTooHot, Late, NoMajority, NotEnoughReplicas, NotServing, Overloaded,
         Unavailable, Uncertain, UnknownSeal,
@@ -114,43 +114,43 @@ pub(crate) fn is_curable(error: &Error) -> bool {
         )
 }
 
-/// True where a node failed inside. What it did of a write before that is not known.
+/// Returns whether a node failed internally. In that case it may have partly applied a write.
 fn is_internal(error: &Error) -> bool {
     matches!(error, Error::Server { code, .. } if *code == Code::Internal as u32)
 }
 
-/// Between half of the doubled pause and all of it, so that clients that failed together do not
-/// come back together.
-fn pause(patience: &Patience, attempts: u32, jitter: f64) -> Duration {
-    let doubled = patience.pause.saturating_mul(1 << attempts.saturating_sub(1).min(16));
-    doubled.min(patience.pause_max).mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
+/// Returns the exponential backoff, scaled by jitter to between 50% and 100%, so that clients that failed
+/// together do not retry together.
+fn pause(policy: &RetryPolicy, attempts: u32, jitter: f64) -> Duration {
+    let doubled = policy.pause.saturating_mul(1 << attempts.saturating_sub(1).min(16));
+    doubled.min(policy.pause_max).mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
-/// What is known about the attempts of one write so far.
+/// Tracks whether any attempt of a write may have taken effect.
 #[derive(Debug, Default)]
-pub(crate) struct Fate {
+pub(crate) struct WriteAttempts {
     unknown: Option<Uncertain>,
 }
 
-impl Fate {
-    /// Takes note of a failed attempt.
-    pub(crate) fn note(&mut self, error: &Error) {
+impl WriteAttempts {
+    /// Records a failed attempt.
+    pub(crate) fn record(&mut self, error: &Error) {
         match error {
-            // The facts with a dot are worth more than those without.
+            // Prefer the details of an attempt whose dot is known.
             Error::Uncertain(facts) if facts.dot.is_some() || self.unknown.is_none() => {
                 self.unknown = Some((**facts).clone());
             }
             Error::Unavailable { node, reason, sent: true } if self.unknown.is_none() => {
-                self.unknown = Some(nothing_known(format!("{node}: {reason}")));
+                self.unknown = Some(uncertain_without_details(format!("{node}: {reason}")));
             }
             error if is_internal(error) && self.unknown.is_none() => {
-                self.unknown = Some(nothing_known(error.what()));
+                self.unknown = Some(uncertain_without_details(error.what()));
             }
             _ => {}
         }
     }
 
-    /// The outcome of the write whose last attempt failed with `last`.
+    /// Returns the error to report for a write whose last attempt failed with `last`.
     pub(crate) fn outcome(self, last: Error) -> Error {
         match (self.unknown, last) {
             (None, last) => last,
@@ -165,7 +165,7 @@ impl Fate {
     }
 }
 
-fn nothing_known(cause: String) -> Uncertain {
+fn uncertain_without_details(cause: String) -> Uncertain {
     let context = Context::from_bytes("");
     Uncertain { dot: None, replicas: Vec::new(), needed: 0, cause, context, pending: None }
 }

@@ -1,4 +1,4 @@
-//! Tests of `retry`, as tables: an error and a standing in, a step out.
+//! Table-driven tests of the retry policy.
 
 use super::*;
 use merganser_core::id::{ActorId, Dot};
@@ -22,112 +22,125 @@ fn internal() -> Error {
     Error::Server { code: 13, reason: "its disk".into() }
 }
 
-fn standing(attempts: u32, candidate: usize) -> Standing {
-    Standing { attempts, candidate, candidates: 3, remaining: Duration::from_secs(5) }
+fn state_after(attempts: u32, candidate: usize) -> RetryState {
+    RetryState { attempts, candidate, candidates: 3, remaining: Duration::from_secs(5) }
 }
 
-fn ask(candidate: usize, after_ms: u64) -> Step {
-    Step::Ask { candidate, after: Duration::from_millis(after_ms) }
+fn retry_at(candidate: usize, after_ms: u64) -> Step {
+    Step::Retry { candidate, after: Duration::from_millis(after_ms) }
 }
 
 #[test]
 fn each_error_leads_to_its_step() {
     let overloaded = Error::Overloaded { retry_after: Duration::from_millis(300) };
     let rows = [
-        ("the other nodes are asked at once", unavailable(false), standing(1, 0), ask(1, 0)),
-        ("also when the first one asked is not the first", unavailable(true), standing(2, 2), ask(0, 0)),
-        ("a second round waits", unavailable(false), standing(3, 2), ask(0, 80)),
+        ("the other nodes are tried immediately", unavailable(false), state_after(1, 0), retry_at(1, 0)),
+        ("the candidates wrap around", unavailable(true), state_after(2, 2), retry_at(0, 0)),
+        ("the second round backs off", unavailable(false), state_after(3, 2), retry_at(0, 80)),
         (
             "too few replicas: another node may reach more",
             Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 },
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
         (
             "too few replicas at the second node, too: they need time to come back",
             Error::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 },
-            standing(2, 1),
-            ask(2, 40),
+            state_after(2, 1),
+            retry_at(2, 40),
         ),
         (
             "too late: nothing was done, and another node may be quicker",
             Error::Late,
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
-        ("uncertain: the same node knows the write", uncertain(Some(1)), standing(1, 1), ask(1, 20)),
-        ("overloaded: as long as the node says", overloaded.clone(), standing(1, 0), ask(1, 300)),
+        ("uncertain: the same node knows the write", uncertain(Some(1)), state_after(1, 1), retry_at(1, 20)),
+        (
+            "overloaded: wait as long as the node requests",
+            overloaded.clone(),
+            state_after(1, 0),
+            retry_at(1, 300),
+        ),
         (
             "a disk that is full: another node's may not be",
             Error::DiskFull { node: "a".into() },
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
         (
             "a clock that is off: most nodes' are not",
             Error::ClockSkew { node: "a".into(), ahead_ms: -3_600_000 },
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
         (
             "a node that is about to be stopped: the others go on",
             Error::NotServing { node: "a".into() },
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
         (
-            "a node that has missed a new sealing key: the others have it",
+            "a node that missed a new signing key: the others have it",
             Error::UnknownSeal,
-            standing(1, 0),
-            ask(1, 0),
+            state_after(1, 0),
+            retry_at(1, 0),
         ),
-        ("attempts are bounded", unavailable(false), standing(10, 0), Step::GiveUp),
-        ("a wrong request stays wrong", Error::ContextRequired, standing(1, 0), Step::GiveUp),
+        ("attempts are bounded", unavailable(false), state_after(10, 0), Step::GiveUp),
+        ("a wrong request stays wrong", Error::ContextRequired, state_after(1, 0), Step::GiveUp),
         (
             "so does a refused value",
             Error::InvalidValue { kind: String::new(), reason: String::new() },
-            standing(1, 0),
+            state_after(1, 0),
             Step::GiveUp,
         ),
         (
             "and an unknown keyspace",
             Error::UnknownKeyspace { keyspace: "x".into() },
-            standing(1, 0),
+            state_after(1, 0),
             Step::GiveUp,
         ),
-        ("what failed inside one node may work in another", internal(), standing(1, 0), ask(1, 0)),
+        ("what failed inside one node may work in another", internal(), state_after(1, 0), retry_at(1, 0)),
         (
             "and an unknown method",
             Error::Server { code: 12, reason: String::new() },
-            standing(1, 0),
+            state_after(1, 0),
             Step::GiveUp,
         ),
     ];
-    for (why, error, standing, expected) in rows {
-        assert_eq!(next(&Patience::default(), standing, &error, 1.0), expected, "{why}");
-        assert_eq!(is_curable(&error), expected != Step::GiveUp || standing.attempts == 10, "{why}");
+    for (why, error, state, expected) in rows {
+        assert_eq!(next(&RetryPolicy::default(), state, &error, 1.0), expected, "{why}");
+        assert_eq!(is_retryable(&error), expected != Step::GiveUp || state.attempts == 10, "{why}");
     }
-    assert_eq!(next(&Patience::default(), standing(3, 2), &internal(), 1.0), Step::GiveUp, "all were asked");
+    assert_eq!(
+        next(&RetryPolicy::default(), state_after(3, 2), &internal(), 1.0),
+        Step::GiveUp,
+        "all nodes were tried"
+    );
     let full = Error::DiskFull { node: "a".into() };
-    assert_eq!(next(&Patience::default(), standing(3, 2), &full, 1.0), Step::GiveUp, "all were asked");
-    let soon_over = Standing { remaining: Duration::from_millis(250), ..standing(1, 0) };
-    assert_eq!(next(&Patience::default(), soon_over, &overloaded, 0.0), Step::GiveUp);
+    assert_eq!(
+        next(&RetryPolicy::default(), state_after(3, 2), &full, 1.0),
+        Step::GiveUp,
+        "all nodes were tried"
+    );
+    let soon_over = RetryState { remaining: Duration::from_millis(250), ..state_after(1, 0) };
+    assert_eq!(next(&RetryPolicy::default(), soon_over, &overloaded, 0.0), Step::GiveUp);
 }
 
 #[test]
 fn pauses_double_up_to_a_limit_and_jitter_takes_at_most_half() {
-    let patience = Patience::default();
+    let policy = RetryPolicy::default();
     let pauses =
-        |jitter| [1, 2, 3, 7, 30, u32::MAX].map(|attempts| pause(&patience, attempts, jitter).as_millis());
+        |jitter| [1, 2, 3, 7, 30, u32::MAX].map(|attempts| pause(&policy, attempts, jitter).as_millis());
     assert_eq!(pauses(1.0), [20, 40, 80, 1000, 1000, 1000]);
     assert_eq!(pauses(0.0), [10, 20, 40, 500, 500, 500]);
 }
 
 fn outcome(attempts: impl IntoIterator<Item = Error>) -> Error {
-    let mut fate = Fate::default();
+    let mut fate = WriteAttempts::default();
     let mut last = None;
     for error in attempts {
-        fate.note(&error);
+        fate.record(&error);
         last = Some(error);
     }
     fate.outcome(last.unwrap())

@@ -1,15 +1,15 @@
-//! Which nodes to ask about a key, in which order. Pure.
+//! Chooses which nodes to try for a key, and in which order. It does no I/O.
 //!
-//! In: the topology as a node told it, the addresses the user gave, and which addresses failed
-//! lately. Out: addresses, best first: live primaries of the key, then live others (a node that
-//! is not a replica passes the request on, one hop more), then those thought down, because the
-//! one who thinks so may be wrong. Whoever is asked second has answered before, if anybody has: a request waits for one
-//! address at most that is not ours to reach. Absent: connections, time.
+//! The candidates are the members in the topology and the seed addresses. Live primaries of the key come
+//! first, then other live nodes (which forward the request, at the cost of one hop), then nodes that are
+//! reported down, because that report may be wrong. Addresses that failed recently come last. The second
+//! candidate is one that has responded before, if there is one, so that a request waits for at most one
+//! unreachable address.
 
 use crate::reach::Reach;
 use merganser_core::{
     id::{KeyspaceId, NodeId},
-    ring::{self, Arcs, Passage, Ring, RingNode},
+    ring::{self, Arcs, Ring, RingNode, Transition},
 };
 use merganser_proto::v1;
 use std::{
@@ -17,26 +17,26 @@ use std::{
     sync::Arc,
 };
 
-/// Virtual nodes that this client lays out for one member at most: what comes from the wire must
-/// not decide how much memory we take.
+/// The most virtual nodes that the client creates for one member, so that a reply cannot cause unbounded
+/// allocation.
 const POINTS_MAX: f64 = 65_536.0;
 
-/// A node of the cluster as the topology tells it.
+/// A member of the cluster, as reported in the [`Topology`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where it listens for clients.
+    /// The address on which the node serves clients.
     pub address: Arc<str>,
-    /// Nodes of one zone fail together; empty = no zones.
+    /// The node's failure domain. Empty if zones are not used.
     pub zone: String,
-    /// Share of the keys relative to the others.
+    /// The node's share of the keys relative to the other members.
     pub weight: f64,
-    /// Whether the node that told us could reach it.
+    /// Whether the node that reported the topology could reach this member.
     pub up: bool,
 }
 
-/// The ring as this client knows it.
+/// The client's view of the cluster's members and ring.
 #[derive(Clone, Debug)]
 pub struct Topology {
     layout_version: u64,
@@ -46,7 +46,7 @@ pub struct Topology {
 }
 
 fn ring_of(nodes: &[v1::TopologyNode]) -> Ring {
-    // Written so that a weight that is not a number fails it too.
+    // This comparison also rejects a NaN weight.
     let bounded = nodes.iter().filter(|node| node.weight * f64::from(node.vnodes) <= POINTS_MAX);
     let placed = bounded.map(|node| {
         let named = RingNode::new(NodeId::from_name(&node.name), &node.zone, node.weight, node.vnodes);
@@ -56,7 +56,7 @@ fn ring_of(nodes: &[v1::TopologyNode]) -> Ring {
 }
 
 impl Topology {
-    /// Before any node answered.
+    /// Returns the topology to use before any node has responded.
     pub(crate) fn empty() -> Topology {
         Topology {
             layout_version: 0,
@@ -69,7 +69,8 @@ impl Topology {
     pub(crate) fn from_wire(reply: v1::TopologyReply) -> Topology {
         let mut ring = ring_of(&reply.nodes);
         if let Ok(reads_next) = reply.next_sectors[..].try_into().map(Arcs) {
-            ring = ring.beside(ring_of(&reply.next_nodes), Passage { reads_next, ..Passage::default() });
+            ring = ring
+                .with_next(ring_of(&reply.next_nodes), Transition { reads_next, ..Transition::default() });
         }
         let mut members = BTreeMap::new();
         for node in reply.nodes {
@@ -91,24 +92,25 @@ impl Topology {
         Topology { layout_version: reply.layout_version, members, keyspaces, ring }
     }
 
-    /// Which layout it describes.
+    /// Returns the version of the cluster layout that this topology describes.
     pub fn layout_version(&self) -> u64 {
         self.layout_version
     }
 
-    /// All nodes.
+    /// Returns all members.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
     }
 
-    /// The primaries of a key, first one first; none if the keyspace is not known here yet.
+    /// Returns the primaries of a key in preference order, or none if the client does not know the keyspace
+    /// yet.
     pub fn primaries(&self, keyspace: &str, key: &[u8]) -> Vec<&Member> {
         let Some(&(id, n)) = self.keyspaces.get(keyspace) else { return Vec::new() };
         let primaries = self.ring.primaries(ring::token(id, key), n);
         primaries.iter().filter_map(|id| self.members.get(id)).collect()
     }
 
-    /// Everybody whom a request for `key` may be sent to, best first, each address once.
+    /// Returns all addresses that a request for `target` may be sent to, best first and without duplicates.
     pub(crate) fn candidates(
         &self,
         target: Option<(&str, &[u8])>,
@@ -118,7 +120,7 @@ impl Topology {
         let walk = match target.and_then(|(keyspace, key)| Some((*self.keyspaces.get(keyspace)?, key))) {
             Some(((id, n), key)) => {
                 let token = ring::token(id, key);
-                [&self.ring.primaries(token, n)[..], self.ring.stand_ins(token, n)]
+                [&self.ring.primaries(token, n)[..], self.ring.fallbacks(token, n)]
             }
             None => [&[][..]; 2],
         };
@@ -133,9 +135,9 @@ impl Topology {
                 candidates.push((address, up, reach));
             }
         }
-        candidates.sort_by_key(|(_, up, reach)| (*reach == Reach::Fails, !up));
+        candidates.sort_by_key(|(_, up, reach)| (*reach == Reach::Failing, !up));
         if let Some((_, others)) = candidates.split_first_mut() {
-            others.sort_by_key(|(_, up, reach)| (*reach == Reach::Fails, !up, *reach));
+            others.sort_by_key(|(_, up, reach)| (*reach == Reach::Failing, !up, *reach));
         }
         candidates.into_iter().map(|(address, ..)| address).collect()
     }

@@ -1,4 +1,4 @@
-//! Tests of `routing`: who is asked, in which order.
+//! Tests for the order in which nodes are tried.
 
 use super::*;
 
@@ -38,13 +38,13 @@ fn while_members_change_a_key_is_asked_of_the_ring_that_its_arc_is_read_from() {
     });
     for key in (0..20).map(|key| key.to_string()) {
         let has_moved = ring::token(KeyspaceId(9), key.as_bytes()).0 >= 1 << 63;
-        assert_eq!(asked(&topology, &key, &[])[0], if has_moved { "b:1" } else { "a:1" });
+        assert_eq!(route(&topology, &key, &[])[0], if has_moved { "b:1" } else { "a:1" });
     }
 }
 
-fn asked(topology: &Topology, key: &str, failing: &[&str]) -> Vec<String> {
+fn route(topology: &Topology, key: &str, failing: &[&str]) -> Vec<String> {
     let seeds = ["seed:1".into(), "a:1".into()];
-    let reach = |address: &str| if failing.contains(&address) { Reach::Fails } else { Reach::Answers };
+    let reach = |address: &str| if failing.contains(&address) { Reach::Failing } else { Reach::Responsive };
     let candidates = topology.candidates(Some(("k", key.as_bytes())), &seeds, reach);
     candidates.iter().map(ToString::to_string).collect()
 }
@@ -55,7 +55,7 @@ fn the_walk_of_the_ring_comes_first_and_every_address_once() {
     for key in ["x", "y", "z"] {
         let primaries = topology.primaries("k", key.as_bytes());
         let primaries: Vec<String> = primaries.iter().map(|member| member.address.to_string()).collect();
-        let asked = asked(&topology, key, &[]);
+        let asked = route(&topology, key, &[]);
         assert_eq!(primaries.len(), 3);
         assert_eq!(asked[..3], primaries);
         let mut all = asked.clone();
@@ -67,22 +67,22 @@ fn the_walk_of_the_ring_comes_first_and_every_address_once() {
 
 #[test]
 fn nodes_thought_down_come_after_live_ones_and_failing_ones_last() {
-    let all_up = asked(&topology([true; 5]), "x", &[]);
+    let all_up = route(&topology([true; 5]), "x", &[]);
     let (first, second) = (all_up[0].as_str(), all_up[1].as_str());
     let up = ["a", "b", "c", "d", "e"].map(|name| first != format!("{name}:1"));
-    let with_one_down = asked(&topology(up), "x", &[]);
+    let with_one_down = route(&topology(up), "x", &[]);
     assert_eq!(with_one_down[0], second);
     assert_eq!(with_one_down[5], first);
-    let with_one_failing = asked(&topology(up), "x", &[second]);
+    let with_one_failing = route(&topology(up), "x", &[second]);
     assert_eq!(with_one_failing[0], all_up[2]);
     assert_eq!(with_one_failing[4..], [first.to_owned(), second.to_owned()]);
 }
 
 #[test]
-fn whoever_is_asked_second_has_answered_before() {
+fn second_candidate_has_responded_before() {
     let topology = topology([true; 5]);
     let seeds = ["seed:1".into()];
-    let reach = |address: &str| if address == "seed:1" { Reach::Answers } else { Reach::Untried };
+    let reach = |address: &str| if address == "seed:1" { Reach::Responsive } else { Reach::Untried };
     let candidates = topology.candidates(Some(("k", b"x")), &seeds, reach);
     let primaries = topology.primaries("k", b"x");
     assert_eq!((&*candidates[0], &*candidates[1]), (&*primaries[0].address, "seed:1"));
@@ -94,7 +94,7 @@ fn an_unknown_keyspace_or_no_topology_still_finds_somebody() {
     let seeds = ["seed:1".into()];
     let unknown = topology([true; 5]).candidates(Some(("new", b"x")), &seeds, |_| Reach::Untried);
     assert_eq!(unknown.len(), 6);
-    let none = Topology::empty().candidates(Some(("k", b"x")), &seeds, |_| Reach::Fails);
+    let none = Topology::empty().candidates(Some(("k", b"x")), &seeds, |_| Reach::Failing);
     assert_eq!(none.iter().map(|address| &**address).collect::<Vec<_>>(), ["seed:1"]);
 }
 

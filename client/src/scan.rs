@@ -1,4 +1,4 @@
-//! Many keys at once: those of a partition in the order of their sort keys, or all of a keyspace.
+//! Scans of one partition in sort key order, or of a whole keyspace.
 //!
 //! ```no_run
 //! # async fn example(client: merganser_client::Client) -> Result<(), merganser_client::Error> {
@@ -8,12 +8,12 @@
 //! let orders = client.keyspace("orders");
 //! orders.put_blind(key("alice", "2026-11-30")?, "3 apples").await?;
 //! let november = orders.scan_partition("alice").prefix("2026-11-").backwards();
-//! let last = november.entries().try_next().await?; //  an Entry, ready to be written
+//! let last = november.entries().try_next().await?; // An Entry, which can be written back.
 //! # Ok(()) }
 //! ```
 //!
-//! In: a keyspace, which keys. Out: pages, or a stream of entries. Each is as a get would have found it at some moment since its page was asked for.
-//! Absent: snapshots.
+//! Results come as pages or as a stream. A scan is not a snapshot: each entry is what a get would have
+//! returned at some time after its page was requested.
 
 use crate::{
     Keyspace,
@@ -28,58 +28,63 @@ use merganser_proto::v1::{
 };
 use std::collections::HashMap;
 
-/// The key that has this sort key in the partition of this partition key. Keys of one partition are held by the same nodes. An error where the
-/// partition key is empty, or such a key itself.
+/// Combines a partition key and a sort key into one key. All keys of a partition are stored on the same
+/// nodes. Fails if the partition key is empty or already contains a sort key.
 pub fn key(partition: impl AsRef<[u8]>, sort: impl AsRef<[u8]>) -> Result<Bytes, Error> {
     key::joined(partition.as_ref(), sort.as_ref()).ok_or_else(|| Error::InvalidArgument {
         field: "key".into(),
-        reason: "the partition key is empty, or has a sort key itself".into(),
+        reason: "the partition key is empty or already contains a sort key".into(),
     })
 }
 
-/// The partition key and the sort key of a key; the latter is empty where there is none.
+/// Splits a key into its partition key and its sort key. The sort key is empty if there is none.
 pub fn key_parts(key: &[u8]) -> (&[u8], &[u8]) {
     key::parts(key)
 }
 
-/// Which keys are wanted.
+/// A scan over many keys, created by [`Keyspace::scan`] or [`Keyspace::scan_partition`].
+///
+/// A scan is not a snapshot: each entry is what a get would have returned at some time after its page was
+/// requested.
 #[derive(Clone, Debug)]
 pub struct Scan {
     keyspace: Keyspace,
     request: v1::ScanRequest,
 }
 
-/// Some of them.
+/// One page of a scan.
 #[derive(Clone, Debug)]
 pub struct Page<T> {
-    /// Perhaps fewer than were asked for, or none, though others follow.
+    /// The items. A page may be short or empty even if more pages follow.
     pub items: Vec<T>,
-    /// Where the next page of the same scan begins: good for as long as there is the keyspace, in any process. None: there are no more.
+    /// The page token for the next page of the same scan, or `None` after the last page. Any process can use
+    /// it for as long as the keyspace exists.
     pub next: Option<Bytes>,
 }
 
-/// A key of [`Scan::page_of_values`].
+/// An item of [`Scan::page_of_values`].
 #[derive(Debug)]
 pub enum Bare {
-    /// The key holds one value.
+    /// A key with a single value, without its context.
     Value {
-        /// With its sort key.
+        /// The key, including its sort key.
         key: Bytes,
-        /// The bytes.
+        /// The value.
         value: Bytes,
     },
-    /// All that a get says. Keys with siblings and keys of a lattice come so, and any other key may.
+    /// A full entry, as a get returns it. Keys with siblings and lattice keys always have this form, and any
+    /// other key may.
     Entry(Box<Entry>),
 }
 
 impl Keyspace {
-    /// All keys, partition after partition, in an order that only the cluster knows.
+    /// Scans all keys, one partition after another, in an unspecified order.
     pub fn scan(&self) -> Scan {
         let (keyspace, read) = (self.name().to_owned(), self.read_to_wire());
         Scan { keyspace: self.clone(), request: v1::ScanRequest { keyspace, read, ..Default::default() } }
     }
 
-    /// The keys of a partition, in the order of their sort keys; the key that has none comes first.
+    /// Scans one partition in sort key order. The key without a sort key comes first.
     pub fn scan_partition(&self, partition: impl AsRef<[u8]>) -> Scan {
         let mut scan = self.scan();
         scan.request.key = Bytes::copy_from_slice(partition.as_ref());
@@ -88,53 +93,57 @@ impl Keyspace {
 }
 
 impl Scan {
-    /// Of a partition: from this sort key on.
+    /// Starts a partition scan at this sort key, inclusive.
     #[must_use]
     pub fn from(mut self, sort: impl AsRef<[u8]>) -> Scan {
         self.request.sort_from = Bytes::copy_from_slice(sort.as_ref());
         self
     }
 
-    /// Of a partition: up to this sort key, without it.
+    /// Ends a partition scan at this sort key, exclusive.
     #[must_use]
     pub fn to(mut self, sort: impl AsRef<[u8]>) -> Scan {
         self.request.sort_to = Bytes::copy_from_slice(sort.as_ref());
         self
     }
 
-    /// Of a partition: only sort keys that begin so.
+    /// Restricts a partition scan to sort keys with this prefix.
     #[must_use]
     pub fn prefix(mut self, prefix: impl AsRef<[u8]>) -> Scan {
         self.request.sort_prefix = Bytes::copy_from_slice(prefix.as_ref());
         self
     }
 
-    /// Of a partition: the last sort key first.
+    /// Makes a partition scan return keys in descending order.
     #[must_use]
     pub fn backwards(mut self) -> Scan {
         self.request.backwards = true;
         self
     }
 
-    /// Of a keyspace: only one of `count` segments, counted from 0. Segments can be read at the same time, by any processes; each partition
-    /// is in exactly one. 65,536 at most.
+    /// Restricts a keyspace scan to segment `index` (counted from 0) of `count` segments, where `count` is at
+    /// most 65,536. Each partition belongs to exactly one segment. Segments can be scanned in parallel, by
+    /// any number of processes.
     #[must_use]
     pub fn segment(mut self, index: u32, count: u32) -> Scan {
         (self.request.segment, self.request.segments) = (index, count);
         self
     }
 
-    /// At most so many keys in one page: 1 to 4,096.
+    /// Sets the maximum number of keys per page, from 1 to 4,096.
     #[must_use]
     pub fn page_limit(mut self, limit: u32) -> Scan {
         self.request.limit = limit;
         self
     }
 
-    /// One page with what the keys hold; None: the first. An item that is an error is one that a get of this key would end with now. Of a
-    /// partition that is read in a session the page shows at least what was read and written through that before.
+    /// Fetches one page of entries. `from` is the previous page's [`Page::next`], or `None` for the first
+    /// page.
+    ///
+    /// An item is an error if a get of its key would fail now. In a session, a partition scan reflects
+    /// everything that was previously read or written through the session.
     pub async fn page(&self, from: Option<Bytes>) -> Result<Page<Result<Entry, Error>>, Error> {
-        let page = self.ask(from, Show::Values).await?;
+        let page = self.fetch_page(from, Show::Values).await?;
         let keys = page.items.iter().map(whole_key).collect::<Result<Vec<_>, _>>()?;
         let known = self.known_in_session(&keys, &page);
         let mut items: Vec<_> =
@@ -154,17 +163,18 @@ impl Scan {
         Ok(Page { items: items.into_iter().map(|(_, entry)| entry).collect(), next: next(page.next) })
     }
 
-    /// As [`Scan::page`], for a reader who will not write: most keys come without a context, which is cheaper for node, network and client.
+    /// Like [`Scan::page`], for callers that will not write: most keys are returned without a context, which
+    /// is cheaper for the node, the network and the client.
     pub async fn page_of_values(&self, from: Option<Bytes>) -> Result<Page<Result<Bare, Error>>, Error> {
         let whole = |entry: Result<Entry, Error>| entry.map(|entry| Bare::Entry(Box::new(entry)));
-        // A session judges a page by its contexts.
+        // A session needs the contexts to check the page.
         if self.keyspace.session().is_some() {
             let page = self.page(from).await?;
             return Ok(Page { items: page.items.into_iter().map(whole).collect(), next: page.next });
         }
         let mut scan = self.clone();
         scan.request.bare = true;
-        let page = scan.ask(from, Show::Values).await?;
+        let page = scan.fetch_page(from, Show::Values).await?;
         let item = |item: v1::ScanItem| match &item.outcome {
             Some(scan_item::Outcome::Value(value)) => {
                 Ok(Bare::Value { key: whole_key(&item)?, value: value.clone() })
@@ -179,20 +189,24 @@ impl Scan {
         let reply = match item.outcome {
             Some(scan_item::Outcome::Reply(reply)) => reply,
             Some(scan_item::Outcome::Problem(problem)) => return Err(Error::from_problem(problem)),
-            Some(scan_item::Outcome::Value(_)) => return Err(Error::protocol("a value without its context")),
-            None => return Err(Error::protocol("a key without what it holds")),
+            Some(scan_item::Outcome::Value(_)) => {
+                return Err(Error::protocol("scanned value has no context"));
+            }
+            None => return Err(Error::protocol("scanned key has no value")),
         };
         Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
     }
 
-    /// Keys that a page stands for, and of which the session has seen something else than the page shows.
+    /// Returns the keys in a page's range for which the session has seen something other than what the page
+    /// contains.
     fn known_in_session(&self, keys: &[Bytes], page: &v1::ScanReply) -> Vec<Bytes> {
         let partition = &self.request.key;
         let Some(session) = self.keyspace.session().filter(|_| !partition.is_empty()) else {
             return Vec::new();
         };
         let range = SortRange { from: page.sort_from.clone(), to: page.sort_to.clone() };
-        let shown: HashMap<&Bytes, &Bytes> = keys.iter().zip(&page.items).filter_map(shown_with).collect();
+        let shown: HashMap<&Bytes, &Bytes> =
+            keys.iter().zip(&page.items).filter_map(key_and_context).collect();
         let mut known = session.keys(|key| {
             let (of, sort) = key::parts(key);
             of == partition && range.holds(sort)
@@ -203,44 +217,53 @@ impl Scan {
         known
     }
 
-    /// One page of keys alone; None: the first.
+    /// Fetches one page of keys without their values. `from` is the previous page's [`Page::next`], or `None`
+    /// for the first page.
     pub async fn page_of_keys(&self, from: Option<Bytes>) -> Result<Page<Bytes>, Error> {
-        let page = self.ask(from, Show::Keys).await?;
+        let page = self.fetch_page(from, Show::Keys).await?;
         Ok(Page { items: page.items.iter().map(whole_key).collect::<Result<_, _>>()?, next: next(page.next) })
     }
 
-    /// How many keys there are, and what they come to, as the nodes have kept it: at once, and approximate. One replica tells of each key, and
-    /// what has expired counts until it is collected. `told` hears what was counted so far.
-    pub async fn count(&self, told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+    /// Returns approximate key counts and sizes quickly, from counters that the nodes maintain. Each key is
+    /// counted by one replica, and expired values count until they are collected. `on_progress` receives the
+    /// running totals.
+    pub async fn count(&self, on_progress: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
         let mut forwards = self.clone();
         forwards.request.backwards = false;
-        forwards.add_up(Show::KeptCounts, told).await
+        forwards.add_up(Show::KeptCounts, on_progress).await
     }
 
-    /// As [`Scan::count`], by looking at every key with the read quorum: each as it was at some moment since the question.
-    pub async fn count_exactly(&self, told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
-        self.add_up(Show::Counts, told).await
+    /// Like [`Scan::count`], but reads every key at the read quorum. Each key is counted as it was at some
+    /// time after the call began.
+    pub async fn count_exactly(&self, on_progress: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+        self.add_up(Show::Counts, on_progress).await
     }
 
-    async fn add_up(&self, show: Show, mut told: impl FnMut(&v1::Counts)) -> Result<v1::Counts, Error> {
+    async fn add_up(
+        &self,
+        show: Show,
+        mut on_progress: impl FnMut(&v1::Counts),
+    ) -> Result<v1::Counts, Error> {
         let (mut counts, mut from) = (v1::Counts::default(), None);
         loop {
-            let page = self.ask(from, show).await?;
+            let page = self.fetch_page(from, show).await?;
             counts = add_counts(counts, page.counts.unwrap_or_default());
             from = next(page.next);
             if from.is_none() {
                 return Ok(counts);
             }
-            told(&counts);
+            on_progress(&counts);
         }
     }
 
-    /// All entries, page after page. Ends with the first error; [`Scan::page`] lets a program go on after one.
+    /// Streams all entries, fetching pages as needed. The stream ends at the first error; use [`Scan::page`]
+    /// to continue after one.
     pub fn entries(self) -> impl Stream<Item = Result<Entry, Error>> + Send + Unpin + 'static {
         pages(self, |scan, from| async move { scan.page(from).await })
     }
 
-    /// All keys alone, page after page. Ends with the first error; [`Scan::page_of_keys`] lets a program go on after one.
+    /// Streams all keys without their values, fetching pages as needed. The stream ends at the first error;
+    /// use [`Scan::page_of_keys`] to continue after one.
     pub fn keys(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + Unpin + 'static {
         pages(self, |scan, from| async move {
             let page = scan.page_of_keys(from).await?;
@@ -248,10 +271,11 @@ impl Scan {
         })
     }
 
-    async fn ask(&self, from: Option<Bytes>, show: Show) -> Result<v1::ScanReply, Error> {
+    async fn fetch_page(&self, from: Option<Bytes>, show: Show) -> Result<v1::ScanReply, Error> {
         let page = from.unwrap_or_default();
         let scan = v1::ScanRequest { show: show.into(), page: page.clone(), ..self.request.clone() };
-        // A partition is read where it is; pages of a keyspace that begin elsewhere are put together by other nodes.
+        // Route a partition scan to the partition's replicas. Route a keyspace scan by its page token and
+        // segment, to spread its pages over the nodes.
         let place = match scan.key.is_empty() {
             true => [&page[..], &scan.segment.to_be_bytes()].concat().into(),
             false => scan.key.clone(),
@@ -260,16 +284,16 @@ impl Scan {
         let client = self.keyspace.client();
         match client.request(target, self.keyspace.timeout(), &Request::Scan(scan)).await? {
             Outcome::Scan(reply) if !reply.next.is_empty() && reply.next == page => {
-                Err(Error::protocol("a page that ends where it began"))
+                Err(Error::protocol("the scan made no progress: the next page token equals the current one"))
             }
             Outcome::Scan(reply) => Ok(reply),
-            _ => Err(Error::protocol("another kind of reply than a scan's")),
+            _ => Err(Error::protocol("unexpected reply type for a scan")),
         }
     }
 }
 
-/// A key, and the context that it is shown with.
-fn shown_with<'a>((key, item): (&'a Bytes, &'a v1::ScanItem)) -> Option<(&'a Bytes, &'a Bytes)> {
+/// Returns a key and its context, if the item has one.
+fn key_and_context<'a>((key, item): (&'a Bytes, &'a v1::ScanItem)) -> Option<(&'a Bytes, &'a Bytes)> {
     match &item.outcome {
         Some(scan_item::Outcome::Reply(reply)) => Some((key, &reply.context)),
         Some(scan_item::Outcome::Problem(_) | scan_item::Outcome::Value(_)) | None => None,
@@ -280,7 +304,7 @@ fn next(place: Bytes) -> Option<Bytes> {
     Some(place).filter(|place| !place.is_empty())
 }
 
-/// What the counts of two pages or segments come to together.
+/// Adds up the counts of two pages or segments.
 pub fn add_counts(one: v1::Counts, other: v1::Counts) -> v1::Counts {
     let since = [one.oldest_conflict_ms, other.oldest_conflict_ms];
     v1::Counts {
@@ -297,7 +321,7 @@ fn whole_key(item: &v1::ScanItem) -> Result<Bytes, Error> {
     if item.sort_key.is_empty() { Ok(item.key.clone()) } else { key(&item.key, &item.sort_key) }
 }
 
-/// Page after page as one stream.
+/// Flattens successive pages into one stream.
 fn pages<T, F>(
     scan: Scan,
     page: impl Fn(Scan, Option<Bytes>) -> F + Clone + Send + 'static,

@@ -1,12 +1,13 @@
-//! What a session has seen of each key, so that no read through it shows less: it reads what it wrote, and never goes back.
+//! Read-your-writes sessions, which track for each key the contexts that later reads must cover. Reads
+//! through a session also never go back in time.
 //!
 //! ```text
-//!   a read of a key   asks for a state that covers all that is known of it ─▶ its context takes the place of that
-//!   a write           comes beside what is known, in the place of the context that it was based on
+//!   a read    requires all known contexts of its key ─▶ its context replaces them
+//!   a write   adds its context to the known ones, replacing the one that it was based on
 //! ```
 //!
-//! Contexts are sealed and cannot be joined here, so several are kept where requests of one key were under way at the same time. In: contexts, as
-//! replies come. Out: those that the next read has to cover. Absent: any order between keys.
+//! Contexts are signed, so the client cannot merge them. It keeps several for a key if requests for that key
+//! ran concurrently. A session guarantees no ordering between different keys.
 
 use crate::Context;
 use bytes::Bytes;
@@ -14,10 +15,10 @@ use merganser_core::request::AT_LEAST_MAX;
 use parking_lot::Mutex;
 use std::{collections::HashMap, fmt, mem};
 
-/// A session remembers at least so many keys, and at most twice as many.
+/// A session remembers at least this many keys, and at most twice as many.
 const KEYS_MIN: usize = 8_192;
 
-/// Contexts by key, of the keys that were asked for last.
+/// The known contexts of the most recently used keys.
 #[derive(Default)]
 pub(crate) struct Session(Mutex<Generations>);
 
@@ -34,14 +35,14 @@ impl fmt::Debug for Session {
 }
 
 impl Session {
-    /// What a read of the key has to cover.
+    /// Returns the contexts that a read of `key` must cover.
     pub(crate) fn known(&self, key: &[u8]) -> Vec<Bytes> {
         let generations = self.0.lock();
         let known = generations.young.get(key).or_else(|| generations.old.get(key));
         known.into_iter().flatten().map(Context::to_wire).collect()
     }
 
-    /// Keys that a read has to cover something of, and that `are_wanted`.
+    /// Returns the tracked keys for which `are_wanted` is true, sorted.
     pub(crate) fn keys(&self, are_wanted: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
         let generations = self.0.lock();
         let all = generations.young.keys().chain(generations.old.keys());
@@ -51,8 +52,8 @@ impl Session {
         keys
     }
 
-    /// A reply has come whose context covers those of its request.
-    pub(crate) fn learn(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
+    /// Records the `context` of a reply, which replaces the `covered` contexts of its request.
+    pub(crate) fn record(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
         if context.is_empty() {
             return;
         }
@@ -61,7 +62,7 @@ impl Session {
         let mut known = young.remove(key).or_else(|| old.remove(key)).unwrap_or_default();
         known.retain(|known| known != context && !covered.iter().any(|covered| *covered == known.as_bytes()));
         if known.len() == AT_LEAST_MAX {
-            // So many writes at the same time: the next read covers all but the first of them.
+            // Too many concurrent writes: drop the oldest, which the next read then need not cover.
             known.remove(0);
         }
         known.push(context.clone());
@@ -88,7 +89,7 @@ mod tests {
         let rows: [(&[&str], &'static str, &[&str]); 6] = [
             (&[], "r1", &["r1"]),
             (&["r1"], "w1", &["w1"]),
-            // Blind, and then two reads that began before one another's answer.
+            // A blind write, and then two concurrent reads.
             (&[], "w2", &["w1", "w2"]),
             (&["w1", "w2"], "r2", &["r2"]),
             (&["w1", "w2"], "r3", &["r2", "r3"]),
@@ -97,7 +98,7 @@ mod tests {
         for (covered, learnt, expected) in rows {
             let covered: Vec<Bytes> =
                 covered.iter().map(|it| Bytes::copy_from_slice(it.as_bytes())).collect();
-            session.learn(&key, &covered, &context(learnt));
+            session.record(&key, &covered, &context(learnt));
             let known: Vec<String> = known();
             assert_eq!(known, expected);
         }
@@ -109,12 +110,12 @@ mod tests {
         let session = Session::default();
         let key = |number: usize| Bytes::from(format!("k{number}"));
         for number in 0..3 * KEYS_MIN {
-            session.learn(&key(number), &[], &context("c"));
+            session.record(&key(number), &[], &context("c"));
         }
         assert!((2 * KEYS_MIN..3 * KEYS_MIN).all(|number| !session.known(&key(number)).is_empty()));
         assert!(session.known(&key(0)).is_empty());
         for number in 0..2 * AT_LEAST_MAX {
-            session.learn(&key(0), &[], &Context::from_bytes(format!("w{number}")));
+            session.record(&key(0), &[], &Context::from_bytes(format!("w{number}")));
         }
         assert_eq!(session.known(&key(0)).len(), AT_LEAST_MAX);
     }

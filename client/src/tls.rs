@@ -1,7 +1,7 @@
-//! Certificates of a client: whom it believes, and who it is.
+//! Client TLS: the trusted certificate authority and the client's own certificate.
 //!
-//! In: PEM files. Out: endpoints that speak TLS; words for what goes wrong there. Absent: making certificates, which is
-//! `merganser cert`'s.
+//! Loads PEM files such as those that `merganser cert` creates, configures endpoints with them, and turns TLS
+//! failures into readable errors with advice.
 
 use crate::error::Error;
 use std::{error::Error as StdError, io, path::Path};
@@ -13,21 +13,23 @@ const AUTHORITY: &str = "ca.crt";
 const CERTIFICATE: &str = "tls.crt";
 const KEY: &str = "tls.key";
 
-const FOREIGN_NODE: &str = "its certificate is signed by another authority than this client's `ca.crt`";
-const NO_TLS: &str = "it does not speak TLS, and this client does";
+const FOREIGN_NODE: &str = "its certificate is not signed by the authority in this client's `ca.crt`";
+const NO_TLS: &str = "it does not use TLS, but this client does";
 pub(crate) const NO_PLAINTEXT: &str =
-    "it does not speak plaintext HTTP/2; if it speaks TLS, this client needs certificates";
-const NO_CERTIFICATE: &str = "it wants a certificate, and this client has none";
-const REFUSED: &str = "it refuses this client's certificate";
-const NEW_CERTIFICATE: &str = "make a certificate with `merganser cert client NAME` where the cluster's authority is, and use it (--tls DIR)";
+    "it does not accept plaintext HTTP/2; if it uses TLS, this client needs certificates";
+const NO_CERTIFICATE: &str = "it requires a client certificate, and this client has none";
+const REFUSED: &str = "it rejected this client's certificate";
+const NEW_CERTIFICATE: &str = "create a certificate with `merganser cert client NAME` on the machine that has the cluster's \
+     certificate authority, and use it (--tls DIR)";
 
-/// What a client needs to speak TLS with the nodes of a cluster.
+/// The TLS configuration for connecting to a cluster.
 #[derive(Clone, Debug)]
 pub struct Tls(ClientTlsConfig);
 
 impl Tls {
-    /// From a directory as `merganser cert client` makes it: `ca.crt` signed the nodes' certificates; `tls.crt` and `tls.key`
-    /// are this client's own, and may be absent where nodes let anybody in.
+    /// Loads a directory created by `merganser cert client`. `ca.crt` is the authority that signed the nodes'
+    /// certificates. `tls.crt` and `tls.key` are the client's own certificate and key, and may be absent if
+    /// the nodes do not require client certificates.
     pub fn read(dir: impl AsRef<Path>) -> Result<Tls, Error> {
         let read = |name: &str| {
             let path = dir.as_ref().join(name);
@@ -43,7 +45,8 @@ impl Tls {
         Ok(Tls::from_pem(&authority, Some((&certificate, &key))))
     }
 
-    /// From PEM texts: the authority's certificate; the client's own, and its key.
+    /// Creates a configuration from PEM data: the authority's certificate and, optionally, the client's own
+    /// certificate and private key.
     pub fn from_pem(authority: &[u8], own: Option<(&[u8], &[u8])>) -> Tls {
         let pem = merganser_text::decode_pem;
         let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem(authority)));
@@ -53,26 +56,30 @@ impl Tls {
         })
     }
 
-    /// The same endpoint with TLS, for calls beside the client. Requires an `https` one.
+    /// Enables TLS on an `https` endpoint, for making gRPC calls without a [`Client`](crate::Client).
     pub fn apply(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
         endpoint.tls_config(self.0.clone()).map_err(|error| {
             let cause = std::iter::successors(error.source(), |error| (**error).source()).last();
             Error::InvalidArgument {
                 field: "tls".into(),
-                reason: format!("is of no use: {}", cause.map_or_else(String::new, ToString::to_string)),
+                reason: format!(
+                    "invalid TLS configuration: {}",
+                    cause.map_or_else(String::new, ToString::to_string)
+                ),
             }
         })
     }
 }
 
-/// Refuses a file that the TLS library would take for an empty one, after which a handshake would fail for a misleading reason.
+/// Rejects a file that the TLS library would treat as empty, which would make the handshake fail for a
+/// misleading reason.
 fn check(name: &str, pem: &[u8]) -> io::Result<()> {
     let problem = match name {
         KEY if PrivateKeyDer::from_pem_slice(pem).is_err() => {
-            "it holds no unencrypted private key in PEM form"
+            "no unencrypted private key in PEM format found"
         }
         AUTHORITY | CERTIFICATE if CertificateDer::from_pem_slice(pem).is_err() => {
-            "it holds no certificate in PEM form"
+            "no certificate in PEM format found"
         }
         _ => return Ok(()),
     };
@@ -83,12 +90,12 @@ fn invalid(path: &Path, error: &io::Error) -> Error {
     Error::InvalidArgument { field: "tls".into(), reason: format!("{}: {error}", path.display()) }
 }
 
-/// What went wrong with TLS, if `error` is about that.
+/// Describes `error` if it is a TLS error.
 pub(crate) fn explain(error: &(dyn StdError + 'static)) -> Option<String> {
     let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
     let error = error.downcast_ref().or_else(|| inner.and_then(|inner| inner.downcast_ref::<TlsError>()))?;
     Some(match error {
-        // Two authorities may have one name.
+        // The signature is bad, rather than the issuer unknown, if two authorities have the same name.
         TlsError::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
             FOREIGN_NODE.into()
         }
@@ -98,8 +105,9 @@ pub(crate) fn explain(error: &(dyn StdError + 'static)) -> Option<String> {
     })
 }
 
-/// The same of an alert that came after HTTP/2 had begun: its library keeps the words alone.
-pub(crate) fn explain_words(words: &str) -> Option<String> {
+/// Like `explain`, for an alert that arrived after HTTP/2 had started. The HTTP/2 library keeps only its
+/// text.
+pub(crate) fn explain_message(words: &str) -> Option<String> {
     Some(refused(words.strip_prefix("received fatal alert: ")?))
 }
 
@@ -110,21 +118,22 @@ fn refused(alert: &str) -> String {
         "UnknownCA" | "DecryptError" => format!("{REFUSED}: the cluster's authority did not sign it"),
         "CertificateExpired" => format!("{REFUSED}: it has expired, or is not valid yet"),
         alert if alert.contains("Certificate") => format!("{REFUSED}: {alert}"),
-        alert => format!("it ended the TLS connection: {alert}"),
+        alert => format!("it closed the TLS connection: {alert}"),
     }
 }
 
-/// Whether the node ended the connection during the TLS handshake, which a client may learn only after it has sent a request.
+/// Returns whether the node closed the connection during the TLS handshake. A client may learn this only
+/// after it has sent a request.
 pub(crate) fn is_handshake_refusal(reason: &str) -> bool {
     [NO_PLAINTEXT, NO_CERTIFICATE, REFUSED].iter().any(|cause| reason.starts_with(cause))
 }
 
-/// What to do about a connection that failed for this reason, if TLS is the cause.
+/// Returns advice for a connection that failed with `reason`, if TLS is the cause.
 pub(crate) fn advice(reason: &str) -> Option<&'static str> {
     let rows = [
         (FOREIGN_NODE, "use the certificates of this cluster (--tls DIR), or check the address"),
         (NO_TLS, "connect without certificates (--tls none), or check the address"),
-        (NO_PLAINTEXT, "name this client's certificates (--tls DIR), or check the address"),
+        (NO_PLAINTEXT, "specify this client's certificates (--tls DIR), or check the address"),
         (NO_CERTIFICATE, NEW_CERTIFICATE),
         (REFUSED, NEW_CERTIFICATE),
     ];

@@ -1,7 +1,7 @@
-//! The token by which a client proves who it is.
+//! Access tokens, with which a client authenticates.
 //!
-//! In: a text, a file, or the environment. Out: a header of each request, which no log shows. Absent: whether it holds, which the
-//! nodes say.
+//! A token is read from a string, a file or the environment, and is sent as a header of each request. It
+//! never appears in logs. The client checks only its format; the nodes verify it.
 
 use crate::error::Error;
 use merganser_proto::metadata;
@@ -13,30 +13,30 @@ use tonic::{
     transport,
 };
 
-/// Of the environment.
+/// The environment variable that holds the access token.
 const VARIABLE: &str = "MERGANSER_TOKEN";
-/// No token is longer.
+/// The maximum length of an access token.
 const TOKEN_BYTES_MAX: usize = 256;
 
-/// A token that `merganser user add` printed. Whoever has it may do what its principal may: without TLS everybody on the network
-/// reads it.
+/// An access token, as printed by `merganser user add`. Anyone who has it has its user's rights, and without
+/// TLS anyone on the network can read it.
 #[derive(Clone)]
 pub struct Token(MetadataValue<Ascii>);
 
 impl Token {
-    /// From its text; blanks around it do not count.
+    /// Parses an access token, ignoring surrounding whitespace.
     pub fn new(text: &str) -> Result<Token, Error> {
         let text = text.trim_start_matches(merganser_text::MARK).trim();
-        let is_one =
+        let is_valid =
             !text.is_empty() && text.len() <= TOKEN_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic());
-        let value = is_one.then(|| MetadataValue::try_from(format!("Bearer {text}")).ok()).flatten();
+        let value = is_valid.then(|| MetadataValue::try_from(format!("Bearer {text}")).ok()).flatten();
         let mut value =
-            value.ok_or_else(|| invalid("what was given is none; `merganser user add` prints them"))?;
+            value.ok_or_else(|| invalid("not a valid access token; `merganser user add` prints one"))?;
         value.set_sensitive(true);
         Ok(Token(value))
     }
 
-    /// From a file that holds nothing else.
+    /// Reads an access token from a file that contains nothing else.
     pub fn read(file: impl AsRef<Path>) -> Result<Token, Error> {
         let file = file.as_ref();
         let in_file = |problem: &dyn fmt::Display| invalid(&format!("{}: {problem}", file.display()));
@@ -45,7 +45,7 @@ impl Token {
             .map_err(|_| in_file(&"the file must hold one token, as `merganser user add` prints it"))
     }
 
-    /// From `MERGANSER_TOKEN`. None: it is not set, or empty.
+    /// Reads an access token from `MERGANSER_TOKEN`. Returns `None` if the variable is unset or empty.
     pub fn from_env() -> Result<Option<Token>, Error> {
         match std::env::var(VARIABLE) {
             Ok(text) if !text.is_empty() => Token::new(&text).map(Some),
@@ -67,19 +67,19 @@ impl fmt::Debug for Token {
     }
 }
 
-/// A connection on which each request shows the token, if there is one.
-pub(crate) type Channel = InterceptedService<transport::Channel, Shows>;
+/// A channel that adds the client's headers to each request.
+pub(crate) type Channel = InterceptedService<transport::Channel, ClientHeaders>;
 
-/// What each request shows.
+/// Adds the access token, if any, and the failover header to each request.
 #[derive(Clone, Debug)]
-pub(crate) struct Shows(pub(crate) Option<Token>);
+pub(crate) struct ClientHeaders(pub(crate) Option<Token>);
 
-impl Interceptor for Shows {
+impl Interceptor for ClientHeaders {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(Token(value)) = &self.0 {
             request.metadata_mut().insert("authorization", value.clone());
         }
-        // A drained node is to refuse this client, which then asks another, instead of forwarding for it.
+        // Makes a drained node reject requests instead of forwarding them, since this client can fail over.
         request.metadata_mut().insert(metadata::FAILOVER, tonic::metadata::MetadataValue::from_static("1"));
         Ok(request)
     }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn a_token_is_shown_to_nodes_and_to_nobody_else() {
         let token = Token::new(" merganser_00ff\n").unwrap();
-        let shown = Shows(Some(token.clone())).call(Request::new(())).unwrap();
+        let shown = ClientHeaders(Some(token.clone())).call(Request::new(())).unwrap();
         assert_eq!(shown.metadata().get("authorization").unwrap(), "Bearer merganser_00ff");
         for text in [format!("{token:?}"), format!("{shown:?}")] {
             assert!(!text.contains("00ff"), "{text}");
@@ -114,7 +114,7 @@ mod tests {
     fn what_cannot_be_a_token_is_refused_and_not_repeated() {
         for text in ["", " \n", "two words", "é", &"x".repeat(257)] {
             let error = Token::new(text).unwrap_err().to_string();
-            assert!(error.starts_with("`token`: what was given is none"), "{error}");
+            assert!(error.starts_with("`token`: not a valid access token"), "{error}");
         }
         assert!(Token::read("/nowhere/token").unwrap_err().to_string().contains("/nowhere/token"));
     }

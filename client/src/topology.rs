@@ -1,10 +1,10 @@
-//! Follows the ring: one stream from some node, another one when that ends.
+//! Keeps the client's [`Topology`] up to date.
 //!
-//! In: `Cluster.Topology`. Out: the client's current [`Topology`], replaced after each change.
-//! Absent: any request of a user; without a topology they go to any node, one hop more.
+//! A background task subscribes to `Cluster.Topology` on one node, and resubscribes whenever the stream ends.
+//! Requests do not depend on it: without a topology they go to any node, at the cost of one hop.
 
 use crate::{
-    client::{Client, Inner, Repeat, Times},
+    client::{Client, Inner, RetryMode, Timeouts},
     error::Error,
     routing::Topology,
 };
@@ -15,17 +15,17 @@ use std::{
 };
 use tonic::Streaming;
 
-/// Pause before another node is asked for the stream.
+/// The delay before resubscribing after the stream ends.
 const REOPEN_AFTER: Duration = Duration::from_millis(200);
-/// Pause if nobody gave one.
+/// The delay before trying again if no node accepted the subscription.
 const REOPEN_LATER: Duration = Duration::from_secs(1);
 
-/// Waits for the first topology, then follows until the client is dropped.
+/// Waits for the first topology, and then follows updates until the client is dropped.
 pub(crate) async fn follow(client: &Client) -> Result<(), Error> {
     let stream = open(client).await?;
     let inner = Arc::downgrade(&client.inner);
     let follower = tokio::spawn(run(inner, stream));
-    client.inner.followed_by(follower.abort_handle());
+    client.inner.set_follower(follower.abort_handle());
     Ok(())
 }
 
@@ -39,21 +39,21 @@ async fn run(inner: Weak<Inner>, mut stream: Streaming<v1::TopologyReply>) {
         stream = loop {
             tokio::time::sleep(pause).await;
             let Some(inner) = inner.upgrade() else { return };
-            match open(&Client::of(inner)).await {
+            match open(&Client::from_inner(inner)).await {
                 Ok(stream) => break stream,
-                Err(error) => tracing::debug!(%error, "no node tells the topology"),
+                Err(error) => tracing::debug!(%error, "failed to fetch the topology from any node"),
             }
             pause = REOPEN_LATER;
         };
     }
 }
 
-/// A stream whose first reply has come and is in use.
+/// Opens a topology stream and applies its first reply.
 async fn open(client: &Client) -> Result<Streaming<v1::TopologyReply>, Error> {
     let settings = &client.inner.settings;
-    let times = Times { whole: settings.timeout, attempt: settings.attempt_timeout, hedged: true };
+    let times = Timeouts { total: settings.timeout, attempt: settings.attempt_timeout, hedged: true };
     let (reply, stream) = client
-        .ask(None, times, Repeat::Read, |link, _| async move {
+        .call_with_retries(None, times, RetryMode::Read, |link, _| async move {
             let mut cluster = ClusterClient::new(link.channel.clone());
             let reply = cluster.topology(v1::TopologyRequest {}).await;
             let mut stream = reply.map_err(|status| link.error(&status))?.into_inner();
@@ -61,7 +61,7 @@ async fn open(client: &Client) -> Result<Streaming<v1::TopologyReply>, Error> {
                 Some(reply) => Ok((reply, stream)),
                 None => Err(Error::Unavailable {
                     node: link.address.to_string(),
-                    reason: "the topology stream ended before it began".into(),
+                    reason: "the topology stream ended without a reply".into(),
                     sent: true,
                 }),
             }

@@ -1,4 +1,4 @@
-//! Calls of the client, one behaviour each.
+//! Tests of client calls, one behavior each.
 
 use crate::fake::{Answer, Node, nodes, topology};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ fn few() -> Answer {
     Answer::Problem(Code::Unavailable, Detail::NotEnoughReplicas(detail))
 }
 
-/// The request ids of all puts that a node saw.
+/// Returns the request ids of all puts that a node received.
 fn ids(node: &Node) -> Vec<Bytes> {
     let id = |asked: &Asked| match asked {
         Asked::Put(put) => Some(put.request_id.clone()),
@@ -51,12 +51,12 @@ async fn a_request_goes_straight_to_the_primary_of_its_key() {
     let mut total = 0;
     for node in &nodes {
         for asked in node.seen() {
-            let Asked::Get(get) = asked else { panic!("only gets were asked") };
+            let Asked::Get(get) = asked else { panic!("expected only gets") };
             let topology = client.topology();
             assert_eq!(topology.primaries("carts", &get.key)[0].name, node.name);
             total += 1;
         }
-        assert!(!node.seen().is_empty(), "thirty keys meet every node");
+        assert!(!node.seen().is_empty(), "thirty keys reach every node");
     }
     assert_eq!(total, 30, "one hop each");
 }
@@ -66,20 +66,20 @@ async fn a_node_that_reaches_too_few_replicas_is_asked_last_once_another_has_suc
     let refused = || Answer::Plain(Code::InvalidArgument);
     let rows = [
         ("the other node succeeds", vec![few()], vec![], 1, "other"),
-        ("the other node reaches no more", vec![few()], vec![few()], 1, "primary"),
-        ("a refusal gives no place back", vec![few(), refused()], vec![few()], 2, "other"),
-        ("a success does", vec![few()], vec![few()], 2, "primary"),
+        ("the other node also reaches too few", vec![few()], vec![few()], 1, "primary"),
+        ("an error does not restore the rank", vec![few(), refused()], vec![few()], 2, "other"),
+        ("a success restores the rank", vec![few()], vec![few()], 2, "primary"),
     ];
     for (why, of_primary, of_other, gets, expected) in rows {
         let mut nodes = nodes(["a", "b"]).await;
         let client = client(&nodes).await;
         nodes.sort_by_key(|node| node.name != client.topology().primaries("carts", b"k")[0].name);
         let ([primary, other], carts) = (&nodes, client.keyspace("carts"));
-        primary.will(of_primary);
+        primary.script(of_primary);
         for _ in 1..gets {
             carts.get("k").await.unwrap();
         }
-        other.will(of_other);
+        other.script(of_other);
         drop(carts.get("k").await);
         let answered_by = carts.get("k").await.unwrap().acks().replicas.clone();
         assert_eq!(if answered_by == [primary.name] { "primary" } else { "other" }, expected, "{why}");
@@ -90,7 +90,7 @@ async fn a_node_that_reaches_too_few_replicas_is_asked_last_once_another_has_suc
 async fn a_write_is_retried_with_the_same_request_id_on_whatever_node() {
     let nodes = nodes(["a", "b"]).await;
     for node in &nodes {
-        node.will([Answer::Plain(Code::Unavailable), uncertain(), few()]);
+        node.script([Answer::Plain(Code::Unavailable), uncertain(), few()]);
     }
     let written = client(&nodes).await.keyspace("carts").put_blind("k", "v").await.unwrap();
     assert_eq!(written.siblings, 1);
@@ -104,8 +104,8 @@ async fn a_write_is_retried_with_the_same_request_id_on_whatever_node() {
 async fn every_attempt_of_a_write_says_until_when_it_counts_by_the_time_of_its_node() {
     let nodes = nodes(["a", "b"]).await;
     for node in &nodes {
-        node.boots();
-        node.will([few()]);
+        node.restart();
+        node.script([few()]);
     }
     for client in [client(&nodes).await, pipelined(&nodes).await] {
         let carts = client.keyspace("carts");
@@ -119,19 +119,22 @@ async fn every_attempt_of_a_write_says_until_when_it_counts_by_the_time_of_its_n
     }
     let mut writes = 0;
     for node in &nodes {
-        assert!((1..=2).contains(&node.told()), "each client asks a node once, if it writes to it");
+        assert!(
+            (1..=2).contains(&node.now_calls()),
+            "each client fetches a node's clock once, if it writes to that node"
+        );
         for asked in node.seen() {
             let (until, timeout_ms) = match asked {
                 Asked::Put(put) => (put.until, put.timeout_ms),
                 Asked::Delete(delete) => (delete.until, delete.timeout_ms),
                 Asked::Apply(apply) => (apply.until, apply.timeout_ms),
-                _ => panic!("only writes were asked"),
+                _ => panic!("expected only writes"),
             };
-            let until = until.expect("a write says until when");
+            let until = until.expect("a write has a deadline");
             assert_eq!(until.session, node.now().session);
-            // The node's time stands still; the client takes it to go on.
+            // The fake node's clock is frozen, but the client assumes that it advances.
             let beyond_ms = until.running_ms.abs_diff(timeout_ms.into());
-            assert!(beyond_ms < 2_000, "an attempt counts for as long as it may take: {beyond_ms}");
+            assert!(beyond_ms < 2_000, "the deadline matches the attempt's timeout: {beyond_ms}");
             writes += 1;
         }
     }
@@ -143,9 +146,9 @@ async fn a_node_that_was_started_again_is_asked_for_its_time_anew() {
     let [node] = nodes(["a"]).await;
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");
     carts.put_blind("k", "v").await.unwrap();
-    node.boots();
+    node.restart();
     let written = carts.put_blind("k", "w").await.unwrap();
-    assert_eq!((written.attempts, node.told(), node.seen().len()), (Some(1), 2, 2));
+    assert_eq!((written.attempts, node.now_calls(), node.seen().len()), (Some(1), 2, 2));
 }
 
 #[tokio::test]
@@ -159,17 +162,17 @@ async fn two_writes_have_two_request_ids() {
 
 #[tokio::test]
 async fn a_primary_that_refuses_connections_is_passed_over() {
-    let [live, told] = nodes(["live", "told"]).await;
-    // The topology names a node where nobody listens.
+    let [live, unlisted] = nodes(["live", "told"]).await;
+    // The topology lists an address at which nothing listens.
     let nowhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    live.tells(topology([("dead", nowhere), ("live", live.address.clone())].into_iter()));
+    live.set_topology(topology([("dead", nowhere), ("live", live.address.clone())].into_iter()));
     let client = client(std::slice::from_ref(&live)).await;
     let carts = client.keyspace("carts");
     for key in 0..10 {
         carts.put_blind(format!("key-{key}"), "v").await.unwrap();
     }
     assert_eq!(ids(&live).len(), 10);
-    assert!(told.seen().is_empty(), "a node that is in no topology is not asked");
+    assert!(unlisted.seen().is_empty(), "a node outside the topology is not contacted");
 }
 
 #[tokio::test]
@@ -177,7 +180,7 @@ async fn what_another_attempt_cannot_cure_is_told_at_once_with_its_facts() {
     let [node] = nodes(["a"]).await;
     let limit =
         v1::SiblingLimit { siblings: 64, limit: 64, context: "all of them".into(), ..Default::default() };
-    node.will([Answer::Problem(Code::ResourceExhausted, Detail::SiblingLimit(limit))]);
+    node.script([Answer::Problem(Code::ResourceExhausted, Detail::SiblingLimit(limit))]);
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");
     match carts.put_blind("k", "v").await {
         Err(Error::SiblingLimit { siblings: 64, limit: 64, context, .. }) => {
@@ -192,7 +195,7 @@ async fn what_another_attempt_cannot_cure_is_told_at_once_with_its_facts() {
 #[tokio::test]
 async fn a_write_that_may_have_happened_stays_uncertain_and_can_be_retried_as_itself() {
     let [node] = nodes(["a"]).await;
-    node.will([uncertain(), Answer::Plain(Code::FailedPrecondition)]);
+    node.script([uncertain(), Answer::Plain(Code::FailedPrecondition)]);
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts");
     let Err(Error::Uncertain(facts)) = carts.put_blind("k", "v").await else { panic!("it is uncertain") };
     assert_eq!(facts.dot.unwrap().counter, 77);
@@ -207,7 +210,7 @@ async fn a_reply_too_large_for_a_message_comes_as_a_stream() {
     let [node] = nodes(["a"]).await;
     let detail = v1::TooLarge { what: "reply".into(), size_bytes: 70 << 20, limit_bytes: 4 << 20 };
     for client in [client(std::slice::from_ref(&node)).await, pipelined(std::slice::from_ref(&node)).await] {
-        node.will([Answer::Problem(Code::ResourceExhausted, Detail::TooLarge(detail.clone()))]);
+        node.script([Answer::Problem(Code::ResourceExhausted, Detail::TooLarge(detail.clone()))]);
         let entry = client.keyspace("carts").get("k").await.unwrap();
         let values: Vec<_> = entry.siblings().iter().map(|sibling| sibling.value().unwrap()).collect();
         assert_eq!(values, ["hello", "world"]);
@@ -244,7 +247,7 @@ async fn an_entry_retries_its_uncertain_write_and_takes_over_its_context() {
     let [node] = nodes(["a"]).await;
     let mut entry = client(std::slice::from_ref(&node)).await.keyspace("carts").get("k").await.unwrap();
     assert!(entry.retry().await.is_none());
-    node.will([uncertain(), Answer::Plain(Code::FailedPrecondition)]);
+    node.script([uncertain(), Answer::Plain(Code::FailedPrecondition)]);
     assert_eq!(entry.put("one").await.unwrap_err().code(), "uncertain");
     assert_eq!(entry.context().as_bytes(), b"a-1", "nothing is known of the write yet");
     entry.retry().await.unwrap().unwrap();
@@ -267,7 +270,7 @@ async fn pipelined_replies_find_their_requests_in_any_order() {
 async fn a_pipeline_that_breaks_is_opened_again_and_the_write_keeps_its_id() {
     let [node] = nodes(["a"]).await;
     let carts = pipelined(std::slice::from_ref(&node)).await.keyspace("carts");
-    node.will([Answer::Break]);
+    node.script([Answer::Break]);
     carts.put_blind("k", "v").await.unwrap();
     let ids = ids(&node);
     assert_eq!(ids.len(), 2);
@@ -281,7 +284,7 @@ async fn a_batch_answers_each_item_in_order_and_retries_only_what_may_be_cured()
     let write = |key: &str| Write::PutBlind { key: key.to_owned().into(), value: "v".into() };
     let too_long = "x".repeat(257);
     for node in &nodes {
-        node.will([few()]);
+        node.script([few()]);
     }
     let keys: Vec<String> = (0..20).map(|key| format!("key-{key}")).collect();
     let writes = keys.iter().map(|key| write(key)).chain([write(&too_long), write("")]);
@@ -291,7 +294,7 @@ async fn a_batch_answers_each_item_in_order_and_retries_only_what_may_be_cured()
     assert_eq!(outcomes[20].as_ref().unwrap_err().code(), "too_large");
     assert_eq!(outcomes[21].as_ref().unwrap_err().code(), "invalid_argument");
     let mut ids: Vec<Bytes> = nodes.iter().flat_map(ids).collect();
-    assert_eq!(ids.len(), 22, "one item of each node was asked twice");
+    assert_eq!(ids.len(), 22, "one item per node was sent twice");
     ids.sort();
     ids.dedup();
     assert_eq!(ids.len(), 20, "with the same id");
@@ -314,7 +317,7 @@ async fn too_large_and_too_long_are_refused_before_anything_is_sent() {
 #[tokio::test]
 async fn a_node_that_is_down_does_not_hide_what_another_attempt_was_told() {
     let nodes = nodes(["a"]).await;
-    nodes[0].will([few()].into_iter().chain(vec![Answer::Plain(Code::Unavailable); 9]));
+    nodes[0].script([few()].into_iter().chain(vec![Answer::Plain(Code::Unavailable); 9]));
     let error = client(&nodes).await.keyspace("carts").get("k").await.unwrap_err();
     assert_eq!(error.code(), "not_enough_replicas");
     assert!(nodes[0].seen().len() > 1);
@@ -323,7 +326,7 @@ async fn a_node_that_is_down_does_not_hide_what_another_attempt_was_told() {
 #[tokio::test]
 async fn an_upload_whose_node_fails_is_uncertain_and_goes_to_no_other_node() {
     let nodes = nodes(["a", "b"]).await;
-    nodes.iter().for_each(|node| node.will([Answer::Plain(Code::Unavailable)]));
+    nodes.iter().for_each(|node| node.script([Answer::Plain(Code::Unavailable)]));
     let error = client(&nodes).await.admin().upload_plugin("mine", "module", |_| {}).await.unwrap_err();
     assert!(matches!(error, Error::UncertainChange { change: None }), "{error:?}");
     assert_eq!(nodes.iter().filter(|node| !node.uploaded().is_empty()).count(), 1);
@@ -334,19 +337,19 @@ async fn a_module_is_uploaded_whole_and_tells_how_far_it_is() {
     let [node] = nodes(["a"]).await;
     let admin = client(std::slice::from_ref(&node)).await.admin();
     let module: Vec<u8> = (0..600_000u32).map(|i| i as u8).collect();
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let telling = Arc::clone(&told);
+    let received = Arc::new(Mutex::new(Vec::new()));
+    let recorder = Arc::clone(&received);
     let reply = admin
-        .upload_plugin("mine", module.clone(), move |progress| telling.lock().push(progress.sent_bytes))
+        .upload_plugin("mine", module.clone(), move |progress| recorder.lock().push(progress.sent_bytes))
         .await
         .unwrap();
     assert_eq!(reply.ready, ["a"]);
-    assert_eq!(*told.lock(), [262_144, 524_288, 600_000]);
+    assert_eq!(*received.lock(), [262_144, 524_288, 600_000]);
     let mut bytes = Vec::new();
     let mut header = None;
     for part in node.uploaded() {
         match part.part.unwrap() {
-            v1::upload_request::Part::Header(told) => header = Some((told.name, told.size_bytes)),
+            v1::upload_request::Part::Header(received) => header = Some((received.name, received.size_bytes)),
             v1::upload_request::Part::Chunk(chunk) => bytes.extend_from_slice(&chunk),
         }
     }
@@ -370,7 +373,7 @@ async fn nobody_at_the_address_is_an_error_that_says_so() {
 async fn a_last_attempt_that_the_deadline_cuts_short_hides_no_reason() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // The first connection is closed; the kernel takes the next one, and nobody speaks.
+    // The first connection is closed. The kernel accepts the next one, which never gets a response.
     let closes_once = tokio::spawn(async move {
         drop(listener.accept().await);
         listener
@@ -380,7 +383,7 @@ async fn a_last_attempt_that_the_deadline_cuts_short_hides_no_reason() {
         Client::builder().timeout(Duration::from_secs(2)).attempt_timeout(hour).connect_timeout(hour);
     let error = client.connect([address]).await.unwrap_err();
     assert_eq!(error.code(), "unavailable");
-    assert!(!error.what().contains("no answer within"), "{error}");
+    assert!(!error.what().contains("no response within"), "{error}");
     drop(closes_once.await);
 }
 
@@ -422,7 +425,8 @@ async fn a_scan_in_a_session_gets_what_the_session_knows_better() {
     let [node] = nodes(["a"]).await;
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts").with_session();
     let pair = |sort| merganser_client::key("a", sort).unwrap();
-    // The scan shows something else of 1 and 2. It lacks the others: 15 lies between two pages that show anything, 9 outside its range.
+    // The scan returns other versions of 1 and 2, and omits the other keys: 15 falls in the empty page, and 9
+    // is outside the range.
     for sort in ["1", "15", "2", "3", "9"] {
         carts.get(pair(sort)).await.unwrap();
     }
@@ -458,7 +462,7 @@ async fn a_session_asks_for_what_it_has_seen_and_nobody_else_does() {
     });
     let expected: [&[&str]; 7] = [&[], &["a-2", "a-3"], &["a-4"], &[], &["a-5"], &[], &[]];
     let asked: Vec<Vec<Bytes>> = asked.collect();
-    assert_eq!(asked, expected[..asked.len()], "each reply takes the place of what its request covered");
+    assert_eq!(asked, expected[..asked.len()], "each reply replaces the contexts that its request covered");
     assert_eq!(asked.len(), 6);
 }
 
@@ -468,7 +472,7 @@ async fn a_stale_get_brings_what_there_is_and_the_session_goes_on_asking_for_mor
     let carts = client(std::slice::from_ref(&node)).await.keyspace("carts").with_session();
     let written = carts.put_blind("ada", "4 apples").await.unwrap();
     let stale = Detail::Stale(v1::Stale { missing: vec![v1::Dot { actor: 5, counter: 1 }] });
-    node.will([Answer::Problem(Code::Unavailable, stale)]);
+    node.script([Answer::Problem(Code::Unavailable, stale)]);
     let Err(Error::Stale { missing, found: Some(found) }) = carts.get("ada").await else {
         panic!("{:?}", node.seen())
     };

@@ -1,7 +1,7 @@
-//! Members that this client cannot reach where they say they are.
+//! Tests with members that are unreachable at their advertised addresses.
 //!
-//! Nodes advertise the addresses of their configuration, which from here may be silent, or somebody else's. One node, the
-//! one that the user named, is reached; all requests succeed through it.
+//! An advertised address may not respond, or may belong to another service. Only the seed node is reachable,
+//! and all requests must succeed through it.
 
 use crate::fake::{Node, nodes, topology};
 use merganser_client::Client;
@@ -17,7 +17,7 @@ use tokio::{
 };
 use tracing_subscriber::{layer::SubscriberExt, util::SubscriberInitExt};
 
-/// What was warned of.
+/// Captures logged warnings.
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);
 
@@ -32,10 +32,10 @@ impl Write for Lines {
     }
 }
 
-/// A node that tells that the three members of its cluster are at these addresses.
+/// Starts a seed node that advertises three members at these addresses.
 async fn seed_of(members: &[String; 3]) -> Node {
     let [seed] = nodes(["seed"]).await;
-    seed.tells(topology(["a", "b", "c"].into_iter().zip(members.iter().cloned())));
+    seed.set_topology(topology(["a", "b", "c"].into_iter().zip(members.iter().cloned())));
     seed
 }
 
@@ -45,10 +45,11 @@ async fn silent_addresses_cost_one_connect_timeout_in_all_and_one_warning() {
     let writer = warned.clone();
     let layer = tracing_subscriber::fmt::layer().with_ansi(false).with_writer(move || writer.clone());
     let warnings = tracing_subscriber::filter::LevelFilter::WARN;
-    // While one subscriber alone exists, `tracing` lets the first thread that warns decide for all whether that warning is wanted.
+    // With only one subscriber, `tracing` lets the first thread that reaches a warning decide for all threads
+    // whether it is enabled.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _told = tracing_subscriber::registry().with(warnings).with(layer).set_default();
-    // The kernel takes connections for them, and nobody ever speaks.
+    let _guard = tracing_subscriber::registry().with(warnings).with(layer).set_default();
+    // The kernel accepts connections on these sockets, but nothing responds.
     let silent = [(); 3].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let addresses = silent.each_ref().map(|silent| silent.local_addr().unwrap().to_string());
     let seed = seed_of(&addresses).await;
@@ -63,10 +64,7 @@ async fn silent_addresses_cost_one_connect_timeout_in_all_and_one_warning() {
         carts.get(format!("key-{key}")).await.unwrap();
     }
     let took = began.elapsed();
-    assert!(
-        took < Duration::from_millis(2_500),
-        "three in a row, or one for each key, take longer: {took:?}"
-    );
+    assert!(took < Duration::from_millis(2_500), "more than one connect timeout was spent: {took:?}");
     assert_eq!(seed.seen().len(), 40);
 
     let warned = String::from_utf8(warned.0.lock().clone()).unwrap();
@@ -99,7 +97,7 @@ async fn another_service_at_an_advertised_address_is_passed_over() {
     }
 }
 
-/// HTTP/2 as any web server speaks it: each request gets this status and no more.
+/// Acts as a plain HTTP/2 web server, which answers each request with only this status.
 async fn speak_http(mut connection: TcpStream, status: &'static str) -> std::io::Result<()> {
     const HEADERS: u8 = 1;
     const SETTINGS: u8 = 4;
@@ -120,7 +118,7 @@ async fn speak_http(mut connection: TcpStream, status: &'static str) -> std::io:
         let answer = match kind {
             SETTINGS if flags == 0 => frame(SETTINGS, 1, [0; 4], &[]),
             PING if flags == 0 => frame(PING, 1, [0; 4], &payload),
-            // `:status` is the eighth of the names that HPACK knows; the answer ends with its headers.
+            // `:status` is entry 8 of the HPACK static table. The response ends with its headers.
             HEADERS => frame(HEADERS, 5, stream, &[&[8, 3], status.as_bytes()].concat()),
             _ => continue,
         };

@@ -1,7 +1,7 @@
-//! A node that does what it is told.
+//! A scripted fake node.
 //!
-//! In: a script of answers. Out: the requests that came, in order. A node whose script is empty
-//! answers as a healthy one would. Absent: any storage.
+//! It records the requests that it receives and answers them from a script. Once the script is empty, it
+//! answers as a healthy node would. It stores no data.
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt};
@@ -24,7 +24,7 @@ use tonic::{Code, Request, Response, Status, Streaming, transport::server::TcpIn
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
-/// What a node does with one request.
+/// A scripted response to one request.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Problem(Code, Detail),
@@ -46,13 +46,13 @@ struct Inner {
     seen: Mutex<Vec<Asked>>,
     uploaded: Mutex<Vec<v1::UploadRequest>>,
     topology: Mutex<v1::TopologyReply>,
-    /// Its own time stands still, but for the tests that move it.
+    /// The node's clock, which is frozen unless a test changes it.
     now: Mutex<v1::Moment>,
-    /// How often it was asked for that.
-    told: AtomicU32,
+    /// The number of `Now` calls received.
+    now_calls: AtomicU32,
 }
 
-/// Nodes of one cluster, each with the whole topology.
+/// Starts the nodes of one cluster, each with the whole topology.
 pub(crate) async fn nodes<const COUNT: usize>(names: [&'static str; COUNT]) -> [Node; COUNT] {
     let mut started = Vec::new();
     for name in names {
@@ -71,7 +71,7 @@ pub(crate) async fn nodes<const COUNT: usize>(names: [&'static str; COUNT]) -> [
     for node in &started {
         *node.inner.topology.lock() = topology.clone();
     }
-    started.try_into().unwrap_or_else(|_| unreachable!("as many as names"))
+    started.try_into().unwrap_or_else(|_| unreachable!("there is one node per name"))
 }
 
 pub(crate) fn topology(nodes: impl Iterator<Item = (&'static str, String)>) -> v1::TopologyReply {
@@ -94,7 +94,7 @@ pub(crate) fn topology(nodes: impl Iterator<Item = (&'static str, String)>) -> v
 }
 
 impl Node {
-    pub(crate) fn will(&self, answers: impl IntoIterator<Item = Answer>) {
+    pub(crate) fn script(&self, answers: impl IntoIterator<Item = Answer>) {
         self.inner.script.lock().extend(answers);
     }
 
@@ -106,25 +106,25 @@ impl Node {
         self.inner.uploaded.lock().clone()
     }
 
-    pub(crate) fn tells(&self, topology: v1::TopologyReply) {
+    pub(crate) fn set_topology(&self, topology: v1::TopologyReply) {
         *self.inner.topology.lock() = topology;
     }
 
-    /// It is started again.
-    pub(crate) fn boots(&self) {
-        let session = self.now().session + 1;
-        *self.inner.now.lock() = v1::Moment { session, running_ms: 0 };
+    /// Simulates a restart by changing the boot id.
+    pub(crate) fn restart(&self) {
+        let boot_id = self.now().session + 1;
+        *self.inner.now.lock() = v1::Moment { session: boot_id, running_ms: 0 };
     }
 
     pub(crate) fn now(&self) -> v1::Moment {
         *self.inner.now.lock()
     }
 
-    pub(crate) fn told(&self) -> u32 {
-        self.inner.told.load(Ordering::Relaxed)
+    pub(crate) fn now_calls(&self) -> u32 {
+        self.inner.now_calls.load(Ordering::Relaxed)
     }
 
-    /// Notes the request; answers by the script.
+    /// Records the request and answers it from the script.
     #[expect(clippy::result_large_err, reason = "the error is a line of the script, and no path is hot")]
     fn answer(&self, asked: Asked) -> Result<Outcome, Answer> {
         let until = match &asked {
@@ -161,7 +161,7 @@ impl Node {
                 ..Default::default()
             }),
             Asked::GetOutcome(_) => Outcome::GetOutcome(v1::OutcomeReply::default()),
-            // Three pages, and nothing in the second one.
+            // Three pages, of which the second is empty.
             Asked::Scan(scan) => {
                 let (keys, next): (&[(&str, &str)], &str) = match &scan.page[..] {
                     b"" => (&[("b", ""), ("a", "1")], "second"),
@@ -216,7 +216,7 @@ impl Node {
     fn write(&self, asked: Asked) -> Result<Response<v1::WriteReply>, Status> {
         match self.unary(asked)? {
             Outcome::Write(reply) => Ok(Response::new(reply)),
-            _ => unreachable!("a write is answered by a write's reply"),
+            _ => unreachable!("a write gets a write reply"),
         }
     }
 }
@@ -258,14 +258,14 @@ impl kv_server::Kv for Node {
     type PipelineStream = Answers<v1::PipelineReply>;
 
     async fn now(&self, _: Request<v1::NowRequest>) -> Result<Response<v1::NowReply>, Status> {
-        self.inner.told.fetch_add(1, Ordering::Relaxed);
+        self.inner.now_calls.fetch_add(1, Ordering::Relaxed);
         Ok(Response::new(v1::NowReply { moment: Some(*self.inner.now.lock()) }))
     }
 
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetReply>, Status> {
         match self.unary(Asked::Get(request.into_inner()))? {
             Outcome::Get(reply) => Ok(Response::new(reply)),
-            _ => unreachable!("a get is answered by a get's reply"),
+            _ => unreachable!("a get gets a get reply"),
         }
     }
 
@@ -308,14 +308,14 @@ impl kv_server::Kv for Node {
     async fn query(&self, request: Request<v1::QueryRequest>) -> Result<Response<v1::QueryReply>, Status> {
         match self.unary(Asked::Query(request.into_inner()))? {
             Outcome::Query(reply) => Ok(Response::new(reply)),
-            _ => unreachable!("a query is answered by a query's reply"),
+            _ => unreachable!("a query gets a query reply"),
         }
     }
 
     async fn scan(&self, request: Request<v1::ScanRequest>) -> Result<Response<v1::ScanReply>, Status> {
         match self.unary(Asked::Scan(request.into_inner()))? {
             Outcome::Scan(reply) => Ok(Response::new(reply)),
-            _ => unreachable!("a scan is answered by a scan's reply"),
+            _ => unreachable!("a scan gets a scan reply"),
         }
     }
 
@@ -325,7 +325,7 @@ impl kv_server::Kv for Node {
     ) -> Result<Response<v1::OutcomeReply>, Status> {
         match self.unary(Asked::GetOutcome(request.into_inner()))? {
             Outcome::GetOutcome(reply) => Ok(Response::new(reply)),
-            _ => unreachable!("a question for an outcome is answered by one"),
+            _ => unreachable!("an outcome request gets an outcome reply"),
         }
     }
 
@@ -337,7 +337,7 @@ impl kv_server::Kv for Node {
             let outcome = match outcome(self.answer(Asked::Get(get))) {
                 Outcome::Get(reply) => v1::get_outcome::Outcome::Reply(reply),
                 Outcome::Problem(problem) => v1::get_outcome::Outcome::Problem(problem),
-                _ => unreachable!("a get is answered by a get's reply"),
+                _ => unreachable!("a get gets a get reply"),
             };
             v1::GetOutcome { outcome: Some(outcome) }
         });
@@ -357,14 +357,15 @@ impl kv_server::Kv for Node {
             let outcome = match outcome(self.answer(asked)) {
                 Outcome::Write(reply) => write_outcome::Outcome::Reply(reply),
                 Outcome::Problem(problem) => write_outcome::Outcome::Problem(problem),
-                _ => unreachable!("a write is answered by a write's reply"),
+                _ => unreachable!("a write gets a write reply"),
             };
             v1::WriteOutcome { outcome: Some(outcome) }
         });
         Ok(Response::new(v1::BatchWriteReply { items: items.collect() }))
     }
 
-    /// Answers pairs of requests in reverse order, so that ids matter; a lone one at once.
+    /// Answers pairs of requests in reverse order, so that ids matter. A single request is answered
+    /// immediately.
     async fn pipeline(
         &self,
         request: Request<Streaming<v1::PipelineRequest>>,

@@ -1,6 +1,5 @@
-//! The client against nodes that do what a script says: goal, that retries, fallback, streams and
-//! typed errors hold over a real connection; method, an in-process gRPC server per node that
-//! records every request and answers from a list.
+//! Tests of retries, failover, streams and typed errors over real connections. Each node is an in-process
+//! gRPC server that records every request and answers from a script.
 
 mod calls;
 mod elsewhere;

@@ -1,377 +1,386 @@
-//! What operators ask and are told: keyspaces, plugins, principals, the node's own view.
+//! Admin requests and replies for keyspaces, plugins, users (principals) and cluster membership.
 //!
-//! In: typed requests from the gRPC shell. Out: typed replies. Absent: status of sockets and
-//! disks, which the shell knows itself.
+//! The gRPC layer converts to and from these types. The status of sockets and disks is not here, because the
+//! server tracks it itself.
 
 use crate::catalog::{
-    Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings, Token,
+    AccessToken, Change, Dropped, Grant, KeyspaceEntry, PluginEntry, Principal, Protocol, Revision, Settings,
 };
 use crate::id::NodeId;
 use crate::layout::{ChangeId, Edit, Forecast, Head, Layout, PlanDigest};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// What an operator asks.
+/// A request from an operator.
 #[derive(Clone, Debug)]
 pub enum AdminRequest {
-    /// A new keyspace.
+    /// Creates a keyspace.
     CreateKeyspace {
-        /// 1 to 64 of `a-z 0-9 - _ .`.
+        /// The keyspace name: 1 to 64 characters of `a-z 0-9 - _ .`.
         name: String,
-        /// With its settings.
+        /// The initial settings.
         settings: Settings,
     },
-    /// Other settings; a changed policy begins a new epoch.
+    /// Changes a keyspace's settings. Changing the policy starts a new epoch.
     UpdateKeyspace {
-        /// Which.
+        /// The keyspace name.
         name: String,
-        /// What of its settings.
+        /// The settings to change.
         change: Change,
-        /// The revision that the change was made for. None: the one that this node knows now.
+        /// The expected current revision. `None` means the revision that this node has now.
         if_revision: Option<Revision>,
     },
-    /// Nobody reads or writes it any more; its keys go later, on every node.
+    /// Drops a keyspace. Reads and writes stop, and every node deletes the keys later.
     DropKeyspace {
-        /// Which.
+        /// The keyspace name.
         name: String,
-        /// So long it can be restored; a year at most.
+        /// How long the keyspace can be restored; at most one year.
         keep_ms: u64,
     },
-    /// A dropped keyspace comes back as it was.
+    /// Restores a dropped keyspace with its data.
     RestoreKeyspace {
-        /// Which.
+        /// The keyspace name.
         name: String,
     },
-    /// All keys of a keyspace go, and it stays. They cannot be restored.
+    /// Permanently deletes all keys of a keyspace, but keeps the keyspace.
     TruncateKeyspace {
-        /// Which.
+        /// The keyspace name.
         name: String,
     },
-    /// Keyspaces that were dropped and can be restored.
+    /// Lists the dropped keyspaces that can still be restored.
     ListDropped,
-    /// One keyspace.
+    /// Returns one keyspace.
     GetKeyspace {
-        /// Which.
+        /// The keyspace name.
         name: String,
     },
-    /// All keyspaces.
+    /// Lists all keyspaces.
     ListKeyspaces,
-    /// A module, whole and within its size limit; compiled before it is accepted.
+    /// Uploads a complete Wasm module within the size limit. The module is compiled before it is accepted.
     UploadPlugin {
-        /// Empty: the module's own name.
+        /// The plugin name. If empty, the name that the module declares is used.
         name: String,
-        /// The module.
+        /// The Wasm module.
         module: Bytes,
     },
-    /// One plugin, by name, hash in hex, or the beginning of a hash.
+    /// Returns one plugin.
     GetPlugin {
-        /// Which.
+        /// The plugin's name, hex hash or hash prefix.
         plugin: String,
     },
-    /// All plugins.
+    /// Lists all plugins.
     ListPlugins,
-    /// Forget a name, or by hash all names of a plugin.
+    /// Removes one name of a plugin or, given a hash, all of its names.
     RemovePlugin {
-        /// Which.
+        /// The plugin's name or hash.
         plugin: String,
     },
-    /// A new principal, or another one than before.
+    /// Adds, changes or removes a user.
     ChangePrincipal {
-        /// Which.
+        /// The user name.
         name: String,
-        /// How.
+        /// The change to make.
         change: PrincipalChange,
     },
-    /// All principals.
+    /// Lists all users.
     ListPrincipals,
-    /// No node will go back to an earlier release: what is kept may be in words that it does not read.
+    /// Finalizes an upgrade. Nodes may then store data in formats that earlier releases cannot read, so no
+    /// node can be downgraded.
     Finalize,
-    /// Begins a generation of the chain without the majority of its voters.
+    /// Starts a new generation of the metadata log after a majority of its voters is lost.
     Recover {
-        /// Names of the members whose disks never come back.
+        /// The names of the members whose disks are permanently lost.
         lost: Vec<String>,
     },
-    /// Says for good what became of an uncertain change.
+    /// Determines the final outcome of an uncertain change.
     GetOutcome {
-        /// As [`AdminProblem::Uncertain`] named it.
+        /// The id from [`AdminProblem::Uncertain`].
         change: ChangeId,
     },
-    /// Seal contexts with a new key.
+    /// Rotates the key that signs context tokens.
     RenewContextKey {
-        /// What the former one sealed opens no more: whoever has it reads again.
+        /// Whether to reject tokens signed with the former key. Clients that hold one must read again.
         forget_former: bool,
     },
-    /// One more member, which holds nothing until a change adds it.
+    /// Adds a member that stores no data until a membership change assigns it some.
     Invite(Invitation),
-    /// What these edits would do; without any, what adding all candidates would. Nothing is changed.
+    /// Shows what the edits would do, without changing anything. With no edits, previews adding all
+    /// candidates.
     Preview(Vec<Edit>, When),
-    /// Begins the change that was previewed, if the members are still as they were.
+    /// Starts a previewed change, provided that the membership has not changed since the preview.
     Commit {
-        /// As they were previewed.
+        /// The previewed edits.
         edits: Vec<Edit>,
-        /// As the preview has named them.
+        /// The digest that the preview returned.
         digest: PlanDigest,
-        /// As it was previewed.
+        /// The start time that was previewed.
         when: When,
     },
-    /// Steers the change under way.
-    Steer(Steer),
+    /// Pauses, resumes or aborts the membership change in progress, or clears the queue.
+    Control(ChangeControl),
 }
 
-/// Who may become a member.
+/// A node that is invited to join the cluster.
 #[derive(Clone, Debug)]
 pub struct Invitation {
-    /// 1 to 64 of `a-z 0-9 - _ .`.
+    /// The node name: 1 to 64 characters of `a-z 0-9 - _ .`.
     pub name: String,
-    /// Where it stands; may be empty.
+    /// The node's zone; may be empty.
     pub zone: String,
-    /// Where clients find it.
+    /// The address that clients connect to.
     pub client_address: String,
-    /// Where members find it.
+    /// The address that other members connect to.
     pub peer_address: String,
 }
 
-/// When a change of members is to begin.
+/// When a membership change starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum When {
-    /// At once, or not at all.
+    /// Start immediately, or fail.
     Now,
-    /// After the changes that are pending; at once if there is none (E34).
-    InTurn,
+    /// Start after the pending changes, or immediately if there are none.
+    Queued,
 }
 
-/// What an operator wants of a change under way (E32).
+/// An operator command for the membership change in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Steer {
-    /// Nothing is copied for now.
+pub enum ChangeControl {
+    /// Pauses data transfer.
     Pause,
-    /// It goes on.
+    /// Resumes data transfer.
     Resume,
-    /// It leads back to where it began, and no change that waits begins.
+    /// Rolls the change back and discards the queued changes.
     Abort,
-    /// It goes on, and no change that waits begins.
+    /// Discards the queued changes. The current change continues.
     ClearQueue,
 }
 
-/// What some edits would do (E46).
+/// The predicted effect of membership edits.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Preview {
-    /// For [`AdminRequest::Commit`].
+    /// The digest to pass to [`AdminRequest::Commit`].
     pub digest: PlanDigest,
-    /// All of them, spelled out.
+    /// The complete, explicit list of edits.
     pub edits: Vec<Edit>,
-    /// The changes that come first, in words. All that follows is as of their end.
+    /// Descriptions of the changes that run first. The remaining fields assume that they have finished.
     pub behind: Vec<String>,
-    /// The layout in which the change has begun.
+    /// The layout once the change has started.
     pub layout: Layout,
-    /// For the keyspaces with the most copies.
+    /// The forecast for the keyspaces with the highest replication factor.
     pub forecast: Forecast,
-    /// Keyspaces that want more copies than there would be members with keys, and how many they want.
-    pub thin: Vec<(String, u32)>,
-    /// Of the keyspaces with the fewest copies, the part of which every copy is on a lost disk.
+    /// The keyspaces whose replication factor would exceed the number of members that store data, each with
+    /// that factor.
+    pub under_replicated: Vec<(String, u32)>,
+    /// The fraction of keys whose copies are all on lost disks, for the keyspaces with the lowest replication
+    /// factor.
     pub lost_share: f64,
-    /// Members that cannot be reached now, and would be waited for.
+    /// Unreachable members that the change would wait for.
     pub away: Vec<NodeId>,
 }
 
-/// What an operator wants of a principal.
+/// A change to a user.
 #[derive(Clone, Debug)]
 pub enum PrincipalChange {
-    /// That there is one.
+    /// Creates the user.
     Add {
-        /// What he may do.
+        /// The user's permissions.
         grants: BTreeSet<Grant>,
-        /// None: he shows a certificate.
-        token: Option<Token>,
-        /// Where nobody was a principal when this was asked: the token of the operator who comes with him.
-        first_operator: Option<Token>,
+        /// The user's access token. `None` if the user authenticates with a certificate.
+        token: Option<AccessToken>,
+        /// If the cluster had no users at the time of the request, the access token of the first operator,
+        /// who is created along with this user.
+        first_operator: Option<AccessToken>,
     },
-    /// Other rights.
+    /// Changes the user's permissions.
     Set {
-        /// Rights that he gets,
+        /// The permissions to add.
         grant: BTreeSet<Grant>,
-        /// and those that he loses.
+        /// The permissions to remove.
         revoke: BTreeSet<Grant>,
     },
-    /// Another token.
+    /// Replaces the user's access token.
     Renew {
-        /// The new one.
-        token: Token,
-        /// The one before ends then at the latest, in milliseconds since 1970. None: at once.
+        /// The new access token.
+        token: AccessToken,
+        /// The latest time at which the former token expires, in milliseconds since the Unix epoch. `None`
+        /// expires it immediately.
         former_until_ms: Option<u64>,
     },
-    /// That there is none.
+    /// Removes the user.
     Remove,
 }
 
-/// What an operator is told.
+/// The reply to an [`AdminRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum AdminReply {
-    /// Keyspaces asked for.
+    /// The requested keyspaces.
     Keyspaces(Vec<KeyspaceView>),
     /// Dropped keyspaces that can be restored.
     Dropped(Vec<Dropped>),
-    /// Plugins asked for.
+    /// The requested plugins.
     Plugins(Vec<PluginView>),
-    /// Principals asked for, or as they are after a change.
+    /// The requested users, or the users after a change.
     Principals(PrincipalsView),
-    /// What holds for the cluster as a whole after a change.
+    /// The cluster-wide settings after a change.
     Basics(BasicsView),
-    /// The chain after a recovery.
-    Chain(ChainView),
-    /// The members after a change of them.
+    /// The metadata log after a recovery.
+    MetadataLog(MetadataLogView),
+    /// The layout after a membership change.
     Layout(Box<Layout>),
-    /// What some edits would do.
+    /// The predicted effect of membership edits.
     Preview(Box<Preview>),
-    /// What became of an uncertain change.
+    /// The final outcome of an uncertain change.
     Outcome {
-        /// False: the change never will.
+        /// Whether the change took effect. If false, it never will.
         holds: bool,
     },
-    /// Nothing was done.
+    /// The request failed.
     Failed(AdminProblem),
 }
 
-/// The chain of documents, as one node knows it.
+/// One node's view of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChainView {
-    /// The latest document.
+pub struct MetadataLogView {
+    /// The latest version of the metadata.
     pub head: Head,
-    /// A majority of them chooses the next one.
+    /// The voters. A majority of them chooses the next version.
     pub voters: Vec<NodeId>,
-    /// Voters whose present disk the document does not list. Their votes do not count yet.
+    /// Voters whose current disk is not listed in the metadata. Their votes do not count yet.
     pub unlisted: Vec<NodeId>,
-    /// Members that have another document of one version.
+    /// Members that have different metadata for the same version.
     pub forked: Vec<NodeId>,
 }
 
-/// A keyspace and who is ready for it.
+/// A keyspace and the nodes that are ready to serve it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyspaceView {
-    /// As in the catalog.
+    /// The keyspace's catalog entry.
     pub entry: KeyspaceEntry,
-    /// Nodes that know it and hold its plugin, compiled.
+    /// Nodes that know the keyspace and have compiled its plugin.
     pub ready: Vec<NodeId>,
-    /// Nodes that have not said so yet.
+    /// Nodes that have not reported readiness yet.
     pub waiting: Vec<NodeId>,
 }
 
-/// A plugin and who is ready for it.
+/// A plugin and the nodes that are ready to run it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PluginView {
-    /// As in the catalog.
+    /// The plugin's catalog entry.
     pub entry: PluginEntry,
     /// Keyspaces whose policy refers to it.
     pub keyspaces: Vec<String>,
-    /// Keyspaces whose policy referred to it lately: it is kept for them.
+    /// Keyspaces whose policy recently referred to the plugin. It is retained for them.
     pub former_keyspaces: Vec<String>,
-    /// Nodes that hold it, compiled.
+    /// Nodes that have compiled the plugin.
     pub ready: Vec<NodeId>,
-    /// Nodes that have not said so yet.
+    /// Nodes that have not reported readiness yet.
     pub waiting: Vec<NodeId>,
 }
 
-/// Principals, and who knows them as they are here.
+/// The users, and the nodes that have this version of them.
 #[derive(Clone, Debug, PartialEq)]
 pub struct PrincipalsView {
-    /// All of them. None: the cluster is open.
+    /// All users. If there are none, the cluster is open to everyone.
     pub principals: Vec<Principal>,
-    /// Nodes that judge by the same catalog.
+    /// Nodes that authorize requests with the same catalog as this node.
     pub ready: Vec<NodeId>,
-    /// Nodes that may still judge by an earlier one.
+    /// Nodes that may still use an earlier catalog.
     pub waiting: Vec<NodeId>,
 }
 
-/// What holds for the cluster as a whole.
+/// Cluster-wide settings, and the nodes that have them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BasicsView {
-    /// The one that it was finalized for.
+    /// The protocol version that the cluster was finalized at.
     pub protocol: Protocol,
-    /// Ids of the keys that open contexts, the newest first; 0: it follows from the cluster's secret.
+    /// The ids of the keys that verify context tokens, newest first. Key 0 is derived from the cluster
+    /// secret.
     pub context_keys: Vec<u32>,
-    /// Nodes that know it.
+    /// Nodes that have these settings.
     pub ready: Vec<NodeId>,
-    /// Nodes that may not yet. While there are any, the former key seals contexts.
+    /// Nodes that may not have them yet. While there are any, context tokens are signed with the former key.
     pub waiting: Vec<NodeId>,
 }
 
-/// Why nothing was done.
+/// Why an admin request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminProblem {
     /// The name is taken.
-    #[error("{what} {name:?} exists already")]
+    #[error("{what} {name:?} already exists")]
     AlreadyExists {
         /// `keyspace`, `plugin` or `principal`.
         what: &'static str,
-        /// Which.
+        /// The name that is taken.
         name: String,
     },
-    /// No such thing.
-    #[error("there is no {what} {name:?}; list those that there are")]
+    /// The named object does not exist. The client matches on the start of this message.
+    #[error("there is no {what} {name:?}; list the existing ones to check the name")]
     NotFound {
         /// `keyspace`, `plugin` or `principal`.
         what: &'static str,
-        /// Which.
+        /// The name that was not found.
         name: String,
     },
-    /// A setting that cannot be.
+    /// An argument or setting is invalid.
     #[error("{field}: {reason}")]
     InvalidArgument {
-        /// Which.
+        /// The invalid field.
         field: &'static str,
-        /// Why.
+        /// Why it is invalid.
         reason: String,
     },
-    /// Whoever asked was let in because nobody had said yet who may do what; since then somebody has. Nothing was done.
-    #[error("this cluster has principals now: show a token or a certificate, and ask again")]
-    Unjudged,
-    /// It is in use, or built in.
+    /// The request was admitted without authentication because the cluster had no users, but it has some now.
+    /// Nothing was changed.
+    #[error("this cluster now requires authentication; retry with an access token or a certificate")]
+    Unverified,
+    /// The request is not allowed, for example because the object is in use or built in.
     #[error("{0}")]
     Refused(String),
-    /// Somebody else's change came first; nothing was done.
-    #[error("{what} {name:?} was changed meanwhile; look at it as it is now, and decide again")]
+    /// A concurrent change took effect first. Nothing was changed.
+    #[error("{what} {name:?} was changed concurrently; review its current state before retrying")]
     Conflict {
         /// `keyspace`, `plugin` or `principal`.
         what: &'static str,
-        /// Which.
+        /// The object's name.
         name: String,
-        /// Its revision now; None: it is being changed.
+        /// The current revision, or `None` if a change is in progress.
         revision: Option<Revision>,
     },
-    /// Too few members could agree; nothing was done.
+    /// Too few voters were available. Nothing was changed.
     #[error(
-        "{needed} voters must agree, and {reachable} can; nothing was changed, and keys are read and written as before. \
-         Start the other voters; if they are gone for good, see `merganser cluster recover --help`"
+        "no majority: {needed} voters must agree, but only {reachable} can; nothing was changed, and reads and writes are unaffected. \
+            Start the other voters; if they are permanently lost, see `merganser cluster recover --help`"
     )]
     NoMajority {
-        /// Voters that agreed, or could have.
+        /// The number of voters that agreed or could have.
         reachable: u32,
-        /// A majority; all, for the first change of a cluster.
+        /// The number required: a majority, or all voters for a cluster's first change.
         needed: u32,
     },
-    /// The change was offered to the voters, and too few have answered since.
+    /// The change was proposed, but too few voters replied to know whether it took effect.
     #[error(
-        "the change may hold or not; `merganser cluster outcome {change}` says which, once most voters are there"
+        "the change may or may not have taken effect; run `merganser cluster outcome {change}` once \
+             a majority of voters is reachable"
     )]
     Uncertain {
-        /// For [`AdminRequest::GetOutcome`].
+        /// The id to pass to [`AdminRequest::GetOutcome`].
         change: ChangeId,
     },
-    /// The cluster has as much of this as it may.
+    /// A cluster-wide limit has been reached.
     #[error("{what}: the limit is {limit}; {}", what_to_remove(unused))]
     LimitReached {
-        /// Of what.
+        /// What is limited.
         what: &'static str,
-        /// How much there may be.
+        /// The limit.
         limit: u64,
-        /// Some that no keyspace needs, oldest first, as they can be named to be removed.
+        /// Some objects that no keyspace needs, oldest first, named in the form that a removal accepts.
         unused: Vec<String>,
     },
 }
 
 fn what_to_remove(unused: &[String]) -> String {
     match unused {
-        [] => "remove some that nobody uses".into(),
-        unused => format!("nobody uses {}", unused.join(", ")),
+        [] => "remove unused ones".into(),
+        unused => format!("unused: {}", unused.join(", ")),
     }
 }

@@ -1,6 +1,4 @@
-//! What `coordinator`, `reads` and `writes` hand one another through the node.
-//!
-//! In and out: plain values. Absent: decisions.
+//! Plain values that `coordinator`, `reads` and `writes` pass to each other through the node.
 
 use crate::id::{Millis, OpId};
 use crate::origin::Origin;
@@ -15,39 +13,39 @@ use bytes::Bytes;
 pub(crate) struct Admitted {
     pub(crate) origin: Origin,
     pub(crate) target: Target,
-    /// How many replicas must answer.
+    /// How many replicas must reply.
     pub(crate) need: Need,
-    /// Whether stand-ins count.
+    /// Whether fallback replicas count toward the quorum.
     pub(crate) sloppy: bool,
     pub(crate) deadline: Millis,
-    /// The key's primaries. This node is one of them, or stands in.
+    /// The key's primaries. This node is one of them, or a fallback replica.
     pub(crate) primaries: Primaries,
 }
 
-/// What a read is for.
+/// The purpose of a read.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Goal {
     /// A client's get.
     Get(Want),
     /// A client's query.
     Query { path: Bytes },
-    /// A client's question about an earlier write.
+    /// A client's request for the outcome of an earlier write.
     Outcome(WriteId),
-    /// A look at the key before this write of it.
-    Look { write: OpId },
-    /// An owner's look before it stores a resolution.
+    /// A read that precedes the given write to the same key.
+    PreRead { write: OpId },
+    /// The owner's read before it writes back a resolution.
     WriteBack,
 }
 
-/// What a read found that this node made for a write of its own.
-pub(crate) struct Looked {
+/// The result of an internal read that this node made for one of its writes.
+pub(crate) struct PreReadResult {
     pub(crate) target: Target,
-    /// The join of all answers.
+    /// The join of all replies.
     pub(crate) state: KeyState,
-    /// What has expired is judged by this time.
+    /// The time against which expiry is evaluated.
     pub(crate) viewed_at: Millis,
-    /// Whether enough replicas answered.
+    /// Whether enough replicas replied.
     pub(crate) quorum: Result<(), Problem>,
-    /// Whether the state covers all that the read had to find.
+    /// Whether the state covers the context that the read was required to reach.
     pub(crate) caught_up: Result<(), Problem>,
 }

@@ -1,16 +1,17 @@
-//! Who a node is after a start (semantics §3): a new actor at every boot, unless a marker of a
-//! clean shutdown proves the last counter that was issued, and the members vouch for the disk; and which disk it speaks for.
+//! The node's durable identity: its disk id, and the actor that issues its dots.
+//!
+//! Every boot starts a new actor, unless a clean-shutdown marker proves the last counter that was issued and
+//! the members later vouch for the disk. The server does the I/O:
 //!
 //! ```text
-//!   shell: read identity ─▶ begin ─▶ write and sync ─▶ Node::new ─▶ serve
-//!   shell: stop serving, all writes done ─▶ Node::clean_marker ─▶ write and sync ─▶ exit
+//!   start: read identity ─▶ begin ─▶ write and sync ─▶ Node::new ─▶ serve
+//!   stop:  stop serving, all writes done ─▶ Node::clean_marker ─▶ write and sync ─▶ exit
 //! ```
 //!
-//! The marker is removed, synced, before anything is served. The record names the cluster and the node whose disk it is: a
-//! directory that was copied or mounted at another node's place is refused before anybody speaks for it (R16). In: the
-//! identity record, who this process is, random numbers. Out: an identity and the record to sync first, or why this disk is not
-//! to be used. Absent: the disk; what becomes of the identity while the node runs (`identity`); whether the disk is an old
-//! one, which the members know.
+//! The marker is durably removed before anything is served. The record names its cluster and node, so a
+//! directory that was copied to or mounted on another node is refused at startup (R16). Only the other
+//! members can tell whether the disk is an old image; that check, and later changes to the identity, are in
+//! `membership`.
 
 use crate::id::{ActorId, DiskId};
 use crate::record::{Record, WriteOp};
@@ -18,27 +19,28 @@ use crate::storage_key;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Former actors that are kept: the newest. An actor leaves the list much earlier, once no context names it
-/// (see `fence::roll`); so many are there only where members are away for long and nothing can be retired.
+/// Maximum number of former actors to remember; the newest are kept. Tombstone GC normally retires an actor
+/// much earlier, once no context names it. The list only fills up when members are offline for so long that
+/// nothing can be retired.
 pub const FORMER_ACTORS_MAX: usize = 1_024;
-/// Former disks that are kept: the newest.
+/// Maximum number of former disks to remember; the newest are kept.
 pub const FORMER_DISKS_MAX: usize = 32;
 const FORMAT: u8 = 5;
-/// As 5, without the owner and whether a refill is under way.
+/// Format 5 without the disk owner and the `rebuilding` flag.
 const FORMAT_4: u8 = 4;
-/// As 4, without whether the actor was named.
+/// Format 4 without the `named` flag.
 const FORMAT_3: u8 = 3;
-/// As 3, without what was collected.
+/// Format 3 without the `collected` counter.
 const FORMAT_2: u8 = 2;
-/// Bits of the marker: a clean shutdown; the actor was named.
+/// Flags of the marker byte: the shutdown was clean; contexts may name the actor.
 const CLEAN: u8 = 1;
 const NAMED: u8 = 2;
-/// Longest name of a cluster or a node.
+/// Maximum length of a cluster or node name.
 const NAME_BYTES_MAX: usize = 255;
 
-/// Whose disk it is.
+/// The cluster and node that a disk belongs to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Owner {
+pub struct DiskOwner {
     /// The cluster's name.
     pub cluster: String,
     /// The node's name.
@@ -47,14 +49,16 @@ pub struct Owner {
 
 /// Why a node must not be started on this disk. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotThisNodes {
-    /// It is another node's, or another cluster's.
-    #[error("its data is that of node {:?} of cluster {:?}", .0.node, .0.cluster)]
-    Owner(Owner),
-    /// A later release has written it.
-    #[error("a later release has written it (identity format {format}, this release knows up to {FORMAT})")]
+pub enum UnusableDisk {
+    /// The disk belongs to another node or cluster.
+    #[error("its data belongs to node {:?} of cluster {:?}", .0.node, .0.cluster)]
+    Owner(DiskOwner),
+    /// The disk was written by a newer release.
+    #[error(
+        "it was written by a later release (identity format {format}; this release supports up to {FORMAT})"
+    )]
     Later {
-        /// Of the record.
+        /// The format version of the identity record.
         format: u8,
     },
 }
@@ -62,47 +66,50 @@ pub enum NotThisNodes {
 /// An actor and the last counter it issued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Incarnation {
-    /// Random.
+    /// The randomly chosen actor id.
     pub actor: ActorId,
-    /// 0: none yet.
+    /// The last counter issued, or 0 if there is none yet.
     pub issued: u64,
 }
 
-/// Who a node is, as its disk knows it.
+/// A node's identity, as stored on its disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Whose disk this is.
-    pub owner: Owner,
-    /// Drawn when the data directory was made.
+    /// The cluster and node that this disk belongs to.
+    pub owner: DiskOwner,
+    /// A random id, chosen when the data directory was created.
     pub disk: DiskId,
-    /// This boot is the node's so-manieth, those on former disks included once a member has told of them.
+    /// How many times the node has booted. Includes boots on former disks, once a member has reported them.
     pub boots: u64,
-    /// Raised now and then, so that an image of this disk that comes back is found to be older.
+    /// A counter that is raised periodically, so that a restored image of this disk can be recognized as
+    /// older.
     pub tick: u64,
-    /// Who issues dots.
+    /// The actor that currently issues dots.
     pub incarnation: Incarnation,
-    /// Contexts may name the actor: set, durably, before its first dot of a key that has a context. Only such an actor
-    /// is listed as a former one, so that a node that crashes at each start lists nothing.
+    /// Whether contexts may name the actor. Set durably before the actor issues its first dot for a key that
+    /// has a context. Only named actors are recorded as former actors, so a node in a crash loop does not
+    /// grow that list.
     pub named: bool,
-    /// It was taken up from a clean marker: another boot, from a copy of the disk, may have done so too.
+    /// Whether the actor was resumed from a clean-shutdown marker. If so, a boot from a copy of the disk may
+    /// have resumed it too.
     pub resumed: bool,
-    /// The highest counter of it that a collected key may have had: whoever still names such dots, and finds nothing
-    /// here, has found no lost memory.
+    /// The highest counter of this actor that a garbage-collected key may have had. If a context names such a
+    /// dot and the key is absent here, that is no evidence of data loss.
     pub collected: u64,
-    /// Actors that this node was before and never will be again, newest first.
+    /// Actors that this node used before and will never use again, newest first.
     pub former_actors: Vec<ActorId>,
     /// Disks that this node had before, newest first.
     pub former_disks: Vec<DiskId>,
-    /// This disk came after another one, and was not yet proven equal to the other replicas (R17).
-    pub refilling: bool,
+    /// Whether this disk replaced another and has not yet been proven equal to the other replicas (R17).
+    pub rebuilding: bool,
 }
 
 impl Identity {
-    /// That of a node's first boot on a new disk.
-    pub fn first(owner: Owner, actor: ActorId, disk: DiskId) -> Identity {
+    /// Returns the identity for a node's first boot on a new disk.
+    pub fn first(owner: DiskOwner, actor: ActorId, disk: DiskId) -> Identity {
         let incarnation = Incarnation { actor, issued: 0 };
         let (former_actors, former_disks) = (Vec::new(), Vec::new());
-        let (named, resumed, collected, refilling) = (false, false, 0, false);
+        let (named, resumed, collected, rebuilding) = (false, false, 0, false);
         Identity {
             owner,
             disk,
@@ -114,30 +121,31 @@ impl Identity {
             collected,
             former_actors,
             former_disks,
-            refilling,
+            rebuilding,
         }
     }
 
-    /// From now on another actor; the one before never issues a dot again.
+    /// Switches to a new actor. The previous one never issues a dot again.
     pub fn renew(&mut self, actor: ActorId) {
         if self.named {
-            add(&mut self.former_actors, [self.incarnation.actor], FORMER_ACTORS_MAX);
+            prepend_bounded(&mut self.former_actors, [self.incarnation.actor], FORMER_ACTORS_MAX);
         }
         (self.incarnation, self.named) = (Incarnation { actor, issued: 0 }, false);
         (self.resumed, self.collected) = (false, 0);
     }
 
-    /// An operator has declared the directory a restored copy. The node keeps its keys, and otherwise goes on as if its disk were
-    /// new: with another disk id and actor, and without counting in reads until it is equal to the other replicas.
+    /// Marks the directory as a restored copy, as declared by an operator. The node keeps its keys but
+    /// otherwise behaves as on a new disk: it gets a new disk id and actor, and does not count for reads
+    /// until it matches the other replicas.
     pub fn restore(&mut self, fresh_actor: u64, fresh_disk: u64) {
-        add(&mut self.former_disks, [self.disk], FORMER_DISKS_MAX);
-        (self.disk, self.refilling) = (self.disk.of_copy(fresh_disk), true);
+        prepend_bounded(&mut self.former_disks, [self.disk], FORMER_DISKS_MAX);
+        (self.disk, self.rebuilding) = (self.disk.of_copy(fresh_disk), true);
         // The original may have used this actor after the copy was made.
         self.named = true;
         self.renew(ActorId(fresh_actor));
     }
 
-    /// The write that makes it durable; `clean` only as the very last of a shutdown.
+    /// Returns the write that stores the identity. Pass `clean` only for the very last write of a shutdown.
     pub fn op(&self, clean: bool) -> WriteOp {
         let mut head = BytesMut::new();
         head.put_u8(FORMAT);
@@ -152,7 +160,7 @@ impl Identity {
         self.former_actors.iter().for_each(|actor| head.put_u64(actor.0));
         head.varint(self.former_disks.len() as u64);
         self.former_disks.iter().for_each(|disk| head.put_u64(disk.0));
-        head.put_u8(u8::from(self.refilling));
+        head.put_u8(u8::from(self.rebuilding));
         head.bytes(self.owner.cluster.as_bytes());
         head.bytes(self.owner.node.as_bytes());
         WriteOp::Put {
@@ -162,21 +170,23 @@ impl Identity {
     }
 }
 
-/// The identity to serve as, and what must be durable before: with a clean marker the same actor
-/// goes on, if the members vouch for it later; without one `fresh_actor` begins. Without a record, or with one that does not decode,
-/// the disk is a new one: `fresh_disk`. A record of a release that wrote no owner is taken for `owner`'s.
+/// Returns the identity for this boot, and the write that must be durable before the node serves.
+///
+/// After a clean shutdown the same actor continues, provided that the members later vouch for the disk;
+/// otherwise `fresh_actor` starts. If the record is missing or does not decode, the disk counts as new and
+/// gets the id `fresh_disk`. A record in an old format without an owner is assumed to belong to `owner`.
 pub fn begin(
     identity: Option<&Record>,
-    owner: &Owner,
+    owner: &DiskOwner,
     fresh_actor: u64,
     fresh_disk: u64,
-) -> Result<(Identity, WriteOp), NotThisNodes> {
+) -> Result<(Identity, WriteOp), UnusableDisk> {
     if let Some(format) = identity.and_then(|record| record.head.first().copied()).filter(|it| *it > FORMAT) {
-        return Err(NotThisNodes::Later { format });
+        return Err(UnusableDisk::Later { format });
     }
     let identity = match identity.and_then(|record| decode(record, owner).ok()) {
         Some((identity, _)) if identity.owner != *owner => {
-            return Err(NotThisNodes::Owner(identity.owner));
+            return Err(UnusableDisk::Owner(identity.owner));
         }
         Some((mut identity, clean)) => {
             identity.boots = identity.boots.saturating_add(1);
@@ -191,8 +201,8 @@ pub fn begin(
     Ok((identity, op))
 }
 
-/// Puts `newer` in front of `list`, each once, and keeps the newest `max`.
-pub(crate) fn add<T: PartialEq + Copy>(
+/// Prepends `newer` to `list` without duplicates, and keeps the newest `max` items.
+pub(crate) fn prepend_bounded<T: PartialEq + Copy>(
     list: &mut Vec<T>,
     newer: impl IntoIterator<Item = T, IntoIter: DoubleEndedIterator>,
     max: usize,
@@ -204,7 +214,7 @@ pub(crate) fn add<T: PartialEq + Copy>(
     list.truncate(max);
 }
 
-pub(crate) fn decode(record: &Record, owner: &Owner) -> Result<(Identity, bool), Malformed> {
+pub(crate) fn decode(record: &Record, owner: &DiskOwner) -> Result<(Identity, bool), Malformed> {
     let mut r = Reader::new(record.head.clone());
     let format = r.u8("identity format")?;
     if !matches!(format, FORMAT | FORMAT_4 | FORMAT_3 | FORMAT_2) {
@@ -221,24 +231,27 @@ pub(crate) fn decode(record: &Record, owner: &Owner) -> Result<(Identity, bool),
     let mut identity = Identity {
         owner: owner.clone(),
         incarnation: Incarnation { actor, issued },
-        // An actor of an older format may have been.
+        // Older formats lack the flag, so assume that contexts may name the actor.
         named: format < FORMAT_4 || marker & NAMED != 0,
         resumed: clean,
         collected,
         disk: DiskId(r.u64("identity disk")?),
         boots: r.varint("identity boots")?,
         tick: r.varint("identity tick")?,
-        former_actors: words(&mut r, FORMER_ACTORS_MAX, "former actors")?.into_iter().map(ActorId).collect(),
-        former_disks: words(&mut r, FORMER_DISKS_MAX, "former disks")?.into_iter().map(DiskId).collect(),
-        refilling: false,
+        former_actors: read_u64s(&mut r, FORMER_ACTORS_MAX, "former actors")?
+            .into_iter()
+            .map(ActorId)
+            .collect(),
+        former_disks: read_u64s(&mut r, FORMER_DISKS_MAX, "former disks")?.into_iter().map(DiskId).collect(),
+        rebuilding: false,
     };
     if format == FORMAT {
-        identity.refilling = match r.u8("identity refill")? {
+        identity.rebuilding = match r.u8("identity rebuild flag")? {
             0 => false,
             1 => true,
-            _ => return Err(Malformed("identity refill")),
+            _ => return Err(Malformed("identity rebuild flag")),
         };
-        identity.owner = Owner { cluster: name(&mut r)?, node: name(&mut r)? };
+        identity.owner = DiskOwner { cluster: name(&mut r)?, node: name(&mut r)? };
     }
     r.end("identity")?;
     Ok((identity, clean))
@@ -251,8 +264,8 @@ fn name(r: &mut Reader) -> Result<String, Malformed> {
     })
 }
 
-/// At most `max` words after their count.
-pub(crate) fn words(r: &mut Reader, max: usize, what: &'static str) -> Result<Vec<u64>, Malformed> {
+/// Reads a count, which must be at most `max`, and then that many 64-bit words.
+pub(crate) fn read_u64s(r: &mut Reader, max: usize, what: &'static str) -> Result<Vec<u64>, Malformed> {
     let count = r.count(8, what)?;
     if count > max {
         return Err(Malformed(what));
@@ -264,11 +277,11 @@ pub(crate) fn words(r: &mut Reader, max: usize, what: &'static str) -> Result<Ve
 mod tests {
     use super::*;
 
-    /// Of the refill and the owner.
+    /// Encoded size of the `rebuilding` flag and the owner.
     const NAMES_BYTES: usize = 1 + 5 + 2;
 
-    fn owner() -> Owner {
-        Owner { cluster: "shop".into(), node: "a".into() }
+    fn owner() -> DiskOwner {
+        DiskOwner { cluster: "shop".into(), node: "a".into() }
     }
 
     fn begun(record: Option<&Record>, actor: u64, disk: u64) -> (Identity, WriteOp) {
@@ -313,12 +326,12 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_at_another_nodes_or_another_clusters_place_is_refused_and_one_of_before_owners_is_taken_over() {
+    fn a_disk_of_another_node_or_cluster_is_refused_and_one_without_an_owner_is_adopted() {
         let (first, op) = begun(None, 11, 7);
         let record = stored(op);
         for (cluster, node) in [("shop", "b"), ("staging", "a")] {
-            let other = Owner { cluster: cluster.into(), node: node.into() };
-            assert_eq!(begin(Some(&record), &other, 12, 8), Err(NotThisNodes::Owner(owner())));
+            let other = DiskOwner { cluster: cluster.into(), node: node.into() };
+            assert_eq!(begin(Some(&record), &other, 12, 8), Err(UnusableDisk::Owner(owner())));
         }
         let names = record.head.len() - NAMES_BYTES;
         let old = [&[FORMAT_4], &record.head[1..names]].concat();
@@ -328,7 +341,7 @@ mod tests {
         let mut later = record.head.to_vec();
         later[0] = FORMAT + 1;
         let later = Record { head: Bytes::from(later), body: Bytes::new() };
-        assert_eq!(begin(Some(&later), &owner(), 12, 8), Err(NotThisNodes::Later { format: FORMAT + 1 }));
+        assert_eq!(begin(Some(&later), &owner(), 12, 8), Err(UnusableDisk::Later { format: FORMAT + 1 }));
     }
 
     #[test]
@@ -345,7 +358,11 @@ mod tests {
         let named: Vec<u64> = identity.former_actors.iter().map(|actor| actor.0).collect();
         assert_eq!(named, [899, 799, 699, 599, 499, 399, 299, 199, 99]);
         identity.renew(ActorId(5_000));
-        assert_eq!(identity.former_actors.len(), 9, "nor is one that was renewed unused");
+        assert_eq!(
+            identity.former_actors.len(),
+            9,
+            "an actor that was never named is not listed after a renewal either"
+        );
         assert!(stored(identity.op(false)).head.len() < 200);
     }
 
@@ -354,7 +371,7 @@ mod tests {
         let (mut first, _) = begun(None, 11, 7);
         first.incarnation.issued = 40;
         let head = stored(first.op(true)).head;
-        // The format, then, after actor, marker and counter, the byte that came with format 3.
+        // Format 3 added one byte, after the format, actor, marker and counter.
         let names = head.len() - NAMES_BYTES;
         let of_2 = [&[FORMAT_2], &head[1..11], &head[12..names]].concat();
         let of_3 = [&[FORMAT_3], &head[1..names]].concat();

@@ -1,38 +1,38 @@
-//! How much work that nobody waits for may be done: hints that go home, repair.
+//! Rate limiting for background work such as hint replay and repair.
 //!
-//! A budget is a bucket of bytes that fills with time. It is small, so that what it lets out is spread over time
-//! in small pieces: a client's request that meets one waits for no more than that. While clients are at work a budget fills
-//! at a fraction of its rate, for then every byte and key takes time from one of them.
-//!
-//! In: the time, a rate, what was spent. Out: whether to go on, or when. Absent: what is done for it.
+//! A [`Budget`] is a token bucket of bytes. The bucket is small, so the work is spread out in small pieces
+//! and a client request waits for at most one of them. While clients are active, [`ClientWork`] reduces the
+//! rate to a fraction, because background work then competes with them.
 
 use crate::id::Millis;
 
-/// See the head of this file. It may be overdrawn once, by whatever is larger than it, and then has to fill again.
+/// A token bucket of bytes. One large item may overdraw it, after which it has to fill up again.
 #[derive(Default)]
 pub(crate) struct Budget {
     bytes: i64,
     at: Millis,
 }
 
-/// A budget saves up what its rate brings in so many milliseconds: the pieces that it lets out hold a node up by some tens of
-/// microseconds each.
-const SAVED_MS: i64 = 5;
-/// What a key weighs beside its bytes: small ones cost time rather than bandwidth, here and there.
+/// A budget holds this many milliseconds' worth of its rate. Each burst then occupies the node for some tens
+/// of microseconds.
+const BURST_MS: i64 = 5;
+/// The cost charged per key in addition to its bytes. Small keys cost CPU time on both nodes rather than
+/// bandwidth.
 pub(crate) const KEY_COST_BYTES: usize = 1 << 10;
-/// The share of a rate that is left for repair while clients are at work …
+/// While clients are active, the rate is divided by this.
 const YIELD_DIVISOR: u64 = 8;
-/// … but no less than this, if the rate is more: what waits for its turn must not be given up before.
+/// The reduced rate does not fall below this (unless the full rate does), so that queued work does not time
+/// out.
 const YIELD_BYTES_MIN: u64 = 1 << 20;
-/// Clients have been away for so long: nobody is disturbed.
+/// The full rate applies once clients have been idle for this long.
 const QUIET_MS: u64 = 100;
 
 impl Budget {
-    /// Whether anything may be spent now; else when.
-    pub(crate) fn ask(&mut self, now: Millis, bytes_per_s: u64) -> Result<(), Millis> {
+    /// Returns `Ok` if the budget may be spent now, or else the time at which to try again.
+    pub(crate) fn check(&mut self, now: Millis, bytes_per_s: u64) -> Result<(), Millis> {
         let rate = i64::try_from(bytes_per_s).unwrap_or(i64::MAX).max(1);
-        let most = (rate.saturating_mul(SAVED_MS) / 1_000).max(1);
-        // After a long time it is full, whatever the time.
+        let most = (rate.saturating_mul(BURST_MS) / 1_000).max(1);
+        // The elapsed time is capped: the bucket is full after a long pause anyway.
         let filled = rate.saturating_mul(now.since(self.at).min(60_000) as i64) / 1_000;
         if filled > 0 || now < self.at {
             (self.bytes, self.at) = (self.bytes.saturating_add(filled).min(most), now);
@@ -44,26 +44,26 @@ impl Budget {
         Err(now.after(missing.clamp(1, 60_000)))
     }
 
-    /// So much was spent.
+    /// Deducts `bytes` from the budget.
     pub(crate) fn spend(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(i64::try_from(bytes).unwrap_or(i64::MAX));
     }
 }
 
-/// When this node last did something for a client, its own or that of a peer.
+/// Tracks when this node last did work for a client, whether its own or a peer's.
 #[derive(Default)]
 pub(crate) struct ClientWork {
     last: Millis,
 }
 
 impl ClientWork {
-    /// It does so now.
+    /// Records client work at `now`.
     pub(crate) fn note(&mut self, now: Millis) {
         self.last = now;
     }
 
-    /// What of a rate is left for work that nobody waits for.
-    pub(crate) fn leaves(&self, now: Millis, bytes_per_s: u64) -> u64 {
+    /// Returns the part of a rate that is available for background work.
+    pub(crate) fn background_rate(&self, now: Millis, bytes_per_s: u64) -> u64 {
         if now.since(self.last) > QUIET_MS {
             return bytes_per_s;
         }
@@ -81,7 +81,7 @@ mod tests {
             let (mut budget, mut now, mut spent) = (Budget::default(), Millis(5_000_000), 0u64);
             let rate = 1 << 20;
             while now.0 < 5_100_000 {
-                match budget.ask(now, rate) {
+                match budget.check(now, rate) {
                     Ok(()) => {
                         budget.spend(piece);
                         spent += piece as u64;
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn beside_a_client_an_eighth_of_a_rate_is_left_and_enough_to_go_on() {
+    fn active_clients_reduce_the_rate_to_an_eighth_but_not_below_the_minimum() {
         const MIB: u64 = 1 << 20;
         let mut work = ClientWork::default();
         work.note(Millis(5_000));
@@ -109,16 +109,16 @@ mod tests {
             (5_000, 4 * MIB, MIB),
             (5_000, 1_000, 1_000),
         ] {
-            assert_eq!(work.leaves(Millis(now), rate), left, "{rate} at {now}");
+            assert_eq!(work.background_rate(Millis(now), rate), left, "{rate} at {now}");
         }
     }
 
     #[test]
-    fn after_a_rest_no_more_goes_at_once_than_in_a_moment() {
+    fn an_idle_budget_saves_up_only_one_burst() {
         let (mut budget, rate) = (Budget::default(), 1_000_000);
         for now in [Millis(1_000_000), Millis(2_000_000)] {
             let mut spent = 0;
-            while budget.ask(now, rate).is_ok() {
+            while budget.check(now, rate).is_ok() {
                 budget.spend(1_000);
                 spent += 1_000;
             }
@@ -129,10 +129,10 @@ mod tests {
     #[test]
     fn a_clock_that_goes_back_does_not_stop_it() {
         let mut budget = Budget::default();
-        assert_eq!(budget.ask(Millis(1_000_000), 1_000), Ok(()));
+        assert_eq!(budget.check(Millis(1_000_000), 1_000), Ok(()));
         budget.spend(1_000);
-        assert!(budget.ask(Millis(1_000_000), 1_000).is_err());
-        assert!(budget.ask(Millis(500), 1_000).is_err());
-        assert_eq!(budget.ask(Millis(2_500), 1_000), Ok(()));
+        assert!(budget.check(Millis(1_000_000), 1_000).is_err());
+        assert!(budget.check(Millis(500), 1_000).is_err());
+        assert_eq!(budget.check(Millis(2_500), 1_000), Ok(()));
     }
 }

@@ -1,8 +1,8 @@
-//! The catalog: keyspaces with their policies, plugins, principals with their rights, and what holds for all.
+//! The catalog: keyspaces and their policies, plugins, users and their rights, and cluster-wide settings.
 //!
-//! The catalog is a part of each document of the chain (`layout`). A decree holds a catalog of only the entries that change. A
-//! plugin's name is an entry that points to the hash of its bytes: several names may point to one hash. In: the entries of decrees. Out: the
-//! settings by which keys are read and written. Absent: modules' bytes, which travel on their own; who agreed to a change (`keyspaces`).
+//! The catalog is part of each version of the cluster metadata (`layout`). A decree carries a catalog with
+//! only the entries that change. A plugin entry maps a name to the hash of a module, and several names may
+//! share one hash. The modules' bytes are not in the catalog; they are distributed separately.
 
 mod basics;
 mod change;
@@ -13,12 +13,12 @@ mod principal;
 mod revision;
 mod settings;
 
-pub use basics::{Basics, CONTEXT_KEYS_MAX, ContextKey, Protocol};
+pub use basics::{CONTEXT_KEYS_MAX, ClusterSettings, ContextKey, Protocol};
 pub use change::Change;
 pub use dropped::{DROPPED_MAX, Dropped};
 pub use principal::{
-    ANYONE, FIRST_OPERATOR, GRANTS_MAX, Grant, MissingRight, NoGrant, PRINCIPALS_MAX, Principal, Principals,
-    Right, Scope, TOKENS_MAX, Token, TokenHash,
+    ANYONE, AccessToken, FIRST_OPERATOR, GRANTS_MAX, Grant, InvalidGrant, MissingRight, PRINCIPALS_MAX,
+    Principal, Principals, Right, Scope, TOKENS_MAX, TokenHash,
 };
 pub use revision::Revision;
 pub use settings::{
@@ -33,42 +33,43 @@ use bytes::{BufMut, Bytes, BytesMut};
 use codec::{put_keyspace, put_plugin, put_principals, read_keyspace, read_plugin, read_principals};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most keyspaces of a cluster.
+/// Maximum number of keyspaces in a cluster.
 pub const KEYSPACES_MAX: usize = 16_384;
-/// Most modules that are pushed and not removed.
+/// Maximum number of modules that have been pushed and not removed.
 pub const PLUGINS_MAX: usize = 1_000;
-/// What they may weigh together: every node keeps them on its disk and in its memory, and what they compile to besides.
+/// Maximum total size of those modules. Every node keeps them on disk and in memory, in addition to their
+/// compiled code.
 pub const PLUGIN_BYTES_MAX: u64 = 128 << 20;
-/// Modules that a keyspace used before and may go back to.
+/// Maximum number of former modules that a keyspace keeps for rollback.
 pub const FORMER_PLUGINS_MAX: usize = 4;
-/// Largest document in bytes: it is one record of a disk, and one message to a peer.
+/// Maximum size of the encoded metadata in bytes. It must fit one disk record and one peer message.
 pub const CATALOG_BYTES_MAX: usize = 32 << 20;
-/// Counters of revisions end here, so that there is always one above.
+/// Upper bound of revision counters, so that incrementing one cannot overflow.
 pub(crate) const COUNTER_MAX: u64 = 1 << 62;
-/// Of a document that [`Protocol::OLDEST`] reads,
+/// The catalog format that [`Protocol::OLDEST`] can read.
 const FORMAT_OLDEST: u8 = 3;
-/// and of one with more in it.
+/// The format of a catalog that has parts added after [`Protocol::OLDEST`].
 const FORMAT: u8 = 4;
 
 /// A keyspace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyspaceEntry {
-    /// For storage keys and tokens; follows from the name.
+    /// Identifies the keyspace in storage keys and ring tokens. Usually derived from the name.
     pub id: KeyspaceId,
-    /// For people and requests.
+    /// The name that users and requests use.
     pub name: String,
     /// Its settings.
     pub settings: Settings,
     /// Raised with each change of policy or plugin configuration.
     pub epoch: u64,
-    /// Modules of its policies before this one, newest first: they are kept, so that it can go back.
+    /// Modules that the keyspace used earlier, newest first. They are kept to allow a rollback.
     pub former: Vec<PluginRef>,
-    /// Of this entry.
+    /// The change that last wrote this entry.
     pub revision: Revision,
 }
 
 impl KeyspaceEntry {
-    /// The id of a keyspace of this name: never 0, which is the node's own.
+    /// Derives a keyspace id from a name. Never returns 0, which is reserved for the node's own records.
     pub fn id_of(name: &str) -> KeyspaceId {
         let hash = blake3::hash(name.as_bytes());
         let mut first = [0; 4];
@@ -76,13 +77,14 @@ impl KeyspaceEntry {
         KeyspaceId(u32::from_be_bytes(first).max(1))
     }
 
-    /// Whether a stored keyspace may have this name. Release 7e2c27e also allowed dots alone, and a leading hyphen.
+    /// Returns whether a stored keyspace may have this name. Older data may have names that consist only of
+    /// dots or begin with a hyphen.
     fn is_stored_name(name: &str) -> bool {
         let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_' | '.');
         (1..=64).contains(&name.len()) && name.chars().all(allowed)
     }
 
-    /// What is wrong with a name, if anything.
+    /// Validates the name of a new keyspace.
     pub fn check_name(name: &str) -> Result<(), String> {
         let is_dots = name.chars().all(|c| c == '.');
         if !KeyspaceEntry::is_stored_name(name) || is_dots || name.starts_with('-') {
@@ -92,35 +94,35 @@ impl KeyspaceEntry {
     }
 }
 
-/// A name under which a plugin was pushed, and what it points to.
+/// A plugin name, and the module that it points to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginEntry {
-    /// BLAKE3 of its bytes.
+    /// BLAKE3 hash of the module.
     pub hash: PluginHash,
-    /// Under which it was pushed.
+    /// The name under which the module was pushed.
     pub name: String,
-    /// Its own word for its version.
+    /// The version string that the plugin reports.
     pub version: String,
-    /// One line.
+    /// A one-line description.
     pub summary: String,
-    /// Which contract.
+    /// The WIT world that the module implements.
     pub world: World,
-    /// Of its bytes.
+    /// Size of the module.
     pub size_bytes: u64,
-    /// Shipped with every node, in no catalog document.
+    /// Whether the plugin ships with every node. Such plugins are not stored in the catalog.
     pub built_in: bool,
-    /// Forgotten.
+    /// Whether this name has been removed.
     pub removed: bool,
-    /// Of this entry.
+    /// The change that last wrote this entry.
     pub revision: Revision,
 }
 
-/// Names a document of the chain, and with it a catalog.
+/// A hash that identifies one version of the cluster metadata, and hence of the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CatalogDigest(pub [u8; 16]);
 
 impl CatalogDigest {
-    /// Of a document's bytes.
+    /// Hashes encoded metadata.
     pub(crate) fn of(bytes: &[u8]) -> CatalogDigest {
         let mut digest = [0; 16];
         digest.copy_from_slice(&blake3::hash(bytes).as_bytes()[..16]);
@@ -128,7 +130,8 @@ impl CatalogDigest {
     }
 }
 
-/// The disk that a catalog from before the chain names as lost, with the counter of that revision.
+/// A disk that a legacy catalog (from before the metadata log) marks as lost, with the counter of that
+/// revision.
 #[derive(Clone, Copy)]
 pub(crate) struct Lost {
     pub(crate) counter: u64,
@@ -136,23 +139,23 @@ pub(crate) struct Lost {
     pub(crate) disk: DiskId,
 }
 
-/// All that operators have set. Built-in plugins are not in it.
+/// Everything that operators have configured. Built-in plugins are not included.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    /// By name.
+    /// Keyspaces by name.
     pub keyspaces: BTreeMap<String, KeyspaceEntry>,
-    /// By hash and name, removed ones included.
+    /// Plugins by hash and name, including removed ones.
     pub plugins: BTreeMap<(PluginHash, String), PluginEntry>,
-    /// Who may do what. None: nobody has said yet, and everybody may do everything.
+    /// Users and their rights. `None` if no user was ever created, in which case everything is allowed.
     pub principals: Option<Principals>,
-    /// What holds for the cluster as a whole. None: it was not finalized.
-    pub basics: Option<Basics>,
-    /// By name, what was dropped last under it.
+    /// Cluster-wide settings. `None` until the cluster is finalized.
+    pub basics: Option<ClusterSettings>,
+    /// The most recently dropped keyspace of each name.
     pub dropped: BTreeMap<String, Dropped>,
 }
 
 impl PluginEntry {
-    /// What is wrong with a plugin's name, if anything: as a keyspace's, and no name may pass for a hash.
+    /// Validates a plugin name. The rules for keyspace names apply, and the name must not look like a hash.
     pub fn check_name(name: &str) -> Result<(), String> {
         KeyspaceEntry::check_name(name)?;
         match name.len() == 64 && name.chars().all(|c| c.is_ascii_hexdigit()) {
@@ -163,7 +166,7 @@ impl PluginEntry {
 }
 
 impl Catalog {
-    /// Adds or replaces these entries. A name that they drop and do not create again has no keyspace afterwards.
+    /// Adds or replaces the given entries. A keyspace that they drop and do not recreate is removed.
     pub(crate) fn apply(&mut self, entries: &Catalog) {
         let Catalog { keyspaces, plugins, principals, basics, dropped } = entries.clone();
         for name in dropped.keys() {
@@ -176,7 +179,7 @@ impl Catalog {
         self.basics = basics.or(self.basics.take());
     }
 
-    /// The highest counter of its revisions.
+    /// Returns the highest revision counter of any entry.
     pub fn counter(&self) -> u64 {
         let keyspaces = self.keyspaces.values().map(|entry| entry.revision);
         let plugins = self.plugins.values().map(|entry| entry.revision);
@@ -187,18 +190,18 @@ impl Catalog {
         all.map(|revision| revision.counter).max().unwrap_or(0)
     }
 
-    /// Names that point to these bytes, removed ones included.
+    /// Returns the entries that point to this module, including removed ones.
     pub fn names_of(&self, hash: PluginHash) -> impl Iterator<Item = &PluginEntry> {
         let from = (hash, String::new());
         self.plugins.range(from..).map(|(_, entry)| entry).take_while(move |entry| entry.hash == hash)
     }
 
-    /// Modules that some name points to.
+    /// Returns the plugin entries that have not been removed.
     pub fn live_plugins(&self) -> impl Iterator<Item = &PluginEntry> {
         self.plugins.values().filter(|plugin| !plugin.removed)
     }
 
-    /// Keyspaces whose policy refers to a module.
+    /// Returns the keyspaces whose policy refers to a module.
     pub fn users(&self, hash: PluginHash) -> impl Iterator<Item = &KeyspaceEntry> {
         let uses = move |entry: &&KeyspaceEntry| {
             entry.settings.policy.plugin().is_some_and(|plugin| plugin.hash == hash)
@@ -206,19 +209,19 @@ impl Catalog {
         self.keyspaces.values().filter(uses)
     }
 
-    /// Keyspaces that used a module lately, use another one now, and may go back.
+    /// Returns the keyspaces that keep a module for rollback.
     pub fn former_users(&self, hash: PluginHash) -> impl Iterator<Item = &KeyspaceEntry> {
         let used = move |entry: &&KeyspaceEntry| entry.former.iter().any(|plugin| plugin.hash == hash);
         self.keyspaces.values().filter(used)
     }
 
-    /// Keyspaces for which a module is kept.
-    pub fn keepers(&self, hash: PluginHash) -> impl Iterator<Item = &KeyspaceEntry> {
+    /// Returns the keyspaces that use a module or keep it for rollback.
+    pub fn retainers(&self, hash: PluginHash) -> impl Iterator<Item = &KeyspaceEntry> {
         self.users(hash).chain(self.former_users(hash))
     }
 
-    /// Modules that are kept for some keyspace.
-    pub fn kept(&self) -> BTreeSet<PluginHash> {
+    /// Returns the modules that some keyspace uses or keeps for rollback.
+    pub fn retained_modules(&self) -> BTreeSet<PluginHash> {
         let of = |entry: &KeyspaceEntry| {
             let now = entry.settings.policy.plugin().map(|plugin| plugin.hash);
             now.into_iter().chain(entry.former.iter().map(|plugin| plugin.hash)).collect::<Vec<_>>()
@@ -226,13 +229,13 @@ impl Catalog {
         self.keyspaces.values().flat_map(of).collect()
     }
 
-    /// Modules that some name points to, with their sizes.
+    /// Returns the sizes of the modules that some name still points to.
     pub fn live_modules(&self) -> BTreeMap<PluginHash, u64> {
         self.live_plugins().map(|plugin| (plugin.hash, plugin.size_bytes)).collect()
     }
 
-    /// The catalog that a build from before the chain has stored, and the disk that it names as lost.
-    pub(crate) fn decode_unchained(bytes: Bytes) -> Result<(Catalog, Option<Lost>), Malformed> {
+    /// Decodes a catalog stored before the metadata log existed, and the disk that it marks as lost.
+    pub(crate) fn decode_legacy(bytes: Bytes) -> Result<(Catalog, Option<Lost>), Malformed> {
         let mut reader = Reader::new(bytes);
         let read = Catalog::read_with_lost(&mut reader)?;
         reader.end("catalog")?;
@@ -262,7 +265,7 @@ impl Catalog {
         }
     }
 
-    /// Nothing of it shares the memory of what it is read from.
+    /// Decodes a catalog. The result shares no memory with the input buffer.
     pub(crate) fn read(r: &mut Reader) -> Result<Catalog, Malformed> {
         Catalog::read_with_lost(r).map(|(catalog, _)| catalog)
     }
@@ -287,7 +290,7 @@ impl Catalog {
                 return Err(Malformed("catalog parts"));
             }
             catalog.principals = if parts & 1 != 0 { Some(read_principals(r)?) } else { None };
-            catalog.basics = if parts & 2 != 0 { Some(Basics::read(r)?) } else { None };
+            catalog.basics = if parts & 2 != 0 { Some(ClusterSettings::read(r)?) } else { None };
             if parts & 4 != 0 {
                 let counter = codec::read_revision(r)?.counter;
                 let (node, disk) = (NodeId(r.u64("lost node")?), DiskId(r.u64("lost disk")?));

@@ -1,12 +1,15 @@
-//! What core and its shell say about a chunk: keys that travel as a sorted run, past the driver, the link and the log (E37–E40).
+//! Types that `core` and the server exchange about chunks. A chunk is a sorted run of keys that is
+//! transferred during rebalancing, bypassing the event loop, the regular peer connection and the write-ahead
+//! log.
 //!
 //! ```text
-//!   donor    Effect::Export ─▶ shell ═══ pieces ═══▶ shell ─ a staged table and its survey ─▶ Event::ChunkStaged    joiner
-//!            Event::Exported ◀─ shell ◀══ the verdict ══ shell ◀─ ingested, or dropped ◀────── Effect::Import
+//!   donor                                                                             joiner
+//!   Effect::Export  ─▶ server ═══ pieces ═══▶ server ─ a staged table, its survey ─▶ Event::ChunkStaged
+//!   Event::Exported ◀─ server ◀══ outcome ═══ server ◀─ ingested, or dropped ─────── Effect::Import
 //! ```
 //!
-//! In: keys and heads of a peer, never trusted. Out: all that core has to know of them. Absent: bodies; which chunks are sent and taken
-//! (`transfer`).
+//! `core` never sees the values. It gets a [`Survey`] of the peer's keys and heads, which are not trusted.
+//! `transfer` decides which chunks to send and to accept.
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::ring::{PlanVersion, Slot, token};
@@ -14,79 +17,81 @@ use crate::storage_key;
 use crate::version::{KeyState, Kind, Stamp, codec};
 use bytes::Bytes;
 
-/// Keys of a chunk at most. Its receiver looks at the slot of each in one turn.
+/// The maximum number of keys in a chunk. The receiver checks all of their slots in one step.
 pub const CHUNK_KEYS_MAX: u64 = 64 << 10;
-/// A chunk ends with the record that passes so many bytes.
+/// A chunk ends with the record that takes it past this many bytes.
 pub const CHUNK_BYTES_MAX: u64 = 64 << 20;
 
-/// A chunk that is to be sent.
+/// An instruction to send a chunk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChunkOrder {
-    /// Who gains the keys.
+    /// The node that receives the keys.
     pub to: NodeId,
-    /// Names the change.
+    /// The plan version that identifies the membership change.
     pub placed: PlanVersion,
-    /// Storage keys, each from, inclusive, and to, exclusive; in order and apart.
+    /// The storage key ranges to send, each with an inclusive start and an exclusive end. They are sorted and
+    /// disjoint.
     pub spans: Vec<(Bytes, Bytes)>,
-    /// The chunk ends with the record that passes so many bytes, or with [`CHUNK_KEYS_MAX`] keys.
+    /// The chunk ends with the record that takes it past this many bytes, or at [`CHUNK_KEYS_MAX`] keys.
     pub bytes_max: u64,
-    /// The pace.
+    /// The rate limit.
     pub bytes_per_s: u64,
 }
 
-/// A chunk that its receiver holds durably. A chunk without keys has never left.
+/// A chunk that its receiver has stored durably. A chunk without keys is not actually sent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChunkSent {
-    /// How many keys it had.
+    /// The number of keys in the chunk.
     pub keys: u64,
-    /// Their bytes, compressed as they are stored.
+    /// The size of the chunk in bytes, compressed as stored.
     pub bytes: u64,
-    /// The storage key with which the next chunk begins; None: the spans are at their end.
+    /// The storage key at which the next chunk begins, or `None` if the spans are exhausted.
     pub next: Option<Bytes>,
 }
 
-/// Why a chunk was not taken.
+/// Why a chunk was not accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChunkFailure {
-    /// The receiver has enough to do. Send it again later.
+    /// The receiver is overloaded. Retry later.
     #[error("the receiver is busy")]
     Busy,
-    /// Anything else, in words for an operator.
+    /// Any other failure, with a message for the operator.
     #[error("{0}")]
     Failed(String),
 }
 
-/// The receiving shell's name for a staged chunk.
+/// Identifies a staged chunk on the receiving server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChunkId(pub u64);
 
-/// A chunk that lies on the disk, where no read sees it.
+/// A chunk that is on disk but not yet visible to reads.
 #[derive(Clone, Debug)]
 pub struct StagedChunk {
-    /// To find it again.
+    /// The id by which the server finds the chunk again.
     pub id: ChunkId,
-    /// Who has sent it; proven, and the process with which this node is linked.
+    /// The sender. It is authenticated, and is the process to which this node is connected.
     pub from: NodeId,
-    /// Of its order.
+    /// The plan version from the chunk's [`ChunkOrder`].
     pub placed: PlanVersion,
-    /// Of all its records.
+    /// A summary of the chunk's records.
     pub survey: Survey,
 }
 
-/// What the records of a chunk come to. The shell adds them as it stages them, on a thread of its own.
+/// A summary of a chunk's records. The server builds it on a separate thread while it stages them.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
-    /// Those with keys, in order.
+    /// The slots that have keys, in order.
     pub(crate) slots: Vec<(KeyspaceId, Slot)>,
-    /// Of each keyspace's first record, and so of all.
+    /// The kind of each keyspace's first record, which all its other records share.
     pub(crate) kinds: Vec<(KeyspaceId, Kind)>,
-    /// The highest of a register.
+    /// The highest timestamp of any `lww` register.
     pub(crate) stamp: Option<Stamp>,
     keys: u64,
 }
 
 impl Survey {
-    /// The next record, in the order of storage keys. False: the record is no state of a key, or one too many, and must be left out.
+    /// Adds the next record, in storage key order. Returns `false` if the record must be left out, because it
+    /// is not a valid key state or the chunk is full.
     pub fn add(&mut self, storage_key: &Bytes, head: &Bytes) -> bool {
         let Some((keyspace, key)) = storage_key::parse_object(storage_key) else { return false };
         let (Ok(state), token) = (codec::outline(head), token(keyspace, &key)) else { return false };
@@ -108,14 +113,14 @@ impl Survey {
     }
 }
 
-/// What a node's disk holds, as its shell tells now and then.
+/// A node's disk usage, which the server reports periodically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskUse {
-    /// Of tables and memtables.
+    /// The size of the tables and memtables.
     pub stored_bytes: u64,
-    /// Of tables, about.
+    /// The approximate number of keys in tables.
     pub keys: u64,
-    /// What may still be written.
+    /// The disk space that is still available.
     pub available_bytes: u64,
 }
 

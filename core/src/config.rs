@@ -1,112 +1,115 @@
-//! What a node knows from the start: itself, the members, its patience.
+//! A node's static configuration: its id, the initial members, timeouts and limits.
 //!
-//! In: the shell's validated configuration. Out: a typed struct. Absent: files and defaults of
-//! the shell.
+//! The server builds it from its own validated configuration.
 
 use crate::catalog::{PluginEntry, Protocol};
 use crate::id::NodeId;
 use crate::mutant::Mutant;
-use crate::ring::{RingNode, STAND_INS_MAX};
+use crate::ring::{FALLBACKS_MAX, RingNode};
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Member {
-    /// For people; the id follows from it.
+    /// The human-readable name, from which the id is derived.
     pub name: String,
-    /// As the ring sees it.
+    /// The member's description on the ring.
     pub ring: RingNode,
 }
 
 /// A node's configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// This node; one of the members.
+    /// This node's id. It must be one of the members.
     pub node: NodeId,
-    /// All members, this one included. A node replaces them by those of its document.
+    /// All members, including this node. Once the node has cluster metadata, it replaces them with the
+    /// members listed there.
     pub members: Vec<Member>,
-    /// Of a node that was invited: the version that did it. Its `members` are only those to whom it turns for a document.
+    /// For an invited node, the metadata version that invited it. `members` then lists only the nodes from
+    /// which it fetches the metadata.
     pub invited_at: Option<u64>,
     /// The cluster's name.
     pub cluster: String,
-    /// Shared by all nodes; seals contexts until the cluster has keys of their own for them.
+    /// The secret that all nodes share. Contexts are signed with a key derived from it until the catalog has
+    /// context keys.
     pub cluster_secret: Vec<u8>,
-    /// Nobody else knows it, and no other start of a node has had it: what new keys for contexts are made of.
+    /// A secret that is unique to this boot and known to no other node. New context keys are derived from it.
     pub fresh_secret: [u8; 32],
-    /// The newest that this node speaks.
+    /// The newest protocol that this node speaks.
     pub protocol: Protocol,
-    /// Shipped with every node.
+    /// The plugins that ship with every node.
     pub built_in: Vec<PluginEntry>,
-    /// Whether they are compiled already. Otherwise the shell compiles those that a keyspace
-    /// refers to, and says so with [`crate::event::Event::PluginLoaded`].
+    /// Whether the built-in plugins are already compiled. If not, the server compiles those that a keyspace
+    /// refers to, and reports each with [`crate::event::Event::PluginLoaded`].
     pub built_in_compiled: bool,
-    /// Patience of requests that do not say theirs.
+    /// Default request timeout.
     pub timeout_ms: u64,
-    /// Longest patience that a request may ask for.
+    /// Maximum timeout that a request may ask for.
     pub timeout_ms_max: u64,
-    /// After so long without an answer a read asks one more replica.
+    /// How long a read waits for an answer before it asks one more replica.
     pub hedge_ms: u64,
-    /// Where peers find this node; told to them, so that they notice when it changes.
+    /// This node's peer address. It is gossiped, so that peers notice when it changes.
     pub address: String,
-    /// How often this node's heart beats and it gossips. The detector's patience follows from it.
+    /// The interval of heartbeats and gossip. The failure detector's timeouts are derived from it.
     pub gossip_period_ms: u64,
-    /// With how many members at a time.
+    /// The number of members to gossip with in each period.
     pub fanout: usize,
-    /// Suspicion from which a member is asked after others.
+    /// The phi value at which a member is suspect, and is asked only after the others.
     pub phi_suspect: f64,
-    /// Suspicion from which, times the multiplier of the own health, a member counts as down.
+    /// The phi value at which a member counts as down. It is scaled by the local health multiplier.
     pub phi_down: f64,
-    /// How long a node that has booted waits for a member that can tell whether its disk is an old
-    /// one, before it serves all the same.
-    pub join_patience_ms: u64,
-    /// A member that was down for so long is forgotten: its disk may not come back.
+    /// How long a booting node waits for a member that can verify its disk, before it serves anyway.
+    pub join_timeout_ms: u64,
+    /// How long a member may be down before it is forgotten, after which its disk is no longer accepted.
     pub forget_ms: u64,
-    /// After so long without an answer a write's stand-ins are asked; sooner where the request has
-    /// less patience.
-    pub stand_in_after_ms: u64,
-    /// Stand-ins of a key, the same at every member. A simulation takes fewer, so that a few nodes have scopes that differ.
-    pub stand_ins_max: usize,
-    /// Hints kept for one node in bytes; beyond, repair takes over.
+    /// How long a write waits for a primary before it tries a fallback replica. Requests with a short timeout
+    /// wait less.
+    pub fallback_after_ms: u64,
+    /// The number of fallback replicas of a key, which must be the same on every member. Simulations use
+    /// fewer, so that slots have different scopes even in a small cluster.
+    pub fallbacks_max: usize,
+    /// Maximum size of the hints for one node, in bytes. Beyond it, repair takes over.
     pub hint_bytes_max: u64,
-    /// Hints older than this are given to the target's fellow primaries, and up to repair.
+    /// Hints older than this are sent to the key's other primaries, and repair takes over.
     pub hint_age_ms_max: u64,
-    /// At what pace hints go home, to all nodes together.
+    /// The rate limit of hint replay, for all targets together.
     pub hint_rate_bytes_per_s: u64,
-    /// Hints under way to one node.
+    /// Maximum number of hints in flight to one node.
     pub hint_window: usize,
-    /// How often it is looked whether hints can go home.
+    /// How often to check whether hints can be replayed.
     pub hint_period_ms: u64,
     /// How often a round of anti-entropy begins.
     pub anti_entropy_period_ms: u64,
-    /// What repair may send each second.
+    /// The rate limit for data that repair sends.
     pub repair_bytes_per_s: u64,
-    /// What a node may give each second to members that gain its keys.
+    /// The rate limit for data that this node sends during rebalancing.
     pub transfer_bytes_per_s: u64,
-    /// Members change in arcs of which this node stores about so much at most; at least 1.
+    /// Rebalancing proceeds in arcs of which this node stores at most about this many bytes. Must be at least
+    /// 1.
     pub arc_bytes_max: u64,
-    /// How often what deletes leave behind is looked for; 0: never.
+    /// How often to scan for tombstones to collect. 0 disables the scan.
     pub collect_period_ms: u64,
-    /// How long a collected key is remembered: longer than any message or request can be under way.
-    pub grave_ms: u64,
+    /// How long a GC marker is kept. Must be longer than any message or request can be in flight.
+    pub gc_marker_ms: u64,
     /// Requests in flight beyond which new ones are shed.
     pub in_flight_max: usize,
-    /// What requests in flight may weigh together, in bytes: beyond, new ones are shed.
+    /// Maximum total cost of the requests in flight, in bytes. Beyond it, new requests are shed.
     pub cost_in_flight_max: u64,
-    /// Reads a second from which on the reads of a key that are under way at once share a flight
-    /// (see `reads::flights`); 0: those of every key.
+    /// The per-key read rate at which concurrent reads of the key are coalesced (see `reads`). 0 coalesces
+    /// reads of every key.
     pub shared_reads_per_s: u32,
-    /// Bytes of plugins' answers that are kept for further reads.
+    /// Size of the cache of plugin results, in bytes.
     pub view_cache_bytes: usize,
-    /// A pass of the scrub begins so long after the one before (see `scrub`).
+    /// The interval between scrub passes (see `scrub`).
     pub scrub_period_ms: u64,
-    /// What the scrub reads in a second at most, in bytes.
+    /// The rate limit for data that the scrub reads.
     pub scrub_bytes_per_s: u64,
-    /// A bug to run with, in a simulation that must find it.
+    /// The mutant (deliberate bug) to enable, which the simulation must detect.
     #[cfg(feature = "mutants")]
     pub mutant: Option<Mutant>,
 }
 
 impl Config {
-    /// With default patience.
+    /// Creates a configuration with default timeouts and limits.
     pub fn new(node: NodeId, members: Vec<Member>, cluster_secret: Vec<u8>) -> Config {
         Config {
             node,
@@ -126,10 +129,10 @@ impl Config {
             fanout: 3,
             phi_suspect: 5.0,
             phi_down: 8.0,
-            join_patience_ms: 2_000,
+            join_timeout_ms: 2_000,
             forget_ms: 7 * 24 * 3_600 * 1_000,
-            stand_in_after_ms: 200,
-            stand_ins_max: STAND_INS_MAX,
+            fallback_after_ms: 200,
+            fallbacks_max: FALLBACKS_MAX,
             hint_bytes_max: 256 << 20,
             hint_age_ms_max: 3 * 3_600_000,
             hint_rate_bytes_per_s: 32 << 20,
@@ -140,7 +143,7 @@ impl Config {
             transfer_bytes_per_s: 256 << 20,
             arc_bytes_max: 4 << 30,
             collect_period_ms: 200,
-            grave_ms: 300_000,
+            gc_marker_ms: 300_000,
             in_flight_max: 20_000,
             cost_in_flight_max: 256 << 20,
             shared_reads_per_s: 500,
@@ -152,22 +155,22 @@ impl Config {
         }
     }
 
-    /// As people call this node.
+    /// Returns this node's name.
     pub(crate) fn own_name(&self) -> String {
         let own = self.members.iter().find(|member| member.ring.id == self.node);
         own.map_or_else(String::new, |member| member.name.clone())
     }
 
-    /// The bug to run with, for a room that is asked outside of a turn.
-    pub(crate) fn planted(&self) -> Option<Mutant> {
+    /// Returns the enabled mutant, for code that runs without a `StepContext`.
+    pub(crate) fn active_mutant(&self) -> Option<Mutant> {
         #[cfg(feature = "mutants")]
         return self.mutant;
         #[cfg(not(feature = "mutants"))]
         None
     }
 
-    /// Whether to behave as this bug does. Always false outside of simulations.
+    /// Returns whether this mutant is enabled. Always false outside of simulations.
     pub(crate) fn has(&self, mutant: Mutant) -> bool {
-        self.planted() == Some(mutant)
+        self.active_mutant() == Some(mutant)
     }
 }

@@ -1,8 +1,8 @@
-//! What the rooms of a node count, for operators.
+//! Event counters that the components increment and the node exports as metrics.
 //!
-//! In: rooms that add to a count. Out: all counts. Absent: what each of them means, which stands beside its name in `node/status`.
+//! Each counter is described next to its metric name in `node/status`.
 
-/// Counts since the start.
+/// Counts since the node started.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) writes: u64,
@@ -24,7 +24,7 @@ pub(crate) struct Counters {
     pub(crate) joins: u64,
     pub(crate) plugin_failures: u64,
     pub(crate) unvalidated: u64,
-    pub(crate) set_aside: u64,
+    pub(crate) quarantined: u64,
     pub(crate) write_backs: u64,
     pub(crate) breakers: u64,
     pub(crate) amnesias: u64,
@@ -42,7 +42,7 @@ pub(crate) struct Counters {
     pub(crate) transfer_bytes: u64,
     pub(crate) other_plan: u64,
     pub(crate) hints_stored: u64,
-    pub(crate) hints_home: u64,
+    pub(crate) hints_replayed: u64,
     pub(crate) hints_dropped: u64,
     pub(crate) hints_given_up: u64,
     pub(crate) hints_malformed: u64,

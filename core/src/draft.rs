@@ -1,13 +1,13 @@
-//! A key's state in memory, and how that state stands to the disk. Pure.
+//! A key's in-memory state, and whether it has been written to disk.
 //!
 //! ```text
 //!   Unread ─ Read ─▶ Reading ─ Load ─▶ Clean ─ Change ─▶ Changed ─ Submit ─▶ Clean
 //!      ▲                                 └──── Remove ─▶ Removed ─ Submit ─▶ Clean
-//!      └── Lose: a write failed, or a stand-in has no room
+//!      └── Lose: a write failed, or a fallback replica has no space for hints
 //! ```
 //!
-//! `replica` keeps a draft for each key with work under way, and lends it to `writes`, which puts this node's own writes into
-//! it. In: states, changes. Out: what is to be stored. Absent: the order of work on a key (`replica`).
+//! `replica` keeps a draft for each key with work in progress, and orders that work. It lends the draft to
+//! `writes`, which applies the writes that this node coordinates.
 
 use crate::event::Record;
 use crate::id::{Dot, Millis, OpId};
@@ -16,14 +16,14 @@ use crate::ring::Primaries;
 use crate::target::Target;
 use crate::version::{DotSet, KeyState, Kind, Stamp, codec};
 
-/// How a draft stands to the disk.
+/// How a draft relates to the state on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// No state is in memory.
     Unread,
-    /// Storage was asked for the state.
+    /// A storage read is in flight.
     Reading,
-    /// The state is on the disk, or in a write that is under way.
+    /// The state is on disk, or in a write that is in flight.
     Clean,
     /// The next write stores the state.
     Changed,
@@ -31,7 +31,7 @@ pub(crate) enum Phase {
     Removed,
 }
 
-/// What happens to a draft; see the head of this file.
+/// An input to the state machine of [`Phase`].
 #[derive(Clone, Copy, Debug)]
 enum Input {
     Read,
@@ -43,7 +43,7 @@ enum Input {
 }
 
 impl Phase {
-    /// The phase after an input. None: the input cannot come in this phase.
+    /// Returns the next phase, or `None` if the input is not allowed in this phase.
     fn step(self, input: Input) -> Option<Phase> {
         use Phase::*;
         match (self, input) {
@@ -51,58 +51,63 @@ impl Phase {
             (Reading, Input::Load) | (Changed | Removed, Input::Submit) => Some(Clean),
             (Clean | Changed, Input::Change) => Some(Changed),
             (Removed, Input::Change) | (Clean | Changed | Removed, Input::Remove) => Some(Removed),
-            // A key is read only while no write of the key is under way, so no write fails then.
+            // A key is read only while none of its writes is in flight, so no write can fail in `Reading`.
             (Unread | Clean | Changed | Removed, Input::Lose) => Some(Unread),
             _ => None,
         }
     }
 }
 
-/// Where a key's state is kept.
+/// Where a key's state is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Home {
-    /// As this node's own copy.
+pub(crate) enum Destination {
+    /// In this node's own copy of the key.
     Object,
-    /// As hints for the key's primaries: this node stands in.
+    /// In hints for the key's primaries, because this node is a fallback replica.
     Hints(Primaries),
 }
 
-/// See the head of this file.
+/// The in-memory state of a key that has work in progress.
 pub(crate) struct Draft {
     pub(crate) target: Target,
-    pub(crate) home: Home,
-    /// This node's own writes that go to the other replicas when the state is next stored.
+    pub(crate) destination: Destination,
+    /// Locally coordinated writes to replicate when the state is next stored.
     pub(crate) unsent: Vec<OpId>,
     phase: Phase,
     state: Option<KeyState>,
-    /// The state's bytes, if they are at hand.
+    /// The encoded state, if cached.
     record: Option<Record>,
 }
 
 impl Draft {
-    pub(crate) fn unread(target: Target, home: Home) -> Draft {
-        Draft { target, home, unsent: Vec::new(), phase: Phase::Unread, state: None, record: None }
+    pub(crate) fn unread(target: Target, destination: Destination) -> Draft {
+        Draft { target, destination, unsent: Vec::new(), phase: Phase::Unread, state: None, record: None }
     }
 
-    /// A register's draft begins from nothing: storage keeps the greater of the draft and what is there (R15).
-    pub(crate) fn of_register(target: Target, home: Home) -> Draft {
-        Draft { phase: Phase::Clean, state: Some(KeyState::empty(Kind::Lww)), ..Draft::unread(target, home) }
+    /// Creates an empty draft for an `lww` key. No read is needed, because storage keeps the greater of the
+    /// draft and the stored version (R15).
+    pub(crate) fn of_register(target: Target, destination: Destination) -> Draft {
+        Draft {
+            phase: Phase::Clean,
+            state: Some(KeyState::empty(Kind::Lww)),
+            ..Draft::unread(target, destination)
+        }
     }
 
     fn step(&mut self, input: Input) {
         let Some(next) = self.phase.step(input) else {
-            panic!("{input:?} of a key that is {:?}", self.phase)
+            panic!("unexpected input {input:?} for a draft in phase {:?}", self.phase)
         };
         self.phase = next;
         let is_loaded = !matches!(next, Phase::Unread | Phase::Reading);
-        assert_eq!(self.state.is_some(), is_loaded, "a draft has a state from its load until its loss");
+        assert_eq!(self.state.is_some(), is_loaded, "a draft has a state exactly while it is loaded");
     }
 
     pub(crate) fn phase(&self) -> Phase {
         self.phase
     }
 
-    /// Whether the disk is owed a write.
+    /// Returns whether the draft has changes that were not submitted to storage.
     pub(crate) fn is_dirty(&self) -> bool {
         matches!(self.phase, Phase::Changed | Phase::Removed)
     }
@@ -111,12 +116,12 @@ impl Draft {
         self.state.as_ref()
     }
 
-    /// Whoever changes the state calls [`Draft::changed`] afterwards.
+    /// Returns the state for modification. The caller must then call [`Draft::changed`].
     pub(crate) fn state_mut(&mut self) -> Option<&mut KeyState> {
         self.state.as_mut()
     }
 
-    /// The state's bytes, encoded once.
+    /// Returns the encoded state, and caches it.
     pub(crate) fn record(&mut self) -> Option<Record> {
         let state = self.state.as_ref()?;
         Some(self.record.get_or_insert_with(|| codec::record(state)).clone())
@@ -131,76 +136,79 @@ impl Draft {
         self.step(Input::Load);
     }
 
-    /// The state was changed in place. `record`: its new bytes, if they are at hand.
+    /// Marks the state as modified in place. `record` is its new encoding, if available.
     pub(crate) fn changed(&mut self, record: Option<Record>) {
         self.record = record;
         self.step(Input::Change);
     }
 
-    /// Another state takes the place of this one.
+    /// Replaces the state.
     pub(crate) fn replace(&mut self, state: KeyState, record: Option<Record>) {
         self.state = Some(state);
         self.changed(record);
     }
 
-    /// The state is to be stored once more as it is.
+    /// Marks the unchanged state to be stored again.
     pub(crate) fn store_again(&mut self) {
         self.step(Input::Change);
     }
 
-    /// The key is collected. It counts as `remains` while work is under way.
+    /// Marks the key as garbage collected. Work still in progress sees `remains` as its state.
     pub(crate) fn remove(&mut self, remains: KeyState) {
         (self.state, self.record) = (Some(remains), None);
         self.step(Input::Remove);
     }
 
-    /// Storage was handed what it was owed.
+    /// Marks the pending change as submitted to storage.
     pub(crate) fn submitted(&mut self) {
-        debug_assert!(self.unsent.is_empty(), "own writes leave for the replicas when they go to the disk");
+        debug_assert!(
+            self.unsent.is_empty(),
+            "local writes are replicated when they are submitted to storage"
+        );
         self.step(Input::Submit);
     }
 
-    /// The disk does not hold the state and will not: further work begins with a read.
+    /// Discards a state that will not reach the disk. Further work starts with a read.
     pub(crate) fn lose(&mut self) {
         (self.state, self.record) = (None, None);
         self.step(Input::Lose);
     }
 }
 
-/// What a write was given to be stored under.
+/// The dot and timestamp issued to a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Issued {
     pub(crate) dot: Dot,
-    /// The counter of the same actor's dot of this key before `dot`.
+    /// The counter of this actor's previous dot for the key.
     pub(crate) previous: u64,
     pub(crate) stamp: Stamp,
 }
 
 impl Issued {
-    /// The dots that are the write's own.
+    /// Returns the dots that the write claims.
     pub(crate) fn claim(&self) -> DotSet {
         DotSet::single(self.dot, self.previous)
     }
 }
 
-/// An operation that the plugin was asked to apply to a draft.
+/// An operation that the plugin is applying to a draft.
 pub(crate) struct Applying {
     pub(crate) op: OpId,
-    /// These dots are the operation's, whether or not it succeeds.
+    /// The operation's dots, which are consumed whether or not it succeeds.
     pub(crate) issued: Issued,
-    /// The claim of the fragment that the plugin was shown.
+    /// The claim of the fragment that was passed to the plugin.
     pub(crate) base: Option<DotSet>,
-    /// How often the state had been reset by then.
+    /// How many times the state had been reset when the call started.
     pub(crate) resets: u64,
-    /// When the client loses patience.
+    /// When the client's request times out.
     pub(crate) deadline: Millis,
 }
 
-/// What became of a write that was lent a draft.
+/// The result of applying a write to a draft.
 pub(crate) enum Applied {
-    /// The write is in the state, or was refused.
+    /// The write was applied or rejected.
     Done,
-    /// The write is in the state and has deleted operands: a join that failed may succeed now.
+    /// The write was applied and deleted operands, so a join that failed may now succeed.
     Shrunk,
     /// The write waits for a durable actor.
     NoDot,
@@ -208,15 +216,15 @@ pub(crate) enum Applied {
     NeedsPlugin,
 }
 
-/// What became of an operation that was lent a draft while the plugin was free.
+/// The result of trying to start an operation on a draft while the plugin is free.
 pub(crate) enum Attempt {
-    /// The operation needs nothing more of the plugin, or was refused.
+    /// The operation needs no further plugin call, or was rejected.
     Over,
     /// The operation waits for a durable actor.
     NoDot,
-    /// The operation needs one joined state.
+    /// The fragments must be joined into one state first.
     JoinFirst,
-    /// The plugin is to apply the operation.
+    /// The plugin must be called to apply the operation.
     Call(Box<Applying>, Box<PluginCall>),
 }
 

@@ -1,4 +1,4 @@
-//! What comes in by the one door, and what goes out.
+//! The inputs ([`Event`]) and outputs ([`Effect`]) of a node.
 //!
 //! ```text
 //!   clients ─┐                              ┌─▶ replies
@@ -8,8 +8,8 @@
 //!   timers  ─┘           Effects            └─▶ notices
 //! ```
 //!
-//! Storage's and plugins' answers come back through the same door as the network's, so a
-//! simulator may delay, reorder, drop or fail any of them. Absent: anything that waits.
+//! The node never blocks. Results from storage and plugins arrive as events, like network messages, so the
+//! simulator can delay, reorder, drop or fail any of them.
 
 use crate::admin::{AdminReply, AdminRequest};
 use crate::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk};
@@ -27,421 +27,428 @@ use std::collections::BTreeSet;
 pub use crate::record::{Durability, Record, WriteOp};
 pub use crate::rows::{Rows, RowsBuilder};
 
-/// Something happened.
+/// An input to the node.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A client asks.
+    /// A client request arrived.
     Client {
-        /// To find it again.
+        /// Identifies the request in [`Effect::Reply`].
         ticket: ClientTicket,
-        /// What it asks.
+        /// The request.
         request: Request,
     },
-    /// An operator asks.
+    /// An admin request arrived.
     Admin {
-        /// To find it again.
+        /// Identifies the request in [`Effect::AdminReply`].
         ticket: ClientTicket,
-        /// What it asks.
+        /// The request.
         request: AdminRequest,
     },
-    /// An operator wants something of this node alone.
+    /// An operator issued a command for this node only.
     Order(Order),
-    /// A peer says something. Any link may lose, delay or repeat it.
+    /// A peer message arrived. Messages may be lost, delayed or duplicated.
     Message {
-        /// Who; proven by the link.
+        /// The sender, as authenticated by the link.
         from: NodeId,
-        /// What.
+        /// The message.
         message: Message,
     },
-    /// The link to a peer came up or went down: a hint about who can be reached, no promise.
+    /// The link to a peer went up or down. This suggests reachability but does not guarantee it.
     Link {
-        /// Which.
+        /// The peer.
         peer: NodeId,
-        /// Up or down.
+        /// Whether the link is now up.
         up: bool,
     },
-    /// A read is done.
+    /// An [`Effect::Read`] completed.
     ReadDone {
-        /// Of the effect.
+        /// The effect's ticket.
         ticket: Ticket,
-        /// The record, folded; None if there is none.
+        /// The folded record, or `None` if the key does not exist.
         result: Result<Option<Record>, StorageFailure>,
     },
-    /// A scan is done.
+    /// An [`Effect::Scan`] completed.
     ScanDone {
-        /// Of the effect.
+        /// The effect's ticket.
         ticket: Ticket,
-        /// What there is, as far as it was read.
+        /// The page that was read.
         result: Result<ScanPage, StorageFailure>,
     },
-    /// Storage has found that it cannot read something, without being asked for it: its verifier.
+    /// Storage's background verifier found unreadable data.
     Damaged {
         /// Half-open ranges of storage keys.
         ranges: Vec<(Bytes, Bytes)>,
     },
-    /// Writes are done: all of them durable as asked for, or none known to be.
+    /// Writes completed. Either all have the requested durability, or none is known to.
     WritesDone {
-        /// Of the effects.
+        /// The effects' tickets.
         tickets: Vec<Ticket>,
-        /// How it went.
+        /// The result, which applies to all of the writes.
         result: Result<(), StorageFailure>,
     },
-    /// A chunk is durable at its receiver, or may not be. Every export ends so.
+    /// An [`Effect::Export`] ended. Every export produces this event.
     Exported {
-        /// Of the effect.
+        /// The effect's ticket.
         ticket: Ticket,
-        /// How it went.
+        /// `Ok` if the chunk is durable at its receiver. After a failure it may or may not be.
         result: Result<ChunkSent, ChunkFailure>,
     },
-    /// A peer's chunk waits for [`Effect::Import`].
+    /// A peer's chunk is staged and waits for [`Effect::Import`].
     ChunkStaged(Box<StagedChunk>),
-    /// A plugin call is done.
+    /// An [`Effect::Plugin`] call completed.
     PluginDone {
-        /// Of the effect.
+        /// The effect's ticket.
         ticket: Ticket,
-        /// Its answer, or why there is none.
+        /// The plugin's result or failure.
         answer: PluginAnswer,
     },
-    /// A module was compiled, or refused.
+    /// A module was compiled or rejected.
     PluginLoaded {
-        /// Which.
+        /// The module's hash.
         hash: PluginHash,
-        /// What it says of itself, or why it was refused.
+        /// The module's self-description, or why it was rejected.
         result: Result<PluginFacts, String>,
     },
-    /// The time asked for by [`crate::Node::next_deadline`] has come (or any other).
+    /// The time from [`crate::Node::next_deadline`] was reached. Sending this at other times is harmless.
     TimerFired,
 }
 
-/// What of a range is wanted at once. The page ends at whichever bound is met first, and holds at least one record if there is any.
+/// A request for one page of a range of storage keys. The page ends at the first limit reached, but holds at
+/// least one record if the range has any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PageWanted {
     /// The first storage key, inclusive.
     pub from: Bytes,
-    /// The last, exclusive.
+    /// The end of the range, exclusive.
     pub to: Bytes,
-    /// Records of a page.
+    /// The maximum number of records in the page.
     pub records_max: usize,
-    /// Bytes of a page.
+    /// The maximum size of the page.
     pub bytes_max: usize,
-    /// Leave values where they are.
+    /// Read only each record's head (its causal metadata), without values.
     pub heads_only: bool,
-    /// From the last key to the first.
+    /// Scan in descending key order.
     pub backwards: bool,
-    /// In a damaged range, also the keys that [`Effect::Excise`] will leave: what was merged into them after the damage.
+    /// In a damaged range, also return the keys that will survive [`Effect::Excise`], with what was merged
+    /// into them after the damage.
     pub above_damage: bool,
-    /// A client waits for it; other pages are read off the path of clients.
+    /// Whether a client is waiting for the page. Other pages are read in the background.
     pub is_awaited: bool,
-    /// The records are wanted in [`ScanPage::rows`].
+    /// Return the records in [`ScanPage::rows`].
     pub as_rows: bool,
 }
 
-/// Some records of a range, in the order that was asked for.
+/// One page of records, in the requested order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScanPage {
-    /// Storage keys and folded records; of scans for heads only, with empty bodies.
+    /// Storage keys and their folded records. Bodies are empty in a heads-only scan.
     pub entries: Vec<(Bytes, Record)>,
-    /// Instead of the entries, where [`PageWanted::as_rows`] says so.
+    /// The records, in place of `entries`, if [`PageWanted::as_rows`] was set.
     pub rows: Rows,
-    /// Where the next page begins, backwards: ends; None: the range is at its end.
+    /// Where the next page starts (or ends, in a backward scan). `None` at the end of the range.
     pub next: Option<Bytes>,
-    /// Ranges (from, inclusive; to, exclusive) that are damaged: what is in them is not known.
+    /// Half-open ranges that are damaged. Their contents are unknown.
     pub damaged: Vec<(Bytes, Bytes)>,
-    /// Counts damage as storage finds it; what [`Effect::Excise`] wants to know.
+    /// A counter that storage advances whenever it finds damage. Pass it to [`Effect::Excise`].
     pub damage_seen: u64,
 }
 
-/// Why storage could not answer.
+/// Why a storage operation failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StorageFailure {
-    /// The record is damaged: never "not found".
+    /// The record is damaged. This must never be treated as "not found".
     Corrupt(String),
-    /// Try later.
+    /// Storage is overloaded; retry later.
     Overloaded,
-    /// Anything else: the node is about to stop.
+    /// Any other failure. The node is about to stop.
     Failed(String),
 }
 
-/// Something to do.
+/// An output of the node, which the driver must perform.
 #[derive(Clone, Debug)]
 pub enum Effect {
-    /// Tell a client.
+    /// Reply to a client.
     Reply {
-        /// Which.
+        /// The request's ticket.
         ticket: ClientTicket,
-        /// What.
+        /// The request's outcome.
         outcome: Outcome,
     },
-    /// Tell an operator.
+    /// Reply to an admin request.
     AdminReply {
-        /// Which.
+        /// The request's ticket.
         ticket: ClientTicket,
-        /// What.
+        /// The reply.
         reply: AdminReply,
     },
-    /// Tell a peer; dropped without a word if the link is down or full.
+    /// Send a message to a peer. It is silently dropped if the link is down or its queue is full.
     Send {
-        /// Whom.
+        /// The recipient.
         to: NodeId,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// Read a key; answered by [`Event::ReadDone`].
     Read {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
         /// The storage key.
         key: Bytes,
     },
-    /// Read a range in the order of its keys; answered by [`Event::ScanDone`].
+    /// Read a range in key order; answered by [`Event::ScanDone`].
     Scan {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
-        /// What of it.
+        /// The range and limits of the page.
         page: PageWanted,
     },
-    /// Give up what is damaged in a range, found up to `seen`, after every key of the range that another
-    /// replica holds was written anew (a Put each, and done) since the page that told `seen`. What was
-    /// given up goes on hiding anything older. Answered by nothing: where it fails, the range stays
-    /// damaged and is found again.
+    /// Discard the damage in a range that was found up to `seen`.
+    ///
+    /// Before this, every key of the range that another replica holds must have been rewritten with a
+    /// completed `Put`, after reading the page that reported `seen`. The discarded part continues to hide
+    /// older data. There is no completion event: on failure, the range stays damaged and is found again.
     Excise {
         /// The first storage key, inclusive.
         from: Bytes,
-        /// The last, exclusive.
+        /// The end of the range, exclusive.
         to: Bytes,
-        /// Of the page that was read before: later damage may hide what was written since.
+        /// The [`ScanPage::damage_seen`] of the page read before the rewrite. Later damage may hide the
+        /// rewritten keys, so it is not discarded.
         seen: u64,
     },
-    /// Write, all or nothing, in the order of the effects; answered by [`Event::WritesDone`].
+    /// Write a batch atomically, in effect order; answered by [`Event::WritesDone`].
     Write {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
-        /// What.
+        /// The operations of the batch.
         ops: Vec<WriteOp>,
-        /// When it counts as done.
+        /// The durability required before the write completes.
         durability: Durability,
     },
     /// Remove all keys of some spans, durably; answered by [`Event::WritesDone`]. After a failure or a crash any of the keys may be left.
     RemoveSpans {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
-        /// Storage keys, each from, inclusive, and to, exclusive. Nothing is written under them meanwhile.
+        /// Half-open ranges of storage keys. Nothing is written to them during the removal.
         spans: Vec<(Bytes, Bytes)>,
     },
     /// Send a chunk; answered by [`Event::Exported`].
     Export {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
-        /// What, to whom, how fast.
+        /// The chunk's range, receiver and rate.
         order: Box<ChunkOrder>,
     },
-    /// Ingest a staged chunk, which [`Event::WritesDone`] answers; or drop it. Either way its sender is told.
+    /// Ingest or drop a staged chunk, and notify its sender. An ingest is answered by [`Event::WritesDone`].
     Import {
-        /// Which.
+        /// The staged chunk.
         chunk: ChunkId,
-        /// The ticket of the ingest, or why there is none.
+        /// The ticket for the ingest, or the reason to drop the chunk.
         verdict: Result<Ticket, ChunkFailure>,
     },
     /// Call a plugin; answered by [`Event::PluginDone`].
     Plugin {
-        /// To find it again.
+        /// Identifies this effect in the resulting event.
         ticket: Ticket,
-        /// Which.
+        /// The plugin to call.
         plugin: PluginHash,
-        /// What to ask.
+        /// The function and its arguments.
         call: PluginCall,
     },
-    /// Compile a module and keep it at hand; answered by [`Event::PluginLoaded`].
+    /// Compile and cache a module; answered by [`Event::PluginLoaded`].
     LoadPlugin {
-        /// Its identity.
+        /// The module's hash.
         hash: PluginHash,
-        /// Its bytes.
+        /// The Wasm module.
         module: Bytes,
     },
-    /// Modules other than these, and than those that are built in, are needed no more: their compiled code goes, from memory and from
-    /// files.
+    /// Evict the compiled code of all modules, from memory and disk, except the listed and built-in ones.
     KeepPlugins {
-        /// Also some that are not there yet.
+        /// The modules to keep. Some may not be loaded yet.
         hashes: BTreeSet<PluginHash>,
     },
-    /// This node's disk may not be used again. From now on it says nothing; set the data directory
-    /// aside, and start anew with an empty one.
+    /// Move the data directory aside and restart with an empty one, because this disk must not be used again.
+    /// The node emits nothing after this.
     RejoinEmpty {
-        /// Why.
+        /// Why the disk must not be used.
         reason: RejoinReason,
     },
-    /// Another process of this node's name goes on, and this one ends. From now on it says nothing; its data directory stays
-    /// as it is.
+    /// Exit, because another process with this node's name takes precedence. The data directory is left
+    /// unchanged. The node emits nothing after this.
     StandDown(StandDown),
-    /// This node is no member any more, and holds nothing. From now on it says nothing; the process may end.
+    /// This node has left the cluster and holds no data, so the process may exit. The node emits nothing
+    /// after this.
     Left,
-    /// Something an operator or a metric wants to know.
+    /// Report an event in logs or metrics.
     Notice(Notice),
 }
 
-/// What happened that nobody asked for.
+/// An event that the node reports to operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// A peer holds a counter of ours that we never issued: our data is older than what left us.
-    /// A new actor was taken.
+    /// A peer holds a dot of this node's actor that this node has no record of issuing, so the local data was
+    /// rolled back. The node switched to a new actor.
     Amnesia {
-        /// What was seen.
+        /// The dot that the peer holds.
         seen: Dot,
-        /// The highest we issued.
+        /// The highest counter that this node is known to have issued.
         issued: u64,
     },
-    /// One dot, two values: kept what was here (a hard error, never merged).
+    /// Two different values have the same dot. The local value was kept. This is a hard error, and the values
+    /// are never merged.
     DotReused {
-        /// Which.
+        /// The reused dot.
         dot: Dot,
         /// The storage key.
         key: Bytes,
     },
-    /// An operand of a lattice's key is joined with nothing from now on; a delete that saw it removes it.
-    SetAside {
-        /// In which keyspace.
+    /// A lattice operand was quarantined: it is excluded from all joins. A delete whose context covers it
+    /// removes it.
+    Quarantined {
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
-        /// Why.
+        /// Why the operand was quarantined.
         reason: String,
     },
-    /// A plugin gave no answer (R7).
+    /// A plugin call failed. The stored data is unchanged (R7).
     PluginFailed {
-        /// Which.
+        /// The plugin.
         plugin: PluginHash,
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Why.
+        /// Why the call failed.
         reason: String,
     },
-    /// Automatic resolutions of this key stopped (R11).
+    /// Write-backs of this key stopped, after too many without a client write (R11).
     BreakerTripped {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
     },
     /// A key's context has grown to many spans.
     LargeContext {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
-        /// How many.
+        /// The number of spans in the context.
         spans: usize,
     },
-    /// A key's siblings together are more than a record holds: what a peer has of it is not taken in here, until a client
-    /// replaces some of them.
+    /// A key's merged siblings would exceed the record size limit. The peer's state is not merged here until
+    /// a client replaces some of them.
     KeyTooLarge {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
-        /// What they come to.
+        /// The total size of the siblings.
         size_bytes: u64,
     },
     /// A record on disk does not decode or its block is damaged.
     CorruptRecord {
         /// The storage key.
         key: Bytes,
-        /// Why.
+        /// What is wrong with the record.
         reason: String,
     },
     /// A replica that lagged was sent the newer state.
     ReadRepair {
-        /// Which.
+        /// The repaired replica.
         replica: NodeId,
     },
     /// A resolution was stored by this node as the key's owner (R3).
     WroteBack {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
     },
-    /// Two replicas hold other contents of a key under equal causality: a plugin that is not deterministic,
-    /// or rot. Both are kept as evidence where the lesser is replaced; the larger digest wins on all replicas.
+    /// Two replicas hold different contents for a key with equal causal metadata, because of a
+    /// nondeterministic plugin or bit rot. The larger digest wins on all replicas. A replica that replaces
+    /// its content keeps both as evidence.
     Divergence {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
-        /// Which key.
+        /// The key.
         key: Bytes,
-        /// Of the content here.
+        /// The digest of the local content.
         mine: Digest,
-        /// Of the peer's.
+        /// The digest of the peer's content.
         theirs: Digest,
-        /// Who that is.
+        /// The peer.
         peer: NodeId,
-        /// The plugin that joins this keyspace's states. Where it tells states apart by fingerprint, other
-        /// bytes alone do not speak against it.
+        /// The plugin that joins this keyspace's states. If it compares states by fingerprint, different
+        /// bytes alone do not imply that it is faulty.
         suspect: Option<PluginHash>,
     },
-    /// A range of the disk could not be read, and another replica could not read all of it either: what only those held
-    /// is lost. All that others hold was taken in, and the range given up.
+    /// A range was partly unreadable both here and on another replica, so data that only those replicas held
+    /// is lost. Everything that other replicas hold was copied, and the damaged range was discarded.
     RangeLost {
-        /// In which keyspace.
+        /// The keyspace name.
         keyspace: String,
         /// The first storage key; inclusive.
         from: Bytes,
         /// The end; exclusive.
         to: Bytes,
-        /// Who else could not read all of it.
+        /// The peers that could not read the whole range either.
         peers: Vec<NodeId>,
     },
-    /// A leaf of this node's own tree was not what its keys add up to; it is now.
+    /// A leaf of the local Merkle tree did not match its keys, and was corrected.
     LeafCorrected {
-        /// Of which keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// Which.
+        /// The leaf's slot.
         slot: Slot,
     },
-    /// All hints kept for a node went home.
-    HintsHome {
-        /// Whose.
+    /// All hints for a node were replayed.
+    HintsReplayed {
+        /// The node that received the hints.
         target: NodeId,
     },
-    /// The document has changed: the catalog, or the members.
+    /// The cluster metadata (catalog or membership) changed.
     CatalogChanged,
-    /// A member has another document of one version than this node: a voter's disk was put back to before its vote. Neither side takes
-    /// the other's changes until an operator recovers the chain.
+    /// A member has different metadata for the same version, because a voter's disk was rolled back to before
+    /// its vote. Neither side accepts the other's changes until an operator recovers the metadata log.
     Forked {
-        /// Which member.
+        /// The member.
         node: NodeId,
-        /// The two differ at this version, and perhaps before.
+        /// A version at which the metadata differs. Earlier versions may differ too.
         version: u64,
     },
-    /// This node has booted and serves from now on.
+    /// This node finished booting and now serves requests.
     Joined {
-        /// A member knew it, and found nothing wrong with its disk.
+        /// Whether a member already knew this node and verified its disk.
         recognised: bool,
     },
-    /// This node's disk came after another one, and was found equal to what the other replicas hold.
-    Refilled,
-    /// A member is taken to be in another state than before.
+    /// This node's replacement disk was rebuilt and matches the other replicas.
+    Rebuilt,
+    /// This node's view of a member's state changed.
     Member {
-        /// Which.
+        /// The member.
         node: NodeId,
-        /// From now on.
+        /// The new state.
         state: MemberState,
     },
-    /// A member is found elsewhere than before.
+    /// A member's address changed.
     AddressChanged {
-        /// Which.
+        /// The member.
         node: NodeId,
-        /// Where it is now.
+        /// The new address.
         address: String,
     },
     /// A member has come back with an empty disk.
     EmptyDisk {
-        /// Which.
+        /// The member.
         node: NodeId,
-        /// The new one.
+        /// The new disk.
         disk: DiskId,
     },
     /// All replicas of some keys have come back with empty directories, and none of them was rebuilt in between.
     AllReplicasEmpty {
-        /// Those replicas.
+        /// The replicas.
         nodes: BTreeSet<NodeId>,
         /// The keyspaces that may have lost keys, at most 16 of them.
         keyspaces: Vec<String>,
@@ -455,49 +462,52 @@ pub enum Notice {
         /// Some keyspace has only one copy of each key, so waiting does not help.
         has_single_copies: bool,
     },
-    /// A member speaks for a disk that is older than what left it; nobody listens.
+    /// A member is running on an outdated disk, so its messages are ignored.
     OldDisk {
-        /// Which.
+        /// The member.
         node: NodeId,
-        /// The old one.
+        /// The outdated disk.
         disk: DiskId,
     },
-    /// A member says that this node's disk is older than what left it; it is given up once so many say so that they are right.
-    SaidToBeOld {
-        /// Who.
+    /// A member reports that this node's disk is outdated. The disk is abandoned once enough members agree.
+    ReportedOutdated {
+        /// The reporting member.
         by: NodeId,
-        /// How many say so.
+        /// How many members have reported it.
         said: usize,
-        /// How many must.
+        /// How many reports are required.
         needed: usize,
     },
-    /// Another process had this node's name for a while, and few members hold it for the node: this one goes on, and is refilled.
+    /// Another process used this node's name for a while, and only a few members accepted it. This process
+    /// continues, and its disk is rebuilt.
     Outlived {
-        /// The other one's.
+        /// The other process's disk.
         disk: DiskId,
     },
-    /// A member hears another process of this node's name. While one is joining it waits, and ends if that goes on.
+    /// A member is in contact with another process that has this node's name. A joining process waits, and
+    /// exits if the conflict persists.
     NameInUse {
-        /// Who says so.
+        /// The reporting member.
         by: NodeId,
         /// The other process.
         rival: Rival,
     },
-    /// This node's wall clock is off the majority's: here no writes are taken that a clock orders or ends.
+    /// This node's wall clock is skewed from the majority's. The node rejects writes whose order or expiry
+    /// depends on the clock.
     ClockOff {
-        /// Negative: behind.
+        /// How far the clock is ahead; negative if it is behind.
         ahead_ms: i64,
     },
-    /// It is right again.
+    /// This node's wall clock is no longer skewed.
     ClockRight,
-    /// A member was down for so long that its disk may not come back.
+    /// A member was down for so long that the cluster no longer accepts its disk.
     Forgotten {
-        /// Which.
+        /// The member.
         node: NodeId,
-        /// The disk.
+        /// The disk that is no longer accepted.
         disk: DiskId,
     },
 }
 
-/// Effects in the order in which they were decided.
+/// Effects in the order in which the node emitted them.
 pub type Effects = Vec<Effect>;

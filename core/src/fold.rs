@@ -1,8 +1,8 @@
-//! How storage folds the fragments of one key: by the same sync that replicas use.
+//! The storage engine's merge operator: folds the stored fragments of one key into one record, with the same
+//! sync that replicas use.
 //!
-//! In: a storage key and its records, newest first. Out: one record. With lattice states nothing is joined
-//! here, operands are kept (semantics §4: on a trap keep the operands; the plugin is asked when
-//! the key is next read or written). Absent: storage itself, which calls this behind its seam.
+//! Lattice operands are kept, not joined, so no plugin runs here. The plugin merges them when the key is next
+//! read or written.
 
 use crate::event::Record;
 use crate::handoff;
@@ -15,15 +15,17 @@ use crate::wire::Malformed;
 use bytes::Bytes;
 use std::cmp::Ordering;
 
-/// The join of two records of which only heads are there and which need no other, made while the newer is written:
-/// a leaf takes part in every write, and piles of its parts would cost more than the sum. None: not such records.
+/// Folds two records that consist only of heads, at the time the newer one is written. Returns `None` unless
+/// they are leaf records. Every write adds a leaf record, so accumulating them would cost more than adding
+/// them up at once.
 pub fn fold_at_once(storage_key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
     storage_key::parse_leaf(storage_key)?;
     leaf::fold_heads(newer_head, older_head)
 }
 
-/// Which of two fragments of a register alone is what [`fold`] makes of both: of their heads, so that only one value is
-/// ever read. True: the newer. None: neither is, or they are no registers.
+/// Decides from the heads alone which of two `lww` fragments [`fold`] would return, so that only one value is
+/// ever read. Returns `true` for the newer one, and `None` if the heads do not decide it or are not
+/// registers.
 pub fn newer_wins(storage_key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<bool> {
     if storage_key::is_hint(storage_key) || storage_key::parse_leaf(storage_key).is_some() {
         return None;
@@ -31,28 +33,30 @@ pub fn newer_wins(storage_key: &[u8], newer_head: &Bytes, older_head: &Bytes) ->
     match codec::register_order(newer_head)?.cmp(&codec::register_order(older_head)?) {
         Ordering::Greater => Some(true),
         Ordering::Less => Some(false),
-        // One write: of an expired one the bytes may be there and gone here.
+        // The same write, but one copy may have dropped its expired value.
         Ordering::Equal => (newer_head == older_head).then_some(true),
     }
 }
 
-/// So long after it has expired a value's bytes leave this disk, whether or not its key was collected. That is done within
-/// minutes while all members are there (`fence`); what expires while one is away would fill the disks of the others. The
-/// hour is for clocks that are ahead: what they let go of is still there by all others.
+/// How long after its expiry a value's bytes are dropped from disk, even if its key has not been collected.
+///
+/// Tombstone GC takes minutes while all members are up, but values that expire while one is down would fill
+/// the others' disks. The hour allows for clocks that are ahead: bytes that such a node drops early still
+/// exist on all other nodes.
 pub const EXPIRED_STORED_MS: u64 = 3_600_000;
 
-/// From when on a record of an object can do without its body, and the head that it has then: once all of its values have
-/// expired, and long ago. None: one does not, or there is none.
+/// Returns the time from which a record's body can be dropped because all its values expired long ago, and
+/// the head to store then. Returns `None` if it has no values, or one that never expires.
 pub fn expiry(storage_key: &[u8], head: &Bytes) -> Option<(Millis, Bytes)> {
     storage_key::slot_of(storage_key)?;
     let mut state = codec::outline(head).ok()?;
     let at = state.values_expire_at()?;
-    let is_let_go = state.drop_expired(at.after(EXPIRED_KEPT_MS));
-    is_let_go.then(|| (at.after(EXPIRED_STORED_MS), codec::record(&state).head))
+    let is_dropped = state.drop_expired(at.after(EXPIRED_KEPT_MS));
+    is_dropped.then(|| (at.after(EXPIRED_STORED_MS), codec::record(&state).head))
 }
 
-/// The join of an object's `fragments_newest_first`; errors if one does not decode or kinds differ.
-/// Own records fold by rules of their own.
+/// Returns the join of a key's fragments, or an error if one does not decode or their kinds differ. Hints and
+/// leaves have their own rules.
 pub fn fold(storage_key: &[u8], fragments_newest_first: &[Record]) -> Result<Record, Malformed> {
     if storage_key::is_hint(storage_key) {
         return handoff::fold(fragments_newest_first);
@@ -68,7 +72,7 @@ pub fn fold(storage_key: &[u8], fragments_newest_first: &[Record]) -> Result<Rec
         if older.kind() != state.kind() {
             return Err(Malformed("fold of two kinds"));
         }
-        // A reused dot is reported where it comes in; here the newer bytes stay.
+        // A reused dot is reported when the state is received. Here the newer bytes win.
         let _ = state.sync(&older);
     }
     Ok(codec::record(&state))
@@ -82,8 +86,8 @@ mod tests {
     use rand::rngs::SmallRng;
     use rand::{Rng, SeedableRng};
 
-    /// Few stamps and dots, so that they often meet. What a dot stands for follows from it, but for the bytes of what
-    /// has expired.
+    /// Returns a random register. There are few timestamps and dots, so that they often collide. The dot
+    /// determines the version, except that an expired value may have been dropped.
     fn register(random: &mut SmallRng) -> Register {
         if random.random_ratio(1, 20) {
             return Register::default();
@@ -91,16 +95,16 @@ mod tests {
         let dot = Dot { actor: ActorId(random.random_range(1..4)), counter: random.random_range(1..4) };
         let kind = dot.actor.0 * 4 + dot.counter;
         let expires_at = kind.is_multiple_of(3).then_some(Millis(70));
-        let let_go = expires_at.is_some() && random.random();
+        let is_dropped = expires_at.is_some() && random.random();
         let value = Bytes::from(format!("value {kind}").repeat(kind as usize));
         let version = Version {
-            content: if let_go || kind.is_multiple_of(5) {
+            content: if is_dropped || kind.is_multiple_of(5) {
                 Content::Tombstone
             } else {
                 Content::Value(value)
             },
             stamp: Stamp { millis: kind / 4, logical: (kind % 2) as u32 },
-            content_type: (kind.is_multiple_of(2) && !let_go).then(|| Bytes::from_static(b"text/plain")),
+            content_type: (kind.is_multiple_of(2) && !is_dropped).then(|| Bytes::from_static(b"text/plain")),
             request: kind.is_multiple_of(2).then_some(RequestMark([kind as u8; 16])),
             receipt: None,
             expires_at,
@@ -112,7 +116,7 @@ mod tests {
     fn the_register_that_wins_by_its_head_is_what_the_fold_makes() {
         let mut random = SmallRng::seed_from_u64(7);
         let key = storage_key::object(KeyspaceId(3), b"k");
-        let (mut told, mut left_to_the_fold) = (0, 0);
+        let (mut decided, mut left_to_the_fold) = (0, 0);
         for _ in 0..20_000 {
             let mut record = || codec::record(&KeyState::Lww(register(&mut random)));
             let both = [record(), record()];
@@ -120,12 +124,12 @@ mod tests {
             match newer_wins(&key, &both[0].head, &both[1].head) {
                 Some(newer) => {
                     assert_eq!(folded, both[usize::from(!newer)]);
-                    told += 1;
+                    decided += 1;
                 }
                 None => left_to_the_fold += 1,
             }
         }
-        assert!(told > 19_000 && left_to_the_fold > 100, "{told} {left_to_the_fold}");
+        assert!(decided > 19_000 && left_to_the_fold > 100, "{decided} {left_to_the_fold}");
     }
 
     #[test]
@@ -178,13 +182,17 @@ mod tests {
             assert_eq!(light.digest(), whole.digest(), "replicas stay equal");
             let mut synced = light.clone();
             assert_eq!(synced.sync(&whole), []);
-            assert_eq!(synced, whole, "whoever has the bytes gives them back");
-            assert_eq!(expiry(&key, &codec::record(&light).head), None, "once");
+            assert_eq!(synced, whole, "a replica that has the bytes restores them");
+            assert_eq!(expiry(&key, &codec::record(&light).head), None, "the body is dropped only once");
         }
         let register =
             KeyState::Lww(Register::of(Dot { actor: ActorId(1), counter: 1 }, version("v", Some(5))));
         let head = codec::record(&register).head;
         assert_eq!(expiry(&key, &head).map(|found| found.0), Some(Millis(5 + EXPIRED_STORED_MS)));
-        assert_eq!(expiry(&storage_key::hint(NodeId(1), &key), &head), None, "an object's alone");
+        assert_eq!(
+            expiry(&storage_key::hint(NodeId(1), &key), &head),
+            None,
+            "only objects expire, not hints"
+        );
     }
 }

@@ -1,33 +1,30 @@
-//! The newtypes by which nodes, writes and requests are told apart.
-//!
-//! In: names, random numbers, counters. Out: values that the compiler does not mix up. Absent:
-//! where any of them comes from.
+//! Newtypes that identify nodes, disks, writes and requests, so that the compiler keeps them distinct.
 
 use std::fmt;
 
-/// Milliseconds since the Unix epoch, as the shell's clock (or the simulator) tells them.
+/// Milliseconds since the Unix epoch, by the clock of the server or the simulator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// This many milliseconds later.
+    /// Returns the time `millis` milliseconds later.
     pub fn after(self, millis: u64) -> Millis {
         Millis(self.0.saturating_add(millis))
     }
 
-    /// Milliseconds from `earlier` to here; 0 if `earlier` is later.
+    /// Returns the milliseconds since `earlier`, or 0 if `earlier` is later.
     pub fn since(self, earlier: Millis) -> u64 {
         self.0.saturating_sub(earlier.0)
     }
 }
 
-/// A node of the cluster for as long as it keeps its name.
+/// Identifies a node. It is derived from the node's name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u64);
 
 impl NodeId {
-    /// The id of the node with this name: the first eight bytes of the name's BLAKE3. Two names
-    /// of one cluster with equal ids are refused when the configuration is read.
+    /// Returns the id for a node name: the first eight bytes of the name's BLAKE3 hash. A configuration in
+    /// which two names have the same id is rejected.
     pub fn from_name(name: &str) -> NodeId {
         let hash = blake3::hash(name.as_bytes());
         let mut first = [0; 8];
@@ -42,8 +39,9 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// One incarnation of a node: random, fresh at every boot that cannot prove its last counter.
-/// Never derived from a name or the time (semantics §3; riak_kv#1865).
+/// Identifies one incarnation of a node, which issues dots. A node draws a new random id at every boot that
+/// cannot prove its last counter. The id is never derived from a name or the time, which could repeat
+/// (riak_kv#1865).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId(pub u64);
 
@@ -53,8 +51,8 @@ impl fmt::Debug for ActorId {
     }
 }
 
-/// A data directory: random, drawn when it is made. A node whose disk was replaced is told from one
-/// that was away, and an older disk that comes back from the one that took its place.
+/// Identifies a data directory. It is drawn at random when the directory is created, and distinguishes a
+/// replaced disk from one that was offline, and an old disk from its replacement.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DiskId(pub u64);
 
@@ -62,7 +60,7 @@ impl DiskId {
     /// The bits that a restored copy shares with its original. Logs show only the others.
     const LINEAGE: u64 = u32::MAX as u64;
 
-    /// The id under which a restored copy of this directory goes on.
+    /// Returns the id for a restored copy of this directory.
     pub fn of_copy(self, random: u64) -> DiskId {
         DiskId(random & !DiskId::LINEAGE | self.0 & DiskId::LINEAGE)
     }
@@ -79,12 +77,12 @@ impl fmt::Debug for DiskId {
     }
 }
 
-/// One write: the `counter`-th that an actor issued.
+/// The unique name of a write: an actor and a counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Dot {
-    /// Who issued it.
+    /// The actor that issued the dot.
     pub actor: ActorId,
-    /// 1 for the actor's first; one sequence for all keys of an actor.
+    /// Starts at 1. An actor has one sequence for all keys.
     pub counter: u64,
 }
 
@@ -100,11 +98,11 @@ impl fmt::Display for Dot {
     }
 }
 
-/// A keyspace, for storage keys and tokens; given out once and never reused.
+/// Identifies a keyspace in storage keys and ring tokens. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyspaceId(pub u32);
 
-/// BLAKE3 of a plugin's uploaded bytes: its identity everywhere.
+/// Identifies a plugin: the BLAKE3 hash of its uploaded bytes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PluginHash(pub [u8; 32]);
 
@@ -120,15 +118,15 @@ impl fmt::Display for PluginHash {
     }
 }
 
-/// Chosen by the client for one logical write and repeated with its retries.
+/// Identifies one logical write. The client chooses it and repeats it in retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub [u8; 16]);
 
 impl RequestId {
-    /// The session of ids that nodes assign.
+    /// The first eight bytes of every id that a node assigns.
     const ASSIGNED: u64 = u64::from_be_bytes(*b"\xffno-id\x00\xff");
 
-    /// The id that a node assigns to a write that came without one.
+    /// Returns the id that a node assigns to a write that came without one.
     pub fn assigned(number: u64) -> RequestId {
         RequestId((u128::from(Self::ASSIGNED) << 64 | u128::from(number)).to_be_bytes())
     }
@@ -139,14 +137,14 @@ impl RequestId {
     }
 }
 
-/// By which the shell finds the client that waits for a reply.
+/// Lets the driver match a reply to the client request that awaits it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientTicket(pub u64);
 
-/// By which core finds what it was doing when an answer of storage or of a plugin comes back.
+/// Matches the result of a storage operation or plugin call to the work that requested it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// A round trip between two nodes, unique to the node and boot that began it.
+/// Identifies a round trip between two nodes. It is unique within the boot of the node that started it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId(pub u64);

@@ -1,22 +1,24 @@
-//! A key and its parts: which keys stand together, and in which order.
+//! Composite keys: a partition key and an optional sort key.
 //!
 //! ```text
-//!   partition                         a key alone: what it is where nobody speaks of sort keys
-//!   partition │ SEPARATOR │ sort key  one of many that the same nodes hold, side by side in the order of their sort keys
+//!   partition                         a plain key, without a sort key
+//!   partition │ SEPARATOR │ sort key  one entry of a partition, stored in sort key order
 //! ```
 //!
-//! A token is made of the partition key, so that all keys of a partition have one. The separator is eight bytes that no text holds; a key that has
-//! them by chance is such a pair, and nothing is wrong with that. In: parts, or a key. Out: the other. Absent: tokens (`ring`), limits on lengths.
+//! The ring token depends only on the partition key, so the same nodes store all keys of a partition. The
+//! separator is eight bytes that cannot occur in UTF-8 text. A binary key that happens to contain them is
+//! treated as a composite key, which is harmless.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// What stands between the partition key and the sort key. Its first byte is in no UTF-8, and nowhere else in it: whatever is
-/// around a separator, it is found where it was put.
+/// Separates the partition key from the sort key. Its first byte is invalid in UTF-8 and does not recur in
+/// it, so adjacent bytes cannot shift where it is found.
 pub const SEPARATOR: [u8; 8] = [0xc1, 0x9d, 0x4e, 0x72, 0xd3, 0x26, 0xb8, 0x15];
 
-/// The key of these parts; without a sort key the partition key itself. None: the partition key holds the separator, or is empty.
+/// Builds a key from its parts. With an empty sort key, the result is the partition key. Returns `None` if
+/// the partition key is empty or contains the separator.
 pub fn joined(partition: &[u8], sort: &[u8]) -> Option<Bytes> {
-    if partition.is_empty() || place(partition).is_some() {
+    if partition.is_empty() || find_separator(partition).is_some() {
         return None;
     }
     let mut key = BytesMut::with_capacity(partition.len() + SEPARATOR.len() + sort.len());
@@ -28,41 +30,42 @@ pub fn joined(partition: &[u8], sort: &[u8]) -> Option<Bytes> {
     Some(key.freeze())
 }
 
-/// The partition key and the sort key; the latter is empty where there is none.
+/// Splits a key into its partition key and sort key. The sort key is empty if there is none.
 pub fn parts(key: &[u8]) -> (&[u8], &[u8]) {
-    match place(key) {
+    match find_separator(key) {
         Some(at) => (&key[..at], &key[at + SEPARATOR.len()..]),
         None => (key, &[]),
     }
 }
 
-/// How many bytes of a key are its users'.
+/// Returns the size of a key without its separator.
 pub fn size_bytes(key: &[u8]) -> usize {
     let (partition, sort) = parts(key);
     partition.len() + sort.len()
 }
 
-fn place(key: &[u8]) -> Option<usize> {
-    // Most keys do not hold its first byte, and that is found out sixteen bytes at a time.
+fn find_separator(key: &[u8]) -> Option<usize> {
+    // Fast path: most keys do not contain the separator's first byte, and `contains` checks sixteen bytes at
+    // a time.
     if !key.contains(&SEPARATOR[0]) {
         return None;
     }
     let at = key.windows(SEPARATOR.len()).position(|window| window == SEPARATOR)?;
-    // Nothing stands before it, or behind: then it divides nothing.
+    // A separator at the very start or end is an ordinary part of the key.
     (at > 0 && at + SEPARATOR.len() < key.len()).then_some(at)
 }
 
-/// Sort keys of a partition, from one, inclusive, to another, exclusive.
+/// A half-open range of sort keys within a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SortRange {
-    /// Empty: the key without a sort key, too.
+    /// The start, inclusive. If empty, the range includes the key without a sort key.
     pub from: Bytes,
-    /// Empty: all that follow.
+    /// The end, exclusive. If empty, the range is unbounded.
     pub to: Bytes,
 }
 
 impl SortRange {
-    /// All that begin so.
+    /// Returns the range of sort keys that start with `prefix`.
     pub fn of_prefix(prefix: &[u8]) -> SortRange {
         let to = match prefix.iter().rposition(|byte| *byte != u8::MAX) {
             Some(last) => {
@@ -75,7 +78,7 @@ impl SortRange {
         SortRange { from: Bytes::copy_from_slice(prefix), to }
     }
 
-    /// What both hold.
+    /// Returns the intersection of two ranges.
     #[must_use]
     pub fn and(self, other: SortRange) -> SortRange {
         let to = match (self.to.is_empty(), other.to.is_empty()) {
@@ -88,12 +91,12 @@ impl SortRange {
         SortRange { from: if to.is_empty() { from } else { from.min(to.clone()) }, to }
     }
 
-    /// Whether a sort key is in it.
+    /// Returns whether the range contains a sort key.
     pub fn holds(&self, sort: &[u8]) -> bool {
         sort >= self.from && (self.to.is_empty() || sort < self.to)
     }
 
-    /// Whether nothing can be in it.
+    /// Returns whether the range can contain no sort key.
     pub fn is_empty(&self) -> bool {
         !self.to.is_empty() && self.from >= self.to
     }
@@ -107,7 +110,7 @@ mod tests {
     use crate::storage_key;
 
     #[test]
-    fn a_key_comes_apart_as_it_was_put_together() {
+    fn a_key_splits_into_the_parts_it_was_built_from() {
         let odd = [&SEPARATOR[..7], b"x"].concat();
         let rows: [(&[u8], &[u8]); 6] = [
             (b"alice", b"2026-11-30"),
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_lies_in_order_and_apart_from_others() {
+    fn a_partition_is_stored_in_order_and_separately_from_others() {
         let place = |partition: &[u8], sort: &[u8]| {
             storage_key::object(KeyspaceId(7), &joined(partition, sort).expect("a key"))
         };
@@ -145,7 +148,7 @@ mod tests {
         let places: Vec<Bytes> = sorts.iter().map(|sort| place(b"alice", sort)).collect();
         assert!(places.is_sorted_by(|one, next| one < next));
         assert!(places.iter().all(|place| *place >= from && *place < to));
-        // A partition that begins like this one has another token, and lies elsewhere.
+        // A partition whose key extends this one has a different ring token, so it is stored elsewhere.
         assert!(!(from..to).contains(&place(b"alice2", b"a")));
     }
 

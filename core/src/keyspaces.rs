@@ -1,30 +1,34 @@
-//! The chain at work: the latest document, operators' changes, and modules on their way.
+//! The metadata service: it holds the latest cluster metadata, runs consensus on changes to it, and
+//! distributes plugin modules.
 //!
 //! ```text
-//!   operator ─▶ wish ─▶ the voters choose a decree ─▶ members say: stored, module compiled ─▶ reply
-//!   gossip   ─▶ digests differ ─▶ the member that is behind gets what it lacks; missing modules are fetched
+//!   operator ─▶ change request ─▶ voters choose a decree ─▶ members report: stored, module compiled ─▶ reply
+//!   gossip   ─▶ digests differ ─▶ the member that is behind catches up, and fetches missing modules
 //! ```
 //!
-//! The room stands on the membership: it asks who is there, and has the membership say which document is durable here.
+//! An admin request becomes a change request, which is validated against the current metadata and proposed to
+//! the voters. Every member applies the chosen decrees. Other components read keyspace settings and the ring
+//! from here.
 //!
-//! In: admin requests (`operators`), what they come to (`wish`), votes (`proposal` asks, `voting` answers), chosen documents (`learn`),
-//! modules (`modules`), changes of members (`members`, `steward`). Out: settings by name and id, the ring, replies that say which nodes are ready. Absent: what a policy does.
+//! The service depends on `Membership`, which knows who is reachable and gossips which metadata version is
+//! durable on this node.
 
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, KeyspaceEntry, PluginEntry};
 use crate::config::Config;
 use crate::event::{Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::{KeyspaceId, Millis, NodeId, PluginHash, Ticket};
-use crate::layout::{Document, Layout, Ledger};
+use crate::layout::{Layout, Ledger, Metadata};
 use crate::membership::Membership;
 use crate::plugin::World;
 use crate::ring::{PlanVersion, Ring};
-use crate::turn::{self, Owner, Tasks, Turn};
-use crate::version::Sealer;
+use crate::step::{self, Component, StepContext, Tasks};
+use crate::version::TokenSigner;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 mod basics;
+mod change_request;
 mod dropping;
 mod held;
 mod inherited;
@@ -35,47 +39,48 @@ mod modules;
 mod operators;
 mod principals;
 mod proposal;
-mod steward;
+mod rebalancer;
 mod voters;
 mod voting;
-mod wish;
 
+use change_request::ChangeRequest;
 use modules::{Loading, module_op};
 use operators::WaitingOperator;
 use proposal::Proposals;
 use voting::Voting;
-use wish::Wish;
 
-/// A voter ends an accepted decree itself if nobody has asked it for so long.
+/// If no proposer has contacted a voter for this long, the voter completes an accepted decree itself.
 const ORPHANED_MS: u64 = 1_000;
-/// Shortest beginning of a hash that is taken for it.
+/// Minimum length of a hash prefix that identifies a plugin.
 const SHORT_HASH_MIN: usize = 6;
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// The document and the votes.
+    /// Writes the metadata and the votes.
     Ledger,
-    /// A module's bytes.
+    /// Reads a module's bytes.
     Module(PluginHash),
-    /// Modules on the disk, of which some may be needed no more.
+    /// Lists the modules on disk, to find those that are no longer needed.
     Modules,
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Keyspaces;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::MetadataService;
 }
 
-/// The catalog, and who is ready for it.
-pub(crate) struct Keyspaces {
+/// This node's copy of the cluster metadata, its consensus state, and its plugin modules.
+pub(crate) struct MetadataService {
     ledger: Ledger,
     ring: Ring,
-    /// Of the document that the ring was made of: its generation, and when its holders had last changed.
+    /// The generation and `placed` version of the metadata from which `ring` was built.
     placed: (u64, PlanVersion),
-    /// The ring is another since the node last asked; whether keys have other holders by that.
+    /// Set if the ring has changed since [`Self::take_replanning`] was last called. True if keys have
+    /// different replicas as a result.
     replanning: Option<bool>,
-    steward: steward::Steward,
+    rebalancer: rebalancer::Rebalancer,
     by_name: BTreeMap<String, Arc<KeyspaceEntry>>,
-    /// Also dropped keyspaces that can be restored: clients cannot name them, but their keys are repaired and moved like all others.
+    /// Includes dropped keyspaces that can be restored. Clients cannot name those, but their keys are still
+    /// repaired and rebalanced.
     by_id: BTreeMap<KeyspaceId, Arc<KeyspaceEntry>>,
     built_in: Vec<PluginEntry>,
     built_in_compiled: bool,
@@ -84,36 +89,37 @@ pub(crate) struct Keyspaces {
     waits: Vec<WaitingOperator>,
     proposals: Proposals,
     voting: Voting,
-    /// Members that have another document of a version than this node has, and when each was last told so.
+    /// Members whose metadata has forked from this node's, and when each was last notified.
     forked: BTreeMap<NodeId, Millis>,
-    /// Modules may be held that are needed no more.
-    untidy: bool,
-    /// Dropped keyspaces that cannot be restored any more.
-    gone: BTreeSet<KeyspaceId>,
-    /// Modules that are kept for some keyspace. Each period of gossip asks, and must not walk all keyspaces.
-    kept: BTreeSet<PluginHash>,
-    /// Each number of copies that a keyspace has, for the same reason.
-    copies: BTreeSet<usize>,
-    /// With the keys that the catalog names.
-    sealer: Sealer,
-    /// The document that this node migrated to, until its entries are chosen.
-    inherited: Option<Box<Document>>,
+    /// Whether this node may hold modules that are no longer needed.
+    may_have_unused_modules: bool,
+    /// Dropped keyspaces that can no longer be restored.
+    ids_to_purge: BTreeSet<KeyspaceId>,
+    /// Modules that some keyspace uses or keeps for rollback. Cached, because each gossip period needs them
+    /// and must not walk all keyspaces.
+    retained_modules: BTreeSet<PluginHash>,
+    /// The distinct replication factors of all keyspaces, cached for the same reason.
+    replication_factors: BTreeSet<usize>,
+    /// Signs context tokens with the catalog's keys.
+    token_signer: TokenSigner,
+    /// The metadata that this node's migration produced, until a decree with its entries has been chosen.
+    inherited: Option<Box<Metadata>>,
     tasks: Tasks<Task>,
 }
 
-fn copies_of(catalog: &Catalog) -> BTreeSet<usize> {
+fn replication_factors_of(catalog: &Catalog) -> BTreeSet<usize> {
     catalog.stored().map(|entry| entry.settings.n as usize).collect()
 }
 
-impl Keyspaces {
-    pub(crate) fn new(ledger: Ledger, config: &Config) -> Keyspaces {
-        let Document { head, layout, catalog, .. } = ledger.document();
-        let mut keyspaces = Keyspaces {
-            ring: layout.ring().with_stand_ins(config.stand_ins_max),
+impl MetadataService {
+    pub(crate) fn new(ledger: Ledger, config: &Config) -> MetadataService {
+        let Metadata { head, layout, catalog, .. } = ledger.metadata();
+        let mut keyspaces = MetadataService {
+            ring: layout.ring().with_fallbacks(config.fallbacks_max),
             placed: (head.generation, layout.placed),
             replanning: None,
-            steward: steward::Steward::default(),
-            sealer: Sealer::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
+            rebalancer: rebalancer::Rebalancer::default(),
+            token_signer: TokenSigner::of(catalog.basics.as_ref(), &config.cluster, &config.cluster_secret),
             inherited: None,
             tasks: Tasks::default(),
             by_name: BTreeMap::new(),
@@ -129,96 +135,102 @@ impl Keyspaces {
             proposals: Proposals::default(),
             voting: Voting::new(*head),
             forked: BTreeMap::new(),
-            untidy: true,
-            gone: catalog.gone(),
-            kept: catalog.kept(),
-            copies: copies_of(catalog),
+            may_have_unused_modules: true,
+            ids_to_purge: catalog.ids_to_purge(),
+            retained_modules: catalog.retained_modules(),
+            replication_factors: replication_factors_of(catalog),
             ledger,
         };
         keyspaces.index_all();
         keyspaces
     }
 
-    /// Modules that an earlier boot left behind go, and those that the catalog names are read.
-    pub(crate) fn start(&mut self, turn: &mut Turn) {
-        self.look_for_modules(turn);
-        self.load_plugins(turn);
+    /// Removes unused modules that an earlier boot left behind, and loads those that the catalog names.
+    pub(crate) fn start(&mut self, ctx: &mut StepContext) {
+        self.scan_stored_modules(ctx);
+        self.load_plugins(ctx);
     }
 
-    /// Storage has read a record for this room.
-    pub(crate) fn read(
+    /// Handles a completed storage read.
+    pub(crate) fn on_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &Membership,
         ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
     ) {
         if let Some(Task::Module(hash)) = self.tasks.remove(ticket) {
-            self.module_read(turn, membership, hash, result);
+            self.on_module_read(ctx, membership, hash, result);
         }
     }
 
-    /// Storage has read a page for this room.
-    pub(crate) fn scanned(
+    /// Handles a completed storage scan.
+    pub(crate) fn on_scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         if let Some(Task::Modules) = self.tasks.remove(ticket) {
-            self.modules_found(turn, result);
+            self.on_modules_scanned(ctx, result);
         }
     }
 
-    /// A write of this room is durable, or has failed.
-    pub(crate) fn written(
+    /// Handles a storage write that became durable or failed.
+    pub(crate) fn on_written(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         ticket: Ticket,
         is_ok: bool,
     ) {
         if let Some(Task::Ledger) = self.tasks.remove(ticket) {
-            self.ledger_written(turn, membership, is_ok);
+            self.on_ledger_written(ctx, membership, is_ok);
         }
     }
 
-    /// Once in each period of gossip. `may_forget`: this node hears a majority of the members.
-    pub(crate) fn period(&mut self, turn: &mut Turn, membership: &mut Membership, may_forget: bool) {
-        let document = self.ledger.document();
-        self.forked.retain(|node, _| membership.catalog_of(*node) != Some(document.head.digest));
+    /// Runs once per gossip period. `may_forget` is true if this node hears from a majority of the members.
+    pub(crate) fn on_period(&mut self, ctx: &mut StepContext, membership: &mut Membership, may_forget: bool) {
+        let metadata = self.ledger.metadata();
+        self.forked.retain(|node, _| membership.catalog_of(*node) != Some(metadata.head.digest));
         self.follow_identity(membership);
-        self.greet_strangers(turn, membership);
-        self.write_ledger(turn, membership);
-        self.look_at_proposals(turn, membership);
-        if let Some(wish) = self.own_wish(turn, membership, may_forget) {
-            self.propose(turn, membership, None, wish);
+        self.send_head_to_non_members(ctx, membership);
+        self.write_ledger(ctx, membership);
+        self.poll_proposals(ctx, membership);
+        if let Some(change_request) = self.automatic_change_request(ctx, membership, may_forget) {
+            self.propose(ctx, membership, None, change_request);
         }
     }
 
-    /// What no operator has to ask for.
-    fn own_wish(&mut self, turn: &Turn, membership: &Membership, may_forget: bool) -> Option<Wish> {
-        let idle_ms = self.proposals.idle_ms(membership).filter(|_| membership.is_judged(turn.config))?;
+    /// Returns a change that this node should propose on its own initiative, if there is one.
+    fn automatic_change_request(
+        &mut self,
+        ctx: &StepContext,
+        membership: &Membership,
+        may_forget: bool,
+    ) -> Option<ChangeRequest> {
+        let idle_ms = self.proposals.idle_ms(membership).filter(|_| membership.is_verified(ctx.config))?;
         if let Some(decree) = self.ledger.accepted() {
             // The decree's proposer may be gone.
-            return (idle_ms >= ORPHANED_MS).then(|| Wish::Decide(decree.id()));
+            return (idle_ms >= ORPHANED_MS).then(|| ChangeRequest::Decide(decree.id()));
         }
         if self.inherited.is_some() {
-            return Some(Wish::Inherit);
+            return Some(ChangeRequest::Inherit);
         }
-        let admission =
-            self.admission(turn.config, membership).or_else(|| self.stewardship(turn.config, membership));
-        if admission.is_some() || !membership.comes_first() {
+        let admission = self
+            .admission_request(ctx.config, membership)
+            .or_else(|| self.rebalancing_request(ctx.config, membership));
+        if admission.is_some() || !membership.is_first_live_member() {
             return admission;
         }
-        let at = membership.wall_time(turn.now);
-        let expiry = self.expired(at).next().map(|_| Wish::Expire { at });
-        expiry.or_else(|| self.forgetting(turn.config, membership).filter(|_| may_forget))
+        let at = membership.wall_time(ctx.now);
+        let expiry = self.expired(at).next().map(|_| ChangeRequest::Expire { at });
+        expiry.or_else(|| self.forget_request(ctx.config, membership).filter(|_| may_forget))
     }
 
-    /// Seals and opens the contexts that clients carry.
-    pub(crate) fn sealer(&self) -> &Sealer {
-        &self.sealer
+    /// Returns the signer of the context tokens that clients carry.
+    pub(crate) fn token_signer(&self) -> &TokenSigner {
+        &self.token_signer
     }
 
     fn index_all(&mut self) {
@@ -229,13 +241,13 @@ impl Keyspaces {
         self.index(names.iter());
     }
 
-    /// The keyspaces of these names have changed.
+    /// Updates the indexes for keyspaces that have changed.
     fn index<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
         for name in names {
             if let Some(former) = self.by_name.remove(name) {
                 self.by_id.remove(&former.id);
             }
-            let catalog = &self.ledger.document().catalog;
+            let catalog = &self.ledger.metadata().catalog;
             if let Some(dropped) = catalog.dropped.get(name) {
                 self.by_id.remove(&dropped.entry.id);
             }
@@ -252,49 +264,51 @@ impl Keyspaces {
         &self.ledger
     }
 
-    pub(crate) fn document(&self) -> &Document {
-        self.ledger.document()
+    pub(crate) fn metadata(&self) -> &Metadata {
+        self.ledger.metadata()
     }
 
     pub(crate) fn catalog(&self) -> &Catalog {
-        &self.document().catalog
+        &self.metadata().catalog
     }
 
     pub(crate) fn layout(&self) -> &Layout {
-        &self.document().layout
+        &self.metadata().layout
     }
 
-    /// Who holds which keys, by the document.
+    /// Returns the ring of the current metadata.
     pub(crate) fn ring(&self) -> &Ring {
         &self.ring
     }
 
-    /// Each number of copies that a keyspace has.
-    pub(crate) fn copies(&self) -> &BTreeSet<usize> {
-        &self.copies
+    /// Returns the distinct replication factors of all keyspaces.
+    pub(crate) fn replication_factors(&self) -> &BTreeSet<usize> {
+        &self.replication_factors
     }
 
-    /// Whether the ring is another since this was last called, and then whether keys have other holders.
+    /// Returns `Some` if the ring has changed since the last call, with true if keys have different replicas
+    /// as a result.
     pub(crate) fn take_replanning(&mut self) -> Option<bool> {
         self.replanning.take()
     }
 
-    /// Whether a member has another document of one version than this node.
+    /// Returns whether a member has different metadata than this node for the same version.
     pub(crate) fn is_forked_from(&self, node: NodeId) -> bool {
         self.forked.contains_key(&node)
     }
 
-    /// Plugins that this node holds, compiled, and that are of use.
+    /// Returns the plugins that are compiled on this node and still needed.
     pub(crate) fn ready(&self) -> Vec<PluginHash> {
-        self.named_or_kept().into_iter().filter(|hash| self.ready.contains(hash)).collect()
+        self.needed_modules().into_iter().filter(|hash| self.ready.contains(hash)).collect()
     }
 
-    /// Whether a module is on its way: read, fetched or compiled.
+    /// Returns whether any module is being read, fetched or compiled.
     fn is_loading(&self) -> bool {
         self.loading.iter().any(|(hash, loading)| !loading.refused && !self.ready.contains(hash))
     }
 
-    /// Whether a request would have to wait for a compiler here. The shell compiles the built-in plugins of keyspaces by itself.
+    /// Returns whether a request could have to wait for a module on this node. The server compiles the
+    /// built-in plugins that keyspaces use without being asked.
     fn lacks_module(&self) -> bool {
         let is_refused = |hash| self.loading.get(&hash).is_some_and(|loading| loading.refused);
         let is_compiling = |hash| !self.ready.contains(&hash) && self.is_built_in(hash) && !is_refused(hash);
@@ -310,31 +324,31 @@ impl Keyspaces {
         self.by_name.get(name).cloned()
     }
 
-    /// A keyspace whose keys are kept: one in use, or a dropped one that can be restored.
+    /// Returns a keyspace whose keys are kept: one in use, or a dropped one that can be restored.
     pub(crate) fn by_id(&self, id: KeyspaceId) -> Option<Arc<KeyspaceEntry>> {
         self.by_id.get(&id).cloned()
     }
 
-    /// All keyspaces whose keys are kept, by id.
+    /// Returns all keyspaces whose keys are kept, in id order.
     pub(crate) fn all(&self) -> impl Iterator<Item = Arc<KeyspaceEntry>> + '_ {
         self.by_id.values().cloned()
     }
 
-    /// The ids from `first` on, in order.
+    /// Returns the keyspace ids from `first` on, in order.
     pub(crate) fn ids_from(&self, first: KeyspaceId) -> impl Iterator<Item = KeyspaceId> + '_ {
         self.by_id.range(first..).map(|(id, _)| *id)
     }
 
-    /// Names that are not removed, built-in ones first.
+    /// Returns the plugin entries that have not been removed, built-in ones first.
     fn plugins(&self) -> impl Iterator<Item = &PluginEntry> {
         self.built_in.iter().chain(self.catalog().live_plugins())
     }
 
-    /// A plugin by the whole of its hash in hex, by the name under which it was pushed last, or by the beginning of
-    /// its hash. More than one: `plugin` is the beginning of several hashes.
+    /// Looks up a plugin by its full hexadecimal hash, by name (the latest push wins), or by a hash prefix.
+    /// Returns several entries if the prefix is ambiguous.
     fn plugins_of(&self, plugin: &str) -> Vec<&PluginEntry> {
         let latest = |of: &dyn Fn(&PluginEntry) -> bool| {
-            // Plugins that were pushed under 7e2c27e all have the counter 0.
+            // Plugins that were migrated from the legacy format all have the counter 0.
             let age = |entry: &&PluginEntry| (entry.revision.counter, entry.revision.stamp);
             self.plugins().filter(|entry| of(entry)).max_by_key(age)
         };
@@ -355,7 +369,7 @@ impl Keyspaces {
         by_hash.into_values().collect()
     }
 
-    /// The one plugin of [`Keyspaces::plugins_of`].
+    /// Like [`Self::plugins_of`], but fails unless exactly one plugin matches.
     fn plugin(&self, plugin: &str) -> Result<&PluginEntry, AdminProblem> {
         match self.plugins_of(plugin)[..] {
             [entry] => Ok(entry),
@@ -363,18 +377,18 @@ impl Keyspaces {
             ref several => {
                 let hashes: Vec<String> =
                     several.iter().take(4).map(|entry| entry.hash.to_string()).collect();
-                let reason = format!("{plugin:?} begins several hashes: {}", hashes.join(", "));
+                let reason = format!("{plugin:?} matches several hashes: {}", hashes.join(", "));
                 Err(AdminProblem::InvalidArgument { field: "plugin", reason })
             }
         }
     }
 
-    /// A module that some name points to.
+    /// Returns the latest entry that points to a module.
     fn plugin_of_hash(&self, hash: PluginHash) -> Option<&PluginEntry> {
         self.plugins().filter(|entry| entry.hash == hash).max_by_key(|entry| entry.revision.counter)
     }
 
-    /// The contract of a module, also of one whose names were all removed.
+    /// Returns the WIT world of a module, even if all its names have been removed.
     pub(crate) fn world_of(&self, hash: PluginHash) -> Option<World> {
         let built_in = self.built_in.iter().find(|entry| entry.hash == hash);
         built_in.or_else(|| self.catalog().names_of(hash).next()).map(|entry| entry.world)
@@ -388,17 +402,17 @@ impl Keyspaces {
         self.catalog().former_users(hash).map(|entry| entry.name.clone()).collect()
     }
 
-    /// Members are told what the catalog comes to, and which plugins are ready, if either has changed.
-    fn own_catalog_changed(&self, turn: &mut Turn, membership: &mut Membership) {
-        membership.own_catalog_changed(turn, self.voting.durable.digest, self.ready());
+    /// Announces the durable metadata digest and the ready plugins to the members, if either has changed.
+    fn announce_catalog(&self, ctx: &mut StepContext, membership: &mut Membership) {
+        membership.announce_catalog(ctx, self.voting.durable.digest, self.ready());
     }
 
-    /// The batch that writes the ledger anew, where the disk has lost a part of it.
+    /// Returns the writes that store the whole ledger again, for when the disk has lost part of it.
     pub(crate) fn ledger_ops(&mut self) -> Vec<WriteOp> {
-        self.ledger.whole()
+        self.ledger.full_write()
     }
 
-    /// The writes that keep the modules that are at hand.
+    /// Returns the writes that store the modules that are in memory.
     pub(crate) fn module_ops(&self) -> Vec<WriteOp> {
         let at_hand = self
             .loading
@@ -407,43 +421,41 @@ impl Keyspaces {
         at_hand.collect()
     }
 
-    /// Members may have said that they know and hold more: modules that are missing here are asked
-    /// for again, and operators who wait are told.
-    pub(crate) fn members_are_ready(&mut self, turn: &mut Turn, membership: &Membership) {
+    /// Reacts to new reports from members: requests missing modules again, and replies to waiting operators.
+    pub(crate) fn on_member_reports(&mut self, ctx: &mut StepContext, membership: &Membership) {
         debug_assert!(
-            membership.catalog_of(turn.config.node) == Some(self.voting.durable.digest),
-            "R18: gossip tells of the document that is durable here"
+            membership.catalog_of(ctx.config.node) == Some(self.voting.durable.digest),
+            "R18: gossip announces the metadata that is durable on this node"
         );
         let loading = self.loading.iter();
         let missing: Vec<PluginHash> =
             loading.filter(|(_, loading)| !loading.local).map(|(hash, _)| *hash).collect();
-        missing.into_iter().for_each(|hash| self.fetch(turn, membership, hash));
-        if self.untidy {
-            self.forget_modules(turn);
+        missing.into_iter().for_each(|hash| self.fetch(ctx, membership, hash));
+        if self.may_have_unused_modules {
+            self.remove_unused_modules(ctx);
         }
-        self.choose_context_key(turn.config, membership);
-        self.end_waits(turn, membership);
+        self.choose_context_key(ctx.config, membership);
+        self.poll_waiting_operators(ctx, membership);
     }
 
-    /// Whether `node` has said that it holds a module, compiled.
-    fn holds(&self, config: &Config, membership: &Membership, node: NodeId, hash: PluginHash) -> bool {
+    /// Returns whether `node` has reported a module as compiled.
+    fn has_module(&self, config: &Config, membership: &Membership, node: NodeId, hash: PluginHash) -> bool {
         let own = node == config.node && self.ready.contains(&hash);
         let built_in = self.built_in_compiled && self.is_built_in(hash);
         own || built_in || membership.has_ready(node, hash)
     }
 
-    /// Whether `node` has said that its disk holds this version of the chain, or a later one that this node knows.
+    /// Returns whether `node` has reported storing this metadata version, or a later one that this node
+    /// knows.
     fn has_stored(&self, membership: &Membership, node: NodeId, version: u64) -> bool {
-        membership.catalog_of(node).and_then(|digest| self.document().version_of(digest)) >= Some(version)
+        membership.catalog_of(node).and_then(|digest| self.metadata().version_of(digest)) >= Some(version)
     }
 }
 
 #[cfg(test)]
 mod basics_test;
 #[cfg(test)]
-mod chain_test;
-#[cfg(test)]
-mod door_test;
+mod component_test;
 #[cfg(test)]
 mod dropping_test;
 #[cfg(test)]
@@ -452,5 +464,7 @@ mod held_test;
 mod keyspaces_test;
 #[cfg(test)]
 mod lost_test;
+#[cfg(test)]
+mod metadata_log_test;
 #[cfg(test)]
 mod principals_test;

@@ -1,23 +1,23 @@
-//! A leaf of a keyspace's tree: one number for all keys of a slot, and its bytes on disk.
+//! A leaf of a keyspace's Merkle tree: one number that summarizes all keys of a slot, and its on-disk format.
 //!
 //! ```text
 //!   share of a key   BLAKE3(digest of its causality │ key)[..16], as a number; a key never written: 0
 //!   leaf             the sum of its keys' shares, wrapping
 //!   record           head: format 1 │ flags │ from │ to │ sum (16)        body: none
-//!                    or   format 2 │ the same │ tally
+//!                    or   format 2 │ the same │ slot counts
 //! ```
 //!
-//! Sums are additive: a write adds (new share − old share) and reads nothing, and the sum over any set
-//! of slots stands for all keys in them. Writes of a leaf are numbered: a record says that it holds the
-//! writes `from..to`. Records fold by adding where they meet; a write that failed between two that did not leaves
-//! a gap, and a leaf with a gap is *stale*: its sum is not known until its keys are read. A [`Tally`] rides beside the sum,
-//! and is not known where one of the records has none.
+//! Sums are additive. A write adds (new share − old share) without reading the leaf, and the sum over any set
+//! of slots summarizes all their keys.
 //!
-//! In: states, records. Out: sums, records. Absent: when a leaf is written or read; see `upkeep`.
+//! The writes of a leaf are numbered, and a record covers the writes `from..to`. Adjacent records are folded
+//! by adding them. A failed write between two successful ones leaves a gap, which makes the leaf *stale*: its
+//! sum is unknown until its keys are read. [`SlotCounts`] are stored next to the sum, and are unknown if any
+//! of the records lacks them.
 
-mod tally;
+mod slot_counts;
 
-pub use tally::Tally;
+pub use slot_counts::SlotCounts;
 
 use crate::record::Record;
 use crate::version::{Digest, KeyState};
@@ -25,8 +25,8 @@ use crate::wire::{Fields, Malformed, VARINT_BYTES_MAX, take_array, take_varint};
 use bytes::Bytes;
 
 const FORMAT: u8 = 1;
-/// With a tally. The earlier release does not read it.
-const FORMAT_TALLIED: u8 = 2;
+/// The format with slot counts. The previous release cannot read it.
+const FORMAT_WITH_COUNTS: u8 = 2;
 const STALE: u8 = 1;
 /// Format, flags, the sum, and seven numbers.
 const HEAD_BYTES_MAX: usize = 2 + 16 + 7 * VARINT_BYTES_MAX;
@@ -35,32 +35,32 @@ const HEAD_BYTES_MAX: usize = 2 + 16 + 7 * VARINT_BYTES_MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     hash: u128,
-    tally: Tally,
-    /// The leaf may have counted bytes of the key that are gone since.
-    has_let_go: bool,
+    counts: SlotCounts,
+    /// Whether the leaf may have counted bytes of the key that have been dropped since.
+    has_dropped_bytes: bool,
 }
 
 impl Share {
-    /// Of a key that was never written, or is no more.
-    pub const NONE: Share = Share { hash: 0, tally: Tally::NONE, has_let_go: false };
+    /// The share of a key that was never written, or was removed.
+    pub const NONE: Share = Share { hash: 0, counts: SlotCounts::NONE, has_dropped_bytes: false };
 
-    /// Of a key whose state has this digest and this tally.
-    pub fn new(key: &[u8], digest: Digest, tally: Tally) -> Share {
+    /// Returns the share of a key whose state has this digest and these counts.
+    pub fn new(key: &[u8], digest: Digest, counts: SlotCounts) -> Share {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&digest.0);
         hasher.update(key);
         let mut first = [0; 16];
         first.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-        Share { hash: u128::from_be_bytes(first), tally, has_let_go: false }
+        Share { hash: u128::from_be_bytes(first), counts, has_dropped_bytes: false }
     }
 
-    /// Of a key in this state, whose record has a body of so many bytes.
+    /// Returns the share of a key in `state`, whose record has a body of `value_bytes`.
     pub fn of(key: &[u8], state: &KeyState, value_bytes: usize) -> Share {
         if state.is_empty() {
             return Share::NONE;
         }
-        let share = Share::new(key, state.digest(), Tally::of(state, value_bytes));
-        Share { has_let_go: tally::has_let_go(state), ..share }
+        let share = Share::new(key, state.digest(), SlotCounts::of(state, value_bytes));
+        Share { has_dropped_bytes: slot_counts::has_dropped_bytes(state), ..share }
     }
 }
 
@@ -69,127 +69,127 @@ impl Share {
 pub struct Sum(pub u128);
 
 impl Sum {
-    /// Also all of these.
+    /// Adds another sum.
     pub fn join(&mut self, other: Sum) {
         self.0 = self.0.wrapping_add(other.0);
     }
 
-    /// What this has more than another.
+    /// Returns this sum minus another.
     pub fn without(self, other: Sum) -> Sum {
         Sum(self.0.wrapping_sub(other.0))
     }
 }
 
-/// What some keys of one slot add up to.
+/// The sum and the counts of some keys of one slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Total {
-    /// For replicas that compare.
+    /// The sum of their shares, which replicas compare.
     pub sum: Sum,
-    /// For somebody who counts.
-    pub tally: Tally,
+    /// Their counts, for approximate key counts.
+    pub counts: SlotCounts,
 }
 
 impl Total {
-    /// Also this key.
+    /// Adds one key.
     pub fn add(&mut self, share: Share) {
         self.join(Total::from(share));
     }
 
-    /// Also all of these.
+    /// Adds another total.
     pub fn join(&mut self, other: Total) {
         self.sum.join(other.sum);
-        self.tally = self.tally.and(other.tally);
+        self.counts = self.counts.and(other.counts);
     }
 }
 
 impl From<Share> for Total {
     fn from(share: Share) -> Total {
-        Total { sum: Sum(share.hash), tally: share.tally }
+        Total { sum: Sum(share.hash), counts: share.counts }
     }
 }
 
 /// The difference that a write makes to the leaf of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// To its sum.
+    /// The change to the leaf's sum.
     pub sum: Sum,
-    /// To its tally; None: nobody knows.
-    pub tally: Option<Tally>,
+    /// The change to the leaf's counts, or `None` if it is unknown.
+    pub counts: Option<SlotCounts>,
 }
 
 impl Change {
-    /// Of a write that takes a key from `old` to `new`.
+    /// Returns the change made by a write that takes a key from `old` to `new`.
     pub fn between(old: Share, new: Share) -> Change {
-        let tally = (!old.has_let_go).then(|| new.tally.without(old.tally));
-        Change { sum: Sum(new.hash.wrapping_sub(old.hash)), tally }
+        let counts = (!old.has_dropped_bytes).then(|| new.counts.without(old.counts));
+        Change { sum: Sum(new.hash.wrapping_sub(old.hash)), counts }
     }
 }
 
-/// What the disk knows of a leaf, or of some of its writes.
+/// The stored form of a leaf, or of a range of its writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeafRecord {
-    /// The first write in it, and the first after it.
+    /// The number of the first write that the record covers.
     pub from: u64,
-    /// See `from`.
+    /// The number of the first write after those that the record covers.
     pub to: u64,
-    /// What they add.
+    /// What those writes add to the sum.
     pub sum: Sum,
-    /// What they add to the counts; None: that is not known.
-    pub tally: Option<Tally>,
-    /// The sum is not known.
+    /// What those writes add to the counts, or `None` if it is unknown.
+    pub counts: Option<SlotCounts>,
+    /// Whether the sum is unknown.
     pub stale: bool,
 }
 
 impl LeafRecord {
-    /// Its record.
+    /// Encodes the record.
     pub fn record(&self) -> Record {
         let mut head = Fields::<HEAD_BYTES_MAX>::new();
         head.slice(&[
-            if self.tally.is_some() { FORMAT_TALLIED } else { FORMAT },
+            if self.counts.is_some() { FORMAT_WITH_COUNTS } else { FORMAT },
             if self.stale { STALE } else { 0 },
         ]);
         head.varint(self.from);
         head.varint(self.to);
         head.slice(&self.sum.0.to_be_bytes());
-        self.tally.iter().for_each(|tally| tally.put(&mut head));
+        self.counts.iter().for_each(|counts| counts.put(&mut head));
         Record { head: Bytes::copy_from_slice(head.as_slice()), body: Bytes::new() }
     }
 
-    /// What a record says.
+    /// Decodes a record.
     pub fn decode(record: &Record) -> Result<LeafRecord, Malformed> {
         LeafRecord::of_head(&record.head).filter(|_| record.body.is_empty()).ok_or(Malformed("leaf"))
     }
 
     fn of_head(mut head: &[u8]) -> Option<LeafRecord> {
         let head = &mut head;
-        let [format @ (FORMAT | FORMAT_TALLIED), flags @ (0 | STALE)] = take_array(head)? else {
+        let [format @ (FORMAT | FORMAT_WITH_COUNTS), flags @ (0 | STALE)] = take_array(head)? else {
             return None;
         };
         let (from, to) = (take_varint(head)?, take_varint(head)?);
         let sum = Sum(u128::from_be_bytes(take_array(head)?));
-        let tally = if format == FORMAT_TALLIED { Some(Tally::take(head)?) } else { None };
-        (head.is_empty() && from <= to).then_some(LeafRecord { from, to, sum, tally, stale: flags == STALE })
+        let counts = if format == FORMAT_WITH_COUNTS { Some(SlotCounts::take(head)?) } else { None };
+        (head.is_empty() && from <= to).then_some(LeafRecord { from, to, sum, counts, stale: flags == STALE })
     }
 
-    /// This and the writes before it.
+    /// Combines this record with that of the preceding writes.
     fn after(self, older: LeafRecord) -> LeafRecord {
         let mut sum = older.sum;
         sum.join(self.sum);
         let stale = self.stale || older.stale || older.to != self.from;
         let (from, to) = (older.from.min(self.from), self.to.max(older.to));
-        let tally = older.tally.zip(self.tally).filter(|_| !stale).map(|(older, newer)| older.and(newer));
-        // Only a record of all writes knows whether any conflict is left.
-        let tally = tally.map(|tally| if from == 0 { tally.tidied() } else { tally });
-        LeafRecord { from, to, sum, tally, stale }
+        let counts = older.counts.zip(self.counts).filter(|_| !stale).map(|(older, newer)| older.and(newer));
+        // Only a record of all writes can tell whether any conflict is left.
+        let counts = counts.map(|counts| if from == 0 { counts.normalized() } else { counts });
+        LeafRecord { from, to, sum, counts, stale }
     }
 }
 
-/// The head that [`fold`] makes of two; None: one is no leaf's.
+/// Like [`fold`], for two heads. Returns `None` if either is not a leaf's head.
 pub(crate) fn fold_heads(newer: &[u8], older: &[u8]) -> Option<Bytes> {
     Some(LeafRecord::of_head(newer)?.after(LeafRecord::of_head(older)?).record().head)
 }
 
-/// How storage folds the records of a leaf.
+/// Folds the stored fragments of a leaf into one record.
 pub fn fold(fragments_newest_first: &[Record]) -> Result<Record, Malformed> {
     let mut fragments = fragments_newest_first.iter();
     let mut leaf = LeafRecord::decode(fragments.next().ok_or(Malformed("fold of nothing"))?)?;
@@ -204,21 +204,25 @@ mod tests {
     use super::*;
 
     fn wrote(from: u64, sum: u128) -> Record {
-        LeafRecord { from, to: from + 1, sum: Sum(sum), tally: None, stale: false }.record()
+        LeafRecord { from, to: from + 1, sum: Sum(sum), counts: None, stale: false }.record()
     }
 
     fn counted(from: u64, conflicts: i32, oldest_conflict_ms: u64) -> Record {
-        let tally = Tally { versions: conflicts, conflicts, oldest_conflict_ms, ..Tally::NONE };
-        LeafRecord { from, to: from + 1, tally: Some(tally), ..LeafRecord::default() }.record()
+        let counts = SlotCounts { versions: conflicts, conflicts, oldest_conflict_ms, ..SlotCounts::NONE };
+        LeafRecord { from, to: from + 1, counts: Some(counts), ..LeafRecord::default() }.record()
     }
 
     #[test]
-    fn tallies_add_up_and_the_time_goes_with_the_last_conflict() {
+    fn counts_add_up_and_the_time_is_cleared_with_the_last_conflict() {
         let all = [counted(3, -1, 0), counted(2, -1, 0), counted(1, 1, 90), counted(0, 1, 70)];
-        assert_eq!(folded(&all[1..]).tally, folded(&[counted(0, 1, 70)]).tally, "not later than");
-        for cut in 1..4 {
-            let parts = [fold(&all[..cut]).unwrap(), fold(&all[cut..]).unwrap()];
-            assert_eq!(folded(&parts).tally, Some(Tally::NONE));
+        assert_eq!(
+            folded(&all[1..]).counts,
+            folded(&[counted(0, 1, 70)]).counts,
+            "the time is a lower bound"
+        );
+        for split in 1..4 {
+            let parts = [fold(&all[..split]).unwrap(), fold(&all[split..]).unwrap()];
+            assert_eq!(folded(&parts).counts, Some(SlotCounts::NONE));
         }
         for mixed in [[counted(1, 1, 70), wrote(0, 5)], [wrote(1, 5), counted(0, 1, 70)]] {
             assert_eq!(folded(&mixed), LeafRecord { to: 2, sum: Sum(5), ..LeafRecord::default() });
@@ -228,10 +232,11 @@ mod tests {
     #[test]
     fn the_head_of_a_huge_slot_is_small_and_comes_back() {
         let (most, value_bytes, oldest_conflict_ms) = (i32::MAX, 1 << 50, 1 << 44);
-        let tally = Tally { keys: most, versions: -most, conflicts: most, value_bytes, oldest_conflict_ms };
-        let leaf = LeafRecord { from: 1 << 48, to: 1 << 48, sum: Sum(1), tally: Some(tally), stale: false };
+        let counts =
+            SlotCounts { keys: most, versions: -most, conflicts: most, value_bytes, oldest_conflict_ms };
+        let leaf = LeafRecord { from: 1 << 48, to: 1 << 48, sum: Sum(1), counts: Some(counts), stale: false };
         let Record { head, body } = leaf.record();
-        assert!(head.len() <= 64, "storage folds no longer heads at once: {}", head.len());
+        assert!(head.len() <= 64, "storage eagerly folds only heads of up to 64 bytes: {}", head.len());
         for length in 0..=head.len() {
             let read = LeafRecord::decode(&Record { head: head.slice(..length), body: body.clone() });
             assert_eq!(read.ok(), (length == head.len()).then_some(leaf));
@@ -246,10 +251,10 @@ mod tests {
     fn writes_that_meet_add_up_whatever_part_is_folded_first() {
         let all = [wrote(4, 40), wrote(3, u128::MAX), wrote(2, 2), wrote(1, 1)];
         let at_once = folded(&all);
-        assert_eq!(at_once, LeafRecord { from: 1, to: 5, sum: Sum(42), tally: None, stale: false });
-        for cut in 1..4 {
-            let newer = fold(&all[..cut]).unwrap();
-            let older = fold(&all[cut..]).unwrap();
+        assert_eq!(at_once, LeafRecord { from: 1, to: 5, sum: Sum(42), counts: None, stale: false });
+        for split in 1..4 {
+            let newer = fold(&all[..split]).unwrap();
+            let older = fold(&all[split..]).unwrap();
             assert_eq!(folded(&[newer, older]), at_once);
         }
     }

@@ -1,42 +1,52 @@
-//! Every decision of the cluster, and no I/O.
+//! The replication logic of a Merganser node, as a deterministic state machine without I/O.
 //!
-//! One door, [`Node::handle`]: an [`event::Event`] comes in, [`event::Effect`]s go out. Time and
-//! randomness come in too, so the same events give the same effects everywhere; the simulator
-//! runs this very code.
+//! The only entry point is [`Node::handle`], which takes an [`event::Event`] and returns [`event::Effect`]s
+//! for the caller to perform. Time and randomness are inputs too, so the same events always produce the same
+//! effects, and the simulator can run the production code.
 //!
-//! In reading order: [`id`] · [`key`] · [`ring`] (who holds a key) · [`version`] (what a key holds) ·
-//! [`request`], [`message`], [`event`], [`plugin`], [`admin`] (what is said at the door) · [`Node`] (who routes it)
-//! · `coordinator` (where a request arrives) · `writes`, `reads`, `quorum` (puts and gets) · `replica` (a node's own copy) · [`fence`] (what deletes
-//! leave) · [`membership`] (who is there) · [`maintenance`] (what operators want of one node) · [`handoff`] (what is kept for a node that is away) · [`scan`] (which keys there are, in order) · `census` (how many) · [`transfer`] (keys that move when members change) · `purge` (what dropped keyspaces leave) · [`catalog`], `keyspaces` (policies and
-//! plugins) · [`boot`] (who this node is after a start) · [`storage_key`], [`fold`], [`wire`].
+//! Suggested reading order:
 //!
-//! Absent on purpose: clocks, threads, files, sockets, Wasm, randomly seeded maps (see
-//! `clippy.toml`), and any other room of this project.
+//! - Data model: [`id`], [`key`], [`ring`] (which nodes store a key), [`version`] (what a key stores).
+//! - Inputs and outputs: [`request`], [`message`], [`event`], [`plugin`], [`admin`]. [`Node`] dispatches
+//!   them.
+//! - Request path: `coordinator` (admission and routing), `writes`, `reads`, `quorum`, `replica` (the local
+//!   copy).
+//! - Deletion: [`fence`] (tombstone garbage collection), `purge` (the data of dropped keyspaces).
+//! - Cluster: [`membership`], [`maintenance`] (operator commands for one node), [`handoff`] (hinted handoff),
+//!   [`transfer`] (rebalancing).
+//! - Range operations: [`scan`], `census` (key counts).
+//! - Metadata: [`catalog`], `keyspaces` (policies and plugins).
+//! - Startup and formats: [`boot`] (the node's identity), [`storage_key`], [`fold`], [`wire`].
+//!
+//! This crate must not use clocks, threads, files, sockets, Wasm or randomly seeded maps (see `clippy.toml`),
+//! nor depend on another crate of this project.
 #![forbid(unsafe_code)]
 
 pub mod admin;
 mod admitted;
 pub mod anti_entropy;
 pub mod boot;
+mod boot_info;
 mod budget;
 pub mod catalog;
 mod census;
 pub mod chunk;
+mod cluster_view;
 pub mod config;
 mod coordinator;
 mod counters;
 mod draft;
 pub mod event;
-pub mod fence;
 pub mod fold;
 pub mod handoff;
 pub mod hot_keys;
 pub mod id;
 pub mod key;
 mod keyspaces;
+#[cfg(test)]
+mod layers_test;
 pub mod layout;
 pub mod leaf;
-mod life;
 pub mod limits;
 pub mod maintenance;
 #[cfg(test)]
@@ -44,7 +54,6 @@ mod many_keyspaces_test;
 pub mod membership;
 pub mod message;
 pub mod migrate;
-pub mod moment;
 pub mod mutant;
 mod node;
 mod origin;
@@ -60,21 +69,20 @@ mod record;
 mod replica;
 pub mod request;
 pub mod ring;
-#[cfg(test)]
-mod rooms_test;
 mod rows;
 pub mod scan;
+#[cfg(test)]
+mod scenario;
 pub mod scrub;
-mod sight;
 #[cfg(test)]
 mod sizes_test;
+mod slot_range;
+mod step;
 pub mod storage_key;
-#[cfg(test)]
-mod story;
-mod stretch;
 mod target;
+pub mod tombstone_gc;
 pub mod transfer;
-mod turn;
+pub mod uptime;
 pub mod version;
 mod view;
 pub mod wire;

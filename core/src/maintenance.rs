@@ -1,51 +1,52 @@
-//! What an operator tells one node to do.
+//! Maintenance orders that an operator gives to a single node.
 //!
-//! ```text
-//!   Drain ─▶ clients are sent to other nodes, or their requests are forwarded ─▶ hints go home, or to the other primaries
-//!   Serve ─▶ as before
-//!   Repair ─▶ rounds of anti-entropy without a pause between them      Rearm ─▶ conflicts that were given up are settled again
-//!   Pace  ─▶ repair, hints, scrub and transfers keep to it from now on
-//! ```
+//! - `Drain`: clients are redirected or their requests are forwarded, and hints go to their targets or to the
+//!   other primaries.
+//! - `Serve`: ends a drain.
+//! - `Repair`: runs rounds of anti-entropy without pausing.
+//! - `Rearm`: resumes write-backs that the circuit breaker stopped.
+//! - `Pace`: sets the rate limits of repair, hint replay, scrub and transfers.
 //!
-//! A drained node is still a replica: peers write to it and read from it until its process ends, so that no copy is missing for
-//! longer than the process is. Here are the orders, and the view of a drain. Absent: who obeys (`node/maintenance`); the disk's
-//! own work, which is the shell's.
+//! A drained node is still a replica: peers read from it and write to it until its process ends, so no copy
+//! is missing for longer than the process is down. `node/maintenance` carries out the orders; the server
+//! handles storage maintenance.
 
 use crate::id::NodeId;
 
-/// Something that an operator wants of one node, now.
+/// A maintenance order for one node, which takes effect immediately.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Order {
-    /// Leave the requests of clients to other nodes, and keep no hints: the process is about to be stopped.
+    /// Prepares for a shutdown: leaves client requests to other nodes, and hands off all hints.
     Drain,
-    /// Go on as before a drain.
+    /// Ends a drain.
     Serve,
-    /// Other bounds for work that nobody waits for.
+    /// Changes the rate limits of background work.
     Pace {
-        /// What repair may send each second, and as much again what hints may.
+        /// The rate limit of repair and, separately, of hint replay.
         repair_bytes_per_s: u64,
-        /// What the scrub may read each second.
+        /// The rate limit of scrub reads.
         scrub_bytes_per_s: u64,
-        /// What this node may send each second while members change.
+        /// The rate limit of rebalancing transfers from this node.
         transfer_bytes_per_s: u64,
     },
-    /// Compare everything with every member that can be reached, round after round, until it was proven equal.
+    /// Runs anti-entropy with every reachable member, round after round, until all data is proven equal.
     Repair,
-    /// Settle conflicts of this keyspace again that were given up (R11).
+    /// Resumes the write-backs of a keyspace that were stopped for not converging (R11).
     Rearm {
-        /// Its name.
+        /// The keyspace's name.
         keyspace: String,
     },
 }
 
-/// How far a drain is.
+/// The progress of a drain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DrainView {
     /// Hints that are still on this disk.
     pub hints: u64,
-    /// For whom: with `settled` they could be given to nobody, and go home after the next start.
+    /// The targets of those hints. If `settled` is true, nobody could take the hints, and they are replayed
+    /// after the next start.
     pub hints_for: Vec<NodeId>,
-    /// Every hint was given to somebody, or could be to nobody.
+    /// Whether every hint has either been handed off or found no taker.
     pub settled: bool,
 }
 

@@ -1,35 +1,37 @@
-//! Hundreds and thousands of keyspaces, held to the table in `docs/reference/performance.md` (E70).
+//! Checks the cost of hundreds and thousands of keyspaces against the table in
+//! `docs/reference/performance.md`.
 //!
-//! Goal: repair costs what differs, and a change of the catalog what changes, however many keyspaces there are. Method: two production
-//! nodes, a key in each keyspace; every message and write is weighed. Absent: time on a CPU, memory.
+//! The cost of repair must depend on what differs, and the cost of a catalog change on what changes, not on
+//! the number of keyspaces. The tests run two production nodes with one key in each keyspace, and measure
+//! every message and write. They do not measure CPU time or memory.
 
 use crate::anti_entropy::{AntiEntropy, Exchange};
 use crate::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::event::{Effect, Event, WriteOp};
 use crate::message::Message;
 use crate::ring::PlanVersion;
+use crate::scenario::Cluster;
+use crate::step::Fixture;
 use crate::storage_key;
-use crate::story::Cluster;
-use crate::turn::Alone;
 use crate::version::codec;
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-/// What both nodes did while they were watched.
+/// The traffic and writes of both nodes during a measurement.
 #[derive(Debug, Default)]
 struct Cost {
     tree_messages: usize,
     tree_bytes: usize,
-    chain_bytes_sent: usize,
-    chain_bytes_stored: usize,
+    metadata_log_bytes_sent: usize,
+    metadata_log_bytes_stored: usize,
 }
 
 impl Cost {
     fn see(&mut self, effect: &Effect) {
-        let of_chain = |op: &WriteOp| match op {
-            WriteOp::Put { key, record } if key.starts_with(&storage_key::document()) => record.body.len(),
+        let of_metadata_log = |op: &WriteOp| match op {
+            WriteOp::Put { key, record } if key.starts_with(&storage_key::metadata()) => record.body.len(),
             _ => 0,
         };
         match effect {
@@ -37,24 +39,26 @@ impl Cost {
                 self.tree_messages += 1;
                 self.tree_bytes += message.encode().len();
             }
-            Effect::Send { message: message @ Message::Agreement(_), .. } => {
-                self.chain_bytes_sent += message.encode().len()
+            Effect::Send { message: message @ Message::Consensus(_), .. } => {
+                self.metadata_log_bytes_sent += message.encode().len()
             }
-            Effect::Write { ops, .. } => self.chain_bytes_stored += ops.iter().map(of_chain).sum::<usize>(),
+            Effect::Write { ops, .. } => {
+                self.metadata_log_bytes_stored += ops.iter().map(of_metadata_log).sum::<usize>()
+            }
             _ => {}
         }
     }
 }
 
-fn cost_of(cluster: &mut Cluster, story: impl FnOnce(&mut Cluster)) -> Cost {
+fn cost_of(cluster: &mut Cluster, scenario: impl FnOnce(&mut Cluster)) -> Cost {
     let cost = Rc::new(RefCell::new(Cost::default()));
     let shared = Rc::clone(&cost);
     cluster.watcher = Box::new(move |_, effect| shared.borrow_mut().see(effect));
-    story(cluster);
+    scenario(cluster);
     cost.take()
 }
 
-/// Two nodes that hold the same, and have compared it.
+/// Returns two nodes that hold the same data and have compared it.
 fn cluster(keyspaces: usize) -> Cluster {
     let mut cluster = Cluster::new(2);
     cluster.keyspace("k", Policy::Siblings);
@@ -62,7 +66,7 @@ fn cluster(keyspaces: usize) -> Cluster {
     let entry = |name: String| KeyspaceEntry { id: KeyspaceEntry::id_of(&name), name, ..first.clone() };
     let entries = (1..keyspaces).map(|number| (format!("k{number}"), entry(format!("k{number}"))));
     cluster.decree(0, |decree| decree.entries.keyspaces = entries.collect());
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     for name in cluster.nodes[1].catalog().keyspaces.keys().cloned().collect::<Vec<_>>() {
         (0..2).for_each(|node| give(&mut cluster, node, &name, "key"));
     }
@@ -70,22 +74,22 @@ fn cluster(keyspaces: usize) -> Cluster {
     cluster
 }
 
-/// One node alone gets a key.
+/// Stores a key on one node only.
 fn give(cluster: &mut Cluster, node: usize, keyspace: &str, key: &'static str) {
-    let (keyspace, record) = (KeyspaceEntry::id_of(keyspace), codec::record(&Alone::state()));
+    let (keyspace, record) = (KeyspaceEntry::id_of(keyspace), codec::record(&Fixture::state()));
     let message =
         Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key: Bytes::from(key), record };
     cluster.queue.push_back((node, Event::Message { from: cluster.id(1 - node), message }));
     cluster.run();
 }
 
-/// A round of the first node.
+/// Runs an anti-entropy round on the first node and returns its cost.
 fn round(cluster: &mut Cluster) -> Cost {
     cluster.nodes[0].round_at(cluster.now);
-    cost_of(cluster, |cluster| cluster.pass(1))
+    cost_of(cluster, |cluster| cluster.advance(1))
 }
 
-/// The keyspaces that a node has found equal just now.
+/// Returns the keyspaces that the node has just verified to be in sync.
 fn proven(cluster: &mut Cluster, node: usize) -> BTreeSet<String> {
     let node = &cluster.nodes[node];
     let proven = node.anti_entropy.proven_at(cluster.now);
@@ -122,17 +126,20 @@ fn a_change_of_the_catalog_sends_one_entry_and_stores_a_small_part_of_all() {
         };
         let cost = cost_of(&mut cluster(keyspaces), create);
         println!("{keyspaces} keyspaces, 100 more: {cost:?}");
-        assert!(cost.chain_bytes_sent <= 100 * 100 && cost.chain_bytes_stored <= 100 * 10_000, "{cost:?}");
+        assert!(
+            cost.metadata_log_bytes_sent <= 100 * 100 && cost.metadata_log_bytes_stored <= 100 * 10_000,
+            "{cost:?}"
+        );
     }
 }
 
 #[test]
-fn more_keyspaces_differ_than_one_turn_adds_up_and_one_round_repairs_all() {
+fn one_round_repairs_more_keyspaces_than_one_step_can_hash() {
     let mut cluster = cluster(200);
     let names: Vec<String> = (1..100).map(|number| format!("k{number}")).collect();
     names.iter().enumerate().for_each(|(number, name)| give(&mut cluster, number % 2, name, "another"));
     round(&mut cluster);
-    cluster.live(500);
+    cluster.run_for(500);
     assert!(names.iter().all(|name| (0..2).all(|node| holds(&cluster, node, name, "another"))));
 }
 
@@ -148,7 +155,7 @@ fn one_key_in_two_keyspaces_of_a_group_is_a_difference() {
     assert!((0..2).all(|node| holds(&cluster, 1 - node, &pair[node], "another")));
 }
 
-/// R17: the peer's disk may hold keys of it.
+/// The peer's disk may hold keys of the keyspace even though the peer does not know it yet (R17).
 #[test]
 fn a_keyspace_that_the_peer_does_not_know_is_not_proven_though_it_is_empty_here() {
     let mut cluster = cluster(200);
@@ -156,7 +163,7 @@ fn a_keyspace_that_the_peer_does_not_know_is_not_proven_though_it_is_empty_here(
     let entry = KeyspaceEntry { id: KeyspaceEntry::id_of("new"), name: "new".into(), ..known };
     cluster.isolate(0);
     cluster.decree(0, |decree| decree.entries.keyspaces = [(entry.name.clone(), entry)].into());
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.now = cluster.now.after(1);
     let mut effects = Vec::new();
     cluster.nodes[0].enter_anti_entropy(cluster.now, &mut effects, AntiEntropy::begin_round);
@@ -171,10 +178,10 @@ fn a_node_of_the_earlier_release_is_asked_for_roots_as_ever() {
     for is_asker in [true, false] {
         let mut cluster = cluster(200);
         if is_asker {
-            cluster.nodes[0].desk.config.protocol = Protocol::OLDEST;
+            cluster.nodes[0].node_services.config.protocol = Protocol::OLDEST;
         } else {
-            let (peer, session) = (cluster.id(1), cluster.nodes[1].membership.session());
-            assert!(cluster.nodes[0].may_link(peer, session, Protocol::OLDEST).is_ok());
+            let (peer, boot_id) = (cluster.id(1), cluster.nodes[1].membership.boot_id());
+            assert!(cluster.nodes[0].may_link(peer, boot_id, Protocol::OLDEST).is_ok());
         }
         cluster.exchanges.clear();
         round(&mut cluster);

@@ -1,8 +1,8 @@
-//! What nodes say to one another, and its bytes.
+//! The messages between nodes, and their binary encoding.
 //!
-//! Links may lose, delay, repeat and reorder; every message is safe to receive twice or late.
-//! Replication always carries raw states (R6). In: bytes of a peer, never trusted. Out: typed
-//! messages. Absent: framing and authentication, which are the link's.
+//! Links may lose, delay, duplicate and reorder messages, so every message is safe to receive twice or late.
+//! Replication always carries raw states (R6). Input is never trusted. The server's links provide framing and
+//! authentication.
 
 use crate::id::{KeyspaceId, NodeId, OpId, PluginHash, RequestId};
 use crate::record::Record;
@@ -15,180 +15,184 @@ use crate::storage_key;
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
-use census::{CountWanted, Counted};
+use census::{CountReply, CountRequest};
 use exchange::Exchange;
-use fence::FenceMessage;
 use gossip::Gossip;
 use pages::Pages;
+use tombstone_gc::TombstoneGcMessage;
 use transfer::Transfer;
 
-/// One message. A message about keys carries the plan that its sender had when it sent it, and counts under no other (E17).
+/// A message between nodes.
+///
+/// A data message carries the sender's plan version, and counts under no other. This fences coordinators that
+/// have missed a phase of a membership change.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message {
-    /// Take this state in. With an op: acknowledge once what you hold durably covers it.
+    /// Asks a replica to merge a state. With an `op`, it acknowledges once its durable state covers this one.
     Replicate {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// None: a repair, nobody waits.
+        /// The id for the acknowledgement, or `None` for a repair that nobody waits for.
         op: Option<OpId>,
-        /// Of the key.
+        /// The key's keyspace.
         keyspace: KeyspaceId,
         /// The key.
         key: Bytes,
         /// The whole raw state.
         record: Record,
     },
-    /// Keep this state for `target`, a primary of the key that does not answer, and send it home
-    /// once it does. Acknowledged as a Replicate.
+    /// Asks a fallback replica to store a state for `target`, an unreachable primary, and to replay it later.
+    /// It is acknowledged like `Replicate`.
     Hint {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// To match the reply.
+        /// The id that the reply echoes.
         op: OpId,
-        /// For whom.
+        /// The primary that the hint is for.
         target: NodeId,
-        /// Of the key.
+        /// The key's keyspace.
         keyspace: KeyspaceId,
         /// The key.
         key: Bytes,
         /// The whole raw state.
         record: Record,
     },
-    /// What this node holds durably covers the state that came with `op`.
+    /// Acknowledges that the sender's durable state covers the state that came with `op`.
     Replicated {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// Of the Replicate or Hint.
+        /// The id of the `Replicate` or `Hint`.
         op: OpId,
-        /// Or why not.
+        /// Success, or the reason for the refusal.
         result: Result<(), Refusal>,
     },
-    /// What do you hold?
+    /// Requests a replica's state of a key.
     Read {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// To match the reply.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of the key.
+        /// The key's keyspace.
         keyspace: KeyspaceId,
         /// The key.
         key: Bytes,
-        /// Send the state only if its digest is not this one.
+        /// If the state has this digest, the reply omits it.
         unless: Option<Digest>,
-        /// Not the receiver's own copy: what it keeps for the key's primaries as hints.
-        as_stand_in: bool,
+        /// Whether to read the receiver's hints for the key's primaries instead of its own copy.
+        as_fallback: bool,
     },
-    /// This.
+    /// The reply to `Read`.
     ReadReply {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// Of the Read.
+        /// The id of the `Read`.
         op: OpId,
-        /// The state, or that it is as the asker thought.
+        /// The state, or confirmation that its digest matches.
         answer: ReadAnswer,
     },
-    /// A client's request, for a replica of its key to coordinate. Forwarded once more only by a node with a later plan.
+    /// Forwards a client's request to a replica of its key, to coordinate. Only a node with a later plan
+    /// forwards it once more.
     Forward {
-        /// The sender's.
+        /// The sender's plan version.
         plan: PlanVersion,
-        /// To match the reply.
+        /// The id that the reply echoes.
         op: OpId,
-        /// As the client sent it.
+        /// The client's request.
         request: Request,
     },
-    /// What became of a forwarded request.
+    /// The reply to `Forward`.
     Forwarded {
-        /// Of the Forward.
+        /// The id of the `Forward`.
         op: OpId,
-        /// As the client will see it.
+        /// The outcome for the client.
         outcome: Outcome,
     },
-    /// Trees are compared, and what differs is repaired.
+    /// Anti-entropy: compares Merkle trees and repairs differences.
     Tree(PlanVersion, Exchange),
-    /// Which keys there are.
+    /// Requests or returns a page of a scan.
     Pages(PlanVersion, Pages),
-    /// How many keys do you hold?
-    Count(PlanVersion, CountWanted),
-    /// So many.
-    Counted(PlanVersion, Counted),
-    /// What members say of a collection.
-    Fence(PlanVersion, FenceMessage),
-    /// The next document of the chain is chosen, or a chosen one is spread.
-    Agreement(Agreement),
-    /// Who is there, as whom, and what each says of its catalog and plugins.
+    /// Requests the key counts of a range.
+    Count(PlanVersion, CountRequest),
+    /// The reply to `Count`.
+    Counted(PlanVersion, CountReply),
+    /// Tombstone garbage collection.
+    TombstoneGc(PlanVersion, TombstoneGcMessage),
+    /// Consensus on the cluster metadata, and its distribution.
+    Consensus(ConsensusMessage),
+    /// Heartbeats and the members' entries.
     Gossip(Gossip),
-    /// Send me bytes of this module.
+    /// Requests a chunk of a plugin module.
     PluginFetch {
-        /// Which.
+        /// The module's hash.
         hash: PluginHash,
-        /// From this byte on.
+        /// The offset of the first byte to send.
         offset: u64,
     },
-    /// Values held against one another, and fetched.
+    /// Scrub: compares values between replicas, and fetches them.
     Scrub(PlanVersion, scrub::Check),
-    /// Keys go to a member that gains them.
+    /// Rebalancing: sends keys to a member that gains them.
     Transfer(PlanVersion, Transfer),
-    /// Bytes of a module.
+    /// A chunk of a plugin module.
     PluginChunk {
-        /// Which.
+        /// The module's hash.
         hash: PluginHash,
-        /// Where the bytes begin.
+        /// The chunk's offset in the module.
         offset: u64,
-        /// Of the whole module.
+        /// The size of the whole module.
         size_bytes: u64,
-        /// Some of it.
+        /// The chunk.
         bytes: Bytes,
     },
 }
 
-/// Why a replica does not hold a state.
+/// Why a replica refused a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It does not know the keyspace yet, or knows it with another kind of state.
+    /// The replica does not know the keyspace yet, or knows it with another kind of state.
     UnknownKeyspace,
-    /// Its storage failed.
+    /// The replica's storage failed.
     Storage,
     /// The state does not decode.
     Malformed,
-    /// The receiver is no stand-in for that node and key.
-    NotStandIn,
-    /// It keeps as many hints for that node as it may.
+    /// The receiver is not a fallback replica for that node and key.
+    NotFallback,
+    /// The receiver has reached its hint limit for that node.
     HintsFull,
-    /// It has vouched that it keeps nothing of what is about to be collected (R9).
+    /// The receiver has promised tombstone GC that it holds nothing of what is being collected (R9).
     Collecting,
-    /// Joined with what it holds the state is larger than a record may be: sent again, it is refused again.
+    /// The merged state would exceed the maximum record size. A retry would be refused too.
     TooLarge,
-    /// It is no primary of the key.
+    /// The receiver is not a primary of the key.
     NotHolder,
 }
 
 /// A replica's answer to a read.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReadAnswer {
-    /// The digest is the asker's.
+    /// The state has the digest that the request gave.
     Same,
-    /// The state; None if there is none.
+    /// The state, or `None` if the key is absent.
     State(Option<Record>),
-    /// The state, of a replica that may lack what it held before its disk was replaced (R17).
-    Refilling(Option<Record>),
-    /// It cannot say.
+    /// The state on a replica that is being rebuilt, and may lack what its former disk held (R17).
+    Rebuilding(Option<Record>),
+    /// The replica cannot answer.
     Refused(Refusal),
 }
 
-/// Encoded messages carry this version first. A 2 there is the shell's envelope of a traced message.
+/// The format version, which is the first byte of every message. The value 2 is taken by the server's
+/// envelope for traced messages.
 pub const FORMAT: u8 = 3;
 
 impl Message {
-    /// Its bytes alone.
+    /// Encodes the message into a new buffer.
     pub fn encode(&self) -> Bytes {
         self.encode_into(&mut BytesMut::with_capacity(self.size_hint_bytes()))
     }
 
-    /// Its bytes, as a part of a buffer that holds those of many: most messages are small, and an
-    /// allocation for each costs more than to write them. The buffer grows as it must; all that was
-    /// taken from it shares its memory.
+    /// Encodes the message into a shared buffer, which grows as needed. Most messages are small, and an
+    /// allocation for each would cost more than encoding it. The result shares the buffer's memory.
     pub fn encode_into(&self, b: &mut BytesMut) -> Bytes {
-        assert!(b.is_empty(), "what was written before was taken");
+        assert!(b.is_empty(), "the buffer is empty between messages");
         self.put(b);
         b.split().freeze()
     }
@@ -210,13 +214,13 @@ impl Message {
                 b.put_u64(op.0);
                 b.put_u8(result.map_or_else(refusal_byte, |()| 0));
             }
-            Message::Read { plan, op, keyspace, key, unless, as_stand_in } => {
+            Message::Read { plan, op, keyspace, key, unless, as_fallback } => {
                 b.put_u8(3);
                 b.varint(plan.0);
                 b.put_u64(op.0);
                 b.varint(u64::from(keyspace.0));
                 b.bytes(key);
-                b.put_u8(u8::from(unless.is_some()) | u8::from(*as_stand_in) << 1);
+                b.put_u8(u8::from(unless.is_some()) | u8::from(*as_fallback) << 1);
                 if let Some(digest) = unless {
                     b.put_slice(&digest.0);
                 }
@@ -235,8 +239,8 @@ impl Message {
                         b.put_u8(3);
                         b.put_u8(refusal_byte(*refusal));
                     }
-                    ReadAnswer::Refilling(None) => b.put_u8(4),
-                    ReadAnswer::Refilling(Some(record)) => {
+                    ReadAnswer::Rebuilding(None) => b.put_u8(4),
+                    ReadAnswer::Rebuilding(Some(record)) => {
                         b.put_u8(5);
                         codec::put_record(b, record);
                     }
@@ -253,7 +257,7 @@ impl Message {
                 b.put_u64(op.0);
                 put_outcome(b, outcome);
             }
-            Message::Agreement(agreement) => {
+            Message::Consensus(agreement) => {
                 b.put_u8(13);
                 agreement.put(b);
             }
@@ -266,7 +270,7 @@ impl Message {
                 b.put_slice(&hash.0);
                 b.varint(*offset);
             }
-            Message::Fence(_, message) => {
+            Message::TombstoneGc(_, message) => {
                 b.put_u8(30);
                 message.put(b);
             }
@@ -316,7 +320,7 @@ impl Message {
         }
     }
 
-    /// The message of these bytes; values share them.
+    /// Decodes a message. Its values share the memory of `bytes`.
     pub fn decode(bytes: Bytes) -> Result<Message, Malformed> {
         let mut r = Reader::new(bytes);
         if r.u8("message format")? != FORMAT {
@@ -346,7 +350,7 @@ impl Message {
                 let (plan, op, keyspace) = (read_plan(&mut r)?, OpId(r.u64("op")?), read_keyspace(&mut r)?);
                 let (key, flags) = (r.bytes("key")?, r.u8("read flags")?);
                 let unless = if flags & 1 == 0 { None } else { Some(Digest(r.array("digest")?)) };
-                Message::Read { plan, op, keyspace, key, unless, as_stand_in: flags & 2 != 0 }
+                Message::Read { plan, op, keyspace, key, unless, as_fallback: flags & 2 != 0 }
             }
             4 => Message::ReadReply {
                 plan: first,
@@ -356,8 +360,8 @@ impl Message {
                     1 => ReadAnswer::State(None),
                     2 => ReadAnswer::State(Some(codec::read_record(&mut r)?)),
                     3 => ReadAnswer::Refused(read_refusal(r.u8("refusal")?)?),
-                    4 => ReadAnswer::Refilling(None),
-                    5 => ReadAnswer::Refilling(Some(codec::read_record(&mut r)?)),
+                    4 => ReadAnswer::Rebuilding(None),
+                    5 => ReadAnswer::Rebuilding(Some(codec::read_record(&mut r)?)),
                     _ => return Err(Malformed("answer")),
                 },
             },
@@ -367,10 +371,10 @@ impl Message {
                 request: read_request(&mut r)?,
             },
             6 => Message::Forwarded { op: OpId(r.u64("op")?), outcome: read_outcome(&mut r)? },
-            13 => Message::Agreement(Agreement::read(&mut r)?),
+            13 => Message::Consensus(ConsensusMessage::read(&mut r)?),
             8 => Message::Gossip(Gossip::read(&mut r)?),
             9 => Message::PluginFetch { hash: PluginHash(r.array("plugin")?), offset: r.varint("offset")? },
-            30 => Message::Fence(first, FenceMessage::read(&mut r)?),
+            30 => Message::TombstoneGc(first, TombstoneGcMessage::read(&mut r)?),
             31 => Message::Pages(first, Pages::read(&mut r)?),
             10 => Message::PluginChunk {
                 hash: PluginHash(r.array("plugin")?),
@@ -388,8 +392,8 @@ impl Message {
             },
             11 => Message::Tree(first, Exchange::read(&mut r)?),
             20 => Message::Scrub(first, scrub::Check::read(&mut r)?),
-            33 => Message::Count(first, CountWanted::read(&mut r)?),
-            34 => Message::Counted(first, Counted::read(&mut r)?),
+            33 => Message::Count(first, CountRequest::read(&mut r)?),
+            34 => Message::Counted(first, CountReply::read(&mut r)?),
             32 => Message::Transfer(first, Transfer::read(&mut r)?),
             _ => return Err(Malformed("message kind")),
         };
@@ -399,7 +403,7 @@ impl Message {
         | Message::Pages(plan, _)
         | Message::Count(plan, _)
         | Message::Counted(plan, _)
-        | Message::Fence(plan, _)
+        | Message::TombstoneGc(plan, _)
         | Message::Scrub(plan, _)
         | Message::Transfer(plan, _) = &mut message
             && r.remaining() > 0
@@ -410,7 +414,7 @@ impl Message {
         Ok(message)
     }
 
-    /// The sender's plan, of a message about keys.
+    /// Returns the sender's plan version, if this is a data message.
     pub(crate) fn plan(&self) -> Option<PlanVersion> {
         match self {
             Message::Replicate { plan, .. }
@@ -421,7 +425,8 @@ impl Message {
         }
     }
 
-    /// A plan that stands behind the message, and only once members have changed: an earlier release never meets one.
+    /// Returns the plan version of a message that encodes it at the end. It is only encoded once the members
+    /// have changed, so older releases never see it.
     fn trailing_plan(&self) -> Option<PlanVersion> {
         match self {
             Message::Replicated { plan, .. }
@@ -430,14 +435,14 @@ impl Message {
             | Message::Pages(plan, _)
             | Message::Count(plan, _)
             | Message::Counted(plan, _)
-            | Message::Fence(plan, _)
+            | Message::TombstoneGc(plan, _)
             | Message::Scrub(plan, _)
             | Message::Transfer(plan, _) => Some(*plan),
             _ => None,
         }
     }
 
-    /// Whether it carries states of keys to where they are stored.
+    /// Returns whether the message carries key states for the receiver to store.
     pub(crate) fn carries_states(&self) -> bool {
         matches!(
             self,
@@ -449,31 +454,31 @@ impl Message {
         )
     }
 
-    /// Puts what `sift` leaves of each such state in its place, and takes those out of which it leaves nothing. Whether
-    /// there is still something to send.
-    pub(crate) fn sift_states(
+    /// Replaces each such state with the result of `filter`, and removes those for which it returns `None`.
+    /// Returns whether the message should still be sent.
+    pub(crate) fn filter_states(
         &mut self,
-        sift: impl Fn(KeyspaceId, &Bytes, Option<OpId>, Record) -> Option<Record>,
+        filter: impl Fn(KeyspaceId, &Bytes, Option<OpId>, Record) -> Option<Record>,
     ) -> bool {
-        let sift_one = |keyspace, key: &Bytes, op, record: &mut Record| {
-            let left = sift(keyspace, key, op, std::mem::take(record));
+        let filter_one = |keyspace, key: &Bytes, op, record: &mut Record| {
+            let left = filter(keyspace, key, op, std::mem::take(record));
             left.map(|left| *record = left).is_some()
         };
         match self {
-            Message::Replicate { op, keyspace, key, record, .. } => sift_one(*keyspace, key, *op, record),
-            Message::Hint { op, keyspace, key, record, .. } => sift_one(*keyspace, key, Some(*op), record),
+            Message::Replicate { op, keyspace, key, record, .. } => filter_one(*keyspace, key, *op, record),
+            Message::Hint { op, keyspace, key, record, .. } => filter_one(*keyspace, key, Some(*op), record),
             Message::Transfer(_, Transfer::Give { keyspace, states, .. })
             | Message::Tree(
                 _,
                 Exchange::States { keyspace, states, .. } | Exchange::Take { keyspace, states, .. },
             ) => {
-                states.retain_mut(|(key, record)| sift_one(*keyspace, key, None, record));
+                states.retain_mut(|(key, record)| filter_one(*keyspace, key, None, record));
                 true
             }
             Message::Scrub(_, scrub::Check::Fetched { records, .. }) => {
                 records.retain_mut(|(storage_key, record)| {
                     let of = storage_key::parse_object(storage_key);
-                    of.is_some_and(|(keyspace, key)| sift_one(keyspace, &key, None, record))
+                    of.is_some_and(|(keyspace, key)| filter_one(keyspace, &key, None, record))
                 });
                 true
             }
@@ -481,14 +486,14 @@ impl Message {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub fn size_hint_bytes(&self) -> usize {
         64 + match self {
             Message::Replicate { key, record, .. } | Message::Hint { key, record, .. } => {
                 key.len() + record.head.len() + record.body.len()
             }
             Message::ReadReply {
-                answer: ReadAnswer::State(Some(record)) | ReadAnswer::Refilling(Some(record)),
+                answer: ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record)),
                 ..
             } => record.head.len() + record.body.len(),
             Message::PluginChunk { bytes, .. } => bytes.len(),
@@ -507,7 +512,7 @@ fn refusal_byte(refusal: Refusal) -> u8 {
         Refusal::UnknownKeyspace => 1,
         Refusal::Storage => 2,
         Refusal::Malformed => 3,
-        Refusal::NotStandIn => 4,
+        Refusal::NotFallback => 4,
         Refusal::HintsFull => 5,
         Refusal::Collecting => 6,
         Refusal::TooLarge => 7,
@@ -520,7 +525,7 @@ fn read_refusal(byte: u8) -> Result<Refusal, Malformed> {
         1 => Ok(Refusal::UnknownKeyspace),
         2 => Ok(Refusal::Storage),
         3 => Ok(Refusal::Malformed),
-        4 => Ok(Refusal::NotStandIn),
+        4 => Ok(Refusal::NotFallback),
         5 => Ok(Refusal::HintsFull),
         6 => Ok(Refusal::Collecting),
         7 => Ok(Refusal::TooLarge),
@@ -540,11 +545,11 @@ fn read_keyspace(r: &mut Reader) -> Result<KeyspaceId, Malformed> {
 pub(crate) mod agreement;
 pub(crate) mod census;
 pub(crate) mod exchange;
-pub(crate) mod fence;
 pub(crate) mod gossip;
 pub(crate) mod pages;
 pub(crate) mod scrub;
+pub(crate) mod tombstone_gc;
 pub(crate) mod transfer;
-pub use agreement::{Agreement, Copied};
+pub use agreement::{ConsensusMessage, Copied};
 mod forward;
 use forward::{put_outcome, put_request, read_outcome, read_request};

@@ -1,181 +1,186 @@
-//! Known bugs, switched on one at a time to test the tests: a simulation that does not notice
-//! one of them proves nothing about it (docs/internals/testing.md).
+//! Deliberate bugs that are enabled one at a time to test the tests. If the simulator does not detect a
+//! mutant, it gives no assurance against that bug (see docs/internals/testing.md).
 //!
-//! Compiled in with the feature `mutants` only; each site reads `self.mutant(Mutant::X)`.
+//! Mutants are compiled in only with the `mutants` feature.
 
-/// A bug that somebody has shipped.
+/// A deliberate bug that the tests must detect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
     /// A replica acknowledges before the write is durable.
     AckBeforeDurable,
     /// The coordinator counts itself before its own write is durable.
     AckWithoutOwnWrite,
-    /// A node keeps its actor over a crash (the world restarts it so), and over amnesia.
+    /// A node keeps its actor after a crash (the simulator restarts it that way) and after detecting lost
+    /// data.
     StableActor,
-    /// A replica stores what it is sent instead of syncing it with what it has.
+    /// A replica overwrites its state with a received one instead of merging them.
     OverwriteInsteadOfSync,
     /// A put supersedes nothing that its context covers.
     ContextIgnored,
     /// A put supersedes everything, whatever its context covers.
     ContextInvented,
-    /// A primary that cannot reach the first one stores resolutions, too, though that one lives.
+    /// A primary that cannot reach the owner also writes back resolutions, although the owner is alive.
     TwoOwners,
     /// One replica that acknowledges twice counts as two.
     DuplicateAcksCounted,
-    /// Every replica stores its own resolution of siblings that it is sent.
+    /// Every replica stores its own resolution of the siblings that it receives.
     MergeOnEveryReplica,
     /// Of byte-equal siblings only one dot is kept.
     CollapseEqualBytes,
-    /// A retry is a new write.
+    /// A retry is treated as a new write.
     RetryGetsNewDot,
     /// A lattice put replaces the state.
     LatticeOverwrite,
-    /// A failed join is answered with one of its operands.
+    /// A failed join returns one of its operands as the value.
     FailedJoinIsAValue,
-    /// The context after a put covers all that the coordinator holds, seen or not.
+    /// The context returned by a put covers everything that the coordinator holds, even versions that the
+    /// client has not seen.
     ContextClaimsUnseen,
-    /// A register keeps what arrived last.
+    /// An `lww` key keeps the write that arrived last.
     LastArrivalWins,
-    /// A forwarded request that the link repeats is done again, though its first arrival was
-    /// refused (found by the simulator).
+    /// A duplicate of a forwarded request is executed although the original was rejected (found by the
+    /// simulator).
     RepeatedForwardIsDone,
-    /// What waited for a state that could not be stored is told OK with the next one (found by the
+    /// Writes whose state could not be stored are acknowledged with the next successful store (found by the
     /// simulator).
     LostWritesAcknowledged,
-    /// Some writes change their key and not the leaf that stands for it.
+    /// Some writes update their key but not its Merkle leaf.
     TreeForgetsAWrite,
-    /// A state that repair sends is sent back, though it says nothing new (pouchdb#4642).
+    /// A state received by repair is sent back even though nothing changed (pouchdb#4642).
     EqualContextPingPong,
-    /// Tombstones go when one node finds them old enough, and nothing remembers them.
+    /// A node removes tombstones based on their age alone, and keeps no GC marker.
     ReapByTime,
-    /// Collection does not ask for hints, and does not outlast them (scylladb#23712).
+    /// Tombstone GC neither checks for hints nor waits them out (scylladb#23712).
     ReapWithoutHintCheck,
-    /// What was collected is not remembered: what was under way brings it back.
-    NoGrave,
-    /// A read shares the answer of one that had read before it began.
+    /// No GC marker is kept, so a message in flight can resurrect a collected key.
+    NoGcMarker,
+    /// A read shares the result of a read that started before it.
     ReadJoinsRunningFlight,
-    /// A stand-in acknowledges before its hint is durable.
+    /// A fallback replica acknowledges before its hint is durable.
     HintCountedBeforeDurable,
-    /// A hint is removed when it is sent home, not when it has arrived.
+    /// A hint is removed when it is sent, not when its target acknowledges it.
     HintDroppedBeforeAck,
-    /// A hint that comes home replaces what is there (riak_kv#847).
+    /// A replayed hint overwrites the target's state (riak_kv#847).
     LateHintOverwrites,
-    /// A register's write is stamped by the coordinator's clock alone, below what its client had read
-    /// (scylladb#7082).
+    /// An `lww` write takes its timestamp from the coordinator's clock alone, even if that is below what the
+    /// client had read (scylladb#7082).
     ClockAlone,
-    /// A node that has booted serves before a member has judged its disk.
+    /// A node serves after booting before any member has verified its disk.
     ServesWhileJoining,
-    /// A node whose disk was taken back to what it was goes on with it.
+    /// A node whose disk was rolled back keeps using it.
     OldDiskServes,
-    /// A node that stood still takes its peers to have been silent meanwhile.
+    /// A node that was paused blames its peers for the silence.
     FlapsOnOwnPause,
-    /// What the disk cannot read is given up before the other replicas have given what they hold of it.
-    ExciseBeforeRefill,
-    /// A put is written once its join has come, however long that takes.
+    /// A damaged range is discarded before the other replicas have sent their copies of it.
+    ExciseBeforeRebuild,
+    /// A put is stored only after its join completes, however long that takes.
     PutWaitsForJoin,
-    /// A put whose value the plugin did not look at is joined with the others.
+    /// A value that the plugin has not validated is joined with the others.
     UnvalidatedJoins,
-    /// An operand that is set aside, or not validated, stops the join of the others.
-    AsideStopsOthers,
-    /// A conditional write takes what it read first for what is there when it is carried out.
+    /// A quarantined or unvalidated operand blocks the join of the others.
+    QuarantineStopsOthers,
+    /// A conditional write checks its condition against the initial read only, not again when it is applied.
     ConditionReadOnce,
-    /// A conditional write asks its coordinator's copy alone.
+    /// A conditional write checks only its coordinator's copy.
     ConditionOfOwnCopy,
-    /// A read shows what R replicas hold, whatever its client had seen.
+    /// A read returns what R replicas hold, ignoring what the client's session has already seen.
     SessionIgnored,
-    /// A request that lay somewhere until whoever asked had given it up is carried out.
+    /// A request that was delayed past its deadline is still executed.
     LateRequestIsDone,
-    /// A stand-in that begins from nothing vouches for all that its actor ever did to a key.
-    StandInVouchesForAll,
-    /// A request that was carried out, and whose version was replaced since, is carried out once more where its coordinator's own memory does not know it.
+    /// A fallback replica that starts from an empty state claims all earlier dots of its actor for the key.
+    FallbackVouchesForAll,
+    /// A retry of a write whose version has since been replaced is executed again by a coordinator that does
+    /// not have the request in memory.
     RetryElsewhereTakesEffect,
-    /// Of two decrees for one version a proposer takes the one that is later by the clock (F3).
+    /// Of two decrees for one version, a proposer picks the one with the later timestamp.
     TieBreakByClock,
-    /// A voter says its promise without writing it.
+    /// A voter sends its promise without persisting it.
     PromiseNotSynced,
-    /// A voter's votes count on a disk that the document does not list.
+    /// A voter's votes count although the metadata does not list its disk.
     NewDiskVotes,
-    /// A voter keeps a disk that was given up, and its votes on that disk count.
+    /// A voter keeps a disk that was declared lost, and its votes on that disk count.
     LostNodeVotes,
-    /// A node removes the keys of a dropped keyspace when its own clock says that the time to restore it is over.
+    /// A node removes a dropped keyspace's keys as soon as the restore period has passed by its own clock.
     DropByTime,
-    /// A node creates what it does not know itself, and asks nobody (F17).
+    /// A node creates any name that it does not know locally, without consensus.
     BothCreatesSayOk,
-    /// Dead actors leave a lattice's claim though nothing stands for what they did (found by the simulator).
+    /// Dead actors are removed from a lattice's claim without a checkpoint (found by the simulator).
     RetireAtOnce,
-    /// Dead actors leave contexts with no other member asked.
+    /// Dead actors are removed from contexts without agreement.
     RetireUnagreed,
-    /// Any change of a keyspace attaches what its plugin's name means by then (F1).
+    /// Any change to a keyspace re-pins its plugin to the hash that the name currently refers to.
     SetMovesPin,
-    /// A node that is alone forgets the others, and a node gives its disk up at one member's word.
+    /// An isolated node forgets the other members, and a node abandons its disk on the report of one member.
     MinorityForgets,
-    /// A member is forgotten while another one's disk is lost, too (found by the simulator).
+    /// A member is forgotten while another member's disk is also lost (found by the simulator).
     ForgetsSeveral,
-    /// A node gives its disk up at the word of one member that knows a later one.
+    /// A node abandons its disk because a single member knows of a later one.
     MinorityOutdates,
-    /// What a peer says of keys counts before its disk was judged.
-    UnjudgedSpeaks,
-    /// A second process of a member's name takes the place of one that is heard.
+    /// A peer's data counts before its disk was verified.
+    UnverifiedSpeaks,
+    /// A second process with a member's name replaces one that is still responding.
     SecondProcessSucceeds,
-    /// A replica whose disk was replaced counts in reads before it was refilled.
-    RefillingAnswers,
-    /// A node trusts its own clock, whatever those of the majority say (F41).
+    /// A replica whose disk was replaced counts for reads before it is rebuilt.
+    RebuildingAnswers,
+    /// A node trusts its own clock even if it disagrees with the majority.
     ClockUnchecked,
-    /// A blind write to a register is told OK below a stamp from far ahead, and has no effect (F41).
+    /// A blind `lww` write is acknowledged but has no effect, because the stored timestamp is far in the
+    /// future.
     BlindBelow,
-    /// What an earlier release does not read is written down while a node still runs one.
+    /// A new format is persisted while a node still runs a release that cannot read it.
     FinalizesTooEarly,
-    /// A page of keys counts as looked through as far as any replica has looked.
+    /// A scan page extends as far as the replica that read the furthest, which can skip keys.
     ListSkips,
-    /// A replica whose disk was replaced says which keys there are before it was refilled.
+    /// A replica whose disk was replaced counts for scans before it is rebuilt.
     ListsUnfilled,
-    /// Contexts are sealed with a new key before every member knows it.
-    SealsWithUnknownKey,
-    /// What repair remembers of a range of a large slot stays when a key in the range is written.
-    TwigOutlivesWrite,
-    /// A node takes a new actor for each record that it refuses.
+    /// Context tokens are signed with a new key before every member knows it.
+    SignsWithUnknownKey,
+    /// The cached digest of a range in a large slot survives a write to that range.
+    RangeDigestOutlivesWrite,
+    /// A node switches to a new actor for each record that it rejects.
     RefusalCostsActor,
-    /// Clients may give a key any number of bytes.
+    /// Client writes can grow a key without limit.
     KeyOutgrowsRecord,
-    /// A put with a context that covers nothing passes the limit of siblings (B10).
+    /// A put whose context covers nothing bypasses the sibling limit.
     StaleContextPassesLimit,
-    /// A request that comes with the id of another one is answered OK, and stores nothing (F33).
+    /// A request that reuses another request's id is acknowledged without being stored.
     ReusedIdIsARetry,
-    /// A round of repair passes over a keyspace for as long as it finds much to repair (B11).
+    /// An anti-entropy round repeats a keyspace without limit while it finds much to repair.
     PassesWithoutEnd,
-    /// While members change, a write needs its quorum of the set that is read, and of no other.
+    /// During a membership change, a write needs a quorum only of the replica set that serves reads.
     JoinWritesOldSetOnly,
-    /// A message about keys counts under any earlier plan.
+    /// A data message from any earlier plan is accepted.
     OldStampCounted,
-    /// A member reports Copy and Join without having given anything.
+    /// A member reports the Copy and Join phases as done without having transferred anything.
     SwitchBeforePasses,
     /// A change is settled while a member may still read the old set.
     SettleBeforeHolders,
-    /// A joiner is filled by some replica, and not by the one whose place it takes (CASSANDRA-2434).
+    /// A joining node is filled from any replica, not from the one that it replaces (CASSANDRA-2434).
     PassFromAnyReplica,
-    /// A member removes what it holds no more without offering it to the primaries.
+    /// A member removes keys that it no longer replicates without first offering them to the primaries.
     DropBeforeProven,
     /// A member keeps its actor when it gains and loses keys.
     DropKeepsActor,
-    /// A member leaves with hints on its shelves (scylladb#20558).
+    /// A member leaves while it still stores hints (scylladb#20558).
     HintDiesWithLeaver,
-    /// Tombstones are collected while members that are no primaries hold copies.
+    /// Tombstones are collected while members that are not primaries hold copies.
     CollectsWhileMoving,
-    /// A change ends while a member keeps a hint of a key whose scope it has left.
+    /// A change completes while a member still holds a hint for a key whose scope it has left.
     HintOutlivesScope,
-    /// A round of collection asks a key's primaries, and none of its stand-ins.
+    /// A tombstone GC round consults a key's primaries but not its fallback replicas.
     StrayNotAsked,
-    /// What was copied counts as the proof of Join.
+    /// A transfer from the Copy phase counts as the verification of the Join phase.
     PassBeforeJoin,
-    /// In Copy a joiner's copy counts for a write's quorum, though no read asks the joiner.
+    /// In the Copy phase, a joining node counts toward a write quorum although reads do not consult it.
     CopyCountsAsAck,
-    /// A chunk is ingested though its receiver gains the keys no more.
+    /// A chunk is ingested although its receiver is no longer gaining those keys.
     ImportAfterAbort,
-    /// A chunk is ingested beneath a key that is loaded.
+    /// A chunk is ingested while one of its keys is loaded in memory.
     ImportBeneathLoadedKey,
-    /// A joiner's answer counts for a read before Switch.
+    /// A joining node's reply counts for a read before the Switch phase.
     JoinerAnswersReads,
-    /// A voter that has heard every holder report Switch writes the new set alone, before a version says so.
+    /// A voter that has received every holder's Switch report writes only to the new replica set, before the
+    /// metadata records it.
     SettleByGossip,
     /// A write needs a majority of the primaries that its coordinator can reach.
     QuorumOfOwnView,
@@ -186,11 +191,13 @@ pub enum Mutant {
 }
 
 impl Mutant {
-    /// All that a simulation must notice. `PutWaitsForJoin` is noticed by core's own stories of whole clusters
-    /// (`replica/tend_test`), `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` by `writes/retry_test`, `KeyOutgrowsRecord` and
-    /// `StaleContextPassesLimit` by `limits/limits_test`, `SetMovesPin` and `DropByTime` by tests of `keyspaces`, `PassesWithoutEnd` by
-    /// `anti_entropy/door_test`, `RaceUnreported` by `writes/condition/condition_test`, `SetsAsideLastCopy` by
-    /// `membership/last_copies_test`.
+    /// The mutants that the simulator must detect.
+    ///
+    /// Scenario tests in this crate detect the rest: `PutWaitsForJoin` in `replica/operands_test`,
+    /// `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` in `writes/retry_test`, `KeyOutgrowsRecord` and
+    /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
+    /// `keyspaces`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
+    /// `writes/condition/condition_test`, and `SetsAsideLastCopy` in `membership/last_copies_test`.
     pub const ALL: [Mutant; 77] = [
         Mutant::AckBeforeDurable,
         Mutant::AckWithoutOwnWrite,
@@ -213,7 +220,7 @@ impl Mutant {
         Mutant::EqualContextPingPong,
         Mutant::ReapByTime,
         Mutant::ReapWithoutHintCheck,
-        Mutant::NoGrave,
+        Mutant::NoGcMarker,
         Mutant::ReadJoinsRunningFlight,
         Mutant::HintCountedBeforeDurable,
         Mutant::HintDroppedBeforeAck,
@@ -222,9 +229,9 @@ impl Mutant {
         Mutant::ServesWhileJoining,
         Mutant::OldDiskServes,
         Mutant::FlapsOnOwnPause,
-        Mutant::ExciseBeforeRefill,
+        Mutant::ExciseBeforeRebuild,
         Mutant::LateRequestIsDone,
-        Mutant::StandInVouchesForAll,
+        Mutant::FallbackVouchesForAll,
         Mutant::RetireAtOnce,
         Mutant::RetireUnagreed,
         Mutant::TieBreakByClock,
@@ -232,23 +239,23 @@ impl Mutant {
         Mutant::NewDiskVotes,
         Mutant::BothCreatesSayOk,
         Mutant::UnvalidatedJoins,
-        Mutant::AsideStopsOthers,
+        Mutant::QuarantineStopsOthers,
         Mutant::MinorityForgets,
         Mutant::ForgetsSeveral,
         Mutant::MinorityOutdates,
-        Mutant::UnjudgedSpeaks,
+        Mutant::UnverifiedSpeaks,
         Mutant::SecondProcessSucceeds,
-        Mutant::RefillingAnswers,
+        Mutant::RebuildingAnswers,
         Mutant::ClockUnchecked,
         Mutant::BlindBelow,
         Mutant::FinalizesTooEarly,
-        Mutant::SealsWithUnknownKey,
+        Mutant::SignsWithUnknownKey,
         Mutant::ListsUnfilled,
         Mutant::ConditionReadOnce,
         Mutant::ConditionOfOwnCopy,
         Mutant::SessionIgnored,
         Mutant::ListSkips,
-        Mutant::TwigOutlivesWrite,
+        Mutant::RangeDigestOutlivesWrite,
         Mutant::RefusalCostsActor,
         Mutant::JoinWritesOldSetOnly,
         Mutant::SwitchBeforePasses,

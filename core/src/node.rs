@@ -1,7 +1,9 @@
-//! The node: routes each event to its room, and keeps what the rooms share.
+//! [`Node`] owns all components and their shared services, and dispatches each [`Event`] to the component
+//! that handles it.
 //!
-//! In: [`Event`]s, the time. Out: [`Effects`]. Each file below opens one room's door, and carries out what that room asks of
-//! others. Absent: decisions, which are the rooms'.
+//! Each submodule wires up one component: its `enter_*` method builds the component's view of the cluster,
+//! calls a handler, and then runs the follow-up actions that the handler queued for other components.
+//! Decisions belong in the components, not here.
 
 use crate::anti_entropy::AntiEntropy;
 use crate::boot;
@@ -10,28 +12,27 @@ use crate::census::Census;
 use crate::config::Config;
 use crate::coordinator::Coordinator;
 use crate::event::{Effects, Event};
-use crate::fence::Fence;
 use crate::handoff::Hints;
 use crate::id::{Millis, NodeId, OpId};
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::MetadataService;
 use crate::layout::Ledger;
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::origin::Origin;
 use crate::purge::Purge;
 use crate::reads::Reads;
-use crate::replica::{Neighbours, PeerRead, Replica, Sent};
+use crate::replica::{Neighbours, PeerRead, PeerState, Replica};
 use crate::ring::Ring;
 use crate::scan::Scans;
 use crate::scrub::Scrub;
+use crate::step::NodeServices;
+use crate::tombstone_gc::TombstoneGc;
 use crate::transfer::Transfers;
-use crate::turn::Desk;
 use crate::writes::Writes;
 
 mod anti_entropy;
 mod census;
 mod coordinator;
-mod fence;
 mod frames;
 mod handoff;
 mod keyspaces;
@@ -46,15 +47,16 @@ mod scrub;
 mod status;
 mod tickets;
 mod timers;
+mod tombstone_gc;
 mod transfer;
 mod writes;
 
 pub use status::Status;
 
-/// One member of a cluster: all of its decisions.
+/// The state machine of one cluster member.
 pub struct Node {
-    pub(crate) desk: Desk,
-    pub(crate) keyspaces: Keyspaces,
+    pub(crate) node_services: NodeServices,
+    pub(crate) keyspaces: MetadataService,
     coordinator: Coordinator,
     pub(crate) reads: Reads,
     writes: Writes,
@@ -66,22 +68,22 @@ pub struct Node {
     transfers: Transfers,
     pub(crate) anti_entropy: AntiEntropy,
     pub(crate) scrub: Scrub,
-    pub(crate) fence: Fence,
+    pub(crate) tombstone_gc: TombstoneGc,
     pub(crate) membership: Membership,
 }
 
 impl Node {
-    /// A node that has not started: see [`crate::boot`] for what must be durable before.
+    /// Creates a node that has not started yet. See [`crate::boot`] for what must be durable first.
     pub fn new(mut config: Config, identity: boot::Identity, ledger: Ledger, seed: u64) -> Node {
-        config.members.clone_from(&ledger.document().layout.members);
-        // A heart that beats without end leaves no time for anything else.
+        config.members.clone_from(&ledger.metadata().layout.members);
+        // With a period of 0, gossip would starve all other work.
         config.gossip_period_ms = config.gossip_period_ms.max(1);
-        let mut desk = Desk::new(config, seed);
-        desk.plan = ledger.document().layout.plan;
-        // Clients echo the session, and a JavaScript number holds only 53 bits.
-        let session = desk.numbers.random() >> 11;
+        let mut node_services = NodeServices::new(config, seed);
+        node_services.plan = ledger.metadata().layout.plan;
+        // Clients echo the boot id, and a JavaScript number holds only 53 bits.
+        let boot_id = node_services.numbers.random() >> 11;
         Node {
-            keyspaces: Keyspaces::new(ledger, &desk.config),
+            keyspaces: MetadataService::new(ledger, &node_services.config),
             coordinator: Coordinator::default(),
             reads: Reads::default(),
             writes: Writes::default(),
@@ -93,179 +95,193 @@ impl Node {
             transfers: Transfers::default(),
             anti_entropy: AntiEntropy::default(),
             scrub: Scrub::default(),
-            fence: Fence::default(),
-            membership: Membership::new(&desk.config, identity, session),
-            desk,
+            tombstone_gc: TombstoneGc::default(),
+            membership: Membership::new(&node_services.config, identity, boot_id),
+            node_services,
         }
     }
 
-    /// Begins its own work: call once, before any event.
+    /// Starts the node's background work. Call it once, before any event.
     pub fn start(&mut self, now: Millis, effects: &mut Effects) {
-        let turn = &mut self.desk.turn(now, effects);
-        self.membership.start(turn, self.keyspaces.document(), self.keyspaces.ready());
+        let ctx = &mut self.node_services.step_context(now, effects);
+        self.membership.start(ctx, self.keyspaces.metadata(), self.keyspaces.ready());
         self.keyspaces.follow_identity(&self.membership);
-        self.keyspaces.start(turn);
+        self.keyspaces.start(ctx);
         self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
-        self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn));
-        self.enter_hints(now, effects, |hints, turn, _| hints.count(turn, None));
-        let first = self.desk.numbers.random_below(self.desk.config.anti_entropy_period_ms);
+        self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx));
+        self.enter_hints(now, effects, |hints, ctx, _| hints.count(ctx, None));
+        let first = self.node_services.numbers.random_below(self.node_services.config.anti_entropy_period_ms);
         self.round_at(now.after(first));
-        self.enter_scrub(now, effects, |scrub, turn, _| scrub.start(turn));
-        self.enter_fence(now, effects, |fence, turn, _| fence.start(turn));
-        self.enter_purge(now, effects, |purge, turn| purge.start(turn));
+        self.enter_scrub(now, effects, |scrub, ctx, _| scrub.start(ctx));
+        self.enter_tombstone_gc(now, effects, |tombstone_gc, ctx, _| tombstone_gc.start(ctx));
+        self.enter_purge(now, effects, |purge, ctx| purge.start(ctx));
     }
 
-    /// Takes in one event and says what to do.
+    /// Handles one event and appends the resulting effects.
     pub fn handle(&mut self, now: Millis, event: Event, effects: &mut Effects) {
-        let turn = &mut self.desk.turn(now, effects);
-        self.membership.look_at_clock(turn);
-        if !self.membership.admits(turn, &event) {
+        let ctx = &mut self.node_services.step_context(now, effects);
+        self.membership.observe_clock(ctx);
+        if !self.membership.admits(ctx, &event) {
             return;
         }
         let first = effects.len();
-        self.take(now, event, effects);
-        self.deliver_mail(now, effects);
-        self.anti_entropy_goes_on(now, effects);
-        self.membership.hold_tongue(&mut self.desk.turn(now, effects), first);
-        self.fence.graves.gate(effects, first);
-        self.keep_to_frames(now, first, effects);
+        self.dispatch(now, event, effects);
+        self.deliver_pending_messages(now, effects);
+        self.resume_anti_entropy(now, effects);
+        self.membership.drop_data_messages(&mut self.node_services.step_context(now, effects), first);
+        self.tombstone_gc.gc_markers.gate(effects, first);
+        self.enforce_message_limit(now, first, effects);
     }
 
-    fn take(&mut self, now: Millis, event: Event, effects: &mut Effects) {
+    fn dispatch(&mut self, now: Millis, event: Event, effects: &mut Effects) {
         match event {
             Event::Client { ticket, request } => {
-                self.desk.client_work.note(now);
-                let origin = Origin::Client { ticket, cost: None, thin: None };
-                self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.begin(turn, sight, origin, request)
+                self.node_services.client_work.note(now);
+                let origin = Origin::Client { ticket, cost: None, under_replicated: None };
+                self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.begin(ctx, cluster_view, origin, request)
                 })
             }
             Event::Admin { ticket, request } => {
-                self.enter_keyspaces(now, effects, |room, turn, membership| {
-                    room.admin(turn, membership, ticket, request)
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.admin(ctx, membership, ticket, request)
                 })
             }
-            Event::Order(order) => self.obey(now, order),
-            Event::Message { from, message } => self.message(now, from, message, effects),
+            Event::Order(order) => self.on_order(now, order),
+            Event::Message { from, message } => self.on_message(now, from, message, effects),
             Event::Link { peer, up } => {
                 if up {
-                    self.reads.link_is_new(peer);
+                    self.reads.on_link_up(peer);
                 }
-                self.desk.mail.forget(peer);
+                self.node_services.parked.forget(peer);
                 self.keyspaces.link_changed(peer);
-                self.enter_membership(now, effects, |room, turn| room.link_changed(turn, peer, up));
+                self.enter_membership(now, effects, |component, ctx| component.link_changed(ctx, peer, up));
             }
-            Event::ReadDone { ticket, result } => self.room_read(now, ticket, result, effects),
-            Event::Damaged { ranges } => self.damage_told(now, ranges, effects),
-            Event::ScanDone { ticket, result } => self.room_scanned(now, ticket, result, effects),
+            Event::ReadDone { ticket, result } => self.on_read_done(now, ticket, result, effects),
+            Event::Damaged { ranges } => self.on_damage(now, ranges, effects),
+            Event::ScanDone { ticket, result } => self.on_scan_done(now, ticket, result, effects),
             Event::WritesDone { tickets, result } => {
                 if result.is_err() {
                     self.membership.stamp_bound_may_be_lost();
                 }
                 for ticket in tickets {
-                    self.room_stored(now, ticket, result.is_ok(), effects);
+                    self.on_write_done(now, ticket, result.is_ok(), effects);
                 }
             }
             Event::Exported { ticket, result } => {
-                self.desk.numbers.take_owner(ticket);
-                self.enter_transfers(now, effects, |room, turn, place, _| {
-                    room.exported(turn, place, ticket, result)
+                self.node_services.numbers.take_component(ticket);
+                self.enter_transfers(now, effects, |component, ctx, place, _| {
+                    component.exported(ctx, place, ticket, result)
                 })
             }
             Event::ChunkStaged(chunk) => self.chunk_staged(now, *chunk, effects),
-            Event::PluginDone { ticket, answer } => self.room_answered(now, ticket, answer, effects),
+            Event::PluginDone { ticket, answer } => self.on_plugin_done(now, ticket, answer, effects),
             Event::PluginLoaded { hash, result } => {
-                self.enter_keyspaces(now, effects, |room, turn, membership| {
-                    room.plugin_loaded(turn, membership, hash, result)
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.on_plugin_loaded(ctx, membership, hash, result)
                 })
             }
             Event::TimerFired => self.timers_fired(now, effects),
         }
     }
 
-    fn message(&mut self, now: Millis, from: NodeId, message: Message, effects: &mut Effects) {
-        let Some(message) = self.under_plan(now, from, message, effects) else { return };
-        if from != self.desk.config.node && !self.membership.listens_to(from, &message) {
+    fn on_message(&mut self, now: Millis, from: NodeId, message: Message, effects: &mut Effects) {
+        let Some(message) = self.check_plan(now, from, message, effects) else { return };
+        if from != self.node_services.config.node && !self.membership.accepts_message(from, &message) {
             return;
         }
         if matches!(message, Message::Replicate { .. } | Message::Read { .. } | Message::Forward { .. }) {
-            self.desk.client_work.note(now);
+            self.node_services.client_work.note(now);
         }
         match message {
             Message::Replicate { op, keyspace, key, record, .. } => {
-                let sent = Sent { from, keyspace, key, record };
-                self.enter_replica(now, effects, |room, turn, rooms| room.replicate(turn, rooms, sent, op));
+                let sent = PeerState { from, keyspace, key, record };
+                self.enter_replica(now, effects, |component, ctx, components| {
+                    component.replicate(ctx, components, sent, op)
+                });
             }
-            Message::Replicated { op, result, .. } => self.replicated(now, from, op, result, effects),
+            Message::Replicated { op, result, .. } => self.on_replicated(now, from, op, result, effects),
             Message::Hint { op, target, keyspace, key, record, .. } => {
-                let sent = Sent { from, keyspace, key, record };
-                self.enter_replica(now, effects, |room, turn, rooms| {
-                    room.stand_in(turn, rooms, sent, op, target)
+                let sent = PeerState { from, keyspace, key, record };
+                self.enter_replica(now, effects, |component, ctx, components| {
+                    component.on_hint(ctx, components, sent, op, target)
                 });
             }
-            Message::Read { op, keyspace, key, unless, as_stand_in, .. } => {
+            Message::Read { op, keyspace, key, unless, as_fallback, .. } => {
                 let read = PeerRead { from, op, unless };
-                self.enter_replica(now, effects, |room, turn, rooms| {
-                    room.show(turn, &rooms.sight(), read, keyspace, &key, as_stand_in)
+                self.enter_replica(now, effects, |component, ctx, components| {
+                    component.serve_read(ctx, &components.cluster_view(), read, keyspace, &key, as_fallback)
                 });
             }
-            Message::ReadReply { op, answer, .. } => self
-                .enter_reads(now, effects, |room, turn, sight| room.replied(turn, sight, from, op, answer)),
+            Message::ReadReply { op, answer, .. } => {
+                self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                    component.on_reply(ctx, cluster_view, from, op, answer)
+                })
+            }
             Message::Forward { plan, op, request } => {
-                self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.begin_for_peer(turn, sight, (from, op), plan, request)
+                self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.begin_for_peer(ctx, cluster_view, (from, op), plan, request)
                 })
             }
             Message::Forwarded { op, outcome } => {
-                self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.forwarded(turn, sight, op, outcome)
+                self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.on_forward_reply(ctx, cluster_view, op, outcome)
                 })
             }
             Message::Tree(_, exchange) => {
-                self.enter_anti_entropy(now, effects, |trees, turn, place| {
-                    trees.message(turn, place, from, exchange)
+                self.enter_anti_entropy(now, effects, |trees, ctx, place| {
+                    trees.message(ctx, place, from, exchange)
                 });
             }
             Message::Pages(_, pages) => {
-                self.enter_scans(now, effects, |scans, turn, place| scans.message(turn, place, from, pages));
+                self.enter_scans(now, effects, |scans, ctx, place| scans.message(ctx, place, from, pages));
             }
             Message::Count(_, wanted) => {
-                self.enter_anti_entropy(now, effects, |trees, turn, place| {
-                    trees.count(turn, place, from, wanted)
+                self.enter_anti_entropy(now, effects, |trees, ctx, place| {
+                    trees.count(ctx, place, from, wanted)
                 });
             }
             Message::Counted(_, answer) => {
-                self.enter_census(now, effects, |room, turn, place| room.answered(turn, place, from, answer));
+                self.enter_census(now, effects, |component, ctx, place| {
+                    component.answered(ctx, place, from, answer)
+                });
             }
-            Message::Fence(_, message) => self.fence_message(now, from, message, effects),
-            Message::Agreement(agreement) => self.enter_keyspaces(now, effects, |room, turn, membership| {
-                room.agreement(turn, membership, from, agreement)
-            }),
+            Message::TombstoneGc(_, message) => self.tombstone_gc_message(now, from, message, effects),
+            Message::Consensus(agreement) => {
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.on_consensus_message(ctx, membership, from, agreement)
+                })
+            }
             Message::Gossip(gossip) => {
-                self.enter_membership(now, effects, |room, turn| room.gossip(turn, from, gossip))
+                self.enter_membership(now, effects, |component, ctx| component.on_gossip(ctx, from, gossip))
             }
             Message::Scrub(_, check) => {
-                self.enter_scrub(now, effects, |scrub, turn, place| scrub.message(turn, place, from, check))
+                self.enter_scrub(now, effects, |scrub, ctx, place| scrub.message(ctx, place, from, check))
             }
-            Message::Transfer(_, transfer) => self.enter_transfers(now, effects, |room, turn, place, _| {
-                room.message(turn, place, from, transfer)
-            }),
-            Message::PluginFetch { hash, offset } => self
-                .enter_keyspaces(now, effects, |room, turn, _| room.plugin_fetch(turn, from, hash, offset)),
+            Message::Transfer(_, transfer) => {
+                self.enter_transfers(now, effects, |component, ctx, place, _| {
+                    component.message(ctx, place, from, transfer)
+                })
+            }
+            Message::PluginFetch { hash, offset } => {
+                self.enter_metadata(now, effects, |component, ctx, _| {
+                    component.on_plugin_fetch(ctx, from, hash, offset)
+                })
+            }
             Message::PluginChunk { hash, offset, size_bytes, bytes } => {
-                self.enter_keyspaces(now, effects, |room, turn, membership| {
-                    room.plugin_chunk(turn, membership, hash, offset, size_bytes, bytes)
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.on_plugin_chunk(ctx, membership, hash, offset, size_bytes, bytes)
                 });
             }
         }
     }
 
-    /// The catalog as this node knows it.
+    /// Returns this node's copy of the catalog.
     pub fn catalog(&self) -> &Catalog {
         self.keyspaces.catalog()
     }
 
-    /// The ring.
+    /// Returns the current ring.
     pub fn ring(&self) -> &Ring {
         self.keyspaces.ring()
     }

@@ -1,47 +1,48 @@
-//! Who holds which keys, who of them can be asked now, and what is at hand here: what a room may look at in one turn.
+//! A read-only view of which nodes hold which keys, which of them are reachable, and which keys this node has
+//! in memory.
 //!
-//! In: the ring, the keyspaces, keys that are being written, and what this node takes the members to be at this moment. Out: answers. Absent: how any of them
-//! changes.
+//! `Node` builds a [`Placement`] and lends it to a component for one step.
 
 use crate::id::NodeId;
-use crate::keyspaces::Keyspaces;
-use crate::ring::{Ring, Token};
+use crate::keyspaces::MetadataService;
+use crate::ring::{Ring, RingToken};
 use crate::storage_key;
 use crate::version::KeyState;
 use bytes::Bytes;
 
-/// See the head of this file.
+/// The ring, the cluster metadata, the members' status and the keys in memory, borrowed for one step.
 pub(crate) struct Placement<'a> {
     pub(crate) own: NodeId,
     pub(crate) ring: &'a Ring,
-    pub(crate) keyspaces: &'a Keyspaces,
+    pub(crate) keyspaces: &'a MetadataService,
     pub(crate) copies: &'a dyn Copies,
     pub(crate) members: Members,
 }
 
-/// This node's own copies of keys that are being written, by storage key: newer than its disk.
+/// This node's in-memory copies of keys that are being written, by storage key. They are newer than the disk.
 pub(crate) trait Copies {
-    /// Whether work on a key is under way.
+    /// Returns whether work on a key is in progress.
     fn is_busy(&self, storage_key: &Bytes) -> bool;
 
-    /// A key's state, if it is at hand.
+    /// Returns a key's state, if it is in memory.
     fn state(&self, storage_key: &Bytes) -> Option<&KeyState>;
 }
 
-/// The members as this node takes them to be, and itself among them.
+/// The status of the members as this node sees it, including its own.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Members {
-    /// Of the others, those that a message about keys has a chance to reach.
+    /// The other members that a message about keys can probably reach.
     pub(crate) reachable: Vec<NodeId>,
-    /// Those that were away for so long that their disk may not come back.
+    /// The members that were offline so long that their disks are no longer accepted.
     pub(crate) forgotten: Vec<NodeId>,
-    /// Of those that are linked, the ones with which this node speaks as the release before this one does.
+    /// The connected members with which this node uses the previous release's protocol.
     pub(crate) earlier: Vec<NodeId>,
-    /// This node serves keys.
+    /// Whether this node serves keys.
     pub(crate) is_serving: bool,
-    /// This node's disk came after another one, and was not proven equal to the other replicas since (R17).
-    pub(crate) is_refilling: bool,
-    /// This node is about to be stopped, and gives away what it keeps for others.
+    /// Whether this node's disk replaced another one and has not yet been proven equal to the other replicas
+    /// (R17).
+    pub(crate) is_rebuilding: bool,
+    /// Whether this node is about to stop, and is handing off its hints.
     pub(crate) is_draining: bool,
 }
 
@@ -50,18 +51,20 @@ impl Placement<'_> {
         node == self.own || self.members.reachable.contains(&node)
     }
 
-    /// Whether this node keeps the key at a storage key as its own. A key of no keyspace is nobody's concern.
+    /// Returns whether this node holds its own copy of the key at a storage key. Returns `true` for an
+    /// unknown keyspace.
     pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
         self.position(storage_key).is_none_or(|(token, n)| self.ring.holds(self.own, token, n))
     }
 
-    /// Whether this node may keep anything of the key at a storage key: its own copy, or hints.
+    /// Returns whether this node may store anything of the key at a storage key, either its own copy or
+    /// hints.
     pub(crate) fn is_in_scope(&self, storage_key: &Bytes) -> bool {
         self.position(storage_key).is_none_or(|(token, n)| self.ring.is_in_scope(self.own, token, n))
     }
 
-    /// The token of the key at a storage key, and the copies of its keyspace.
-    fn position(&self, storage_key: &Bytes) -> Option<(Token, usize)> {
+    /// Returns the ring token of the key at a storage key, and the replica count of its keyspace.
+    fn position(&self, storage_key: &Bytes) -> Option<(RingToken, usize)> {
         let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key))?;
         Some((storage_key::token_of(storage_key)?, entry.settings.n as usize))
     }

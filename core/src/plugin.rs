@@ -1,16 +1,16 @@
-//! Plugins as core sees them: calls that go out as effects, answers that come back as events.
+//! Plugin calls and their results, as plain data that mirrors `plugin-sdk/wit/plugin.wit`.
 //!
-//! In: nothing. Out: the questions of `plugin-sdk/wit/plugin.wit` as plain data. Absent: Wasm,
-//! limits, caches; all of that is behind the shell.
+//! Calls leave the node as effects, and results return as events. The server runs the Wasm, enforces its
+//! limits and caches compiled modules.
 
 use crate::id::{ActorId, Dot};
 use crate::version::{DotSet, Stamp};
 use bytes::Bytes;
 
-/// Largest module anywhere: what clients upload, what peers send, what is compiled.
+/// The largest module that can be uploaded, sent between peers or compiled.
 pub const MODULE_BYTES_MAX: u64 = 8 << 20;
 
-/// Which contract a module fulfils.
+/// The interface that a module implements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum World {
     /// Any deterministic function of a sibling set.
@@ -21,152 +21,155 @@ pub enum World {
     ReplicatedType,
 }
 
-/// What a module says of itself, learned when it was loaded.
+/// A module's self-description, obtained when it is loaded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginFacts {
-    /// Which contract.
+    /// The interface that the module implements.
     pub world: World,
-    /// Its own name.
+    /// The name that the module declares.
     pub name: String,
-    /// Its own version.
+    /// The version that the module declares.
     pub version: String,
-    /// One line.
+    /// A one-line description.
     pub summary: String,
-    /// Of the uploaded bytes.
+    /// The size of the uploaded module.
     pub size_bytes: u64,
 }
 
-/// Which key a call is about.
+/// The key that a plugin call is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyInfo {
-    /// Name of the keyspace.
+    /// The keyspace name.
     pub keyspace: String,
     /// The key.
     pub key: Bytes,
     /// The keyspace's configuration for the plugin.
     pub config: Bytes,
-    /// The keyspace's word for what a call may use; never shown to the plugin.
+    /// The keyspace's resource budget for a call. It is not passed to the plugin.
     pub budget: Option<u32>,
 }
 
-/// A sibling as a resolver is shown it (R1).
+/// A sibling in the canonical form that a resolver receives (R1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginSibling {
-    /// All dots of these bytes, in order.
+    /// The dots of all siblings with these bytes, in order.
     pub dots: Vec<Dot>,
-    /// As data.
+    /// The write's timestamp, for information only.
     pub stamp: Stamp,
-    /// None: a concurrent delete.
+    /// The value, or `None` for a concurrent delete.
     pub content: Option<Bytes>,
-    /// As the writer gave it.
+    /// The content type that the writer gave.
     pub content_type: Option<Bytes>,
 }
 
-/// An operation as a replicated type is shown it.
+/// An operation in the form that a replicated type receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginOperation {
-    /// In the plugin's language.
+    /// The operation, in a format that the plugin defines.
     pub body: Bytes,
-    /// Unique to this operation.
+    /// The operation's unique dot.
     pub dot: Dot,
-    /// `(previous, dot]` is vouched for: its actor made no other write to this key in between. Nothing is said
-    /// of what came before `previous` (R5).
+    /// The actor made no other write to this key in `(previous, dot]`. This says nothing about writes before
+    /// `previous` (R5).
     pub previous: u64,
-    /// What the write is stored with.
+    /// The timestamp that the write is stored with.
     pub stamp: Stamp,
     /// The client's id of the operation.
     pub op_id: Bytes,
-    /// What the client had seen; None: it sent no context.
+    /// The dots that the client had seen, or `None` if it sent no context.
     pub seen: Option<DotSet>,
 }
 
-/// A question to a plugin.
+/// A call to a plugin function.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PluginCall {
-    /// May this value be put?
+    /// Checks whether a value may be stored.
     Validate {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
         /// The value.
         value: Bytes,
     },
-    /// What do these siblings come to?
+    /// Resolves siblings into one value.
     Resolve {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
-        /// Two or more, in dot order.
+        /// Two or more siblings, in dot order.
         siblings: Vec<PluginSibling>,
     },
-    /// The least upper bound of these states.
+    /// Computes the least upper bound of lattice states.
     Merge {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
-        /// Two or more.
+        /// Two or more states.
         states: Vec<Bytes>,
     },
-    /// The state after an operation.
+    /// Applies an operation and returns the new state.
     Apply {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
-        /// None: no state yet.
+        /// The current state, if any.
         state: Option<Bytes>,
-        /// The operation, and what this node vouches for.
+        /// The operation and its causal metadata.
         operation: PluginOperation,
     },
-    /// The same state, with what these actors did folded: they never write again, and all replicas hold the same of them.
+    /// Returns an equivalent state with the contributions of dead actors folded in. These actors never write
+    /// again, and all replicas hold the same writes from them.
     Retire {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
         /// The state.
         state: Bytes,
-        /// Dead ones.
+        /// The dead actors.
         actors: Vec<ActorId>,
     },
-    /// A projection of a state.
+    /// Computes a projection of a state.
     Query {
-        /// Where.
+        /// The key and its keyspace's plugin settings.
         key: KeyInfo,
         /// The state.
         state: Bytes,
-        /// In the plugin's language.
+        /// The query, in a format that the plugin defines.
         path: Bytes,
     },
 }
 
-/// What a plugin said.
+/// The result of a plugin call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PluginAnswer {
-    /// To Validate.
+    /// `Validate` accepted the value.
     Valid,
-    /// To Merge, Apply, Retire, Query.
+    /// The result of `Merge`, `Apply`, `Retire` or `Query`.
     Value(Bytes),
-    /// To Resolve: what the siblings come to.
+    /// `Resolve` produced a value.
     Keep {
         /// The value.
         value: Bytes,
-        /// None: the one on which all siblings agree.
+        /// The content type. If `None`, the one that all siblings share is used.
         content_type: Option<Bytes>,
     },
-    /// To Resolve.
+    /// `Resolve` decided that the key is deleted.
     Delete,
-    /// To Resolve: a normal answer; the siblings stay.
+    /// `Resolve` declined, and the siblings stay. This is not a failure.
     Unresolved(String),
-    /// To Validate, Merge, Apply, Retire, Query: the plugin refuses its input.
+    /// `Validate`, `Merge`, `Apply`, `Retire` or `Query` rejected its input.
     Rejected {
-        /// The plugin's word for it.
+        /// The error kind that the plugin gave.
         kind: String,
-        /// For people.
+        /// A human-readable explanation.
         message: String,
     },
-    /// Its value is larger than a merged value may be.
+    /// The result exceeds the size limit for merged values.
     TooLarge {
-        /// As large.
+        /// The size of the result.
         size_bytes: u64,
-        /// At most.
+        /// The limit.
         limit_bytes: u64,
     },
-    /// No answer, and the same question would come to the same: trap, out of fuel or memory, a malformed answer (R7).
+    /// A deterministic failure, which a retry would repeat: a trap, exhausted fuel or memory, or a malformed
+    /// result (R7).
     Broke(String),
-    /// No answer, for reasons that lie elsewhere: overload, timeout, missing, quarantined … (R7).
+    /// A failure that does not depend on the input, such as overload, a timeout, or a missing or quarantined
+    /// plugin (R7).
     Failed(String),
 }

@@ -1,15 +1,14 @@
-//! What every call of a plugin about a key has in common, whichever room makes the call.
-//!
-//! In: keys, answers of plugins. Out: the key as a plugin is shown it; why an answer is none. Absent: what an answer means.
+//! Helpers shared by all components that call plugins: building the key argument, and checking and reporting
+//! failures.
 
 use crate::catalog::KeyspaceEntry;
 use crate::event::{Effect, Notice};
 use crate::plugin::{KeyInfo, PluginAnswer};
 use crate::request::MERGED_BYTES_MAX;
+use crate::step::StepContext;
 use crate::target::Target;
-use crate::turn::Turn;
 
-/// The plugin's view of which key a call is about.
+/// Returns the key argument for a plugin call.
 pub(crate) fn key_info(target: &Target) -> KeyInfo {
     let entry = &target.entry;
     KeyInfo {
@@ -20,7 +19,7 @@ pub(crate) fn key_info(target: &Target) -> KeyInfo {
     }
 }
 
-/// Why an answer is none.
+/// Describes why a plugin call produced no usable result.
 pub(crate) fn reason(answer: PluginAnswer) -> String {
     match answer {
         PluginAnswer::Unresolved(reason) | PluginAnswer::Failed(reason) | PluginAnswer::Broke(reason) => {
@@ -30,11 +29,11 @@ pub(crate) fn reason(answer: PluginAnswer) -> String {
             format!("merged value too large: {size_bytes} bytes, the limit is {limit_bytes}")
         }
         PluginAnswer::Rejected { kind, message } => format!("{kind}: {message}"),
-        other => format!("an answer to another question: {other:?}"),
+        other => format!("unexpected result for this plugin call: {other:?}"),
     }
 }
 
-/// The answer to a join, an operation or a query, none where the value is larger than a lattice's may be.
+/// Converts a result that exceeds `MERGED_BYTES_MAX` into `TooLarge`.
 pub(crate) fn within_limit(answer: PluginAnswer) -> PluginAnswer {
     match answer {
         PluginAnswer::Value(value) if value.len() > MERGED_BYTES_MAX => {
@@ -44,11 +43,11 @@ pub(crate) fn within_limit(answer: PluginAnswer) -> PluginAnswer {
     }
 }
 
-/// Tells operators that a keyspace's plugin gave no answer.
-pub(crate) fn plugin_failed(turn: &mut Turn, entry: &KeyspaceEntry, reason: String) {
-    turn.counters.plugin_failures += 1;
+/// Counts and reports a failure of a keyspace's plugin.
+pub(crate) fn plugin_failed(ctx: &mut StepContext, entry: &KeyspaceEntry, reason: String) {
+    ctx.counters.plugin_failures += 1;
     if let Some(plugin) = entry.settings.policy.plugin() {
         let keyspace = entry.name.clone();
-        turn.effects.push(Effect::Notice(Notice::PluginFailed { plugin: plugin.hash, keyspace, reason }));
+        ctx.effects.push(Effect::Notice(Notice::PluginFailed { plugin: plugin.hash, keyspace, reason }));
     }
 }

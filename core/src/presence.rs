@@ -1,68 +1,67 @@
-//! Whether a member is there, and why a process has to go: the words that `membership` shares with messages and events.
-//!
-//! Plain data, and the bytes of a [`Rival`]. Absent: how any of this is found out (`membership`).
+//! Member states and the reasons for a process to stop: the plain types that `membership` shares with
+//! messages and events.
 
-use crate::life::ADDRESS_BYTES_MAX;
+use crate::boot_info::ADDRESS_BYTES_MAX;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 
-/// What a node takes a member to be.
+/// A member's state, according to the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberState {
-    /// There.
+    /// The member is responsive.
     Up,
-    /// Late, or its link is down: ask others first.
+    /// The member's heartbeat is late or its link is down. Other members are asked first.
     Suspect,
-    /// Not there.
+    /// The member is considered down.
     Down,
 }
 
-/// Why a node must go on with an empty disk.
+/// Why a node must rejoin with an empty disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejoinReason {
-    /// Its disk is older than what left it, or was replaced by another.
+    /// Its disk was rolled back, or has been replaced by another.
     OldDisk,
-    /// It was away for longer than the members wait.
+    /// It was offline for so long that the members gave up its disk.
     Forgotten,
 }
 
-/// Why a process must end, and leave its disk as it is.
+/// Why a process must exit and leave its disk untouched.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StandDown {
-    /// Who goes on.
+    /// The process that continues under this name.
     pub rival: Rival,
-    /// Whether this process had served, and was succeeded while it stood still.
+    /// Whether this process had been serving, and was replaced while it was paused.
     pub had_served: bool,
 }
 
-/// The process that is heard under a name.
+/// Another live process that uses a node's name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rival {
-    /// Drawn when it started.
-    pub session: u64,
-    /// Where it says that peers find it.
+    /// Its random boot id.
+    pub boot_id: u64,
+    /// Its announced peer address.
     pub address: String,
-    /// Its latest heartbeat that was heard …
+    /// Its latest known heartbeat.
     pub beat: u64,
-    /// … and how long ago.
+    /// How long ago that heartbeat was received.
     pub heard_ms_ago: u64,
 }
 
 impl Rival {
     pub(crate) fn put(&self, b: &mut BytesMut) {
-        b.put_u64(self.session);
+        b.put_u64(self.boot_id);
         b.varint(self.beat);
         b.varint(self.heard_ms_ago);
         b.bytes(self.address.as_bytes());
     }
 
     pub(crate) fn read(r: &mut Reader) -> Result<Rival, Malformed> {
-        let session = r.u64("session")?;
+        let boot_id = r.u64("boot id")?;
         let (beat, heard_ms_ago) = (r.varint("beat")?, r.varint("heard")?);
         let address = r.string("address")?;
         if address.len() > ADDRESS_BYTES_MAX {
             return Err(Malformed("address"));
         }
-        Ok(Rival { session, address, beat, heard_ms_ago })
+        Ok(Rival { boot_id, address, beat, heard_ms_ago })
     }
 }

@@ -1,68 +1,67 @@
-//! What became of requests lately, so that one that comes again has no second effect.
+//! Remembers recent requests, so that a retry or a duplicate has no second effect.
 //!
-//! In: requests by their id, forwarded ones by who sent them. Out: what is known of them. An id is kept for longer than any
-//! attempt is waited for; while there is no room for more, writes are refused. What is forgotten is found by the id in the stored state, if
-//! at all. Absent: what a retry is answered with.
+//! Writes are tracked by request id, and forwarded requests by sender. An id is kept for longer than a client
+//! waits for one attempt, and is never evicted early: while the table is full, writes are rejected. After an
+//! id has expired here, a retry can be recognized only by the id in the key's stored state.
 
 use crate::id::{Dot, NodeId, OpId, RequestId};
-use crate::ring::Token;
+use crate::ring::RingToken;
 use crate::version::Stamp;
 use std::collections::{BTreeSet, VecDeque};
 
-/// Sets of [`Recent`], a power of two.
+/// The base-2 logarithm of the number of sets in [`Recent`].
 const SETS_BITS: u32 = 14;
 const SETS: usize = 1 << SETS_BITS;
 const PAGE_SETS: usize = 32;
-/// Requests in all: some hundred megabytes, or 50,000 a second for as long as they are kept.
+/// The maximum number of entries: a few hundred megabytes, or 50,000 requests per second for [`KEPT_MS`].
 pub(crate) const REQUESTS_MAX: usize = if cfg!(test) { 200_000 } else { 1_000_000 };
-/// How long an id is kept, by this node's own time: several times what a client waits for one attempt.
+/// How long an id is kept, in node uptime. It is several times a client's timeout for one attempt.
 pub(crate) const KEPT_MS: u64 = 20_000;
-/// Sets that are looked after for a write that finds no room.
+/// The maximum number of sets to scan for expired entries when the table is full.
 const SETS_SEARCHED_MAX: usize = 64;
 
-/// Writes of the last seconds by their request's id.
+/// The writes of the last few seconds, by request id.
 ///
-/// Each write asks, notes that it is under way, and notes its dot: three look-ups, which in one large
-/// tree cost more than the rest of a small put's decisions. So an id belongs to one of many small sets, each with an
-/// order of its own. Each note looks after two sets, its own and the next in turn: what is too old leaves them.
+/// Each write makes three lookups: to check for a retry, to mark itself in flight and to record its dot. In
+/// one large tree these would cost more than the rest of a small put, so ids are hashed into many small sets.
+/// Each update removes expired entries from two sets: its own, and the next one in round-robin order.
 pub(crate) struct Recent {
-    /// Sets are made a page at a time, when one of them is first written to.
+    /// Sets are allocated a page at a time, on first write.
     pages: Vec<Vec<Set>>,
     held: usize,
-    /// Looked after next.
-    turn: usize,
+    /// The next set to check for expired entries.
+    next_set: usize,
 }
 
 #[derive(Default)]
 struct Set {
-    /// In the order in which they came.
-    writes: VecDeque<Noted>,
+    /// In arrival order.
+    writes: VecDeque<Entry>,
 }
 
-struct Noted {
+struct Entry {
     id: RecentId,
     write: RecentWrite,
     at_ms: u64,
 }
 
-/// A request id, and the token of the key that it was used for: a client that uses one id for two
-/// keys means two writes.
-pub(crate) type RecentId = (RequestId, Token);
+/// A request id and the ring token of its key. One id used for two keys identifies two writes.
+pub(crate) type RecentId = (RequestId, RingToken);
 
-/// What became of a request.
+/// The state of a recent write.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum RecentWrite {
-    /// Under way.
+    /// The write is in flight.
     Writing { op: OpId, fingerprint: u64 },
-    /// It has this dot.
-    Minted { dot: Dot, previous: u64, stamp: Stamp, fingerprint: u64 },
+    /// The write was issued this dot.
+    Issued { dot: Dot, previous: u64, stamp: Stamp, fingerprint: u64 },
 }
 
 impl RecentWrite {
-    /// Of what the request does.
+    /// Returns the fingerprint of the request's contents.
     pub(crate) fn fingerprint(&self) -> u64 {
         match self {
-            RecentWrite::Writing { fingerprint, .. } | RecentWrite::Minted { fingerprint, .. } => {
+            RecentWrite::Writing { fingerprint, .. } | RecentWrite::Issued { fingerprint, .. } => {
                 *fingerprint
             }
         }
@@ -71,7 +70,7 @@ impl RecentWrite {
 
 impl Default for Recent {
     fn default() -> Recent {
-        Recent { pages: (0..SETS / PAGE_SETS).map(|_| Vec::new()).collect(), held: 0, turn: 0 }
+        Recent { pages: (0..SETS / PAGE_SETS).map(|_| Vec::new()).collect(), held: 0, next_set: 0 }
     }
 }
 
@@ -82,61 +81,61 @@ impl Recent {
             .get(set % PAGE_SETS)?
             .writes
             .iter()
-            .find(|noted| noted.id == id)
-            .map(|noted| noted.write)
+            .find(|entry| entry.id == id)
+            .map(|entry| entry.write)
     }
 
-    /// Whether there is room for one more: nothing is forgotten before its time. A write that is refused notes nothing, so what is too old
-    /// has to leave here, too.
-    pub(crate) fn make_room(&mut self, now_ms: u64) -> bool {
+    /// Returns whether another entry fits. If the table is full, first removes expired entries, because a
+    /// rejected write never calls `set`. Entries are never evicted early.
+    pub(crate) fn ensure_capacity(&mut self, now_ms: u64) -> bool {
         for _ in 0..SETS_SEARCHED_MAX {
             if self.held < REQUESTS_MAX {
                 break;
             }
-            self.look_after_next(now_ms);
+            self.expire_next_set(now_ms);
         }
         self.held < REQUESTS_MAX
     }
 
     pub(crate) fn set(&mut self, id: RecentId, write: RecentWrite, now_ms: u64) {
         let set = set_of(id);
-        self.look_after(set, now_ms);
-        self.look_after_next(now_ms);
+        self.expire_set(set, now_ms);
+        self.expire_next_set(now_ms);
         let page = &mut self.pages[set / PAGE_SETS];
         page.resize_with(PAGE_SETS, Set::default);
         let writes = &mut page[set % PAGE_SETS].writes;
-        if let Some(known) = writes.iter_mut().find(|noted| noted.id == id) {
+        if let Some(known) = writes.iter_mut().find(|entry| entry.id == id) {
             (known.write, known.at_ms) = (write, now_ms);
             return;
         }
-        writes.push_back(Noted { id, write, at_ms: now_ms });
+        writes.push_back(Entry { id, write, at_ms: now_ms });
         self.held += 1;
     }
 
     pub(crate) fn forget(&mut self, id: RecentId) {
-        let Some(Set { writes }) = self.made(set_of(id)) else { return };
+        let Some(Set { writes }) = self.allocated_set(set_of(id)) else { return };
         let before = writes.len();
-        writes.retain(|noted| noted.id != id);
+        writes.retain(|entry| entry.id != id);
         self.held -= before - writes.len();
     }
 
-    fn made(&mut self, set: usize) -> Option<&mut Set> {
+    fn allocated_set(&mut self, set: usize) -> Option<&mut Set> {
         self.pages[set / PAGE_SETS].get_mut(set % PAGE_SETS)
     }
 
-    fn look_after_next(&mut self, now_ms: u64) {
-        self.look_after(self.turn, now_ms);
-        self.turn = (self.turn + 1) % SETS;
+    fn expire_next_set(&mut self, now_ms: u64) {
+        self.expire_set(self.next_set, now_ms);
+        self.next_set = (self.next_set + 1) % SETS;
     }
 
-    fn look_after(&mut self, set: usize, now_ms: u64) {
-        let Some(Set { writes }) = self.made(set) else { return };
-        let is_over = |noted: &Noted| {
-            matches!(noted.write, RecentWrite::Minted { .. }) && noted.at_ms + KEPT_MS < now_ms
+    fn expire_set(&mut self, set: usize, now_ms: u64) {
+        let Some(Set { writes }) = self.allocated_set(set) else { return };
+        let is_over = |entry: &Entry| {
+            matches!(entry.write, RecentWrite::Issued { .. }) && entry.at_ms + KEPT_MS < now_ms
         };
         if writes.front().is_some_and(|first| first.at_ms + KEPT_MS < now_ms) {
             let before = writes.len();
-            writes.retain(|noted| !is_over(noted));
+            writes.retain(|entry| !is_over(entry));
             self.held -= before - writes.len();
         }
     }
@@ -153,15 +152,15 @@ fn set_of((request, token): RecentId) -> usize {
     (mixed >> (u64::BITS - SETS_BITS)) as usize
 }
 
-/// Forwarded requests that arrived here lately. A link may repeat one; the repetition must not do
-/// what the first arrival was refused for, since its client was told that nothing was stored.
+/// The forwarded requests that arrived recently, for detecting duplicates. If the original was rejected, its
+/// client was told that nothing was stored, so a duplicate must not be executed.
 #[derive(Default)]
 pub(crate) struct ForwardedHere {
     seen: BTreeSet<(NodeId, OpId)>,
     order: VecDeque<(NodeId, OpId)>,
 }
 
-/// Far more than can be under way between two repetitions.
+/// Far more requests than can arrive between a message and its duplicate.
 const FORWARDED_MAX: usize = 20_000;
 
 impl ForwardedHere {
@@ -185,12 +184,12 @@ mod tests {
     use crate::id::ActorId;
 
     fn id(number: u64) -> RecentId {
-        (RequestId(u128::from(number).to_be_bytes()), Token(77))
+        (RequestId(u128::from(number).to_be_bytes()), RingToken(77))
     }
 
-    fn minted(number: u64) -> RecentWrite {
+    fn issued(number: u64) -> RecentWrite {
         let dot = Dot { actor: ActorId(1), counter: number + 1 };
-        RecentWrite::Minted { dot, previous: 0, stamp: Stamp::default(), fingerprint: number }
+        RecentWrite::Issued { dot, previous: 0, stamp: Stamp::default(), fingerprint: number }
     }
 
     #[test]
@@ -200,9 +199,9 @@ mod tests {
         for number in 0..400_000 {
             let now_ms = number / 5;
             recent.set(id(number), RecentWrite::Writing { op: OpId(number), fingerprint: number }, now_ms);
-            recent.set(id(number), minted(number), now_ms);
+            recent.set(id(number), issued(number), now_ms);
             let oldest = number.saturating_sub(5 * KEPT_MS);
-            assert!(number % 1_000 != 0 || recent.get(id(oldest)) == Some(minted(oldest)), "{number}");
+            assert!(number % 1_000 != 0 || recent.get(id(oldest)) == Some(issued(oldest)), "{number}");
         }
         assert!(recent.held < 6 * KEPT_MS as usize, "{}", recent.held);
         assert_eq!(recent.held, recent.pages.iter().flatten().map(|set| set.writes.len()).sum::<usize>());
@@ -210,18 +209,20 @@ mod tests {
     }
 
     #[test]
-    fn where_there_is_no_room_for_more_nothing_is_forgotten() {
+    fn a_full_table_evicts_nothing_early() {
         let mut recent = Recent::default();
         let mut number = 0;
-        while recent.make_room(5) {
-            recent.set(id(number), minted(number), 5);
+        while recent.ensure_capacity(5) {
+            recent.set(id(number), issued(number), 5);
             number += 1;
         }
         assert!((0..number).all(|number| recent.get(id(number)).is_some()));
-        // One under way outlives those that are over.
+        // A write in flight outlives completed ones.
         recent.set(id(3), RecentWrite::Writing { op: OpId(3), fingerprint: 3 }, 5);
-        (0..1 << SETS_BITS).for_each(|n| recent.set(id(number + n), minted(n), 6 + KEPT_MS));
-        assert!(recent.make_room(6 + KEPT_MS) && recent.get(id(0)).is_none() && recent.get(id(3)).is_some());
+        (0..1 << SETS_BITS).for_each(|n| recent.set(id(number + n), issued(n), 6 + KEPT_MS));
+        assert!(
+            recent.ensure_capacity(6 + KEPT_MS) && recent.get(id(0)).is_none() && recent.get(id(3)).is_some()
+        );
         recent.forget(id(3));
         assert_eq!(recent.get(id(3)), None);
     }
@@ -229,7 +230,7 @@ mod tests {
     #[test]
     fn one_id_for_two_keys_is_two() {
         let mut recent = Recent::default();
-        let (one, other) = ((RequestId([7; 16]), Token(1)), (RequestId([7; 16]), Token(2)));
+        let (one, other) = ((RequestId([7; 16]), RingToken(1)), (RequestId([7; 16]), RingToken(2)));
         recent.set(one, RecentWrite::Writing { op: OpId(1), fingerprint: 1 }, 1);
         assert_eq!(recent.get(other), None);
     }

@@ -1,37 +1,37 @@
-//! What storage keeps for one key, how that is changed, and when a change counts.
+//! Storage records, write operations and durability levels.
 //!
-//! Plain data, which versions, messages and events all name. Absent: what the bytes mean (`version::codec`); where a record lies
-//! (`storage_key`).
+//! These are plain data shared by versions, messages and events. `version::codec` defines a record's
+//! contents, and `storage_key` its location.
 
 use bytes::Bytes;
 
-/// What storage keeps for one key.
+/// The stored bytes of one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
-    /// Clock and metadata.
+    /// The causal context and other metadata.
     pub head: Bytes,
-    /// Values.
+    /// The values.
     pub body: Bytes,
 }
 
-/// One change of one storage key.
+/// A change to one storage key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {
-    /// Replaces everything older.
+    /// Replaces the key's record.
     Put {
         /// The storage key.
         key: Bytes,
         /// The whole state.
         record: Record,
     },
-    /// Folds with what is there (see [`crate::fold`]).
+    /// Merges with the existing record (see [`crate::fold`]).
     Merge {
         /// The storage key.
         key: Bytes,
-        /// A fragment.
+        /// The partial state to merge.
         record: Record,
     },
-    /// Removes it.
+    /// Removes the key.
     Remove {
         /// The storage key.
         key: Bytes,
@@ -41,11 +41,11 @@ pub enum WriteOp {
 /// When a write counts as done.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Synced.
+    /// After it is synced to disk.
     #[default]
     Sync,
-    /// Written; synced every few milliseconds.
+    /// After it is written. The log is synced every few milliseconds.
     Interval,
-    /// Written.
+    /// After it is written, without a sync.
     None,
 }

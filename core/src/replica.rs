@@ -1,94 +1,95 @@
-//! The room of a node's own copies of keys.
+//! The replica: this node's own copies of keys.
 //!
-//! All work on one key goes through one [`ActiveKey`], in order. Work on different keys goes side by side. An active key exists
-//! while its key has work under way:
+//! All work on one key goes through one [`ActiveKey`], in order, while different keys proceed concurrently.
+//! An active key exists only while it has work in progress:
 //!
 //! ```text
-//!   job ─▶ read state (once) ─▶ run every waiting job ─▶ join, if a lattice, for a moment ─▶ one write ─▶ acks
+//!   job ─▶ read state (once) ─▶ run every waiting job ─▶ wait briefly for a lattice join ─▶ one write ─▶ acks
 //!                                  ▲────────── jobs that came meanwhile, together ──────────┘
 //! ```
 //!
-//! So N puts that meet at one key cost one join and one write. A join that takes longer is written by itself (`tend`). A replica
-//! never resolves siblings (semantics §4). A register takes the same way without the read: storage keeps the maximum.
+//! Many concurrent puts to one key therefore cost one join and one write. A slower join is written separately
+//! (see `operands`). An `lww` key skips the read, because storage keeps the maximum.
 //!
-//! In: states of peers (`take`), this node's own writes, answers of storage (`read`, `store`) and of plugins (`join`). Out: writes
-//! to storage; acknowledgements, once what is held *durably* covers what they acknowledge. Absent: quorums, and what a client's
-//! write does to a state (`writes`).
+//! A replica never resolves siblings, and acknowledges a state only once its *durable* state covers it.
+//! Quorums and the effect of a client's write are in `writes`.
 
 mod active;
+mod backoff;
+mod bisect;
+mod fallback;
 mod held_back;
 mod jobs;
 mod join;
 mod neighbours;
-mod read;
-mod rests;
-mod sorting;
-mod stand_in;
-mod store;
-mod take;
-mod tend;
+mod operands;
 #[cfg(test)]
-mod tend_test;
+mod operands_test;
+mod read;
+mod receive;
+mod store;
 
 pub(crate) use jobs::Completion;
 pub(crate) use neighbours::Neighbours;
 pub(crate) use read::PeerRead;
-pub(crate) use take::Sent;
+pub(crate) use receive::PeerState;
 
-use crate::draft::{Applied, Draft, Home, Phase};
-use crate::fence::LetGo;
-use crate::handoff::{Recipient, stand_in_key};
+use crate::draft::{Applied, Destination, Draft, Phase};
+use crate::handoff::{Recipient, fallback_key};
 use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::placement::Copies;
 use crate::ring::Slot;
+use crate::step::{Actions, Component, StepContext, Tasks};
 use crate::target::Target;
-use crate::turn::{Asks, Owner, Tasks, Turn};
+use crate::tombstone_gc::CloseOutcome;
 use crate::version::{KeyState, Stamp};
 use active::{ActiveKey, Grace};
+use backoff::Backoffs;
 use bytes::Bytes;
 use jobs::Job;
-use rests::Rests;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::Batch;
 
-/// What the replica wants of other rooms once it is done. What it needs in the middle of its work is in [`Neighbours`].
-pub(crate) enum Ask {
-    /// This node stands in: gather its hints of a key.
+/// Follow-up actions that the node performs after a replica handler returns. Calls that cannot wait are in
+/// [`Neighbours`].
+pub(crate) enum Action {
+    /// This node is a fallback replica: read its hints for a key.
     Gather(Target, Recipient),
-    /// A key holds siblings; the latest has this stamp.
+    /// A key has siblings, the latest of which has this timestamp.
     Conflict(Target, Stamp),
 }
 
-/// What an answer of storage or of a plugin is for.
+/// The purpose of a pending storage operation or plugin call.
 enum Task {
-    /// The state of the active key of this name.
+    /// Loading the state of the named active key.
     Load(Bytes),
-    Show(PeerRead),
+    PeerRead(PeerRead),
     Store(Batch),
-    /// An active key's call of its plugin.
+    /// A plugin call for an active key.
     Call {
         name: Bytes,
         id: OpId,
     },
 }
 
-impl crate::turn::Task for Task {
-    const OWNER: Owner = Owner::Replica;
+impl crate::step::Task for Task {
+    const COMPONENT: Component = Component::Replica;
 }
 
-/// See the head of this file.
+/// The keys that have work in progress on this node.
 #[derive(Default)]
 pub(crate) struct Replica {
-    /// By name: the storage key of an own copy, or [`stand_in_key`]. Boxed: a map moves its values to make and close gaps.
+    /// Indexed by name: the storage key of a local copy, or [`fallback_key`]. Boxed, because the map moves
+    /// its values on insertion and removal.
     active: BTreeMap<Bytes, Box<ActiveKey>>,
-    /// The active key that waits for each call of a plugin.
+    /// The active key that waits for each plugin call.
     calls: BTreeMap<OpId, Bytes>,
-    rests: Rests,
-    /// For each import under way, the slots whose keys are not loaded meanwhile.
+    backoffs: Backoffs,
+    /// For each import in progress, the slots whose keys must not be loaded.
     held_back: BTreeMap<OpId, Arc<[(KeyspaceId, Slot)]>>,
     tasks: Tasks<Task>,
-    pub(crate) asks: Asks<Ask>,
+    pub(crate) actions: Actions<Action>,
 }
 
 impl Copies for Replica {
@@ -102,96 +103,105 @@ impl Copies for Replica {
 }
 
 impl Replica {
-    /// One of this node's own writes is lent its key's draft, and the draft is stored. A write that needs no state waits for nothing.
+    /// Applies a locally coordinated write to its key's draft, and stores the draft. A write that needs no
+    /// state skips the queue.
     pub(crate) fn write(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         op: OpId,
         target: Target,
-        home: Home,
+        destination: Destination,
         needs_state: bool,
     ) {
         if needs_state {
-            return self.enqueue(turn, rooms, target, home, Job::Write(op));
+            return self.enqueue(ctx, components, target, destination, Job::Write(op));
         }
-        let mut register = ActiveKey::of_register(target, home);
-        let applied = rooms.apply(turn, &mut register.draft, op, None);
-        debug_assert!(matches!(applied, Applied::Done), "R15: a register's write waits for nothing");
-        self.store(turn, rooms, &mut register);
+        let mut register = ActiveKey::of_register(target, destination);
+        let applied = components.apply(ctx, &mut register.draft, op, None);
+        debug_assert!(matches!(applied, Applied::Done), "R15: an `lww` write never waits");
+        self.store(ctx, components, &mut register);
     }
 
-    /// All members have agreed that a key is collected. The owner of the round is told once that is durable.
+    /// Garbage collects a key that all members have agreed on. The GC coordinator is notified once that is
+    /// durable.
     pub(crate) fn close(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         target: Target,
-        (owner, round): (NodeId, OpId),
+        (coordinator, round): (NodeId, OpId),
     ) {
-        let completion = Completion::Closed { owner, round };
-        match rooms.sight().is_foreign(&target) {
-            true => rooms.complete(turn, vec![completion], Ok(())),
-            false => self.enqueue(turn, rooms, target, Home::Object, Job::Close(completion)),
+        let completion = Completion::Closed { coordinator, round };
+        match components.cluster_view().is_foreign(&target) {
+            true => components.complete(ctx, vec![completion], Ok(())),
+            false => self.enqueue(ctx, components, target, Destination::Object, Job::Close(completion)),
         }
     }
 
-    /// Adds a job to a key's active key, and does what can be done.
+    /// Queues a job on a key, and runs as much as possible.
     fn enqueue(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         target: Target,
-        home: Home,
+        destination: Destination,
         job: Job,
     ) {
-        let name = match &home {
-            Home::Object => target.storage_key.clone(),
-            Home::Hints(primaries) => stand_in_key(&target, primaries),
+        let name = match &destination {
+            Destination::Object => target.storage_key.clone(),
+            Destination::Hints(primaries) => fallback_key(&target, primaries),
         };
         let mut active = match self.active.remove(&name) {
             Some(mut active) => {
                 active.draft.target.entry = target.entry;
                 active
             }
-            None => Box::new(ActiveKey::new(name, Draft::unread(target, home))),
+            None => Box::new(ActiveKey::new(name, Draft::unread(target, destination))),
         };
-        turn.dots_reused(active.jobs.push(job), &active.name);
-        self.go_on(turn, rooms, active);
+        ctx.dots_reused(active.jobs.push(job), &active.name);
+        self.advance(ctx, components, active);
     }
 
-    /// Does what can be done for the active key of this name.
-    pub(crate) fn work(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, name: &Bytes) {
+    /// Runs as much as possible for the named active key.
+    pub(crate) fn work(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, name: &Bytes) {
         if let Some(active) = self.active.remove(name) {
-            self.go_on(turn, rooms, active);
+            self.advance(ctx, components, active);
         }
     }
 
-    /// Does what can be done for an active key that was taken out of the map. The key goes back unless nothing is left to do.
-    fn go_on(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, mut active: Box<ActiveKey>) {
+    /// Runs as much as possible for an active key that was removed from the map, and puts it back unless it
+    /// is idle.
+    fn advance(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        mut active: Box<ActiveKey>,
+    ) {
         match active.draft.phase() {
             _ if active.grace == Grace::Running => {}
-            Phase::Unread if active.draft.home == Home::Object && self.is_held_back(&active.draft.target) => {
-            }
-            // A read would not show a batch that is under way, and the next batch would replace that one.
-            Phase::Unread if active.has_work() && active.batches == 0 => self.load(turn, &mut active),
+            Phase::Unread
+                if active.draft.destination == Destination::Object
+                    && self.is_held_back(&active.draft.target) => {}
+            // A read would miss a batch that is still in flight, and the next batch would overwrite it.
+            Phase::Unread if active.has_work() && active.batches == 0 => self.load(ctx, &mut active),
             Phase::Unread | Phase::Reading => {}
             Phase::Clean | Phase::Changed | Phase::Removed => {
-                self.run_jobs(turn, rooms, &mut active);
-                self.call_next(turn, rooms, &mut active);
+                self.run_jobs(ctx, components, &mut active);
+                self.call_next(ctx, components, &mut active);
                 if active.grace != Grace::Running {
-                    self.store(turn, rooms, &mut active);
+                    self.store(ctx, components, &mut active);
                     self.note_conflict(&active.draft);
                 }
             }
         }
         debug_assert!(
             !active.draft.is_dirty() || active.grace == Grace::Running,
-            "a changed state goes to the disk at once, unless it waits for a join"
+            "a changed state is written immediately unless it waits for a join"
         );
         debug_assert!(
             active.grace != Grace::Running || active.call.is_some(),
-            "a state waits only for a join under way"
+            "a state waits only for a join in flight"
         );
         if !active.is_idle() {
             let other = self.active.insert(active.name.clone(), active);
@@ -199,39 +209,43 @@ impl Replica {
         }
     }
 
-    /// Runs a key's jobs in their order, until one has to wait.
-    fn run_jobs(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, active: &mut ActiveKey) {
+    /// Runs a key's jobs in order until one has to wait.
+    fn run_jobs(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, active: &mut ActiveKey) {
         while let Some(job) = active.jobs.pop() {
             let applying = active.call.as_ref().and_then(|call| call.applying());
             match job {
                 Job::Sync { state, record, completions } => {
-                    active.sync(turn, rooms, state, record, completions)
+                    active.sync(ctx, components, state, record, completions)
                 }
                 Job::Replace { state, record } => {
                     if active.draft.state().is_some_and(|own| own.digest() == state.digest()) {
                         active.draft.replace(state, Some(record));
                     }
                 }
-                Job::Write(op) => match rooms.apply(turn, &mut active.draft, op, applying) {
+                Job::Write(op) => match components.apply(ctx, &mut active.draft, op, applying) {
                     Applied::Done => {}
-                    Applied::Shrunk => self.rests.end(&active.draft.target.storage_key),
+                    Applied::Shrunk => self.backoffs.end(&active.draft.target.storage_key),
                     Applied::NeedsPlugin => active.operations.push_back(op),
                     Applied::NoDot => {
-                        rooms.membership().hold(active.name.clone());
+                        components.membership().hold(active.name.clone());
                         return active.jobs.push_front(job);
                     }
                 },
-                // Operands are looked at after the last job in any case.
-                Job::Tend => {}
-                // What the plugin was shown would come back with its answer.
+                // Operands are always processed after the last job.
+                Job::ProcessOperands => {}
+                // The plugin's result would bring back the state that is being collected.
                 Job::Close(_) if applying.is_some() => return active.jobs.push_front(job),
                 Job::Close(completion) => {
                     active.completions.push(completion);
-                    // Later jobs begin from what is left, with the next batch.
-                    match active.draft.state().and_then(|state| rooms.let_go(&active.draft.target, state)) {
-                        Some(LetGo::Shorter(state)) => return active.draft.replace(state, None),
-                        Some(LetGo::Gone { remains, upto }) => {
-                            rooms.membership().let_go_upto(upto);
+                    // Later jobs start from the remaining state, in the next batch.
+                    match active
+                        .draft
+                        .state()
+                        .and_then(|state| components.collect(&active.draft.target, state))
+                    {
+                        Some(CloseOutcome::Shorter(state)) => return active.draft.replace(state, None),
+                        Some(CloseOutcome::Gone { remains, upto }) => {
+                            components.membership().record_collected(upto);
                             return active.draft.remove(remains);
                         }
                         None => {}
@@ -241,33 +255,33 @@ impl Replica {
         }
     }
 
-    /// A state may hold siblings that this node is to settle.
+    /// Reports siblings that may need a write-back.
     fn note_conflict(&mut self, draft: &Draft) {
         if let Some(state @ KeyState::Causal(siblings)) = draft.state()
             && siblings.len() > 1
             && draft.target.write_back_delay_ms().is_some()
         {
-            self.asks.push(Ask::Conflict(draft.target.clone(), state.stamp()));
+            self.actions.push(Action::Conflict(draft.target.clone(), state.stamp()));
         }
     }
 
-    /// How many keys are active.
-    pub(crate) fn under_way(&self) -> usize {
+    /// Returns the number of active keys.
+    pub(crate) fn in_flight(&self) -> usize {
         self.active.len()
     }
 
-    /// The storage keys that have work under way, as own copies or as a stand-in's.
+    /// Returns the storage keys that have work in progress, as local copies or as hints.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         self.active.values().map(|active| &active.draft.target.storage_key).chain(self.registers())
     }
 
-    /// Those of them that are own copies.
+    /// Returns the storage keys of local copies that have work in progress.
     pub(crate) fn own_keys(&self) -> impl Iterator<Item = &Bytes> {
-        let own = self.active.values().filter(|active| active.draft.home == Home::Object);
+        let own = self.active.values().filter(|active| active.draft.destination == Destination::Object);
         own.map(|active| &active.name).chain(self.registers())
     }
 
-    /// Whether work is under way in a range of storage: from, inclusive, and to, exclusive.
+    /// Returns whether any key in `from..to` has work in progress.
     pub(crate) fn is_busy_within(&self, from: &Bytes, to: &Bytes) -> bool {
         let is_active = self.active.range(from.clone()..to.clone()).next().is_some();
         is_active || self.registers().any(|key| from <= key && key < to)

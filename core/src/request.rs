@@ -1,16 +1,16 @@
-//! What clients ask of the cluster and what they are told: already decoded, not yet judged.
+//! Client requests and their outcomes, decoded but not yet validated.
 //!
-//! In: typed requests from the gRPC shell (or from another node that forwarded them). Out: typed
-//! outcomes, each problem a decision for the caller. Absent: wire formats and gRPC codes.
+//! Requests come from the gRPC layer or from a node that forwards them. Each [`Problem`] corresponds to a
+//! different next step for the caller. Wire formats and gRPC status codes are defined elsewhere.
 
 mod items;
 
 use crate::catalog::MissingRight;
 use crate::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
 use crate::key::SortRange;
-use crate::moment::Moment;
 use crate::record::Durability;
-use crate::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, Sealer};
+use crate::uptime::Uptime;
+use crate::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, TokenSigner};
 use bytes::Bytes;
 
 pub use crate::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
@@ -18,135 +18,140 @@ pub use items::{Item, LoneValue, LoneValues, Piece};
 
 /// Longest content type in bytes.
 pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
-/// Most contexts that a read may say it is to cover.
+/// Most contexts that a read may require its result to cover.
 pub const AT_LEAST_MAX: usize = 8;
-/// Most keys of one page of a scan.
+/// Most keys in one page of a scan.
 pub const SCAN_KEYS_MAX: u32 = 4_096;
 /// Most segments of a scan: one for each slot.
 pub const SCAN_SEGMENTS_MAX: u32 = 1 << 16;
-/// Most bytes of values in one page of a scan; the last value may go beyond.
+/// Most bytes of values in one page of a scan. The last value may exceed this.
 pub const SCAN_BYTES_MAX: u32 = 2 << 20;
-/// What a page of a scan may come to with all that is said of its keys, so that clients take it in one message.
+/// Largest page of a scan, including metadata, so that it fits in one client message.
 pub const SCAN_PAGE_BYTES_MAX: usize = 3 << 20;
 /// Largest operation or query path in bytes.
 pub const OPERATION_BYTES_MAX: usize = 64 << 10;
 
-/// How many replicas must answer.
+/// The consistency level: how many replicas must reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     /// The keyspace's own R or W.
     #[default]
     Keyspace,
-    /// One.
+    /// One replica.
     One,
     /// A majority of N.
     Quorum,
-    /// All N.
+    /// All N replicas.
     All,
-    /// This many; 1 to N.
+    /// This many replicas, from 1 to N.
     Count(u32),
 }
 
-/// Whether stand-ins may answer for replicas that cannot be reached.
+/// Whether fallback replicas may substitute for unreachable primaries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sloppiness {
-    /// As the keyspace says.
+    /// Use the keyspace's setting.
     #[default]
     Keyspace,
-    /// Only the key's own replicas count.
+    /// Only the key's primaries count.
     Strict,
-    /// Stand-ins count, and the reply says so.
+    /// Fallback replicas count, and the reply lists them.
     Sloppy,
 }
 
-/// One request of a client about one key.
+/// A client request.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Request {
-    /// Name of the keyspace.
+    /// The keyspace name.
     pub keyspace: String,
-    /// 1 to [`KEY_BYTES_MAX`] bytes, and what divides them ([`crate::key`]). Of a scan: a partition key, or none for all of the keyspace.
+    /// The key: 1 to [`KEY_BYTES_MAX`] bytes, not counting the separator (see [`crate::key`]). For a scan, a
+    /// partition key, or empty for the whole keyspace.
     pub key: Bytes,
     /// R or W for this request.
     pub level: Level,
-    /// Whether stand-ins count for this request.
+    /// Whether fallback replicas count for this request.
     pub sloppiness: Sloppiness,
-    /// Absent: the node's default.
+    /// The timeout. `None` uses the node's default.
     pub timeout_ms: Option<u64>,
-    /// By the time of the node that it is sent to: from then on nobody waits for it. Absent: never.
-    pub until: Option<Moment>,
-    /// Of a write that was sent before: how long ago that was first. A register's write is stamped as of then.
+    /// The deadline, in the uptime of the receiving node, after which the sender no longer waits. `None`
+    /// means no deadline.
+    pub until: Option<Uptime>,
+    /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
     pub retry_of_ms_ago: Option<u64>,
-    /// What to do.
+    /// The operation to perform.
     pub operation: Operation,
 }
 
-/// What to do with a key.
+/// An operation on a key.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
-    /// Read it.
+    /// Reads the key.
     Get {
-        /// Settled by the policy, or every sibling.
+        /// Whether to return the resolved value or all siblings.
         want: Want,
-        /// What the client had seen: what is shown is at least that. At most [`AT_LEAST_MAX`] contexts.
+        /// Context tokens that the result must cover, at most [`AT_LEAST_MAX`].
         at_least: Vec<Bytes>,
     },
-    /// Store a value (in a lattice keyspace: join it in).
+    /// Stores a value. In a lattice keyspace, the value is joined with the state.
     Put {
-        /// At most [`VALUE_BYTES_MAX`] bytes.
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes.
         value: Bytes,
-        /// Shown to readers and plugins.
+        /// The content type, which readers and plugins receive.
         content_type: Option<Bytes>,
-        /// What the client had seen.
+        /// The causal context or condition of the write.
         basis: Basis,
-        /// Repeated with each retry.
+        /// Identifies the write. Retries must repeat it.
         request_id: RequestId,
-        /// Gone after so long; 0: never; None: as the keyspace says. Not in lattice keyspaces.
+        /// The time to live. 0 means no expiry, and `None` uses the keyspace's default. Not supported in
+        /// lattice keyspaces.
         ttl_ms: Option<u64>,
     },
-    /// Delete what the client had seen.
+    /// Deletes the versions that the client has seen.
     Delete {
-        /// What the client had seen.
+        /// The causal context or condition of the delete.
         basis: Basis,
-        /// Repeated with each retry.
+        /// Identifies the write. Retries must repeat it.
         request_id: RequestId,
     },
-    /// An operation of a replicated type.
+    /// Applies an operation to a replicated type.
     Apply {
-        /// In the plugin's own language.
+        /// The operation, in a format that the plugin defines.
         op: Bytes,
-        /// What the client had seen: its coordinator holds at least that, and the plugin is told. Absent: nothing is said.
+        /// An optional context token. The operation is applied to a state that covers it, and the plugin
+        /// receives it.
         context: Option<Bytes>,
-        /// Also the operation's id within the state.
+        /// Identifies the write, and also the operation within the state.
         request_id: RequestId,
     },
-    /// A projection of a replicated type's state.
+    /// Reads a projection of a replicated type's state.
     Query {
-        /// In the plugin's own language.
+        /// The query, in a format that the plugin defines.
         path: Bytes,
-        /// What the client had seen: the state that is asked is at least that. At most [`AT_LEAST_MAX`] contexts.
+        /// Context tokens that the queried state must cover, at most [`AT_LEAST_MAX`].
         at_least: Vec<Bytes>,
     },
-    /// Keys and what they hold, a page at a time: of a partition in the order of their sort keys, of a keyspace partition after partition.
+    /// Reads one page of keys. A partition is scanned in sort key order, and a keyspace one partition after
+    /// another.
     Scan(Scan),
-    /// What became of an earlier write of the key.
+    /// Looks up whether an earlier write to the key took effect.
     GetOutcome(WriteId),
 }
 
-/// Names a write of a key.
+/// Identifies a write to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WriteId {
-    /// By what its client called it. Not in lattice keyspaces.
+    /// By the client's request id. Not supported in lattice keyspaces.
     Request(RequestId),
-    /// By what its coordinator called it.
+    /// By the dot that its coordinator issued.
     Dot(Dot),
 }
 
 /// One of several equal parts of the ring, so that a keyspace can be scanned in parallel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// Counted from 0.
+    /// The segment's index, from 0.
     pub index: u32,
-    /// 1 to [`SCAN_SEGMENTS_MAX`].
+    /// The number of segments, from 1 to [`SCAN_SEGMENTS_MAX`].
     pub count: u32,
 }
 
@@ -157,53 +162,53 @@ impl Default for Segment {
     }
 }
 
-/// Which keys are wanted, and what of them.
+/// The parameters of a scan.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Scan {
-    /// Of a partition: which sort keys.
+    /// For a partition scan, the range of sort keys.
     pub sort: SortRange,
-    /// Of a partition: the last one first.
+    /// For a partition scan, whether to scan in descending order.
     pub backwards: bool,
-    /// Of a keyspace: which part of it.
+    /// For a keyspace scan, the segment to scan.
     pub segment: Segment,
-    /// So many keys; at most [`SCAN_KEYS_MAX`].
+    /// The maximum number of keys in the page, at most [`SCAN_KEYS_MAX`].
     pub limit: u32,
-    /// What of each key.
+    /// What to return for each key.
     pub show: Show,
-    /// The reader wants nothing but the value of a key that has one: see [`LoneValues::bare`].
+    /// Whether to omit the metadata of keys that have a single value. See [`LoneValues::bare`].
     pub is_bare: bool,
-    /// Where the page before it ended, as that one said. None: the first page.
+    /// The page token from the previous page, or `None` for the first page.
     pub page: Option<Bytes>,
 }
 
 impl Operation {
-    /// Whether it changes the key.
+    /// Returns whether the operation changes the key.
     pub fn is_write(&self) -> bool {
         matches!(self, Operation::Put { .. } | Operation::Delete { .. } | Operation::Apply { .. })
     }
 
-    /// Whether nodes of the earlier release do not know what it asks.
+    /// Returns whether the operation is unsupported by nodes that run the earlier release.
     pub fn is_new(&self) -> bool {
         match self {
             Operation::Put { basis, .. } | Operation::Delete { basis, .. } => basis.is_condition(),
             Operation::Get { at_least, .. } => !at_least.is_empty(),
-            // One context it knows.
+            // The earlier release supports one context.
             Operation::Query { at_least, .. } => at_least.len() > 1,
             Operation::Apply { .. } => false,
             Operation::Scan(_) | Operation::GetOutcome(_) => true,
         }
     }
 
-    /// Whether it brings something to keep, for which a full disk has no room.
+    /// Returns whether the operation stores new data, so that a full disk must reject it.
     pub fn brings_value(&self) -> bool {
         matches!(self, Operation::Put { .. } | Operation::Apply { .. })
     }
 }
 
-/// What a get answers with.
+/// What a get returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Want {
-    /// The policy's view.
+    /// The value as resolved by the keyspace's policy.
     Resolved,
     /// All siblings; no plugin is called.
     Siblings,
@@ -212,44 +217,46 @@ pub enum Want {
 /// What a write is based on.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Basis {
-    /// The token of an earlier read or write of this key.
+    /// The context token from an earlier read or write of this key.
     Context(Bytes),
-    /// The same, and the write is refused if R replicas hold anything that the token does not cover. Not in lattice keyspaces.
+    /// Like `Context`, but the write is rejected if R replicas hold anything that the token does not cover.
+    /// Not supported in lattice keyspaces.
     Unchanged(Bytes),
-    /// That the key has no value: a put is refused if R replicas hold one. Not in lattice keyspaces.
+    /// The key must have no value: the put is rejected if R replicas hold one. Not supported in lattice
+    /// keyspaces.
     Absent,
-    /// Deliberately nothing.
+    /// A deliberate blind write.
     Blind,
-    /// Not said: refused where the policy needs to know.
+    /// Unspecified. The write is rejected if the policy requires a context.
     Unsaid,
 }
 
 impl Basis {
-    /// Whether the write is carried out only if something holds of its key.
+    /// Returns whether the write is conditional.
     pub fn is_condition(&self) -> bool {
         matches!(self, Basis::Unchanged(_) | Basis::Absent)
     }
 }
 
-/// What became of a request.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Outcome {
-    /// Of a get.
+    /// The result of a get.
     Got(GetReply),
-    /// Of a put, delete or apply.
+    /// The result of a put, delete or apply.
     Wrote(WriteReply),
-    /// Of a query.
+    /// The result of a query.
     Queried(QueryReply),
-    /// Of a scan.
+    /// The result of a scan.
     Scanned(ScanReply),
-    /// Of a question about an earlier write.
+    /// The result of looking up an earlier write.
     LookedUp(OutcomeReply),
-    /// Of any.
+    /// The request failed.
     Failed(Problem),
 }
 
 impl Outcome {
-    /// Of a request of one key: which replicas answered.
+    /// Returns the acknowledgements, if this outcome has any.
     pub(crate) fn acks_mut(&mut self) -> Option<&mut Acks> {
         match self {
             Outcome::Got(GetReply { acks, .. })
@@ -261,7 +268,7 @@ impl Outcome {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub fn size_bytes(&self) -> usize {
         512 + match self {
             Outcome::Got(reply) => reply.size_bytes(),
@@ -273,63 +280,65 @@ impl Outcome {
     }
 }
 
-/// Which replicas answered.
+/// The replicas that counted toward a request's quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Acks {
     /// Distinct nodes, in the order in which they answered.
     pub replicas: Vec<NodeId>,
-    /// How many were asked for.
+    /// The number of replicas required.
     pub needed: u32,
-    /// Those of them that stand in for others, or are being refilled: with any of them R + W > N proves nothing.
-    pub stand_ins: Vec<NodeId>,
-    /// Said by the node that the client has asked; no message between nodes carries it.
-    pub thin: Option<Thin>,
+    /// The subset of `replicas` that are fallback replicas or are being rebuilt. If there are any, R + W > N
+    /// guarantees nothing.
+    pub fallbacks: Vec<NodeId>,
+    /// Set if the key is under-replicated. The node that the client contacted fills this in; it is not sent
+    /// between nodes.
+    pub under_replicated: Option<UnderReplicated>,
 }
 
-/// A key has fewer copies than its keyspace wants, because so few members hold keys (E35).
+/// A key has fewer than N copies, because too few members store data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Thin {
-    /// Its primaries.
+pub struct UnderReplicated {
+    /// The number of primaries that the key has.
     pub copies: u8,
-    /// N of its keyspace.
+    /// The keyspace's N.
     pub wanted: u8,
 }
 
 impl Acks {
-    /// Whether R + W > N proves nothing.
+    /// Returns whether any fallback replica counted, in which case R + W > N guarantees nothing.
     pub fn is_sloppy(&self) -> bool {
-        !self.stand_ins.is_empty()
+        !self.fallbacks.is_empty()
     }
 }
 
-/// Whether there is a value.
+/// Whether a key has a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     /// Never written, as far as the replicas that answered know.
     NotFound,
-    /// At least one value.
+    /// The key has at least one value.
     Found,
     /// Deleted; the context covers the delete.
     Deleted,
 }
 
-/// What a get found.
+/// The result of a get.
 #[derive(Clone, Debug, PartialEq)]
 pub struct GetReply {
     /// Whether there is a value.
     pub presence: Presence,
-    /// One where settled, several where siblings are shown, in dot order.
+    /// One version if the key is resolved, otherwise the siblings in dot order.
     pub siblings: Vec<SiblingView>,
-    /// Covers everything that was seen, shown or not.
+    /// A context token that covers everything that the read saw, including versions that are not returned.
     pub context: Bytes,
-    /// What became of the conflict.
+    /// How a conflict was handled.
     pub resolution: Resolution,
     /// Which replicas answered.
     pub acks: Acks,
 }
 
 impl GetReply {
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub fn size_bytes(&self) -> usize {
         let sibling = |sibling: &SiblingView| {
             let content = sibling.content.as_ref().map_or(0, Bytes::len);
@@ -343,29 +352,30 @@ impl GetReply {
     }
 }
 
-/// One version as it is shown.
+/// One version of a key, as returned to a client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SiblingView {
-    /// None: a concurrent delete.
+    /// The value, or `None` for a concurrent delete.
     pub content: Option<Bytes>,
-    /// Every write that put these bytes, in order.
+    /// The dots of all writes of these bytes, in order.
     pub dots: Vec<Dot>,
-    /// When, by the coordinator's hybrid clock; as data.
+    /// The coordinator's hybrid logical timestamp, for information only.
     pub stamp: crate::version::Stamp,
-    /// As the writer gave it.
+    /// The content type that the writer gave.
     pub content_type: Option<Bytes>,
-    /// Set where it is a stored resolution.
+    /// Set if this version is a stored resolution.
     pub receipt: Option<crate::version::Receipt>,
-    /// When it will be gone, if it will; of byte-equal ones the last.
+    /// When the value expires, if it does. For identical siblings, the latest expiry.
     pub expires_at: Option<Millis>,
-    /// An operand of a lattice that is joined with nothing: why.
+    /// For a quarantined lattice operand, the reason that it is excluded from joins.
     pub apart: Option<String>,
-    /// Where it is apart: covers it alone, so that a delete with it removes it and nothing else. Otherwise empty.
+    /// For a quarantined operand, a context token that covers only that operand, for deleting it. Otherwise
+    /// empty.
     pub context: Bytes,
 }
 
 impl SiblingView {
-    /// A value without a content type, a receipt or an expiry.
+    /// Creates a view of a value without a content type, receipt or expiry.
     pub(crate) fn of(value: Bytes, dots: Vec<Dot>, stamp: crate::version::Stamp) -> SiblingView {
         SiblingView {
             content: Some(value),
@@ -380,61 +390,62 @@ impl SiblingView {
     }
 }
 
-/// What became of a conflict.
+/// How a read handled a conflict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Resolution {
-    /// One version.
+    /// There was no conflict.
     NoneNeeded,
     /// The policy keeps siblings, or the client asked for them.
     Siblings,
-    /// By this plugin.
+    /// A plugin resolved the conflict.
     Resolved {
-        /// Which module.
+        /// The plugin.
         plugin: PluginHash,
-        /// Under which policy epoch.
+        /// The policy epoch.
         epoch: u64,
     },
-    /// The siblings stay (R7).
+    /// The plugin failed or declined, so the siblings are returned (R7).
     Unresolved {
-        /// Why, for people.
+        /// A human-readable explanation.
         reason: String,
-        /// Which module was asked.
+        /// The plugin.
         plugin: PluginHash,
-        /// Under which policy epoch.
+        /// The policy epoch.
         epoch: u64,
     },
 }
 
-/// What a write did.
+/// The result of a write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct WriteReply {
     /// The write's own dot.
     pub dot: Dot,
-    /// Covers the write and what it saw.
+    /// A context token that covers the write and its context.
     pub context: Bytes,
-    /// Which replicas hold it durably.
+    /// The replicas that acknowledged the write.
     pub acks: Acks,
-    /// Live siblings at the coordinator afterwards; of a lattice its fragments.
+    /// The number of live siblings, or lattice fragments, at the coordinator after the write.
     pub siblings: u32,
-    /// Why the plugin did not look at the value: it was kept apart. None: it did, or there is none to ask.
+    /// Why the value was stored without validation. `None` if it was validated or the keyspace has no plugin.
     pub unvalidated: Option<String>,
-    /// How the replicas of `acks` hold it.
+    /// The durability with which the replicas in `acks` stored the write.
     pub durability: Durability,
 }
 
-/// What became of a write, as far as the replicas that answered know.
+/// The outcome of an earlier write, as far as the replicas that answered know.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OutcomeReply {
-    /// Whether the write was carried out.
+    /// Whether the write took effect.
     pub effect: WriteEffect,
     /// Which replicas answered.
     pub acks: Acks,
 }
 
-/// Whether a write was carried out, and as which dot.
+/// Whether a write took effect, and with which dot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WriteEffect {
-    /// The write may never have happened, or come later from another replica, or be forgotten.
+    /// The write was not found. It may never have happened, may still arrive from another replica, or may no
+    /// longer be recorded.
     Unknown,
     /// The write is a present version of its key, or a part of the lattice's state.
     Live(Dot),
@@ -442,70 +453,75 @@ pub enum WriteEffect {
     Replaced(Dot),
 }
 
-/// What a query found.
+/// The result of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueryReply {
     /// Whether there is a state.
     pub presence: Presence,
-    /// In the plugin's own language.
+    /// The result, in a format that the plugin defines.
     pub result: Bytes,
-    /// Covers what was seen.
+    /// A context token that covers everything that the read saw.
     pub context: Bytes,
-    /// Unresolved where operands of the key are not in the state that was asked.
+    /// `Unresolved` if some of the key's operands are missing from the queried state.
     pub resolution: Resolution,
     /// Which replicas answered.
     pub acks: Acks,
 }
 
-/// What a scan shows of each key.
+/// What a scan returns for each key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Show {
-    /// That it is there.
+    /// Only the key.
     #[default]
     Keys,
-    /// What it holds. A page ends with the value that passes so many bytes, at most [`SCAN_BYTES_MAX`].
+    /// The key and its values. A page ends with the value that exceeds `bytes_max`.
     Values {
-        /// 1 at least.
+        /// The size limit of the page's values, from 1 to [`SCAN_BYTES_MAX`].
         bytes_max: u32,
     },
-    /// Nothing: a page says only how many there are. The scan's `limit` does not matter.
+    /// No keys, only their counts. The scan's `limit` is ignored.
     Counts,
-    /// As `Counts`, by what the write path of one replica has kept: at once, and approximate.
+    /// Like `Counts`, but from the counters that one replica maintains on its write path. Fast but
+    /// approximate.
     KeptCounts,
 }
 
-/// What some keys come to.
+/// Statistics of a set of keys.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Keys that hold something.
+    /// The number of live keys.
     pub keys: u64,
-    /// Their versions: more than one where there is a conflict. Of a lattice: what is joined counts once, and each operand that is not.
+    /// The number of versions. A key with a conflict has several. In a lattice, the joined state and each
+    /// unjoined operand count as one each.
     pub versions: u64,
-    /// Bytes of their values, before compression, of one replica.
+    /// The uncompressed size of the values on one replica.
     pub value_bytes: u64,
-    /// Keys of more than one version.
+    /// The number of keys with more than one version.
     pub conflicts: u64,
-    /// When the oldest of these conflicts arose: with the second version, by the clock of whoever wrote that.
+    /// When the oldest conflict arose, which is the timestamp of its second version.
     pub oldest_conflict: Option<Millis>,
-    /// They are one replica's, what has expired counts until it is collected, and the oldest conflict may be younger.
+    /// Whether the counts are approximate: they come from one replica, expired values count until they are
+    /// collected, and the oldest conflict may be more recent than reported.
     pub is_approximate: bool,
 }
 
-/// Some keys of a keyspace.
+/// One page of a scan.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScanReply {
-    /// Each key as it was found at some moment since the question, none twice in a whole scan.
+    /// The keys, each as of some point after the request. No key appears twice in a scan.
     pub pieces: Vec<Piece>,
-    /// Where the next page begins; None: there are no more. There may be more though this page is short, or empty.
+    /// The page token for the next page, or `None` at the end. A short or empty page may still have a
+    /// successor.
     pub next: Option<Bytes>,
-    /// Where they were to be counted.
+    /// The counts, if they were requested.
     pub counts: Counts,
-    /// Of a partition: the sort keys that the page stands for. One among them that is not shown holds nothing.
+    /// For a partition scan, the range of sort keys that the page covers. Keys in that range that are not
+    /// listed have no value.
     pub sort: SortRange,
 }
 
 impl ScanReply {
-    /// The keys one by one.
+    /// Returns the page's keys as individual items.
     pub fn items(&self) -> Vec<Item> {
         let mut items = Vec::new();
         for piece in &self.pieces {
@@ -518,209 +534,226 @@ impl ScanReply {
     }
 }
 
-/// Why a request failed. Nothing was stored unless it says so.
+/// Why a request failed. Nothing was stored unless the variant says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Problem {
-    /// Nothing was written or read.
+    /// Too few replicas were available. Nothing was written or read.
     #[error(
-        "{needed} replicas are needed and {reachable} can be reached{}; lower the level or wait",
-        being_refilled(*refilling)
+        "not enough replicas: {needed} needed, {reachable} reachable{}; lower the consistency level \
+             or retry later",
+        being_rebuilt(*rebuilding)
     )]
     NotEnoughReplicas {
-        /// Asked for.
+        /// The number of replicas required.
         needed: u32,
-        /// Can be reached now, or answered in time.
+        /// The number that are reachable or replied in time.
         reachable: u32,
-        /// Of the others, those that answered and do not count: their disk was replaced, and they are being refilled.
-        refilling: u32,
+        /// The number that replied but do not count, because their replaced disk is being rebuilt.
+        rebuilding: u32,
     },
     /// The write may or may not become visible.
     #[error("the write is durable on {} of {} replicas as far as is known; retry with the same request id", acks.replicas.len(), acks.needed)]
     Uncertain {
-        /// Its dot if it does; None if another node was coordinating it.
+        /// The write's dot, or `None` if another node was coordinating it.
         dot: Option<Dot>,
-        /// Covers the write: a read that is to show at least this finds out whether it has become visible. Empty without a dot.
+        /// A context token that covers the write. A read with it as `at_least` shows whether the write is
+        /// visible. Empty if there is no dot.
         context: Bytes,
-        /// Who has it for certain.
+        /// The replicas that are known to have stored the write.
         acks: Acks,
     },
-    /// Too many siblings, or too many bytes in them, for a put that replaces none, or too few, of them (R12).
+    /// The put would leave too many siblings or too many bytes, because it replaces too few of them (R12).
     #[error(
-        "the key has {siblings} siblings of {size_bytes} bytes together, {limit} and {limit_bytes} are the limits; \
-         read them, and put one value with the context of that read, or with the one that came with this"
+        "sibling limit reached: the key has {siblings} siblings totaling {size_bytes} bytes (limits: {limit} siblings, {limit_bytes} bytes); \
+            read them and put one value with the context of that read, or with the context in this error"
     )]
     SiblingLimit {
-        /// Now.
+        /// The current number of siblings.
         siblings: u32,
-        /// The keyspace's limit.
+        /// The keyspace's sibling limit.
         limit: u32,
-        /// Of these, and of what was to be put.
+        /// The total size of the siblings and the rejected value.
         size_bytes: u64,
-        /// The limit.
+        /// The size limit.
         limit_bytes: u64,
-        /// Covers all of them.
+        /// A context token that covers all siblings.
         context: Bytes,
     },
-    /// A lattice's key holds too much that is not joined for another put or operation (R12).
+    /// A lattice key has too many unjoined operands, or too many bytes in them, to accept another put or
+    /// operation (R12).
     #[error(
-        "the key holds {operands} operands of {size_bytes} bytes that are not joined, the limits are {operands_max} and {size_bytes_max}; \
-         get --siblings says why; put again once the plugin has joined them, or delete them with the context that came with this"
+        "operand limit reached: the key has {operands} unjoined operands totaling {size_bytes} bytes (limits: {operands_max} operands, {size_bytes_max} bytes); \
+            get --siblings shows why; retry once the plugin has joined them, or delete them with the context in this error"
     )]
     OperandLimit {
-        /// Now.
+        /// The current number of operands.
         operands: u32,
         /// The keyspace's `siblings_max`.
         operands_max: u32,
-        /// With the put.
+        /// The total size, including the rejected put.
         size_bytes: u64,
         /// [`crate::limits::CLIENT_STATE_BYTES_MAX`].
         size_bytes_max: u64,
-        /// Covers all of them.
+        /// A context token that covers all operands.
         context: Bytes,
     },
-    /// The key is not as the condition of the write says; nothing was done.
+    /// The condition of a conditional write failed. Nothing was done.
     #[error(
-        "the key has changed, or has a value, against the condition of the write; nothing was done; read the key again"
+        "write condition failed: the key has changed or already has a value; nothing was done; read \
+             the key again"
     )]
     Changed {
-        /// Covers what was found.
+        /// A context token that covers what was found.
         context: Bytes,
     },
     /// No state that covers the context could be reached in time; nothing was done.
     #[error(
-        "no replica within reach holds all that the context covers; nothing was done; try again, or read the key anew"
+        "no reachable replica has all the writes that the context covers; nothing was done; retry, \
+             or read the key again"
     )]
     Stale {
-        /// Of each run of writes that is missing the last one, 16 at most.
+        /// The last dot of each range of missing writes, at most 16.
         missing: Vec<Dot>,
     },
-    /// Longer or larger than allowed.
+    /// A size limit was exceeded.
     #[error("{what} has {size_bytes} bytes, the limit is {limit_bytes}")]
     TooLarge {
-        /// `key`, `value`, `context`, …
+        /// What is too large, such as `key`, `value` or `context`.
         what: &'static str,
-        /// As it came.
+        /// The actual size.
         size_bytes: u64,
-        /// At most.
+        /// The limit.
         limit_bytes: u64,
     },
     /// The keyspace's plugin refused the value or operation.
-    #[error("the keyspace's plugin refuses this ({kind}): {reason}")]
+    #[error("rejected by the keyspace's plugin ({kind}): {reason}")]
     InvalidValue {
-        /// The plugin's word.
+        /// The error kind that the plugin gave.
         kind: String,
         /// The plugin's message.
         reason: String,
     },
-    /// The policy needs to know what the write is based on.
-    #[error("send the context of your last read or write of this key, or say blind")]
+    /// The keyspace's policy requires a causal context or an explicit blind write.
+    #[error(
+        "causal context required: send the context of your last read or write of this key, or request a \
+         blind write"
+    )]
     ContextRequired,
-    /// The token does not decode, or its seal is not of this key and cluster.
-    #[error("{}", if *.forged { "the context was changed on its way, or is of another key or cluster; read the key again" } else { "the context is malformed; send it as it came" })]
+    /// The context token does not decode, or its signature does not match this key and cluster.
+    #[error("{}", if *.forged { "the causal context was altered, or belongs to another key or cluster; read the key again" } else { "malformed causal context; send it exactly as it was received" })]
     InvalidContext {
-        /// Decodes, but the seal does not match.
+        /// Whether the token decodes but its signature does not match.
         forged: bool,
     },
-    /// A context or page token names a later sealing key than this node has; nothing was done.
+    /// A context or page token was signed with a newer key than this node has. Nothing was done.
     #[error(
-        "this node does not know the key that has sealed the token; nothing was done; ask another node, and read anew if none knows it"
+        "this node does not know the key that signed the token; nothing was done; try another node, \
+             and read again if none accepts it"
     )]
     UnknownSeal,
-    /// Whoever asks may not do this; nothing was done.
+    /// The user lacks the required permission. Nothing was done.
     #[error(transparent)]
     MissingRight(#[from] MissingRight),
-    /// No such keyspace on this node.
+    /// This node does not know the keyspace.
     #[error("there is no keyspace {keyspace:?}; create it, or restore it if it was dropped")]
     UnknownKeyspace {
-        /// As asked.
+        /// The requested keyspace name.
         keyspace: String,
     },
-    /// Shed; nothing was done.
-    #[error("overloaded; retry in {retry_after_ms} ms")]
+    /// The node shed the request. Nothing was done.
+    #[error("node overloaded; retry after {retry_after_ms} ms")]
     Overloaded {
-        /// When to come back.
+        /// How long to wait before retrying.
         retry_after_ms: u32,
     },
-    /// The disk of the node is full; nothing was done. Deletes are taken.
+    /// The node's disk is full, so it accepts only deletes. Nothing was done.
     #[error(
-        "the disk at node {node:?} is full, only deletes are taken there; nothing was done; ask another node, or make room"
+        "the disk of node {node:?} is full and accepts only deletes; nothing was done; try another \
+             node, or free disk space"
     )]
     DiskFull {
-        /// Whose.
+        /// The node's name.
         node: String,
     },
-    /// Another request came with this id, for this key; nothing was done.
+    /// A different request for this key used the same id. Nothing was done.
     #[error(
-        "the request id was used for another request of this key; nothing was done; draw a new id for each request"
+        "the request id was already used for a different request for this key; nothing was done; use \
+             a new id for each request"
     )]
     RequestIdReused,
-    /// Whoever asked has given it up, or would have by the time of an earlier boot; nothing was done.
+    /// The write's deadline has passed, or refers to an earlier boot of this node. Nothing was done.
     #[error(
-        "the write came too late, or may have waited past its timeout while this node was paused; nothing was done; send it again, with a new `until` if it had one"
+        "the write came too late, or may have waited past its timeout while this node was paused; \
+             nothing was done; send it again, with a new `until` if it had one"
     )]
     Late,
-    /// More is asked of this key than its keyspace's `key_rate_max` allows; nothing was done.
-    #[error("the key is asked for more than {limit_per_s} times a second; retry in {retry_after_ms} ms")]
+    /// The key's request rate exceeds its keyspace's `key_rate_max`. Nothing was done.
+    #[error(
+        "per-key rate limit of {limit_per_s} requests per second exceeded; retry after {retry_after_ms} ms"
+    )]
     KeyTooHot {
         /// The keyspace's limit.
         limit_per_s: u32,
-        /// When to come back.
+        /// How long to wait before retrying.
         retry_after_ms: u32,
     },
-    /// A field that cannot be.
+    /// A field of the request is invalid.
     #[error("{field}: {reason}")]
     InvalidArgument {
-        /// Which.
+        /// The invalid field.
         field: &'static str,
-        /// Why.
+        /// Why it is invalid.
         reason: String,
     },
-    /// A plugin's answer was needed and there is none (R7); nothing was written.
-    #[error("the plugin gave no answer: {reason}")]
+    /// The request needed a plugin call, which failed (R7). Nothing was written.
+    #[error("plugin call failed: {reason}")]
     Unresolved {
-        /// Why, for people.
+        /// A human-readable explanation.
         reason: String,
     },
-    /// The clock of the node is off the majority's, and would order the write, or end it (R15); nothing was done.
+    /// The node's clock is skewed, and the write's order or expiry depends on it (R15). Nothing was done.
     #[error(
-        "the clock of node {node:?} is {} ms {} the majority's, so it takes no writes that a clock orders or ends; nothing was done; ask another node, and set its clock right",
+        "clock skew: the clock of node {node:?} is {} ms {} the majority's, so it rejects writes \
+             whose order or expiry depends on the clock; nothing was done; try another node, and correct \
+             this node's clock",
         .ahead_ms.unsigned_abs(), if *.ahead_ms < 0 { "behind" } else { "ahead of" }
     )]
     ClockSkew {
-        /// Whose.
+        /// The node's name.
         node: String,
-        /// Negative: behind.
+        /// How far the clock is ahead; negative if it is behind.
         ahead_ms: i64,
     },
-    /// An operator is about to stop the node; nothing was done.
+    /// The node is drained, because an operator is about to stop it. Nothing was done.
     #[error(
-        "node {node:?} takes no more requests, it is about to be stopped; nothing was done; ask another node"
+        "node {node:?} is about to be stopped and accepts no more requests; nothing was done; try \
+             another node"
     )]
     NotServing {
-        /// Which.
+        /// The node's name.
         node: String,
     },
     /// This node cannot read or write its disk.
     #[error("storage failed: {reason}")]
     Storage {
-        /// Why, for people.
+        /// A human-readable explanation.
         reason: String,
     },
 }
 
-fn being_refilled(replicas: u32) -> String {
+fn being_rebuilt(replicas: u32) -> String {
     match replicas {
         0 => String::new(),
         _ => {
-            format!(", {replicas} more are being refilled after their disk was replaced and do not count yet")
+            format!(", {replicas} more are being rebuilt after a disk replacement and do not count yet")
         }
     }
 }
 
-impl Sealer {
-    /// What a client's token says, if the token is one of this key; otherwise what the client is told.
+impl TokenSigner {
+    /// Verifies a client's context token for this key. Returns its context, or the error for the client.
     pub fn open(&self, keyspace: KeyspaceId, key: &[u8], token: &Bytes) -> Result<Context, Problem> {
-        self.unseal(keyspace, key, token).map_err(|bad| match bad {
+        self.verify_and_decode(keyspace, key, token).map_err(|bad| match bad {
             BadToken::TooLong => Problem::TooLarge {
                 what: "context",
                 size_bytes: token.len() as u64,
@@ -728,7 +761,7 @@ impl Sealer {
             },
             BadToken::Malformed => Problem::InvalidContext { forged: false },
             BadToken::Forged => Problem::InvalidContext { forged: true },
-            BadToken::UnknownSeal => Problem::UnknownSeal,
+            BadToken::UnknownKey => Problem::UnknownSeal,
         })
     }
 }

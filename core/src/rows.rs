@@ -1,24 +1,24 @@
-//! Many records with their keys in one buffer, as a scan carries them from a disk, over a link, to a reply.
+//! Many records and their keys in one buffer, which a scan passes from disk, over a link, to the reply.
 //!
 //! ```text
 //!   length │ storage key │ length │ head │ length │ body │ length │ storage key │ …
 //! ```
 //!
-//! Rows of the own disk keep their long bodies beside the buffer, as storage gave them.
-//! In: records; or bytes of a peer, never trusted. Out: each record where it lies. Absent: what a record means, and the order of keys.
+//! Rows read from the local disk keep long bodies outside the buffer, as storage returned them. Rows from a
+//! peer are untrusted, and their lengths are checked on decoding. Records are read in place, without copying.
 
 use crate::record::Record;
 use crate::wire::{Malformed, Reader, Writer, take_varint};
 use bytes::{Bytes, BytesMut};
 
-/// From this length on a body costs more to copy than to share.
+/// The length from which sharing a body is cheaper than copying it.
 const LONG_BODY_BYTES: usize = 512;
 
-/// Whole rows, one behind the other.
+/// A sequence of encoded rows.
 #[derive(Clone, Debug, Default, Eq)]
 pub struct Rows {
     bytes: Bytes,
-    /// All long bodies, of which `bytes` has only the lengths; or none.
+    /// Either all long bodies, of which `bytes` then has only the lengths, or empty if all bodies are inline.
     long_bodies: Vec<Bytes>,
     size_bytes: usize,
     count: usize,
@@ -30,13 +30,13 @@ pub(crate) struct Row<'a> {
     pub(crate) key: &'a [u8],
     pub(crate) head: &'a [u8],
     pub(crate) body: &'a [u8],
-    /// Bytes in which the body lies.
+    /// The buffer that contains `body`.
     pub(crate) holder: &'a Bytes,
-    /// The bytes of the row before the length of its body.
+    /// The encoded key and head, which precede the body's length.
     label: &'a [u8],
 }
 
-/// The rows from some place on.
+/// An iterator over the rows from some position on.
 #[derive(Clone, Copy)]
 pub(crate) struct Cursor<'a> {
     rows: &'a Rows,
@@ -51,7 +51,7 @@ fn take_field<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 impl<'a> Cursor<'a> {
-    /// The body whose length comes next, and bytes in which it lies.
+    /// Reads the next body, and returns it with the buffer that contains it.
     #[inline(always)]
     fn body(&mut self) -> Option<(&'a [u8], &'a Bytes)> {
         let length = take_varint(&mut self.rest)? as usize;
@@ -64,7 +64,7 @@ impl<'a> Cursor<'a> {
         Some((self.rest.split_off(..length)?, &self.rows.bytes))
     }
 
-    /// The `count` rows from here up to a later place.
+    /// Returns the `count` rows from this position up to `end`.
     pub(crate) fn rows_before(self, end: Cursor, count: usize) -> Rows {
         let bytes = self.rows.share(&self.rest[..self.rest.len() - end.rest.len()]);
         let long_bodies = self.rows.long_bodies[self.long_bodies_passed..end.long_bodies_passed].to_vec();
@@ -77,13 +77,13 @@ impl<'a> Cursor<'a> {
         self.next()
     }
 
-    /// Whether the next row has the key and the head of `row`.
+    /// Returns whether the next row has the same key and head as `row`.
     #[inline(always)]
     pub(crate) fn is_at_like(self, row: Row) -> bool {
         self.rest.starts_with(row.label)
     }
 
-    /// Goes past the next row. Requires [`Cursor::is_at_like`].
+    /// Skips the next row. [`Cursor::is_at_like`] must hold for `row`.
     #[inline(always)]
     pub(crate) fn pass_like(&mut self, row: Row) {
         self.rest = &self.rest[row.label.len()..];
@@ -126,12 +126,12 @@ impl Rows {
         Cursor { rows: self, rest: &self.bytes, long_bodies_passed: 0 }
     }
 
-    /// A piece of a key or a head of these rows, without a copy.
+    /// Returns part of a key or head of these rows, without copying.
     pub(crate) fn share(&self, piece: &[u8]) -> Bytes {
         self.bytes.slice_ref(piece)
     }
 
-    /// The record of one of these rows, without a copy.
+    /// Returns the record of one of these rows, without copying.
     pub(crate) fn record(&self, row: Row) -> Record {
         Record { head: self.share(row.head), body: row.holder.slice_ref(row.body) }
     }
@@ -157,7 +157,7 @@ impl Rows {
     }
 }
 
-/// Makes the [`Rows`] of a page.
+/// Builds the [`Rows`] of a page.
 pub struct RowsBuilder {
     bytes: Vec<u8>,
     long_bodies: Vec<Bytes>,
@@ -166,13 +166,13 @@ pub struct RowsBuilder {
     bytes_max: usize,
 }
 
-/// What the three lengths of a row take, at most.
+/// The maximum size of a row's three length prefixes.
 pub(crate) const LENGTHS_BYTES_MAX: usize = 12;
-/// A page that has so many bytes is expected to go on as it began.
+/// The initial capacity. Once it is used, the rows so far predict the size of the page.
 const SAMPLE_BYTES: usize = 4 << 10;
 
 impl RowsBuilder {
-    /// For a page with these bounds. They decide only how much room is made at once.
+    /// Creates a builder for a page with these limits, which only guide allocation.
     pub fn new(records_max: usize, bytes_max: usize) -> RowsBuilder {
         RowsBuilder {
             bytes: Vec::with_capacity(SAMPLE_BYTES),
@@ -183,7 +183,7 @@ impl RowsBuilder {
         }
     }
 
-    /// Puts a record behind the others. Requires: `body` lies in `holder`.
+    /// Appends a record. `body` must be a slice of `holder`.
     #[inline(always)]
     pub fn push(&mut self, key: &[u8], head: &[u8], body: &[u8], holder: &Bytes) {
         self.count += 1;
@@ -224,7 +224,7 @@ impl RowsBuilder {
         self.bytes.push(length as u8);
     }
 
-    /// All that was pushed. A scan keeps many short pages, so a short page gives its room back.
+    /// Returns the rows. Excess capacity is released, because a scan holds many short pages.
     pub fn finish(mut self) -> Rows {
         self.bytes.shrink_to(self.bytes.len() * 2);
         Rows::new(self.bytes.into(), self.long_bodies, self.count)
@@ -248,7 +248,7 @@ mod tests {
     use crate::version::codec::put_record;
 
     #[test]
-    fn any_stretch_of_rows_is_sent_as_its_records_are_and_comes_back() {
+    fn any_range_of_rows_encodes_like_its_records_and_round_trips() {
         let record = |n: usize| {
             (
                 Bytes::from(n.to_string()),

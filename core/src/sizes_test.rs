@@ -1,30 +1,31 @@
-//! A row of 100 nodes, held to the table of sizes in `docs/reference/performance.md`: nothing that a node sends grows with the square of the members.
+//! Checks a cluster of 100 nodes against the table of sizes in `docs/reference/performance.md`.
 //!
-//! Goal: a large cluster costs each node what the table says, and collects while a member is down. Method: production nodes with 256
-//! virtual nodes each and the periods of production; every message and write is weighed. Absent: links, faults, time on a CPU.
+//! Nothing that a node sends may grow with the square of the cluster size, and tombstone GC must make
+//! progress while a member is down. The tests run production nodes with 256 virtual nodes each and production
+//! periods, and measure every message and write. They do not model links, faults or CPU time.
 
 use crate::catalog::Policy;
 use crate::event::{Effect, WriteOp};
-use crate::fence::FenceMessage;
 use crate::id::{NodeId, RequestId};
 use crate::membership::Gossip;
 use crate::message::Message;
 use crate::request::{Basis, Level, Operation, Outcome};
 use crate::ring::token;
+use crate::scenario::Cluster;
 use crate::storage_key;
-use crate::story::Cluster;
+use crate::tombstone_gc::TombstoneGcMessage;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 const NODES: usize = 100;
 
-/// What all nodes did while they were watched.
+/// The traffic of all nodes during a measurement.
 #[derive(Debug, Default)]
 struct Traffic {
-    /// Bytes a second of the mean node, by kind.
+    /// The mean bytes per second per node, by kind.
     bytes_per_s: BTreeMap<&'static str, usize>,
-    /// Who has said anything of trees to whom.
+    /// The (sender, receiver) pairs that exchanged anti-entropy messages.
     compared: BTreeSet<(usize, NodeId)>,
     round_members_max: usize,
 }
@@ -55,11 +56,11 @@ impl Traffic {
                 self.compared.insert((node, to));
                 "exchanges"
             }
-            Message::Fence(_, message) => {
-                if let FenceMessage::Confirm { members, .. } = message {
+            Message::TombstoneGc(_, message) => {
+                if let TombstoneGcMessage::Confirm { members, .. } = message {
                     self.round_members_max = self.round_members_max.max(members.len());
                 }
-                "fence"
+                "tombstone gc"
             }
             _ => "others",
         }
@@ -70,7 +71,7 @@ fn watch(cluster: &mut Cluster, seconds: usize) -> Traffic {
     let traffic = Rc::new(RefCell::new(Traffic::default()));
     let shared = Rc::clone(&traffic);
     cluster.watcher = Box::new(move |node, effect| shared.borrow_mut().see(node, effect));
-    cluster.live(seconds as u64 * 1_000);
+    cluster.run_for(seconds as u64 * 1_000);
     let mut traffic = traffic.take();
     traffic.bytes_per_s.values_mut().for_each(|bytes| *bytes /= seconds * cluster.nodes.len());
     println!("{} nodes, {seconds} s: {:?}", cluster.nodes.len(), traffic.bytes_per_s);
@@ -83,18 +84,18 @@ fn cluster(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Writes and deletes so many keys, through the first node.
+/// Writes and deletes `keys` keys through the first node.
 fn leave_tombstones(cluster: &mut Cluster, keys: usize) {
     for key in 0..keys {
         cluster.key = key.to_string().into();
         let basis = Basis::Context(cluster.wrote(0, Level::All, "v", Basis::Blind).context);
         let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
-        let outcome = cluster.ask(0, Level::All, Operation::Delete { basis, request_id });
+        let outcome = cluster.request(0, Level::All, Operation::Delete { basis, request_id });
         assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
     }
 }
 
-/// The keys that any disk holds.
+/// Returns the keys that any disk holds.
 fn stored(cluster: &Cluster) -> BTreeSet<bytes::Bytes> {
     let keys = cluster.disks.iter().flat_map(BTreeMap::keys).filter_map(storage_key::parse_object);
     keys.map(|(_, key)| key).collect()
@@ -112,7 +113,7 @@ fn an_idle_node_among_a_hundred_sends_what_the_table_says_and_meets_each_partner
 #[test]
 fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() {
     let (mut cluster, down) = (cluster(NODES), NODES - 1);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     leave_tombstones(&mut cluster, 2_000);
     cluster.crash(down, true);
     let keyspace = cluster.nodes[0].catalog().keyspaces["k"].id;
@@ -122,14 +123,20 @@ fn a_hundred_nodes_of_which_one_is_down_collect_all_that_is_beyond_its_scopes() 
 
     let traffic = watch(&mut cluster, 20);
     assert_eq!(stored(&cluster), held_up);
-    assert!(traffic.bytes_per_s["fence"] <= 20_000 && traffic.bytes_per_s["members on disk"] <= 50_000);
+    assert!(
+        traffic.bytes_per_s["tombstone gc"] <= 20_000 && traffic.bytes_per_s["members on disk"] <= 50_000
+    );
     assert!((11..=32).contains(&traffic.round_members_max), "{}", traffic.round_members_max);
     let views = cluster.nodes[..down].iter().map(|node| node.collection(cluster.now));
     assert_eq!(views.flat_map(|view| view.waiting_for).collect::<BTreeSet<_>>(), [cluster.id(down)].into());
-    let graves: u64 = cluster.nodes.iter().map(|node| node.collection(cluster.now).graves).sum();
-    assert_eq!(graves as usize, 11 * (2_000 - held_up.len()), "only a key's scope has its grave");
+    let gc_markers: u64 = cluster.nodes.iter().map(|node| node.collection(cluster.now).gc_markers).sum();
+    assert_eq!(
+        gc_markers as usize,
+        11 * (2_000 - held_up.len()),
+        "only the nodes in a key's scope hold its GC marker"
+    );
 
     cluster.boot(down);
-    cluster.live(10_000);
+    cluster.run_for(10_000);
     assert_eq!(stored(&cluster).len(), 0);
 }

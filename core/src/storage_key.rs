@@ -1,34 +1,36 @@
-//! Which storage keys hold what: the only place that knows.
+//! The layout of storage keys. No other module depends on it.
 //!
 //! ```text
-//!   objects   keyspace u32 │ token u64 │ key      big-endian: ranges of tokens are contiguous, and so is a partition (`key`)
-//!   own       0 u32 │ tag u8 │ …
-//!     1 identity   2 document, 2 1 journal, 2 2 inherited   3 module: hash
-//!     4 all members, or 4 │ node u64 one of them and 4 0 the bound of stamps
+//!   objects   keyspace u32 │ token u64 │ key      big-endian, so ring token ranges and partitions are contiguous
+//!   system    0 u32 │ tag u8 │ …
+//!     1 identity   2 metadata, 2 1 journal, 2 2 inherited   3 module: hash
+//!     4 all members, or 4 │ node u64 for one member and 4 0 for the timestamp bound
 //!     5 leaf: keyspace u32 │ slot u16             6 hint: target u64 │ an object's storage key
-//!     7 evidence: an object's storage key         8 barrier: never there
-//!     16 how far this node is with copying
+//!     7 evidence: an object's storage key         8 barrier: never stored
+//!     16 this node's copy progress during rebalancing
 //! ```
+//!
+//! An *object* is the stored state of a client's key. Ranges are half-open pairs `(from, to)`.
 
 use crate::id::{KeyspaceId, NodeId, PluginHash};
 use crate::key::{SEPARATOR, SortRange};
 use crate::limits::KEY_BYTES_MAX;
-use crate::ring::{Slot, Token, token};
+use crate::ring::{RingToken, Slot, token};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Bytes before the key in an object's storage key.
+/// The bytes before the key in an object's storage key.
 const PREFIX_BYTES: usize = 12;
-/// A key with what divides it.
+/// The longest key, including its separator.
 const KEY_BYTES_LONGEST: usize = KEY_BYTES_MAX + SEPARATOR.len();
 
-/// Where a key's state is.
+/// Returns the storage key of a key's state.
 pub fn object(keyspace: KeyspaceId, key: &[u8]) -> Bytes {
     object_at(keyspace, token(keyspace, key), key)
 }
 
-/// As [`object`], for a key whose token is known.
-pub fn object_at(keyspace: KeyspaceId, token: Token, key: &[u8]) -> Bytes {
-    assert!(keyspace.0 != 0, "keyspace 0 is the node's own");
+/// Like [`object`], for a key whose ring token is already known.
+pub fn object_at(keyspace: KeyspaceId, token: RingToken, key: &[u8]) -> Bytes {
+    assert!(keyspace.0 != 0, "keyspace 0 is reserved for system records");
     let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + key.len());
     bytes.put_u32(keyspace.0);
     bytes.put_u64(token.0);
@@ -36,22 +38,22 @@ pub fn object_at(keyspace: KeyspaceId, token: Token, key: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// All objects of a keyspace: from, inclusive, and to, exclusive.
+/// Returns the range of all objects of a keyspace.
 pub fn objects(keyspace: KeyspaceId) -> (Bytes, Bytes) {
     slots(keyspace, Slot(0), Slot(u16::MAX))
 }
 
-/// All objects of the slots from one to another, included: from, inclusive, and to, exclusive.
+/// Returns the range of all objects in the slots `first..=last`.
 pub fn slots(keyspace: KeyspaceId, first: Slot, last: Slot) -> (Bytes, Bytes) {
     (object_range(keyspace, first).0, object_range(keyspace, last).1)
 }
 
-/// All objects of all keyspaces: from, inclusive, and to, exclusive.
+/// Returns the range of all objects of all keyspaces.
 pub fn objects_all() -> (Bytes, Bytes) {
-    (own_all().1, end())
+    (system_all().1, end())
 }
 
-/// The keyspace that a storage key, or a bound of a range, begins with; 0: the node's own.
+/// Returns the keyspace of a storage key or range bound. 0 means a system record.
 pub fn keyspace_of(bound: &Bytes) -> KeyspaceId {
     let mut first = [0; 4];
     let len = bound.len().min(4);
@@ -59,18 +61,18 @@ pub fn keyspace_of(bound: &Bytes) -> KeyspaceId {
     KeyspaceId(u32::from_be_bytes(first))
 }
 
-/// The slot that a range of objects with this first bound begins in.
+/// Returns the slot in which a range of objects with this lower bound starts.
 pub fn slot_at(bound: &Bytes) -> Slot {
     let byte = |at: usize| bound.get(at).copied().unwrap_or(0);
     Slot(u16::from_be_bytes([byte(4), byte(5)]))
 }
 
-/// Whether two storage keys of objects are of one slot of one keyspace.
+/// Returns whether two objects are in the same slot of the same keyspace.
 pub(crate) fn share_slot(one: &Bytes, other: &Bytes) -> bool {
     (keyspace_of(one), slot_at(one)) == (keyspace_of(other), slot_at(other))
 }
 
-/// The last slot of a range of one keyspace's objects that ends before `to`.
+/// Returns the last slot of a range of one keyspace's objects that ends before `to`.
 pub fn last_slot_before(to: &Bytes) -> Slot {
     let is_whole = to.get(6..).is_none_or(|rest| rest.iter().all(|byte| *byte == 0));
     let slot = slot_at(to).0;
@@ -78,7 +80,7 @@ pub fn last_slot_before(to: &Bytes) -> Slot {
     if is_whole { Slot(slot.wrapping_sub(1)) } else { Slot(slot) }
 }
 
-/// The least storage key above this one.
+/// Returns the smallest storage key greater than this one.
 pub fn after(storage_key: &Bytes) -> Bytes {
     let mut next = BytesMut::with_capacity(storage_key.len() + 1);
     next.put_slice(storage_key);
@@ -87,25 +89,27 @@ pub fn after(storage_key: &Bytes) -> Bytes {
 }
 
 impl SortRange {
-    /// The sort keys of a range of storage keys that is not empty, and lies within the partition whose key is at `alone`.
-    pub(crate) fn of_storage_keys(alone: &Bytes, (from, to): (&Bytes, &Bytes)) -> SortRange {
-        let prefix = [&alone[..], &SEPARATOR].concat();
+    /// Converts a nonempty range of storage keys within one partition to sort keys. `partition_start` is the
+    /// storage key of the bare partition key.
+    pub(crate) fn of_storage_keys(partition_start: &Bytes, (from, to): (&Bytes, &Bytes)) -> SortRange {
+        let prefix = [&partition_start[..], &SEPARATOR].concat();
         let sort = |place: &Bytes| match place.strip_prefix(&prefix[..]) {
             Some(sort) => place.slice_ref(sort),
-            // Behind the key that has no sort key, before all that have one.
-            None if place > alone && *place < prefix => Bytes::from_static(&[0]),
+            // After the key without a sort key, but before all keys that have one.
+            None if place > partition_start && *place < prefix => Bytes::from_static(&[0]),
             None => Bytes::new(),
         };
         SortRange { from: sort(from), to: sort(to) }
     }
 
-    /// Where its keys are in storage: from, inclusive, and to, exclusive. `alone` is where the partition key itself is.
-    pub fn storage_keys(&self, alone: &Bytes) -> (Bytes, Bytes) {
-        let at = |sort: &[u8]| [&alone[..], &SEPARATOR, sort].concat().into();
-        let from = if self.from.is_empty() { alone.clone() } else { at(&self.from) };
+    /// Returns the half-open range of storage keys for these sort keys. `partition_start` is the storage key
+    /// of the bare partition key.
+    pub fn storage_keys(&self, partition_start: &Bytes) -> (Bytes, Bytes) {
+        let at = |sort: &[u8]| [&partition_start[..], &SEPARATOR, sort].concat().into();
+        let from = if self.from.is_empty() { partition_start.clone() } else { at(&self.from) };
         let to = match self.to.is_empty() {
             true => {
-                let mut to = [&alone[..], &SEPARATOR].concat();
+                let mut to = [&partition_start[..], &SEPARATOR].concat();
                 to.last_mut().into_iter().for_each(|last| *last += 1);
                 to.into()
             }
@@ -116,53 +120,53 @@ impl SortRange {
     }
 }
 
-/// Above all storage keys.
+/// Returns a bound greater than all storage keys.
 pub fn end() -> Bytes {
     Bytes::from_static(&[0xff; PREFIX_BYTES + KEY_BYTES_LONGEST + 2])
 }
 
-/// All of a node's own records.
-pub fn own_all() -> (Bytes, Bytes) {
+/// Returns the range of all system records.
+pub fn system_all() -> (Bytes, Bytes) {
     (Bytes::new(), Bytes::from_static(&[0, 0, 0, 1]))
 }
 
-/// The keyspace and key of an object's storage key; None of another's.
+/// Returns the keyspace and key of an object, or `None` for any other storage key.
 pub fn parse_object(storage_key: &Bytes) -> Option<(KeyspaceId, Bytes)> {
     Some((keyspace_of_object(storage_key)?, storage_key.slice(PREFIX_BYTES..)))
 }
 
-/// None: the storage key is no object's.
+/// Returns the keyspace of an object, or `None` for any other storage key.
 fn keyspace_of_object(storage_key: &[u8]) -> Option<KeyspaceId> {
     let keyspace = u32::from_be_bytes(*storage_key.first_chunk()?);
     (keyspace != 0 && storage_key.len() > PREFIX_BYTES).then_some(KeyspaceId(keyspace))
 }
 
-/// The key in an object's storage key; None of another's.
+/// Returns the key of an object, or `None` for any other storage key.
 pub(crate) fn into_key(mut storage_key: Bytes) -> Option<Bytes> {
     keyspace_of_object(&storage_key)?;
     storage_key.advance(PREFIX_BYTES);
     Some(storage_key)
 }
 
-/// As [`into_key`], where the storage key lies.
+/// Like [`into_key`], but borrows from the storage key.
 #[inline]
 pub(crate) fn key_in(storage_key: &[u8]) -> Option<&[u8]> {
     keyspace_of_object(storage_key).map(|_| &storage_key[PREFIX_BYTES..])
 }
 
-/// The token of an object's storage key; None of another's.
-pub fn token_of(storage_key: &[u8]) -> Option<Token> {
+/// Returns the ring token of an object, or `None` for any other storage key.
+pub fn token_of(storage_key: &[u8]) -> Option<RingToken> {
     let keyspace = u32::from_be_bytes(storage_key.get(..4)?.try_into().ok()?);
     let token = u64::from_be_bytes(storage_key.get(4..PREFIX_BYTES)?.try_into().ok()?);
-    (keyspace != 0).then_some(Token(token))
+    (keyspace != 0).then_some(RingToken(token))
 }
 
-/// The slot of an object's storage key; None of another's.
+/// Returns the slot of an object, or `None` for any other storage key.
 pub fn slot_of(storage_key: &[u8]) -> Option<Slot> {
-    token_of(storage_key).map(Token::slot)
+    token_of(storage_key).map(RingToken::slot)
 }
 
-/// All objects of a slot: from, inclusive, and to, exclusive.
+/// Returns the range of all objects in a slot.
 pub fn object_range(keyspace: KeyspaceId, slot: Slot) -> (Bytes, Bytes) {
     let at = |keyspace: u32, token: u64| {
         let mut bytes = BytesMut::with_capacity(PREFIX_BYTES);
@@ -172,7 +176,7 @@ pub fn object_range(keyspace: KeyspaceId, slot: Slot) -> (Bytes, Bytes) {
     };
     let to = match slot.last_token().0.checked_add(1) {
         Some(token) => at(keyspace.0, token),
-        // Of the last keyspace of all there is no next one: one byte more than its last token.
+        // The last keyspace has no successor, so use a bound longer than any of its keys.
         None => match keyspace.0.checked_add(1) {
             Some(next) => at(next, 0),
             None => Bytes::from_static(&[0xff; PREFIX_BYTES + KEY_BYTES_LONGEST + 1]),
@@ -181,91 +185,93 @@ pub fn object_range(keyspace: KeyspaceId, slot: Slot) -> (Bytes, Bytes) {
     (at(keyspace.0, slot.first_token().0), to)
 }
 
-/// Where the node's incarnation is.
+/// Returns the storage key of the node's identity.
 pub fn identity() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 1])
 }
 
-/// Where a whole document of the chain is.
-pub fn document() -> Bytes {
+/// Returns the storage key of the cluster metadata snapshot.
+pub fn metadata() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 2])
 }
 
-/// Where the decrees since that document are, and this node's votes.
+/// Returns the storage key of the decrees since the metadata snapshot, and of this node's votes.
 pub fn journal() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 2, 1])
 }
 
-/// Where the catalog of a migrated node is kept until the cluster has agreed on its entries.
+/// Returns the storage key of a migrated node's catalog, which is kept until the cluster has agreed on its
+/// entries.
 pub fn inherited() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 2, 2])
 }
 
-/// Where a module's bytes are.
+/// Returns the storage key of a plugin module.
 pub fn module(hash: PluginHash) -> Bytes {
-    let mut bytes = own(MODULE, 32);
+    let mut bytes = system_prefix(MODULE, 32);
     bytes.put_slice(&hash.0);
     bytes.freeze()
 }
 
-/// All modules.
+/// Returns the range of all plugin modules.
 pub fn modules() -> (Bytes, Bytes) {
-    (own(MODULE, 0).freeze(), own(MODULE + 1, 0).freeze())
+    (system_prefix(MODULE, 0).freeze(), system_prefix(MODULE + 1, 0).freeze())
 }
 
-/// The module whose bytes are at this storage key.
+/// Returns the hash of the module at this storage key, if it is one.
 pub fn module_of(storage_key: &[u8]) -> Option<PluginHash> {
     let hash = storage_key.strip_prefix(&[0, 0, 0, 0, MODULE])?;
     Some(PluginHash(hash.try_into().ok()?))
 }
 
-/// Where what is known of all other members is, until the cluster is finalized.
+/// Returns the storage key of the single record of all other members, which is used until the cluster is
+/// finalized.
 pub fn members() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, MEMBERS])
 }
 
-/// Where what is known of one member is, from then on.
+/// Returns the storage key of one member's record, which is used once the cluster is finalized.
 pub fn member(node: NodeId) -> Bytes {
-    let mut bytes = own(MEMBERS, 8);
+    let mut bytes = system_prefix(MEMBERS, 8);
     bytes.put_u64(node.0);
     bytes.freeze()
 }
 
-/// The member whose record is at this storage key.
+/// Returns the member whose record is at this storage key, if it is one.
 pub fn member_of(storage_key: &[u8]) -> Option<NodeId> {
     let node = storage_key.strip_prefix(&[0, 0, 0, 0, MEMBERS])?;
     Some(NodeId(u64::from_be_bytes(node.try_into().ok()?)))
 }
 
-/// Where the bound of stamps is, once each member has a record.
+/// Returns the storage key of the timestamp bound, which is used once each member has its own record.
 pub fn stamp_bound() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, MEMBERS, 0])
 }
 
-/// All records of members, and the bound of stamps: from, inclusive, and to, exclusive.
+/// Returns the range of all member records and the timestamp bound.
 pub fn members_all() -> (Bytes, Bytes) {
-    (members(), own(MEMBERS + 1, 0).freeze())
+    (members(), system_prefix(MEMBERS + 1, 0).freeze())
 }
 
-/// What is removed where a write is wanted for its sync alone.
+/// Returns a storage key that is never stored. Removing it makes a write whose only purpose is to sync.
 pub fn barrier() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 8])
 }
 
-/// Where it is noted how far this node is with copying its keys to those who gain them.
+/// Returns the storage key of this node's progress in copying keys during rebalancing.
 pub fn copy_progress() -> Bytes {
     Bytes::from_static(&[0, 0, 0, 0, 16])
 }
 
-/// Where a leaf of a keyspace's tree is.
+/// Returns the storage key of a Merkle leaf.
 pub fn leaf(keyspace: KeyspaceId, slot: Slot) -> Bytes {
-    let mut bytes = own(LEAF, 6);
+    let mut bytes = system_prefix(LEAF, 6);
     bytes.put_u32(keyspace.0);
     bytes.put_u16(slot.0);
     bytes.freeze()
 }
 
-/// All leaves of a keyspace: from, inclusive, and to, exclusive.
+/// Returns the range of all Merkle leaves of a keyspace.
 pub fn leaves_of(keyspace: KeyspaceId) -> (Bytes, Bytes) {
     let to = match keyspace.0.checked_add(1) {
         Some(next) => leaf(KeyspaceId(next), Slot(0)),
@@ -274,12 +280,12 @@ pub fn leaves_of(keyspace: KeyspaceId) -> (Bytes, Bytes) {
     (leaf(keyspace, Slot(0)), to)
 }
 
-/// All leaves: from, inclusive, and to, exclusive.
+/// Returns the range of all Merkle leaves.
 pub fn leaves() -> (Bytes, Bytes) {
-    (own(LEAF, 0).freeze(), own(LEAF + 1, 0).freeze())
+    (system_prefix(LEAF, 0).freeze(), system_prefix(LEAF + 1, 0).freeze())
 }
 
-/// The keyspace and slot of a leaf's storage key; None of another's.
+/// Returns the keyspace and slot of a Merkle leaf, or `None` for any other storage key.
 pub fn parse_leaf(storage_key: &[u8]) -> Option<(KeyspaceId, Slot)> {
     let rest = storage_key.strip_prefix(&[0, 0, 0, 0, LEAF])?;
     let keyspace = u32::from_be_bytes(rest.get(..4)?.try_into().ok()?);
@@ -287,56 +293,56 @@ pub fn parse_leaf(storage_key: &[u8]) -> Option<(KeyspaceId, Slot)> {
     Some((KeyspaceId(keyspace), Slot(slot)))
 }
 
-/// Where the hint for `target` of an object is.
+/// Returns the storage key of an object's hint for `target`.
 pub fn hint(target: NodeId, object: &Bytes) -> Bytes {
-    let mut bytes = own(HINT, 8 + object.len());
+    let mut bytes = system_prefix(HINT, 8 + object.len());
     bytes.put_u64(target.0);
     bytes.put_slice(object);
     bytes.freeze()
 }
 
-/// All hints for `target`: from, inclusive, and to, exclusive.
+/// Returns the range of all hints for `target`.
 pub fn hints(target: NodeId) -> (Bytes, Bytes) {
-    let mut from = own(HINT, 8);
+    let mut from = system_prefix(HINT, 8);
     from.put_u64(target.0);
     let to = match target.0.checked_add(1) {
         Some(next) => {
-            let mut to = own(HINT, 8);
+            let mut to = system_prefix(HINT, 8);
             to.put_u64(next);
             to
         }
-        None => own(HINT + 1, 0),
+        None => system_prefix(HINT + 1, 0),
     };
     (from.freeze(), to.freeze())
 }
 
-/// All hints: from, inclusive, and to, exclusive.
+/// Returns the range of all hints.
 pub fn hints_all() -> (Bytes, Bytes) {
-    (own(HINT, 0).freeze(), own(HINT + 1, 0).freeze())
+    (system_prefix(HINT, 0).freeze(), system_prefix(HINT + 1, 0).freeze())
 }
 
-/// Whether a storage key is a hint's.
+/// Returns whether a storage key belongs to a hint.
 pub fn is_hint(storage_key: &[u8]) -> bool {
     storage_key.starts_with(&[0, 0, 0, 0, HINT])
 }
 
-/// The target of a hint's storage key, and the object's; None of another's.
+/// Returns the target and object of a hint, or `None` for any other storage key.
 pub fn parse_hint(storage_key: &Bytes) -> Option<(NodeId, Bytes)> {
     let rest = storage_key.strip_prefix(&[0, 0, 0, 0, HINT])?;
     let target = u64::from_be_bytes(rest.get(..8)?.try_into().ok()?);
     (rest.len() > 8).then(|| (NodeId(target), storage_key.slice(5 + 8..)))
 }
 
-/// Where evidence about an object is.
+/// Returns the storage key of the divergence evidence for an object.
 pub fn evidence(object: &Bytes) -> Bytes {
-    let mut bytes = own(EVIDENCE, object.len());
+    let mut bytes = system_prefix(EVIDENCE, object.len());
     bytes.put_slice(object);
     bytes.freeze()
 }
 
-/// All evidence: from, inclusive, and to, exclusive.
+/// Returns the range of all divergence evidence.
 pub fn evidences() -> (Bytes, Bytes) {
-    (own(EVIDENCE, 0).freeze(), own(EVIDENCE + 1, 0).freeze())
+    (system_prefix(EVIDENCE, 0).freeze(), system_prefix(EVIDENCE + 1, 0).freeze())
 }
 
 const MODULE: u8 = 3;
@@ -345,8 +351,8 @@ const LEAF: u8 = 5;
 const HINT: u8 = 6;
 const EVIDENCE: u8 = 7;
 
-/// The start of an own record's storage key.
-fn own(tag: u8, more_bytes: usize) -> BytesMut {
+/// Returns the prefix of a system record's storage key.
+fn system_prefix(tag: u8, more_bytes: usize) -> BytesMut {
     let mut bytes = BytesMut::with_capacity(5 + more_bytes);
     bytes.put_u32(0);
     bytes.put_u8(tag);
@@ -373,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn own_keys_come_back_and_lie_in_their_ranges() {
+    fn system_keys_round_trip_and_lie_in_their_ranges() {
         let object = object(KeyspaceId(7), b"key");
         for target in [NodeId(0), NodeId(5), NodeId(u64::MAX)] {
             assert_eq!(member_of(&member(target)), Some(target));

@@ -1,7 +1,7 @@
-//! What a reader is shown of a state (R1, R2, R7, R8). Pure.
+//! Computes what a reader sees of a state under its keyspace's policy (R1, R2, R7, R8).
 //!
-//! In: a keyspace's policy, a joined state without what has expired, a plugin's answer. Out: what is shown, or the question
-//! to ask the plugin first. Nothing is stored. Absent: quorums and contexts.
+//! The input is a joined state without expired values. The result is a view, or a plugin call whose result
+//! completes it. Nothing is stored.
 
 use crate::catalog::{DeleteSemantics, KeyspaceEntry, Policy};
 use crate::id::{Dot, Millis};
@@ -10,15 +10,15 @@ use crate::plugin_calls::{key_info, reason, within_limit};
 use crate::request::{CONTENT_TYPE_BYTES_MAX, Presence, Resolution, SiblingView, VALUE_BYTES_MAX, Want};
 use crate::target::Target;
 use crate::version::{
-    Content, Counts, DotSet, Fragment, Fragments, KeyState, Register, Siblings, Stamp, expiry,
+    Content, DotSet, EffectiveStatus, Fragment, Fragments, KeyState, Register, Siblings, Stamp, expiry,
 };
 use bytes::Bytes;
 
-/// Operands that are named where they are not in the value.
+/// The maximum number of excluded operands that a reason lists.
 const NAMED_MAX: usize = 3;
 const NOT_VALIDATED: &str = "not validated yet";
 
-/// What is shown.
+/// What a reader sees of a key.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct View {
     pub(crate) presence: Presence,
@@ -26,14 +26,14 @@ pub(crate) struct View {
     pub(crate) resolution: Resolution,
 }
 
-/// What is shown, or what to ask first.
-pub(crate) enum Shown {
-    Now(View),
-    Ask(PluginCall),
+/// A finished view, or the plugin call that is needed first.
+pub(crate) enum ViewStep {
+    Ready(View),
+    CallPlugin(PluginCall),
 }
 
-/// Siblings as they are shown: in dot order, byte-equal ones once with all of their dots (R1).
-pub(crate) fn shown(siblings: &Siblings) -> Vec<SiblingView> {
+/// Returns the siblings in dot order. Identical ones appear once, with all of their dots (R1).
+pub(crate) fn canonical_siblings(siblings: &Siblings) -> Vec<SiblingView> {
     let mut shown: Vec<SiblingView> = Vec::with_capacity(siblings.len());
     let mut places: Vec<usize> = Vec::with_capacity(siblings.len());
     for ((dot, version), (place, first)) in siblings.iter().zip(siblings.firsts().into_iter().enumerate()) {
@@ -44,7 +44,7 @@ pub(crate) fn shown(siblings: &Siblings) -> Vec<SiblingView> {
                 let earlier = &mut shown[earlier];
                 earlier.dots.push(*dot);
                 earlier.stamp = earlier.stamp.max(version.stamp);
-                // Gone only once the last of them is.
+                // The value expires only when the last of its copies does.
                 earlier.expires_at = match (earlier.expires_at, version.expires_at) {
                     (Some(one), Some(other)) => Some(one.max(other)),
                     _ => None,
@@ -68,17 +68,17 @@ pub(crate) fn shown(siblings: &Siblings) -> Vec<SiblingView> {
     shown
 }
 
-/// What a get of `state` answers.
-pub(crate) fn view(target: &Target, state: &KeyState, want: Want) -> Shown {
+/// Returns the view of `state` for a get, or the plugin call that it needs.
+pub(crate) fn view(target: &Target, state: &KeyState, want: Want) -> ViewStep {
     match state {
         KeyState::Causal(siblings) => causal(target, siblings, want),
-        KeyState::Lww(register) => Shown::Now(lww(register)),
+        KeyState::Lww(register) => ViewStep::Ready(lww(register)),
         KeyState::Lattice(fragments) => lattice(target, fragments, want),
     }
 }
 
-/// What it answers once the plugin has spoken.
-pub(crate) fn answered(entry: &KeyspaceEntry, state: &KeyState, answer: PluginAnswer) -> View {
+/// Returns the view, given the result of the plugin call.
+pub(crate) fn with_plugin_result(entry: &KeyspaceEntry, state: &KeyState, answer: PluginAnswer) -> View {
     let Some(plugin) = entry.settings.policy.plugin() else { return nothing() };
     let (plugin, epoch) = (plugin.hash, entry.epoch);
     let candidates = match state {
@@ -89,7 +89,7 @@ pub(crate) fn answered(entry: &KeyspaceEntry, state: &KeyState, answer: PluginAn
     let resolution = Resolution::Resolved { plugin, epoch };
     let settled = match answer {
         PluginAnswer::Value(value) if matches!(state, KeyState::Lattice(_)) => Ok((value, None)),
-        answer => settled(answer, &candidates),
+        answer => resolved_value(answer, &candidates),
     };
     match settled {
         Ok((value, content_type)) => {
@@ -115,19 +115,19 @@ pub(crate) fn answered(entry: &KeyspaceEntry, state: &KeyState, answer: PluginAn
     }
 }
 
-/// The value and content type that a resolver settled on, or what it answered instead. What is shown and what an owner
-/// stores is told here, so that both are the same (R4).
-pub(crate) fn settled(
+/// Returns the value and content type that a resolver chose, or its other result as the error. Reads and
+/// write-backs both use this, so that they agree (R4).
+pub(crate) fn resolved_value(
     answer: PluginAnswer,
     shown: &[SiblingView],
 ) -> Result<(Bytes, Option<Bytes>), PluginAnswer> {
     match answer {
         PluginAnswer::Keep { content_type: Some(named), .. } if named.len() > CONTENT_TYPE_BYTES_MAX => {
             let reason =
-                format!("its content type has {} bytes, allowed are {CONTENT_TYPE_BYTES_MAX}", named.len());
+                format!("its content type has {} bytes, the limit is {CONTENT_TYPE_BYTES_MAX}", named.len());
             Err(PluginAnswer::Failed(reason))
         }
-        // A client could not have written it either.
+        // A resolution has the same size limit as a client's value.
         PluginAnswer::Keep { value, .. } if value.len() > VALUE_BYTES_MAX => Err(PluginAnswer::TooLarge {
             size_bytes: value.len() as u64,
             limit_bytes: VALUE_BYTES_MAX as u64,
@@ -143,7 +143,7 @@ pub(crate) fn settled(
     }
 }
 
-/// How many siblings a plugin or a client is shown at `now`.
+/// Returns the number of distinct siblings that are visible at `now`.
 pub(crate) fn distinct(now: Millis, state: &KeyState) -> usize {
     match state {
         KeyState::Causal(siblings) => siblings.len_distinct(now),
@@ -155,9 +155,9 @@ fn nothing() -> View {
     View { presence: Presence::NotFound, siblings: Vec::new(), resolution: Resolution::NoneNeeded }
 }
 
-/// What the delete semantics leave for people and plugins to choose from (R8).
+/// Returns the siblings that remain after applying the keyspace's delete semantics (R8).
 fn candidates(entry: &KeyspaceEntry, siblings: &Siblings) -> Vec<SiblingView> {
-    let all = shown(siblings);
+    let all = canonical_siblings(siblings);
     match entry.settings.delete_semantics {
         DeleteSemantics::PluginDecides => all,
         DeleteSemantics::DeleteWins if all.iter().any(|sibling| sibling.content.is_none()) => Vec::new(),
@@ -167,28 +167,28 @@ fn candidates(entry: &KeyspaceEntry, siblings: &Siblings) -> Vec<SiblingView> {
     }
 }
 
-fn causal(target: &Target, siblings: &Siblings, want: Want) -> Shown {
+fn causal(target: &Target, siblings: &Siblings, want: Want) -> ViewStep {
     let entry = &target.entry;
     if siblings.is_empty() {
-        // Seen something, and none of it is live: all of it has expired.
+        // If the key has seen writes but nothing is live, everything has expired.
         let presence = if siblings.seen().is_empty() { Presence::NotFound } else { Presence::Deleted };
-        return Shown::Now(View { presence, ..nothing() });
+        return ViewStep::Ready(View { presence, ..nothing() });
     }
     let any_value = siblings.values().next().is_some();
     if want == Want::Siblings {
         let presence = if any_value { Presence::Found } else { Presence::Deleted };
-        let all = shown(siblings);
+        let all = canonical_siblings(siblings);
         let resolution = if all.len() > 1 { Resolution::Siblings } else { Resolution::NoneNeeded };
-        return Shown::Now(View { presence, siblings: all, resolution });
+        return ViewStep::Ready(View { presence, siblings: all, resolution });
     }
     let candidates = candidates(entry, siblings);
     match (&entry.settings.policy, candidates.len()) {
-        (_, 0) => Shown::Now(View { presence: Presence::Deleted, ..nothing() }),
+        (_, 0) => ViewStep::Ready(View { presence: Presence::Deleted, ..nothing() }),
         (_, 1) => {
             let deleted = candidates[0].content.is_none();
             let (presence, siblings) =
                 if deleted { (Presence::Deleted, Vec::new()) } else { (Presence::Found, candidates) };
-            Shown::Now(View { presence, siblings, resolution: Resolution::NoneNeeded })
+            ViewStep::Ready(View { presence, siblings, resolution: Resolution::NoneNeeded })
         }
         (Policy::Resolver(_), _) => {
             let siblings = candidates
@@ -200,9 +200,9 @@ fn causal(target: &Target, siblings: &Siblings, want: Want) -> Shown {
                     content_type: sibling.content_type,
                 })
                 .collect();
-            Shown::Ask(PluginCall::Resolve { key: key_info(target), siblings })
+            ViewStep::CallPlugin(PluginCall::Resolve { key: key_info(target), siblings })
         }
-        _ => Shown::Now(View {
+        _ => ViewStep::Ready(View {
             presence: Presence::Found,
             siblings: candidates,
             resolution: Resolution::Siblings,
@@ -232,7 +232,7 @@ fn lww(register: &Register) -> View {
     }
 }
 
-/// Fragments as they are shown where they could not be joined.
+/// Returns fragments as separate siblings.
 fn operands<'a>(entry: &KeyspaceEntry, fragments: impl Iterator<Item = &'a Fragment>) -> Vec<SiblingView> {
     fragments.map(|fragment| operand(entry, fragment)).collect()
 }
@@ -245,16 +245,16 @@ fn operand(entry: &KeyspaceEntry, fragment: &Fragment) -> SiblingView {
         content_type: None,
         receipt: None,
         expires_at: None,
-        apart: match fragment.standing.counts(entry.epoch) {
-            Counts::Valid => None,
-            Counts::Unvalidated => Some(NOT_VALIDATED.to_owned()),
-            Counts::Aside(reason) => Some(format!("set aside: {reason}")),
+        apart: match fragment.validation_status.in_epoch(entry.epoch) {
+            EffectiveStatus::Valid => None,
+            EffectiveStatus::Unvalidated => Some(NOT_VALIDATED.to_owned()),
+            EffectiveStatus::Quarantined(reason) => Some(format!("quarantined: {reason}")),
         },
         context: Bytes::new(),
     }
 }
 
-/// The last dot of each actor whose puts a fragment contains.
+/// Returns the last dot of each actor in a claim.
 fn last_dots(claim: &DotSet) -> Vec<Dot> {
     let mut dots: Vec<Dot> = Vec::new();
     for span in claim.spans() {
@@ -266,11 +266,11 @@ fn last_dots(claim: &DotSet) -> Vec<Dot> {
     dots
 }
 
-fn lattice(target: &Target, fragments: &Fragments, want: Want) -> Shown {
+fn lattice(target: &Target, fragments: &Fragments, want: Want) -> ViewStep {
     let entry = &target.entry;
     if fragments.is_empty() {
         let presence = if fragments.is_unwritten() { Presence::NotFound } else { Presence::Deleted };
-        return Shown::Now(View { presence, ..nothing() });
+        return ViewStep::Ready(View { presence, ..nothing() });
     }
     if want == Want::Siblings {
         let mut siblings = operands(entry, fragments.iter());
@@ -279,7 +279,7 @@ fn lattice(target: &Target, fragments: &Fragments, want: Want) -> Shown {
             true => Resolution::Siblings,
             false => Resolution::NoneNeeded,
         };
-        return Shown::Now(View { presence: Presence::Found, siblings, resolution });
+        return ViewStep::Ready(View { presence: Presence::Found, siblings, resolution });
     }
     let states: Vec<_> = fragments.valid().map(|fragment| fragment.value.clone()).collect();
     match states.len() {
@@ -290,13 +290,13 @@ fn lattice(target: &Target, fragments: &Fragments, want: Want) -> Shown {
                 resolution: Resolution::NoneNeeded,
             };
             view.siblings.iter_mut().for_each(|sibling| sibling.stamp = fragments.stamp);
-            Shown::Now(with_apart(entry, fragments, view))
+            ViewStep::Ready(with_excluded(entry, fragments, view))
         }
-        _ => Shown::Ask(PluginCall::Merge { key: key_info(target), states }),
+        _ => ViewStep::CallPlugin(PluginCall::Merge { key: key_info(target), states }),
     }
 }
 
-/// What a lattice's get answers once its valid fragments are joined, or are not.
+/// Returns the view of a lattice, given the result of joining its valid fragments.
 fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: PluginAnswer) -> View {
     let Some(plugin) = entry.settings.policy.plugin() else { return nothing() };
     let (plugin, epoch) = (plugin.hash, entry.epoch);
@@ -306,7 +306,7 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
             let merged = SiblingView::of(value, last_dots(&claims), fragments.stamp);
             let resolution = Resolution::Resolved { plugin, epoch };
             let view = View { presence: Presence::Found, siblings: vec![merged], resolution };
-            with_apart(entry, fragments, view)
+            with_excluded(entry, fragments, view)
         }
         other => {
             let reason = reason(other);
@@ -317,31 +317,32 @@ fn lattice_answered(entry: &KeyspaceEntry, fragments: &Fragments, answer: Plugin
     }
 }
 
-/// What a query's reader is told of operands that the state lacks which was asked.
+/// Returns the resolution for a query, which lists the operands that the queried state excludes.
 pub(crate) fn of_query(entry: &KeyspaceEntry, state: &KeyState) -> Resolution {
     match state {
-        KeyState::Lattice(fragments) => with_apart(entry, fragments, nothing()).resolution,
+        KeyState::Lattice(fragments) => with_excluded(entry, fragments, nothing()).resolution,
         _ => Resolution::NoneNeeded,
     }
 }
 
-/// The view of what is joined, and the names of what is not (R7).
-fn with_apart(entry: &KeyspaceEntry, fragments: &Fragments, mut view: View) -> View {
-    let apart = operands(entry, fragments.unjoined());
-    let Some(plugin) = entry.settings.policy.plugin().filter(|_| !apart.is_empty()) else { return view };
-    let named = apart.iter().take(NAMED_MAX).map(|operand| {
+/// Adds the unvalidated and quarantined operands to a view, and marks it as unresolved if there are any (R7).
+fn with_excluded(entry: &KeyspaceEntry, fragments: &Fragments, mut view: View) -> View {
+    let excluded = operands(entry, fragments.unjoined());
+    let Some(plugin) = entry.settings.policy.plugin().filter(|_| !excluded.is_empty()) else { return view };
+    let named = excluded.iter().take(NAMED_MAX).map(|operand| {
         let dot = operand.dots.last().map(Dot::to_string).unwrap_or_default();
         format!("{dot} ({})", operand.apart.as_deref().unwrap_or_default())
     });
     let named = named.collect::<Vec<_>>().join(", ");
-    let more = match apart.len().saturating_sub(NAMED_MAX) {
+    let more = match excluded.len().saturating_sub(NAMED_MAX) {
         0 => String::new(),
         more => format!(" and {more} more"),
     };
     let reason = format!("not in the value: {named}{more}");
     view.resolution = Resolution::Unresolved { reason, plugin: plugin.hash, epoch: entry.epoch };
-    // Shown after the value: the read's context covers them, and a delete with that context removes them.
-    view.siblings.extend(apart);
+    // They follow the value, because the read's context covers them and a delete with that context removes
+    // them.
+    view.siblings.extend(excluded);
     view
 }
 
@@ -366,14 +367,14 @@ mod tests {
     fn typed(named: Option<&'static str>, shown: &[SiblingView]) -> Option<Bytes> {
         let answer =
             PluginAnswer::Keep { value: Bytes::from("merged"), content_type: named.map(Bytes::from) };
-        settled(answer, shown).expect("it settles").1
+        resolved_value(answer, shown).expect("it settles").1
     }
 
     #[test]
     fn a_resolution_obeys_the_limit_of_clients() {
         let keep = |size| PluginAnswer::Keep { value: Bytes::from(vec![1; size]), content_type: None };
-        assert!(settled(keep(VALUE_BYTES_MAX), &[]).is_ok());
-        assert!(matches!(settled(keep(VALUE_BYTES_MAX + 1), &[]), Err(PluginAnswer::TooLarge { .. })));
+        assert!(resolved_value(keep(VALUE_BYTES_MAX), &[]).is_ok());
+        assert!(matches!(resolved_value(keep(VALUE_BYTES_MAX + 1), &[]), Err(PluginAnswer::TooLarge { .. })));
     }
 
     #[test]
@@ -394,7 +395,7 @@ mod tests {
     fn a_type_that_no_client_could_have_given_is_no_answer() {
         let content_type = Some(Bytes::from(vec![b'x'; CONTENT_TYPE_BYTES_MAX + 1]));
         let answer = PluginAnswer::Keep { value: Bytes::new(), content_type };
-        let refused = settled(answer, &[sibling(1, Some("a"), None)]);
+        let refused = resolved_value(answer, &[sibling(1, Some("a"), None)]);
         assert!(
             matches!(&refused, Err(PluginAnswer::Failed(reason)) if reason.contains("256 bytes")),
             "{refused:?}"

@@ -1,14 +1,13 @@
-//! The primitives of every encoding of this room: varints, fixed words, length-prefixed bytes.
+//! Encoding primitives for this crate: varints, fixed-width integers and length-prefixed bytes.
 //!
-//! In: bytes from a disk, a peer or a client, never trusted. Out: values, or [`Malformed`].
-//! A length is checked against what is left before anything is allocated. Absent: any knowledge
-//! of what is encoded.
+//! Input from a disk, peer or client is untrusted. Every length is checked against the remaining input before
+//! anything is allocated, and errors are returned as [`Malformed`].
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 pub(crate) const VARINT_BYTES_MAX: usize = 10;
 
-/// The bytes are not what they should be; says what was being read.
+/// A decoding error. It names what was being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed {0}")]
 pub struct Malformed(pub &'static str);
@@ -19,17 +18,17 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Over these bytes.
+    /// Creates a reader over these bytes.
     pub fn new(bytes: Bytes) -> Reader {
         Reader { rest: bytes }
     }
 
-    /// How much is left.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.rest.len()
     }
 
-    /// One byte.
+    /// Reads one byte.
     pub fn u8(&mut self, what: &'static str) -> Result<u8, Malformed> {
         if self.rest.is_empty() {
             return Err(Malformed(what));
@@ -37,7 +36,7 @@ impl Reader {
         Ok(self.rest.get_u8())
     }
 
-    /// Eight bytes, big-endian.
+    /// Reads a big-endian `u64`.
     pub fn u64(&mut self, what: &'static str) -> Result<u64, Malformed> {
         if self.rest.len() < 8 {
             return Err(Malformed(what));
@@ -45,12 +44,12 @@ impl Reader {
         Ok(self.rest.get_u64())
     }
 
-    /// A varint (LEB128), in its shortest form only: one value, one encoding.
+    /// Reads a varint (LEB128). Only the shortest form is accepted, so that each value has one encoding.
     pub fn varint(&mut self, what: &'static str) -> Result<u64, Malformed> {
         self.read(what, take_varint)
     }
 
-    /// What `take` makes of the front of the bytes, which it leaves behind that.
+    /// Parses a value with `take`, which must advance its slice past what it consumes.
     #[inline]
     pub(crate) fn read<T>(
         &mut self,
@@ -63,12 +62,12 @@ impl Reader {
         Ok(taken)
     }
 
-    /// A varint that must fit into 32 bits.
+    /// Reads a varint that must fit in 32 bits.
     pub(crate) fn varint_u32(&mut self, what: &'static str) -> Result<u32, Malformed> {
         u32::try_from(self.varint(what)?).map_err(|_| Malformed(what))
     }
 
-    /// One byte that must be 0 or 1.
+    /// Reads one byte that must be 0 or 1.
     pub(crate) fn flag(&mut self, what: &'static str) -> Result<bool, Malformed> {
         match self.u8(what)? {
             0 => Ok(false),
@@ -77,7 +76,8 @@ impl Reader {
         }
     }
 
-    /// A count of things of which each takes at least `bytes_each`: bounded by what is left.
+    /// Reads a count of items that each take at least `bytes_each`. Fails if they cannot fit in the remaining
+    /// input.
     pub fn count(&mut self, bytes_each: usize, what: &'static str) -> Result<usize, Malformed> {
         let count = self.varint(what)?;
         if count > (self.rest.len() / bytes_each.max(1)) as u64 {
@@ -86,7 +86,7 @@ impl Reader {
         Ok(count as usize)
     }
 
-    /// Exactly `length` bytes, shared with the input.
+    /// Reads exactly `length` bytes, without copying.
     pub fn take(&mut self, length: usize, what: &'static str) -> Result<Bytes, Malformed> {
         if length > self.rest.len() {
             return Err(Malformed(what));
@@ -94,30 +94,30 @@ impl Reader {
         Ok(self.rest.split_to(length))
     }
 
-    /// An array of bytes.
+    /// Reads a fixed-size array.
     pub fn array<const N: usize>(&mut self, what: &'static str) -> Result<[u8; N], Malformed> {
         self.read(what, take_array)
     }
 
-    /// Bytes after their length.
+    /// Reads length-prefixed bytes.
     pub fn bytes(&mut self, what: &'static str) -> Result<Bytes, Malformed> {
         let length = self.count(1, what)?;
         self.take(length, what)
     }
 
-    /// UTF-8 after its length.
+    /// Reads a length-prefixed UTF-8 string.
     pub fn string(&mut self, what: &'static str) -> Result<String, Malformed> {
         let bytes = self.bytes(what)?;
         std::str::from_utf8(&bytes).map(str::to_owned).map_err(|_| Malformed(what))
     }
 
-    /// Nothing may be left.
+    /// Fails unless all input has been read.
     pub fn end(self, what: &'static str) -> Result<(), Malformed> {
         if self.rest.is_empty() { Ok(()) } else { Err(Malformed(what)) }
     }
 }
 
-/// A varint at the front of `bytes`, which are left behind it; as [`Reader::varint`].
+/// Like [`Reader::varint`], but reads from a slice and advances it.
 #[inline(always)]
 pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     if let [byte @ ..0x80, rest @ ..] = *bytes {
@@ -136,7 +136,7 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// An array at the front of `bytes`, which are left behind it.
+/// Reads an array from a slice and advances it.
 #[inline(always)]
 pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     let (array, rest) = bytes.split_first_chunk()?;
@@ -144,7 +144,8 @@ pub(crate) fn take_array<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
     Some(*array)
 }
 
-/// A few small fields, put together on the stack: each append to a buffer checks for room and calls `memcpy`.
+/// A stack buffer for a few small fields. It avoids the capacity check and `memcpy` of each separate append
+/// to a heap buffer.
 pub(crate) struct Fields<const N: usize> {
     bytes: [u8; N],
     len: usize,
@@ -155,14 +156,14 @@ impl<const N: usize> Fields<N> {
         Fields { bytes: [0; N], len: 0 }
     }
 
-    /// Requires room for them.
+    /// Appends bytes. Panics if they do not fit.
     #[inline]
     pub(crate) fn slice(&mut self, bytes: &[u8]) {
         self.bytes[self.len..self.len + bytes.len()].copy_from_slice(bytes);
         self.len += bytes.len();
     }
 
-    /// Requires room for [`VARINT_BYTES_MAX`].
+    /// Appends a varint, which needs up to [`VARINT_BYTES_MAX`] bytes of capacity.
     #[inline]
     pub(crate) fn varint(&mut self, mut value: u64) {
         while value >= 0x80 {
@@ -179,16 +180,16 @@ impl<const N: usize> Fields<N> {
 
 /// Writes what [`Reader`] reads.
 pub trait Writer {
-    /// See [`Reader::varint`].
+    /// Appends a varint. See [`Reader::varint`].
     fn varint(&mut self, value: u64);
-    /// See [`Reader::bytes`].
+    /// Appends length-prefixed bytes. See [`Reader::bytes`].
     fn bytes(&mut self, bytes: &[u8]);
 }
 
 impl Writer for BytesMut {
     #[inline]
     fn varint(&mut self, value: u64) {
-        // A length that is known here needs no `memcpy`.
+        // A length known at compile time needs no `memcpy`.
         if value < 0x80 {
             return self.extend_from_slice(&[value as u8]);
         }

@@ -1,13 +1,14 @@
-//! Small programs that use Merganser, and what they share.
+//! Example programs that use Merganser, and their shared helpers.
 //!
 //! ```text
-//!   cargo run -p merganser-examples --bin quickstart        starts a cluster for itself
-//!   MERGANSER_NODE=127.0.0.1:7401 cargo run -p …            uses the one that runs there
+//!   cargo run -p merganser-examples --bin quickstart        starts its own cluster
+//!   MERGANSER_NODE=127.0.0.1:7401 cargo run -p …            uses the cluster at that address
 //! ```
 //!
-//! Reading order: [`quickstart`], [`siblings`] (settling a conflict by hand), [`shopping_cart`]
-//! (letting the store settle it: a shipped type, and a plugin). Each is one function that a test
-//! runs, too. [`local`] starts a cluster and cuts it; nothing in it is needed to use the store.
+//! Read them in this order: [`quickstart`], [`siblings`] (resolving a conflict in the application),
+//! [`shopping_cart`] (letting the store resolve it, with a built-in CRDT and with a plugin). Each is one
+//! function, which a test also runs. [`local`] starts a cluster and injects faults; you do not need it to use
+//! the store.
 
 pub mod local;
 pub mod quickstart;
@@ -16,7 +17,7 @@ pub mod siblings;
 
 use merganser_client::{Admin, Error, proto::KeyspaceSettings};
 
-/// Creates a keyspace unless it is there.
+/// Creates a keyspace unless it already exists.
 pub async fn ensure_keyspace(admin: &Admin, name: &str, policy: &str) -> Result<(), Error> {
     let settings = KeyspaceSettings { policy: policy.into(), ..Default::default() };
     match admin.create_keyspace(name, settings).await {

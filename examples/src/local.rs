@@ -1,8 +1,7 @@
-//! A cluster of one's own, for programs and tests: `merganser dev --json`, spoken to through its
-//! standard input and output.
+//! A local cluster for examples and tests.
 //!
-//! In: the executable. Out: addresses; cuts, kills and restarts on demand. Absent: anything that
-//! `merganser dev` does not do itself.
+//! [`LocalCluster`] runs `merganser dev --json` and controls it through its standard input and output. It
+//! provides the nodes' addresses, and injects network partitions, kills and restarts on demand.
 
 use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, Token};
@@ -17,7 +16,7 @@ use tokio::{
     process::{Child, ChildStdin, ChildStdout, Command},
 };
 
-/// Nodes as child processes; they end with it.
+/// A cluster of child processes, which stop when this value is dropped.
 #[derive(Debug)]
 pub struct LocalCluster {
     supervisor: Child,
@@ -25,28 +24,30 @@ pub struct LocalCluster {
     events: Lines<BufReader<ChildStdout>>,
     nodes: Vec<Node>,
     certificates: PathBuf,
-    /// Removed at the end, if the directory was not somebody else's.
+    /// The cluster's directory, if it is temporary. It is removed on drop.
     _temporary: Option<tempfile::TempDir>,
 }
 
-/// A node, as the supervisor told.
+/// A node of a [`LocalCluster`].
 #[derive(Clone, Debug)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Where clients reach it.
+    /// The address for clients.
     pub client: String,
-    /// Where other nodes reach it.
+    /// The address for other nodes.
     pub peer: String,
-    /// Where it tells its figures, and whether it is ready.
+    /// The address of the admin HTTP endpoint, which serves metrics and readiness.
     pub admin: String,
-    /// Its files: `data`, `node.toml`, `log`.
-    pub home: PathBuf,
+    /// The node's directory, which contains `data`, `node.toml` and `log`.
+    pub dir: PathBuf,
 }
 
-/// A client of the cluster that the environment names in `MERGANSER_NODE` (with the certificates in `MERGANSER_TLS`, if it speaks
-/// TLS, and the token in `MERGANSER_TOKEN`, if it has principals), or of a new one.
-pub async fn given_or_started() -> anyhow::Result<(Client, Option<LocalCluster>)> {
+/// Connects to the cluster in `MERGANSER_NODE`, or starts a new local cluster if that is not set.
+///
+/// For an existing cluster, `MERGANSER_TLS` names the certificates if it uses TLS, and `MERGANSER_TOKEN`
+/// holds the access token if it has users.
+pub async fn connect_or_start() -> anyhow::Result<(Client, Option<LocalCluster>)> {
     if let Ok(given) = std::env::var("MERGANSER_NODE") {
         let client = match std::env::var_os("MERGANSER_TLS") {
             Some(certificates) => Client::builder().tls(Tls::read(certificates)?),
@@ -56,24 +57,26 @@ pub async fn given_or_started() -> anyhow::Result<(Client, Option<LocalCluster>)
             Some(token) => client.token(token),
             None => client,
         };
-        return Ok((patient(client).connect(given.split(',')).await?, None));
+        return Ok((with_long_timeout(client).connect(given.split(',')).await?, None));
     }
-    let cluster = LocalCluster::start(&beside_this_program()?).await?;
-    let client = patient(cluster.client()?).connect(cluster.addresses()).await?;
+    let cluster = LocalCluster::start(&merganser_executable()?).await?;
+    let client = with_long_timeout(cluster.client()?).connect(cluster.addresses()).await?;
     Ok((client, Some(cluster)))
 }
 
-/// The first time that a plugin is asked, a busy machine may take a while to compile it.
-fn patient(client: Builder) -> Builder {
+/// Allows a long timeout and unlimited retries, because a busy machine may take a while to compile a plugin
+/// on first use.
+fn with_long_timeout(client: Builder) -> Builder {
     client.timeout(Duration::from_secs(60)).attempts_max(u32::MAX)
 }
 
-/// The `merganser` that was built together with this program.
-fn beside_this_program() -> anyhow::Result<PathBuf> {
+/// Returns the path of the `merganser` executable that was built together with this program.
+fn merganser_executable() -> anyhow::Result<PathBuf> {
     let executable = std::env::current_exe()?.with_file_name("merganser");
     if !executable.is_file() {
         bail!(
-            "there is no {}; build it with `cargo build`, or name a running cluster in MERGANSER_NODE",
+            "{} does not exist; build it with `cargo build`, or set MERGANSER_NODE to the address of \
+                 a running cluster",
             executable.display()
         );
     }
@@ -81,7 +84,7 @@ fn beside_this_program() -> anyhow::Result<PathBuf> {
 }
 
 impl LocalCluster {
-    /// Three nodes in a directory that is removed at the end.
+    /// Starts three nodes in a temporary directory.
     pub async fn start(executable: &Path) -> anyhow::Result<LocalCluster> {
         let directory = tempfile::tempdir()?;
         let mut cluster = LocalCluster::start_in(executable, directory.path(), 3).await?;
@@ -89,7 +92,7 @@ impl LocalCluster {
         Ok(cluster)
     }
 
-    /// So many nodes in a directory that stays.
+    /// Starts `nodes` nodes in `directory`, which is kept afterwards.
     pub async fn start_in(executable: &Path, directory: &Path, nodes: u16) -> anyhow::Result<LocalCluster> {
         let mut supervisor = Command::new(executable)
             .args(["dev", "--json", "--base-port", "0", "--nodes", &nodes.to_string(), "--dir"])
@@ -98,8 +101,8 @@ impl LocalCluster {
             .stdout(Stdio::piped())
             .spawn()
             .with_context(|| format!("failed to start {}", executable.display()))?;
-        let commands = supervisor.stdin.take().context("standard input was asked for")?;
-        let events = supervisor.stdout.take().context("standard output was asked for")?;
+        let commands = supervisor.stdin.take().context("the supervisor's standard input is not piped")?;
+        let events = supervisor.stdout.take().context("the supervisor's standard output is not piped")?;
         let events = BufReader::new(events).lines();
         let mut cluster = LocalCluster {
             supervisor,
@@ -111,35 +114,39 @@ impl LocalCluster {
         };
         let ready = cluster.event(&["ready"]).await?;
         cluster.certificates =
-            ready["tls"].as_str().context("`ready` names the clients' certificates")?.into();
-        let nodes = ready["nodes"].as_array().context("`ready` lists the nodes")?;
-        cluster.nodes =
-            nodes.iter().map(|node| node_of(node, directory)).collect::<Option<_>>().context("a node")?;
+            ready["tls"].as_str().context("the `ready` event does not name the client certificates")?.into();
+        let nodes = ready["nodes"].as_array().context("the `ready` event does not list the nodes")?;
+        cluster.nodes = nodes
+            .iter()
+            .map(|node| node_of(node, directory))
+            .collect::<Option<_>>()
+            .context("the `ready` event has a malformed node")?;
         Ok(cluster)
     }
 
-    /// All nodes.
+    /// Returns all nodes.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// Where clients reach the nodes.
+    /// Returns the nodes' client addresses.
     pub fn addresses(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.client.clone()).collect()
     }
 
-    /// Certificates for clients.
+    /// Returns the directory with the client certificates.
     pub fn certificates(&self) -> &Path {
         &self.certificates
     }
 
-    /// Settings of a client that the nodes let in.
+    /// Returns a client builder with the cluster's client certificates.
     pub fn client(&self) -> anyhow::Result<Builder> {
         Ok(Client::builder().tls(Tls::read(&self.certificates)?))
     }
 
-    /// Says a word to the console (`cut a | b c`, `heal`, `kill a`, …) and waits until it is done.
-    pub async fn say(&mut self, word: &str) -> anyhow::Result<Value> {
+    /// Sends a console command (`cut a | b c`, `heal`, `kill a`, …), waits until it has finished, and returns
+    /// its event.
+    pub async fn console(&mut self, word: &str) -> anyhow::Result<Value> {
         self.commands.write_all(format!("{word}\n").as_bytes()).await?;
         let answer = self.event(&["done", "failed", "status"]).await?;
         if answer["event"] == "failed" {
@@ -148,8 +155,7 @@ impl LocalCluster {
         Ok(answer)
     }
 
-    /// The next event of one of these kinds. Others are passed over, but for a death that nobody
-    /// asked for.
+    /// Returns the next event of one of these kinds. Skips other events, but fails if a node crashes.
     async fn event(&mut self, kinds: &[&str]) -> anyhow::Result<Value> {
         while let Some(line) = self.events.next_line().await? {
             let event: Value =
@@ -179,6 +185,6 @@ impl LocalCluster {
 fn node_of(node: &Value, directory: &Path) -> Option<Node> {
     let text = |field: &str| node[field].as_str().map(String::from);
     let name = text("name")?;
-    let home = directory.join(&name);
-    Some(Node { name, client: text("client")?, peer: text("peer")?, admin: text("admin")?, home })
+    let dir = directory.join(&name);
+    Some(Node { name, client: text("client")?, peer: text("peer")?, admin: text("admin")?, dir })
 }

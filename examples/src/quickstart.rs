@@ -1,6 +1,6 @@
-//! Put, get, change, delete.
+//! Puts, gets, updates and deletes a key, without any conflicts.
 //!
-//! In: a client of a cluster. Out: nothing is left behind but a keyspace. Absent: conflicts.
+//! The example leaves only its keyspace behind.
 
 use crate::ensure_keyspace;
 use anyhow::ensure;
@@ -11,7 +11,7 @@ pub async fn run(client: &Client) -> anyhow::Result<()> {
     ensure_keyspace(&client.admin(), "quickstart", "siblings").await?;
     let greetings = client.keyspace("quickstart");
 
-    // An entry is what a read showed, together with its causal context.
+    // An entry is the result of a read, together with its causal context.
     let mut greeting = greetings.get("hello").await?;
     let written = greeting.put("world").await?;
     println!("written as {:?}, acknowledged by {}", written.dot, written.acks.replicas.join(", "));
@@ -25,6 +25,6 @@ pub async fn run(client: &Client) -> anyhow::Result<()> {
     greeting.delete().await?;
     let gone = greetings.get("hello").await?;
     ensure!(gone.state() != State::Found, "a delete removes what its context covers");
-    println!("and gone");
+    println!("deleted");
     Ok(())
 }

@@ -1,8 +1,7 @@
-//! Carts that settle themselves: as a set that the store ships, and by a plugin of one's own.
+//! Shopping carts whose conflicts the store resolves: with a built-in set type, and with a custom plugin.
 //!
-//! In: a client of a cluster. Out: both carts. Absent: the plugin's source, which is what
-//! `merganser plugin new` generates (`plugin-sdk/template/resolver`); here it is uploaded as it
-//! was compiled for the repository.
+//! The plugin is the one that `merganser plugin new` generates (`plugin-sdk/template/resolver`). The example
+//! uploads the prebuilt module from this repository.
 
 use crate::ensure_keyspace;
 use anyhow::ensure;
@@ -10,21 +9,21 @@ use merganser_client::{Client, Resolution};
 
 const PLUGIN: &[u8] = include_bytes!("../../plugins/artifacts/template-cart.wasm");
 
-/// What the carts hold in the end, as JSON.
+/// The final contents of the two carts, as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Carts {
-    /// As an `or-set`.
+    /// The cart that is stored as an `or-set`.
     pub set: String,
-    /// As the plugin settled it.
-    pub settled: String,
+    /// The cart that the plugin resolved.
+    pub resolved: String,
 }
 
 /// Runs the example.
 pub async fn run(client: &Client) -> anyhow::Result<Carts> {
-    Ok(Carts { set: as_a_set(client).await?, settled: by_a_plugin(client).await? })
+    Ok(Carts { set: as_a_set(client).await?, resolved: by_a_plugin(client).await? })
 }
 
-/// The set changes through operations; the store knows what they mean, so nothing needs settling.
+/// Changes a set through operations. The store knows how to merge them, so there is no conflict to resolve.
 async fn as_a_set(client: &Client) -> anyhow::Result<String> {
     ensure_keyspace(&client.admin(), "cart-sets", "lattice:or-set").await?;
     let carts = client.keyspace("cart-sets");
@@ -38,7 +37,8 @@ async fn as_a_set(client: &Client) -> anyhow::Result<String> {
     Ok(set)
 }
 
-/// The cart is a document of ours; the plugin tells the store how two versions become one.
+/// Stores the cart as the application's own JSON document. A plugin tells the store how to merge concurrent
+/// versions.
 async fn by_a_plugin(client: &Client) -> anyhow::Result<String> {
     let admin = client.admin();
     let uploaded = admin.upload_plugin("example-cart", PLUGIN, |_| {}).await?;
@@ -53,11 +53,14 @@ async fn by_a_plugin(client: &Client) -> anyhow::Result<String> {
     laptop.put(r#"{"milk":2}"#).await?;
 
     let mut seen = carts.get("ada").await?;
-    ensure!(matches!(seen.resolution(), Resolution::Resolved { .. }), "the plugin settles what is read");
+    ensure!(
+        matches!(seen.resolution(), Resolution::Resolved { .. }),
+        "the plugin resolves the siblings on read"
+    );
     let settled = String::from_utf8(seen.value()?.map(|value| value.to_vec()).unwrap_or_default())?;
     println!("by the plugin: {settled}");
 
-    // A put after that read replaces both versions: whoever goes shopping need not know of them.
+    // A put after that read replaces both versions, so the application need not know about them.
     seen.put("{}").await?;
     ensure!(carts.get_siblings("ada").await?.siblings().len() == 1, "the put covers all that was shown");
     Ok(settled)

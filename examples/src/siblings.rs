@@ -1,14 +1,13 @@
-//! Two writers who do not see each other, and a reader who settles it by hand.
+//! Two concurrent writers, and a reader that resolves their conflict in application code.
 //!
-//! In: a client of a cluster. Out: what the reader made of it. Absent: a plugin that would do it
-//! for every reader; that is `shopping_cart`.
+//! For a plugin that does this for every reader, see `shopping_cart`.
 
 use crate::ensure_keyspace;
 use anyhow::ensure;
 use merganser_client::{Client, Sibling};
 use std::collections::BTreeSet;
 
-/// Runs the example; what the key holds in the end.
+/// Runs the example, and returns the key's final value.
 pub async fn run(client: &Client) -> anyhow::Result<String> {
     ensure_keyspace(&client.admin(), "guests", "siblings").await?;
     let parties = client.keyspace("guests");
@@ -16,12 +15,12 @@ pub async fn run(client: &Client) -> anyhow::Result<String> {
     let mut party = parties.get("friday").await?;
     party.put("ada").await?;
 
-    // Both look at the same list, and both add a name to what they saw.
-    let mut door = parties.get("friday").await?;
+    // Both writers read the same list, and each adds a name to it.
+    let mut laptop = parties.get("friday").await?;
     let mut phone = parties.get("friday").await?;
-    door.put("ada, ben").await?;
+    laptop.put("ada, ben").await?;
     let late = phone.put("ada, cleo").await?;
-    println!("the second write is one of {} versions: it lost a race, and knows it at once", late.siblings);
+    println!("the second write is one of {} siblings: its reply already shows the conflict", late.siblings);
 
     // Neither overwrote the other, because neither had seen the other.
     let mut both = parties.get("friday").await?;
@@ -30,19 +29,20 @@ pub async fn run(client: &Client) -> anyhow::Result<String> {
         println!("  version: {}", text(version));
     }
 
-    // A put with the context of that read replaces exactly the versions that it showed.
+    // A put with the context of that read replaces exactly the versions that the read returned.
     let names: BTreeSet<String> = both
         .siblings()
         .iter()
         .flat_map(|version| text(version).split(", ").map(String::from).collect::<Vec<_>>())
         .collect();
-    let settled = names.into_iter().collect::<Vec<_>>().join(", ");
-    both.put(settled).await?;
+    let resolved = names.into_iter().collect::<Vec<_>>().join(", ");
+    both.put(resolved).await?;
 
     let after = parties.get("friday").await?;
-    let settled = after.value()?.map(|value| String::from_utf8_lossy(value).into_owned()).unwrap_or_default();
-    println!("settled: {settled}");
-    Ok(settled)
+    let resolved =
+        after.value()?.map(|value| String::from_utf8_lossy(value).into_owned()).unwrap_or_default();
+    println!("resolved: {resolved}");
+    Ok(resolved)
 }
 
 fn text(version: &Sibling) -> String {

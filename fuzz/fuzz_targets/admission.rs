@@ -1,4 +1,4 @@
-//! Any bytes as an upload.
+//! Fuzzes plugin admission with arbitrary bytes.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Any bytes as what a guest answers.
+//! Fuzzes the decoding of guest answers with arbitrary bytes.
 
 #![no_main]
 

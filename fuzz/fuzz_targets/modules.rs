@@ -1,4 +1,5 @@
-//! Valid resolvers with arbitrary code, types, tables and segments: admitted, or over a limit.
+//! Fuzzes admission with valid resolvers that have arbitrary code, types, tables and segments. Each must be
+//! admitted or exceed a limit.
 
 #![no_main]
 
@@ -8,7 +9,7 @@ use std::sync::LazyLock;
 use wasm_smith::{Config, Module};
 
 static CONFIG: LazyLock<Config> = LazyLock::new(|| Config {
-    // What is imported and exported is fixed, the rest is drawn.
+    // The imports and exports are fixed; everything else is generated.
     available_imports: Some(wat::parse_str(IMPORTS).expect("text")),
     exports: Some(wat::parse_str(EXPORTS).expect("text")),
     max_memories: 1,
@@ -49,6 +50,6 @@ fuzz_target!(|input: &[u8]| -> Corpus {
     let wasm = module.to_bytes();
     match admit(&wasm) {
         Ok(_) | Err(Error::OverLimit { .. }) => Corpus::Keep,
-        Err(error) => panic!("a valid resolver is refused: {error}"),
+        Err(error) => panic!("a valid resolver was rejected: {error}"),
     }
 });

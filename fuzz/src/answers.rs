@@ -1,12 +1,13 @@
-//! Answers that no compiler would let a plugin give.
+//! Fuzzes the host with guest answers that no compiled plugin would produce, and panics if an invariant is
+//! violated.
 //!
 //! ```text
-//!   input: which question │ what is answered: pointer │ log line │ memory
+//!   input: call type │ answer: pointer │ log line │ memory
 //! ```
 //!
-//! The guests here are compiled once. They copy the key that they are asked about into their memory and answer with a pointer that the key
-//! begins with, so an input decides each byte that the host reads back: tags, lengths, lists, texts. In: any bytes. Out: nothing; panics where
-//! a promise is broken. Absent: allocators and start functions, of which `plugin-host/tests/corpus` has some.
+//! The guests are compiled once. They copy the call's key into their memory and return a pointer taken from
+//! the start of the key, so the input controls every byte that the host reads back: tags, lengths, lists and
+//! strings. Allocators and start functions are covered by `plugin-host/tests/corpus` instead.
 
 use std::sync::LazyLock;
 
@@ -27,7 +28,8 @@ static GUESTS: LazyLock<Guests> = LazyLock::new(|| {
     Guests { resolver: load(RESOLVER), replicated_type: load(REPLICATED_TYPE), host }
 });
 
-/// Whatever a guest answers, the host reads it within limits or says that it is malformed, and does so again.
+/// Checks that the host either decodes an answer within its limits or reports it as malformed, and does so
+/// deterministically.
 pub fn any_answer(input: &[u8]) {
     let Some((question, answer)) = input.split_first() else { return };
     let key =
@@ -52,10 +54,11 @@ pub fn any_answer(input: &[u8]) {
         within_limits(answer, guests.host.limits());
     }
     let (again, stats_again) = guests.host.call(&plugin, call);
-    assert_eq!((outcome, stats.fuel), (again, stats_again.fuel), "the same question has one answer");
+    assert_eq!((outcome, stats.fuel), (again, stats_again.fuel), "the same call must give the same answer");
 }
 
-/// No answer of a guest is the host's fault, nor takes these guests long.
+/// Returns whether the failure is one that these guests' answers must never cause: a host fault, or running
+/// for too long.
 fn is_ours(failure: Option<&Failure>) -> bool {
     matches!(
         failure,
@@ -102,8 +105,9 @@ fn operation() -> Operation {
     }
 }
 
-/// A heap for what the host writes, from the second page on, and `$answer`. It puts the bytes at 1024 and takes from them: whether a
-/// line is logged (a byte), its level (a byte), the pointer that it returns (two bytes, signed), the line's pointer and length.
+/// A heap for the host's arguments, starting at the second page, and `$answer`. That function copies the
+/// bytes to address 1024 and reads from them: whether to log a line (one byte), its level (one byte), the
+/// pointer to return (two bytes, signed), and the line's pointer and length.
 const COMMON: &str = r#"
     (import "merganser:plugin/log@1.0.0" "write" (func $log (param i32 i32 i32)))
     (memory (export "memory") 2)
@@ -130,7 +134,7 @@ const RESOLVER: &str = r#"
     (func (export "merganser:plugin/resolve@1.0.0#resolve")
       (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (call $answer (local.get 2) (local.get 3)))"#;
 
-/// `apply` has so many parameters that it is given a pointer to them.
+/// `apply` has so many parameters that they are passed by pointer.
 const REPLICATED_TYPE: &str = r#"
     (func (export "merganser:plugin/merge@1.0.0#merge")
       (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (call $answer (local.get 2) (local.get 3)))

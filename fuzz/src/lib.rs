@@ -1,5 +1,5 @@
-//! What the fuzz targets do with an input. The same files are compiled into the tests of the plugin host, which replay the
-//! committed corpus.
+//! The bodies of the fuzz targets. The plugin host's tests compile the same files to replay the committed
+//! corpus.
 
 pub mod admission;
 pub mod answers;

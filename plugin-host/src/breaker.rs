@@ -1,31 +1,33 @@
-//! When to stop asking a plugin that keeps failing, and when to try again. Pure: time is passed in.
+//! A circuit breaker that stops calling a plugin that keeps failing. It does no I/O; the caller passes in the
+//! time.
 //!
 //! ```text
-//!         k failures, and most calls or time    back-off over
+//!         k failures, and most calls or time    backoff over
 //!   closed ───────────────────────► open ───────────────────► one probe
 //!     ▲                              ▲                            │
 //!     │           answered           └──────── failed, longer ────┤
 //!     └────────────────────────────────────────────────────────────┘
 //! ```
 //!
-//! Lots decide which key probes, so that a failing key gains nothing by asking most often.
+//! A pseudorandom delay per key decides which key probes, so that a failing key cannot take every probe by
+//! being requested most often.
 //!
-//! One breaker per (keyspace, plugin hash); who keeps the map is the caller's business. While it is open the
-//! siblings are served and writes go on (R7); it re-arms by itself, so nobody has to wake up for a plugin that
-//! was starved by a passing load.
+//! The caller keeps one breaker per (keyspace, plugin hash). While it is open, reads return siblings and
+//! writes continue (R7). It closes again automatically, so failures caused by a load spike need no operator.
 
 use crate::call::{Answer, Failure};
 
-/// How quick a breaker trips and how patiently it tries again.
+/// When a breaker trips, and how long it backs off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BreakerOptions {
-    /// Failures within a window that trip it, if most calls of the window failed, or the failures took half of a window.
+    /// The number of failures in one window that trips the breaker, provided that most calls in the window
+    /// failed or the failed calls took half of the window's length.
     pub failures_max: u32,
-    /// How long a window is.
+    /// The length of a window.
     pub window_ms: u64,
-    /// How long it stays open the first time.
+    /// The initial backoff, for which the breaker stays open.
     pub backoff_first_ms: u64,
-    /// It doubles with each failed probe up to this.
+    /// The maximum backoff. The backoff doubles with each failed probe.
     pub backoff_max_ms: u64,
 }
 
@@ -35,32 +37,34 @@ impl Default for BreakerOptions {
     }
 }
 
-/// Whether a plugin may be asked now.
+/// Whether a plugin may be called now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Permit {
-    /// Ask.
+    /// The call is allowed.
     Yes,
-    /// Ask: this one call decides whether the breaker closes. Others are refused until its outcome is noted.
+    /// The call is allowed as a probe, whose outcome decides whether the breaker closes. Other calls are
+    /// rejected until that outcome is recorded.
     Probe,
-    /// Do not ask; this key may probe from this time on.
+    /// The call is not allowed. This key may probe from `until_ms` on.
     No {
         /// Milliseconds on the caller's clock.
         until_ms: u64,
     },
 }
 
-/// What [`Breaker::note`] changed.
+/// The state change caused by [`Breaker::record`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
-    /// Nothing that an operator would want to know.
+    /// The breaker neither tripped nor closed.
     None,
-    /// It tripped: raise an alarm.
+    /// The breaker tripped; raise an alert.
     Tripped,
-    /// It closed again.
+    /// The breaker closed again.
     Rearmed,
 }
 
-/// See the head of this file.
+/// A circuit breaker for one plugin in one keyspace. Check [`Breaker::permit`] before each call, and pass the
+/// outcome to [`Breaker::record`].
 #[derive(Debug, Clone)]
 pub struct Breaker {
     options: BreakerOptions,
@@ -72,7 +76,7 @@ enum State {
     Closed {
         failures: u32,
         calls: u32,
-        /// How long the failed calls took together.
+        /// The total duration of the failed calls.
         wasted_micros: u64,
         /// When the window began.
         since_ms: u64,
@@ -81,7 +85,7 @@ enum State {
         until_ms: u64,
         backoff_ms: u64,
     },
-    /// A probe runs. Should its caller never come back, the next one is allowed after the back-off.
+    /// A probe is running. If its outcome is never recorded, another is allowed after the backoff.
     Probing {
         until_ms: u64,
         backoff_ms: u64,
@@ -95,18 +99,19 @@ impl State {
 }
 
 impl Breaker {
-    /// A closed breaker.
+    /// Creates a closed breaker.
     pub fn new(options: BreakerOptions) -> Breaker {
         Breaker { options, state: State::closed(0) }
     }
 
-    /// May the plugin be asked about this key? A [`Permit::Probe`] must be followed by [`Breaker::note`].
+    /// Returns whether the plugin may be called for this key. A [`Permit::Probe`] must be followed by
+    /// [`Breaker::record`].
     pub fn permit(&mut self, key: &[u8], now_ms: u64) -> Permit {
         let (State::Open { until_ms, backoff_ms } | State::Probing { until_ms, backoff_ms }) = self.state
         else {
             return Permit::Yes;
         };
-        let until_ms = until_ms.saturating_add(lot_ms(key, until_ms, backoff_ms));
+        let until_ms = until_ms.saturating_add(jitter_ms(key, until_ms, backoff_ms));
         if now_ms < until_ms {
             return Permit::No { until_ms };
         }
@@ -114,9 +119,9 @@ impl Breaker {
         Permit::Probe
     }
 
-    /// Notes the outcome of a call that took `micros`. Rejections and `unresolved` are answers: the plugin works. A plugin that is not
-    /// on this node yet did not fail, and one that the node could not run did not either.
-    pub fn note(&mut self, outcome: &Result<Answer, Failure>, micros: u64, now_ms: u64) -> Change {
+    /// Records the outcome of a call that took `micros`. A rejection or an `unresolved` answer counts as a
+    /// success. A missing module or a host failure is not the plugin's fault, and is ignored.
+    pub fn record(&mut self, outcome: &Result<Answer, Failure>, micros: u64, now_ms: u64) -> Change {
         let failed = match outcome {
             Err(Failure::Missing | Failure::Host(_)) => return Change::None,
             outcome => outcome.is_err(),
@@ -129,15 +134,16 @@ impl Breaker {
                 *calls = calls.saturating_add(1);
                 *failures = failures.saturating_add(u32::from(failed));
                 *wasted_micros = wasted_micros.saturating_add(if failed { micros } else { 0 });
-                let is_much = *failures > *calls / 2 || *wasted_micros / 1_000 >= self.options.window_ms / 2;
-                if *failures < self.options.failures_max || !is_much {
+                let is_significant =
+                    *failures > *calls / 2 || *wasted_micros / 1_000 >= self.options.window_ms / 2;
+                if *failures < self.options.failures_max || !is_significant {
                     return Change::None;
                 }
                 let backoff_ms = self.options.backoff_first_ms;
                 self.state = State::Open { until_ms: now_ms.saturating_add(backoff_ms), backoff_ms };
                 Change::Tripped
             }
-            // A call that began before the breaker tripped says nothing about now.
+            // Ignore calls that began before the breaker tripped.
             State::Open { .. } => Change::None,
             State::Probing { .. } if !failed => {
                 self.state = State::closed(now_ms);
@@ -151,21 +157,23 @@ impl Breaker {
         }
     }
 
-    /// Whether calls are refused, for status pages.
+    /// Returns whether calls are being rejected, for status pages.
     pub fn is_open(&self) -> bool {
         !matches!(self.state, State::Closed { .. })
     }
 
-    /// An operator's `rearm`: closes it at once.
+    /// Closes the breaker immediately, for the operator's `rearm` command.
     pub fn rearm(&mut self) {
         self.state = State::closed(0);
     }
 }
 
-/// How long a key waits beyond a back-off that ends at `until_ms`: less than half of the back-off, drawn anew for each back-off.
-fn lot_ms(key: &[u8], until_ms: u64, backoff_ms: u64) -> u64 {
-    let lot = blake3::Hasher::new().update(&until_ms.to_be_bytes()).update(key).finalize().as_bytes()[0];
-    backoff_ms.saturating_mul(lot.into()) / 512
+/// Returns how long `key` waits after a backoff that ends at `until_ms`. The delay is less than half of the
+/// backoff, and is different for each backoff.
+fn jitter_ms(key: &[u8], until_ms: u64, backoff_ms: u64) -> u64 {
+    let random_byte =
+        blake3::Hasher::new().update(&until_ms.to_be_bytes()).update(key).finalize().as_bytes()[0];
+    backoff_ms.saturating_mul(random_byte.into()) / 512
 }
 
 #[cfg(test)]
@@ -177,9 +185,9 @@ mod tests {
 
     fn tripped_at(now_ms: u64) -> Breaker {
         let mut breaker = Breaker::new(OPTIONS);
-        assert_eq!(breaker.note(&Err(Failure::OutOfFuel), 0, now_ms), Change::None);
-        assert_eq!(breaker.note(&Err(Failure::OutOfFuel), 0, now_ms), Change::None);
-        assert_eq!(breaker.note(&Err(Failure::OutOfFuel), 0, now_ms), Change::Tripped);
+        assert_eq!(breaker.record(&Err(Failure::OutOfFuel), 0, now_ms), Change::None);
+        assert_eq!(breaker.record(&Err(Failure::OutOfFuel), 0, now_ms), Change::None);
+        assert_eq!(breaker.record(&Err(Failure::OutOfFuel), 0, now_ms), Change::Tripped);
         breaker
     }
 
@@ -187,15 +195,15 @@ mod tests {
     fn it_trips_when_most_calls_of_a_window_fail_and_not_by_a_few_among_many() {
         let mut breaker = Breaker::new(OPTIONS);
         for _ in 0..100 {
-            breaker.note(&Ok(Answer::Unresolved("cannot say".into())), 0, 0);
-            assert_eq!(breaker.note(&Err(Failure::Timeout), 0, 0), Change::None);
+            breaker.record(&Ok(Answer::Unresolved("cannot say".into())), 0, 0);
+            assert_eq!(breaker.record(&Err(Failure::Timeout), 0, 0), Change::None);
         }
         assert_eq!(breaker.permit(b"key", 0), Permit::Yes);
-        // Another window: what was answered before counts no more, nor what failed.
-        assert_eq!(breaker.note(&Err(Failure::Timeout), 0, 1_000), Change::None);
-        assert_eq!(breaker.note(&Err(Failure::Timeout), 0, 1_000), Change::None);
-        assert_eq!(breaker.note(&Err(Failure::Timeout), 0, 2_000), Change::None);
-        assert_eq!(breaker.note(&Err(Failure::Host("no memory".into())), 0, 2_000), Change::None);
+        // In a new window, earlier successes and failures no longer count.
+        assert_eq!(breaker.record(&Err(Failure::Timeout), 0, 1_000), Change::None);
+        assert_eq!(breaker.record(&Err(Failure::Timeout), 0, 1_000), Change::None);
+        assert_eq!(breaker.record(&Err(Failure::Timeout), 0, 2_000), Change::None);
+        assert_eq!(breaker.record(&Err(Failure::Host("no memory".into())), 0, 2_000), Change::None);
         assert!(tripped_at(0).is_open());
     }
 
@@ -204,16 +212,16 @@ mod tests {
         for (failures, micros, trips) in [(3, 100_000, false), (3, 170_000, true), (1, 900_000, false)] {
             let mut breaker = Breaker::new(OPTIONS);
             for _ in 0..100 {
-                breaker.note(&Ok(Answer::Valid), 10_000, 0);
+                breaker.record(&Ok(Answer::Valid), 10_000, 0);
             }
             for _ in 0..failures {
-                breaker.note(&Err(Failure::OutOfFuel), micros, 0);
+                breaker.record(&Err(Failure::OutOfFuel), micros, 0);
             }
             assert_eq!(breaker.is_open(), trips, "{failures} of {micros} µs");
         }
     }
 
-    /// When one key that asks all the time is let through.
+    /// Returns when a continuously requested key is next allowed to probe.
     fn next_probe_ms(breaker: &mut Breaker, from_ms: u64) -> u64 {
         (from_ms..from_ms + 1_000)
             .find(|now_ms| breaker.permit(b"key", *now_ms) == Permit::Probe)
@@ -228,10 +236,10 @@ mod tests {
             assert!((backoff_ms..backoff_ms * 3 / 2).contains(&(probe_ms - now_ms)), "{backoff_ms}");
             assert!(matches!(breaker.permit(b"other", probe_ms + 1), Permit::No { .. }));
             now_ms = probe_ms + 10;
-            assert_eq!(breaker.note(&Err(Failure::Trap("again".into())), 0, now_ms), Change::None);
+            assert_eq!(breaker.record(&Err(Failure::Trap("again".into())), 0, now_ms), Change::None);
         }
         now_ms = next_probe_ms(&mut breaker, now_ms);
-        assert_eq!(breaker.note(&Ok(Answer::Delete), 0, now_ms), Change::Rearmed);
+        assert_eq!(breaker.record(&Ok(Answer::Delete), 0, now_ms), Change::Rearmed);
         assert_eq!(breaker.permit(b"key", now_ms), Permit::Yes);
     }
 
@@ -259,11 +267,11 @@ mod tests {
     #[test]
     fn a_late_answer_does_not_close_it_and_a_missing_module_does_not_trip_it() {
         let mut breaker = tripped_at(0);
-        assert_eq!(breaker.note(&Ok(Answer::Valid), 0, 1), Change::None);
+        assert_eq!(breaker.record(&Ok(Answer::Valid), 0, 1), Change::None);
         assert!(breaker.is_open());
         breaker.rearm();
         for _ in 0..10 {
-            assert_eq!(breaker.note(&Err(Failure::Missing), 0, 0), Change::None);
+            assert_eq!(breaker.record(&Err(Failure::Missing), 0, 0), Change::None);
         }
         assert!(!breaker.is_open());
     }

@@ -1,5 +1,6 @@
-//! The plugins that ship with the host: bytes made from `plugins/` and committed beside them, so that no Wasm toolchain is
-//! needed to build this crate. They are plugins like any other: nothing is compiled until [`crate::Host::load`].
+//! The built-in plugins. They are compiled from `plugins/` and committed as Wasm modules, so that building
+//! this crate needs no Wasm toolchain. Like any other plugin, they are compiled to native code only by
+//! [`crate::Host::load`].
 
 use std::sync::LazyLock;
 
@@ -10,16 +11,16 @@ use crate::plugin::{PluginHash, World};
 pub struct BuiltIn {
     /// The name by which keyspaces refer to it.
     pub name: &'static str,
-    /// The contract it fulfils.
+    /// The world that the plugin implements.
     pub world: World,
-    /// The module, to be given to [`crate::Host::load`].
+    /// The module to pass to [`crate::Host::load`].
     pub wasm: &'static [u8],
-    /// BLAKE3 of the module.
+    /// The BLAKE3 hash of the module.
     pub hash: PluginHash,
 }
 
-/// What `merganser plugin new` writes, compiled: a shopping cart resolver, for machines without a Wasm toolchain. Not one of
-/// the built-in policies.
+/// The compiled form of the shopping cart resolver that `merganser plugin new` generates, for machines
+/// without a Wasm toolchain. It is not a built-in policy.
 pub const TEMPLATE_CART: &[u8] = include_bytes!("../../plugins/artifacts/template-cart.wasm");
 
 macro_rules! artifact {
@@ -48,7 +49,8 @@ macro_rules! artifact_of_7e2c27e {
     }};
 }
 
-/// The plugins that release 7e2c27e shipped. Keyspaces of that release keep them, because they alone read the stored states.
+/// Returns the plugins that release 7e2c27e shipped. Keyspaces created by that release keep using them,
+/// because only they can read the stored states.
 pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
     [
         artifact_of_7e2c27e!("automerge", ReplicatedType),
@@ -60,7 +62,7 @@ pub fn built_in_of_7e2c27e() -> [BuiltIn; 6] {
     ]
 }
 
-/// All plugins that ship with the host, by name.
+/// Returns all built-in plugins, sorted by name.
 pub fn built_in() -> &'static [BuiltIn] {
     &BUILT_IN
 }

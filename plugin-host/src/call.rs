@@ -1,132 +1,135 @@
-//! The questions that can be put to a plugin, and the answers and failures that come back, as plain data.
+//! Plugin calls, answers and failures as plain data.
 //!
-//! An [`Answer`] is the plugin's; a [`Failure`] is what the host saw instead of one. Nothing is ever substituted for
-//! a missing answer (R7): on a failure the siblings stay, and lattice operands stay unmerged.
+//! An [`Answer`] comes from the plugin, and a [`Failure`] means that it gave none. Nothing is ever
+//! substituted for a missing answer (R7): after a failure, siblings remain and lattice operands stay
+//! unmerged.
 
 use bytes::Bytes;
 
 use crate::plugin::World;
 
-/// Where the conflict is.
+/// The key that a call is for, and its keyspace's plugin settings.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct KeyInfo {
     /// The keyspace's name.
     pub keyspace: String,
     /// The key.
     pub key: Bytes,
-    /// The keyspace's own configuration for this plugin, part of the policy epoch.
+    /// The keyspace's configuration for the plugin. Part of the policy epoch.
     pub config: Bytes,
-    /// The keyspace's own budget for this plugin, part of the policy epoch. None: as the plugin says.
+    /// The keyspace's budget for the plugin, or `None` for the budget that the plugin declares. Part of the
+    /// policy epoch.
     pub budget: Option<u32>,
 }
 
 /// One of several concurrent versions of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sibling {
-    /// Every write that put these bytes, `(actor, counter)`, in order.
+    /// The `(actor, counter)` of every write that stored these bytes, in order.
     pub dots: Vec<(u64, u64)>,
-    /// Hybrid-logical-clock stamp, milliseconds.
+    /// The physical part of the hybrid logical timestamp, in milliseconds.
     pub millis: u64,
-    /// Hybrid-logical-clock stamp, logical part.
+    /// The logical part of the hybrid logical timestamp.
     pub logical: u32,
-    /// The bytes; none for a tombstone.
+    /// The value, or `None` for a tombstone.
     pub content: Option<Bytes>,
     /// The content type the client gave, if any.
     pub content_type: Option<String>,
 }
 
-/// Dots of one actor: those above `after`, up to and including `upto`.
+/// A range of one actor's dots: the counters above `after`, up to and including `upto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
-    /// Whose.
+    /// The actor.
     pub actor: u64,
-    /// Exclusive.
+    /// The exclusive lower bound.
     pub after: u64,
-    /// Inclusive.
+    /// The inclusive upper bound.
     pub upto: u64,
 }
 
-/// A change that a client asks for, and what the caller vouches for.
+/// A client's operation, with metadata that the caller guarantees to be correct.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// What the client sent, in the plugin's own format.
+    /// The operation as the client sent it, in the plugin's format.
     pub body: Bytes,
-    /// Unique to this call, `(actor, counter)`.
+    /// The `(actor, counter)` that is unique to this call.
     pub dot: (u64, u64),
-    /// The actor made no other write to this key above this counter and below the dot's.
+    /// The actor made no other write to this key with a counter between this one and the dot's.
     pub previous: u64,
-    /// The stamp of the write, milliseconds.
+    /// The physical part of the write's timestamp, in milliseconds.
     pub millis: u64,
-    /// The stamp of the write, logical part.
+    /// The logical part of the write's timestamp.
     pub logical: u32,
-    /// The client's own id of the operation; a retry carries the same.
+    /// The client's id for the operation. A retry has the same id.
     pub op_id: Bytes,
-    /// The writes that the client had seen, in order; none where it sent no context.
+    /// The writes that the client had seen, in order, or `None` if it sent no context.
     pub seen: Option<Vec<Span>>,
 }
 
-/// One question to a plugin.
+/// A call to a plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Call {
-    /// May this value enter? Any world.
+    /// Checks whether a value may be stored. Supported by all worlds.
     Validate {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
-        /// The value a client wants to write.
+        /// The value that a client is writing.
         value: Bytes,
     },
-    /// Settle these siblings. World `resolver`.
+    /// Resolves siblings. Supported by the `resolver` world.
     Resolve {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
-        /// All siblings, in the order of R1 (the host asserts nothing: order is the caller's).
+        /// All siblings, ordered by their dots (R1). The host does not check the order.
         siblings: Vec<Sibling>,
     },
-    /// Join these states. Worlds `lattice` and `replicated-type`.
+    /// Merges states. Supported by the `lattice` and `replicated-type` worlds.
     Merge {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
         /// The states.
         states: Vec<Bytes>,
     },
-    /// What does this state mean? Worlds `lattice` and `replicated-type`.
+    /// Computes a fingerprint that is equal for equivalent states. Supported by the `lattice` and
+    /// `replicated-type` worlds.
     Fingerprint {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
         state: Bytes,
     },
-    /// Change a state. World `replicated-type`.
+    /// Applies an operation to a state. Supported by the `replicated-type` world.
     Apply {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
-        /// The state so far; none where the key does not exist.
+        /// The current state, or `None` if the key does not exist.
         state: Option<Bytes>,
-        /// The operation, and what the caller vouches for.
+        /// The operation and its metadata.
         operation: Operation,
     },
-    /// Fold what was kept to tell the writes of these actors apart. World `replicated-type`.
+    /// Compacts the per-actor metadata of retired actors. Supported by the `replicated-type` world.
     Retire {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
         state: Bytes,
-        /// None of them writes ever again.
+        /// The actors that will never write again.
         actors: Vec<u64>,
     },
-    /// Read a projection of a state. World `replicated-type`.
+    /// Queries a state. Supported by the `replicated-type` world.
     Query {
-        /// Where.
+        /// The key and its keyspace.
         key: KeyInfo,
         /// The state.
         state: Bytes,
-        /// What to project, in the plugin's own format.
+        /// What to query, in the plugin's format.
         path: Bytes,
     },
 }
 
 impl Call {
-    /// Which key it is about.
+    /// Returns the key that the call is for.
     pub fn key(&self) -> &KeyInfo {
         match self {
             Call::Validate { key, .. }
@@ -139,10 +142,10 @@ impl Call {
         }
     }
 
-    /// Bytes of input, by which fuel and memory are scaled.
+    /// Returns the size of the input, by which the fuel and memory limits are scaled.
     pub fn input_bytes(&self) -> u64 {
         let sum = |lengths: &[usize]| lengths.iter().map(|&length| length as u64).sum::<u64>();
-        // A keyspace's configuration comes with every call and buys nothing.
+        // The keyspace's configuration comes with every call, so it does not raise the limits.
         let key = self.key();
         let of_call = match self {
             Call::Validate { value, .. } => value.len() as u64,
@@ -158,8 +161,8 @@ impl Call {
         sum(&[key.keyspace.len(), key.key.len()]) + of_call
     }
 
-    /// Whether a plugin of this world knows the question.
-    pub fn suits(&self, world: World) -> bool {
+    /// Returns whether plugins of `world` support this call.
+    pub fn is_supported_by(&self, world: World) -> bool {
         match self {
             Call::Validate { .. } => true,
             Call::Resolve { .. } => world == World::Resolver,
@@ -183,50 +186,50 @@ impl Operation {
     }
 }
 
-/// What a plugin answered.
+/// A plugin's answer to a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
-    /// The value may enter.
+    /// The value is valid.
     Valid,
-    /// The joined state, the new state or the projection.
+    /// The merged state, the new state or the query result.
     Value(Bytes),
-    /// The settled value, and its content type where the plugin names one.
+    /// The resolved value.
     Keep {
-        /// The bytes.
+        /// The value.
         value: Bytes,
-        /// None: the one on which all siblings agree.
+        /// The content type, or `None` to use the one on which all siblings agree.
         content_type: Option<String>,
     },
-    /// The key is to be deleted.
+    /// The conflict resolves to a delete.
     Delete,
-    /// The plugin declines to settle; a normal answer, the siblings stay.
+    /// The plugin declines to resolve the conflict, so the siblings remain. This is not a failure.
     Unresolved(String),
-    /// The input was not to the plugin's liking.
+    /// The plugin rejected the input.
     Rejected {
-        /// What is wrong with it.
+        /// The kind of problem.
         kind: RejectionKind,
-        /// For people; cut at [`crate::Limits::message_bytes_max`].
+        /// A human-readable message, truncated to [`crate::Limits::message_bytes_max`].
         message: String,
     },
-    /// The meaning of the state; none where bytes are canonical and are to be compared themselves.
+    /// The state's fingerprint, or `None` if states are canonical and are compared byte for byte.
     Fingerprint(Option<Bytes>),
 }
 
 /// Why a plugin rejects an input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RejectionKind {
-    /// It cannot be decoded.
+    /// The input cannot be decoded.
     Malformed,
-    /// It was written by a version that the plugin does not know.
+    /// The input has a format version that the plugin does not support.
     UnsupportedVersion,
-    /// It is larger than the plugin works with.
+    /// The input is too large for the plugin.
     TooLarge,
-    /// It is well-formed but not allowed.
+    /// The input is well-formed but not allowed.
     Forbidden,
 }
 
 impl RejectionKind {
-    /// The name that the WIT package gives it.
+    /// Returns the name used in the WIT package.
     pub fn name(self) -> &'static str {
         match self {
             RejectionKind::Malformed => "malformed",
@@ -237,45 +240,47 @@ impl RejectionKind {
     }
 }
 
-/// What the host saw instead of an answer. Never a value, never a reason to lose one (R7).
+/// Why a call produced no answer. A failure never becomes a value or causes one to be lost (R7).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// This node does not hold the plugin.
+    /// The plugin is not loaded on this node.
     #[error("plugin is not on this node")]
     Missing,
-    /// The plugin's world does not know the question.
-    #[error("plugin's world does not know the question")]
+    /// The plugin's world does not support the call.
+    #[error("plugin's world does not support the call")]
     WrongWorld,
-    /// It trapped: panic, out of bounds, stack overflow.
+    /// The plugin trapped, for example on a panic, an out-of-bounds access or a stack overflow.
     #[error("plugin trapped: {0}")]
     Trap(String),
-    /// It used up its fuel.
+    /// The plugin used up its fuel.
     #[error("plugin ran out of fuel")]
     OutOfFuel,
-    /// It asked for more memory than it may have, and gave up.
+    /// The plugin failed after trying to exceed its memory limit.
     #[error("plugin ran out of memory")]
     OutOfMemory,
-    /// The node's watchdog ended it.
+    /// The node's watchdog stopped the plugin.
     #[error("plugin ran out of time")]
     Timeout,
-    /// Its answer is larger than allowed.
-    #[error("plugin answered {bytes} bytes, allowed are {limit}")]
+    /// The answer exceeds the size limit.
+    #[error("plugin answer too large: {bytes} bytes; the limit is {limit}")]
     TooLarge {
         /// Size of the answer.
         bytes: usize,
-        /// What is allowed.
+        /// The size limit.
         limit: usize,
     },
-    /// It broke the calling convention: a list outside its memory, text that is no UTF-8, a wrong tag.
+    /// The plugin violated the calling convention, for example with a list outside its memory, invalid UTF-8
+    /// or an invalid tag.
     #[error("plugin gave a malformed answer: {0}")]
     BadAnswer(String),
-    /// The node could not do its part: no memory, no place, or a fault of the engine. Says nothing about the plugin.
+    /// The node could not run the call, because it lacked memory or an instance slot, or the engine failed.
+    /// This is not the plugin's fault.
     #[error("the node could not run the plugin: {0}")]
     Host(String),
 }
 
 impl Failure {
-    /// A stable short name, for metrics and `UNRESOLVED(reason)`.
+    /// Returns a stable short name, for metrics and `UNRESOLVED(reason)`.
     pub fn name(&self) -> &'static str {
         match self {
             Failure::Missing => "missing",
@@ -291,13 +296,13 @@ impl Failure {
     }
 }
 
-/// What a call used.
+/// The resources that a call used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Stats {
     /// Fuel consumed; deterministic.
     pub fuel: u64,
     /// Largest size of the guest's linear memory.
     pub memory_bytes: u64,
-    /// Wall time, instantiation included, waiting for a free slot excluded.
+    /// Wall time, including instantiation but not the wait for a free slot.
     pub micros: u64,
 }

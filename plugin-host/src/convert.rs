@@ -1,5 +1,5 @@
-//! Our plain data to the types of the boundary, and back. Values are borrowed on the way in: the only copy is the
-//! one into the guest's memory.
+//! Converts between this crate's plain data and the generated WIT types. Arguments are borrowed, so the only
+//! copy is the one into the guest's memory.
 
 use bytes::Bytes;
 
@@ -17,7 +17,7 @@ pub(crate) fn dot((actor, counter): (u64, u64)) -> Dot {
     Dot { actor, counter }
 }
 
-/// The client's context, for [`operation`] to borrow.
+/// Converts the client's context, for [`operation`] to borrow.
 pub(crate) fn spans(operation: &call::Operation) -> Option<Vec<Span>> {
     let span = |&call::Span { actor, after, upto }: &call::Span| Span { actor, after, upto };
     operation.seen.as_ref().map(|seen| seen.iter().map(span).collect())
@@ -34,7 +34,7 @@ pub(crate) fn operation<'a>(operation: &'a call::Operation, seen: Option<&'a [Sp
     }
 }
 
-/// The dots of each sibling, for [`siblings`] to borrow.
+/// Converts the dots of each sibling, for [`siblings`] to borrow.
 pub(crate) fn dots(siblings: &[call::Sibling]) -> Vec<Vec<Dot>> {
     siblings.iter().map(|sibling| sibling.dots.iter().copied().map(dot).collect()).collect()
 }

@@ -1,8 +1,8 @@
-//! The wasmtime engine: deterministic, interruptible, pooled.
+//! Configures the wasmtime engine to be deterministic, interruptible and pooled.
 //!
-//! In come the limits; out goes an engine on which the same component gives the same bytes on every architecture:
-//! NaNs are canonical, SIMD that may differ between processors is off, so are threads, and there is nothing to
-//! import but the log. Deliberately absent: every compiler but Cranelift.
+//! The same component must produce the same bytes on every architecture. NaNs are therefore canonicalized,
+//! relaxed SIMD and threads are disabled, and the log is the only import. Cranelift is the only compiler
+//! used.
 
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread::JoinHandle;
@@ -14,14 +14,16 @@ use crate::admission::{CORE_INSTANCES_MAX, MEMORIES_MAX, TABLES_MAX, for_engine}
 use crate::error::Error;
 use crate::limits::Limits;
 
-/// Watchdog ticks in the wall time of a call: a call is ended at most this fraction late.
+/// The number of watchdog ticks per wall time limit, which determines how precisely the limit is enforced.
 const TICKS_PER_WALL: u32 = 20;
 
-/// Memory of a fresh instance that stays mapped between calls. Together with a guest stack of 64 KiB (the linker
-/// flag in `plugins/.cargo/config.toml`) a small guest then touches no page for the first time: 74 µs became 20 µs.
+/// How much of an instance's memory stays mapped between calls. With a 64 KiB guest stack (the linker flag in
+/// `plugins/.cargo/config.toml`), a small guest then causes no page faults, which cuts a call from 74 µs to
+/// 20 µs.
 const KEEP_RESIDENT_BYTES: usize = 256 << 10;
 
-/// What decides the native code, and nothing else: alike in the process that compiles and in the one that runs.
+/// Returns the settings that affect native code. They must be the same in the compiling and the executing
+/// process.
 fn settings() -> Config {
     let mut config = Config::new();
     config
@@ -35,19 +37,19 @@ fn settings() -> Config {
     config
 }
 
-/// An engine that only compiles; it reserves no address space.
+/// Creates an engine that only compiles, and reserves no address space.
 pub(crate) fn for_compiling() -> Result<Engine, Error> {
     let mut config = settings();
     config.allocation_strategy(InstanceAllocationStrategy::OnDemand);
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
-/// The engine that runs plugins.
+/// Creates the engine that runs plugins.
 pub(crate) fn engine(limits: &Limits) -> Result<Engine, Error> {
     let calls = limits.concurrent_calls.max(1);
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(calls)
-        // What admission lets through, the pool can hold: nobody is admitted who can never be called.
+        // The pool must fit anything that admission accepts, so that every admitted plugin can be called.
         .total_core_instances(calls * CORE_INSTANCES_MAX)
         .max_core_instances_per_component(CORE_INSTANCES_MAX)
         .total_memories(calls * MEMORIES_MAX)
@@ -64,11 +66,12 @@ pub(crate) fn engine(limits: &Limits) -> Result<Engine, Error> {
     Engine::new(&config).map_err(|e| Error::Engine(format!("{e:#}")))
 }
 
-/// The thread that moves the engine's epoch, so that a call can be ended by wall time. Stops when dropped.
+/// A thread that advances the engine's epoch, which enforces the wall time limit of calls. It stops when
+/// dropped.
 pub(crate) struct Watchdog {
     stopped: Arc<(Mutex<bool>, Condvar)>,
     thread: Option<JoinHandle<()>>,
-    /// Epochs after which a call is ended.
+    /// The number of epochs after which a call is interrupted.
     pub(crate) deadline_ticks: u64,
 }
 
@@ -94,7 +97,7 @@ impl Watchdog {
                 }
             })
             .map_err(|e| Error::Engine(format!("watchdog thread: {e}")))?;
-        // One tick more than the quotient: the first may come at once.
+        // Add one tick, because the first may come immediately.
         let deadline_ticks = wall.as_nanos().div_ceil(tick.as_nanos()) as u64 + 1;
         Ok(Watchdog { stopped, thread: Some(thread), deadline_ticks })
     }
@@ -111,7 +114,7 @@ impl Drop for Watchdog {
     }
 }
 
-/// Counts the calls that may run at once, because the pool holds just so many instances.
+/// A semaphore that limits concurrent calls to the number of instances in the pool.
 pub(crate) struct Slots {
     free: Mutex<u32>,
     freed: Condvar,
@@ -123,7 +126,7 @@ impl Slots {
     }
 
     /// Waits for a slot. Calls are bounded by fuel and watchdog, so the wait is bounded too.
-    pub(crate) fn take(&self) -> Slot<'_> {
+    pub(crate) fn acquire(&self) -> Slot<'_> {
         let free = self.free.lock().unwrap_or_else(|e| e.into_inner());
         let mut free = self.freed.wait_while(free, |free| *free == 0).unwrap_or_else(|e| e.into_inner());
         *free -= 1;
@@ -131,7 +134,7 @@ impl Slots {
     }
 }
 
-/// The right to run one call.
+/// A permit to run one call.
 pub(crate) struct Slot<'a>(&'a Slots);
 
 impl Drop for Slot<'_> {

@@ -1,55 +1,56 @@
-//! What can go wrong while a plugin is *admitted*. What goes wrong while it *runs* is a [`Failure`], which is not an
-//! error of the host but an outcome that the cluster expects (R7).
+//! Errors from admitting a plugin. A problem while a plugin runs is a [`Failure`] instead, which is an
+//! expected outcome rather than an error of the host (R7).
 
 use crate::call::Failure;
 
-/// Why an upload was not admitted. Nothing was kept of it.
+/// Why an upload was not admitted. None of it is kept.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The upload is larger than allowed; not a byte of it was parsed.
-    #[error("plugin has {bytes} bytes, allowed are {limit}")]
+    /// The upload exceeds the size limit, and was not parsed.
+    #[error("plugin too large: {bytes} bytes; the limit is {limit}")]
     TooLarge {
         /// Size of the upload.
         bytes: usize,
-        /// What is allowed.
+        /// The size limit.
         limit: usize,
     },
-    /// The upload's shape is over a limit; nothing of it was compiled.
-    #[error("plugin has {count} {what}, allowed are {limit}")]
+    /// The upload exceeds a structural limit, and was not compiled.
+    #[error("plugin has {count} {what}; the limit is {limit}")]
     OverLimit {
-        /// What there is too much of.
+        /// What is limited.
         what: String,
-        /// How much there is, or how much there was when counting ended.
+        /// The count, or the count at the point where scanning stopped.
         count: u64,
-        /// What is allowed.
+        /// The limit.
         limit: u64,
     },
-    /// The compiler gave up on this plugin, or was made to.
+    /// The compiler failed on this plugin, or exceeded a resource limit.
     #[error("plugin cannot be compiled: {0}")]
     Compiler(String),
-    /// This node ended twice while it compiled or tried the plugin.
+    /// This node crashed twice while it compiled or first ran the plugin.
     #[error(
-        "plugin is quarantined: the node ended {attempts} times while it was loading; to try again, remove {mark}"
+        "plugin is quarantined: the node crashed {attempts} times while loading it; to try again, \
+             remove {mark}"
     )]
     Quarantined {
-        /// Starts that did not survive it.
+        /// The number of attempts that crashed.
         attempts: u8,
-        /// The file that says so.
+        /// The path of the marker file.
         mark: String,
     },
-    /// This machine could not do its part just now. Says nothing about the plugin: try again.
+    /// A transient failure of this node that is not the plugin's fault. Retry later.
     #[error("the node could not load the plugin: {0}")]
     Host(String),
-    /// The bytes are no WebAssembly component, and no core module that can be made one.
+    /// The bytes are neither a WebAssembly component nor a core module that can be wrapped in one.
     #[error("malformed plugin: {0}")]
     Malformed(String),
-    /// The plugin wants something of its host other than the log.
-    #[error("plugin imports {0}, but the only import there is, is merganser:plugin/log")]
+    /// The plugin imports something other than the log.
+    #[error("plugin imports {0}, but the only allowed import is merganser:plugin/log")]
     ForbiddenImport(String),
-    /// Valid WebAssembly, but not one of the three worlds.
+    /// The upload is valid WebAssembly, but implements none of the three worlds.
     #[error("not a merganser plugin: {0}")]
     WrongExports(String),
-    /// The plugin could not even say who it is.
+    /// The plugin's `describe` call failed.
     #[error("plugin failed to describe itself: {0}")]
     Describe(Failure),
     /// The engine itself could not be set up on this machine.
@@ -58,8 +59,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the same bytes may fare better later.
-    pub fn is_passing(&self) -> bool {
+    /// Returns whether loading the same bytes may succeed later.
+    pub fn is_transient(&self) -> bool {
         matches!(self, Error::Host(_) | Error::Describe(Failure::Host(_) | Failure::Timeout))
     }
 }

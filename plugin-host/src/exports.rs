@@ -1,6 +1,6 @@
-//! Calls the functions that a plugin exports, in the form that its [`Revision`] of the contract gives them.
+//! Calls a plugin's exported functions with the signatures of its interface [`Revision`].
 //!
-//! This is the only place that adapts the first revision. Its plugins get the arguments that they were built for,
+//! This is the only adapter for the first revision. Its plugins get the arguments that they were built for,
 //! and their answers are completed with the defaults of the second revision.
 
 use bytes::Bytes;
@@ -19,7 +19,8 @@ use crate::plugin::World;
 use crate::revision::Revision;
 use crate::sandbox::Guest;
 
-/// The budget of every plugin of the first revision: the least that gives each call the fuel that 7e2c27e gave it.
+/// The budget of first-revision plugins: the smallest that gives each call as much fuel as release 7e2c27e
+/// did.
 const FIRST_BUDGET: u32 = 10;
 
 #[derive(ComponentType, Lift)]
@@ -41,7 +42,7 @@ enum FirstVerdict {
     Unresolved(String),
 }
 
-/// None where the plugin's world or revision lacks the function.
+/// An exported function, or `None` if the plugin's world or revision lacks it.
 type Function = Option<ComponentExportIndex>;
 
 /// The functions of a compiled plugin.
@@ -134,8 +135,8 @@ impl Running<'_> {
         self.call(self.exports.generate_operation, (seed,))
     }
 
-    /// Answers a call, which must suit the plugin's world.
-    pub(crate) fn ask(mut self, call: &Call) -> wasmtime::Result<Answer> {
+    /// Performs a call, which the plugin's world must support.
+    pub(crate) fn invoke(mut self, call: &Call) -> wasmtime::Result<Answer> {
         let (exports, key) = (self.exports, convert::key(call.key()));
         match call {
             Call::Validate { value, .. } => {
@@ -176,7 +177,7 @@ impl Running<'_> {
                 answer.map(convert::value)
             }
             Call::Retire { state, actors, .. } => match exports.revision {
-                // Folding is optional: the unchanged state is a lawful answer, and the SDK's default.
+                // Compaction is optional: the unchanged state satisfies the laws, and is the SDK's default.
                 Revision::First => Ok(Answer::Value(state.clone())),
                 Revision::Second => {
                     self.call(exports.retire, (key, &state[..], &actors[..])).map(convert::value)

@@ -1,9 +1,9 @@
-//! The host: holds compiled plugins, and asks one of them a question in a fresh instance.
+//! The [`Host`], which holds compiled plugins and runs each call in a fresh instance.
 //!
-//! In come uploads and [`Call`]s, from any thread; out go [`Answer`]s, or [`Failure`]s that cost freshness but never
-//! data. Calls are synchronous and may take seconds of CPU: the caller runs them on a bounded pool of threads of its
-//! own, never on the thread that drives the node. Deliberately absent: any state that outlives a call, any memory of
-//! earlier failures (that is [`crate::Breaker`]), and the question which plugin serves which keyspace.
+//! It can be used from any thread. A [`Call`] returns an [`Answer`], or a [`Failure`] that delays a merge but
+//! never loses data. Calls are synchronous and may take seconds of CPU, so run them on a bounded thread pool
+//! and never on the node's event loop. No guest state outlives a call. Tracking failures ([`crate::Breaker`])
+//! and mapping keyspaces to plugins are up to the caller.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -36,9 +36,9 @@ pub struct Host {
     plugins: RwLock<BTreeMap<PluginHash, Arc<Plugin>>>,
     compiler: Compiler,
     cache: Option<Cache>,
-    /// Compiling takes a core and much memory: nothing is compiled twice at once.
+    /// Prevents compiling the same plugin twice at once, since compiling takes a core and much memory.
     loading: Loading,
-    /// Guest memory of all calls under way.
+    /// The total guest memory of all running calls.
     guest_bytes: Arc<AtomicU64>,
 }
 
@@ -48,12 +48,12 @@ struct Plugin {
 }
 
 impl Host {
-    /// An engine with no plugins, which compiles on the threads that load and keeps nothing on disk.
+    /// Creates an empty host that compiles on the calling thread and has no disk cache.
     pub fn new(limits: Limits) -> Result<Host, Error> {
         Host::with(limits, Compiler::ThisProcess, None)
     }
 
-    /// An engine with no plugins. Reserves address space (not memory) and starts the watchdog thread.
+    /// Creates an empty host. Reserves address space (not memory) and starts the watchdog thread.
     pub fn with(limits: Limits, compiler: Compiler, cache: Option<Cache>) -> Result<Host, Error> {
         let engine = engine::engine(&limits)?;
         Ok(Host {
@@ -70,13 +70,13 @@ impl Host {
         })
     }
 
-    /// The limits this host was made with.
+    /// Returns this host's limits.
     pub fn limits(&self) -> &Limits {
         &self.limits
     }
 
-    /// Admits a plugin: a component, or a core module with embedded metadata. Loading the same bytes again is a
-    /// look-up. Compiling takes CPU in proportion to the size, some 1.5 s for a megabyte.
+    /// Admits and compiles a plugin: a component, or a core module with embedded metadata. Loading the same
+    /// bytes again is only a lookup. Compiling takes about 1.5 s of CPU per megabyte.
     pub fn load(&self, wasm: &[u8]) -> Result<Loaded, Error> {
         self.load_with(wasm, Priority::Background)
     }
@@ -87,16 +87,17 @@ impl Host {
             return Err(Error::TooLarge { bytes: wasm.len(), limit: self.limits.module_bytes_max });
         }
         let hash = PluginHash::of(wasm);
-        let _alone = match self.find(&hash) {
+        let _guard = match self.find(&hash) {
             Some(known) => return Ok(known.loaded.clone()),
-            None => self.loading.take(hash),
+            None => self.loading.lock(hash),
         };
-        // Another thread may just have done it.
+        // Another thread may have loaded it in the meantime.
         if let Some(known) = self.find(&hash) {
             return Ok(known.loaded.clone());
         }
         let started = Instant::now();
-        // Until the plugin has said who it is: loading native code and a first call may end the process as well.
+        // Keep the marker until `describe` returns: loading native code and the first call can also crash the
+        // process.
         let _mark = self.cache.as_ref().map(|cache| cache.mark(&hash)).transpose()?;
         let compiled = self.compiled(&hash, wasm, priority)?;
         let compile_ms = started.elapsed().as_millis() as u64;
@@ -123,20 +124,20 @@ impl Host {
         Ok(loaded)
     }
 
-    /// Native code from the cache, or compiled now.
+    /// Loads the plugin's native code from the cache, or compiles it.
     fn compiled(&self, hash: &PluginHash, wasm: &[u8], priority: Priority) -> Result<Compiled, Error> {
         let wrapped = load::is_core_module(wasm)?;
         if let Some(native) = self.cache.as_ref().and_then(|cache| cache.get(&self.engine, hash)) {
-            // SAFETY: this node wrote the file from what its own compiler made of this very module for an engine of
-            // these settings: a MAC under a key that only this node has says so.
+            // SAFETY: the MAC, under a key that only this node has, proves that this node's compiler produced
+            // the file from this module for an engine with these settings.
             match unsafe { load::load(&self.engine, &self.linker, &native, wrapped) } {
                 Ok(compiled) => return Ok(compiled),
                 Err(error) => tracing::warn!(plugin = %hash, %error, "cached_plugin_compiled_anew"),
             }
         }
         let native = self.compiler.compile(&self.engine, wasm, priority)?;
-        // SAFETY: the bytes come from the compiler of this program, here or in a child of ours, through a pipe that
-        // nobody else holds, in a frame that was whole.
+        // SAFETY: the bytes come from this program's compiler, either in this process or as a complete frame
+        // from our own child over a private pipe.
         let compiled = unsafe { load::load(&self.engine, &self.linker, &native, wrapped) }?;
         if let Some(cache) = &self.cache {
             cache.put(&self.engine, hash, &native);
@@ -144,17 +145,18 @@ impl Host {
         Ok(compiled)
     }
 
-    /// Whether this plugin can be called here.
+    /// Returns whether the plugin is loaded.
     pub fn contains(&self, plugin: &PluginHash) -> bool {
         self.find(plugin).is_some()
     }
 
-    /// What was learned when the plugin was loaded.
+    /// Returns the metadata of a loaded plugin.
     pub fn get(&self, plugin: &PluginHash) -> Option<Loaded> {
         self.find(plugin).map(|plugin| plugin.loaded.clone())
     }
 
-    /// Forgets a plugin, in memory and in the cache; calls that run finish. Says whether it was there.
+    /// Removes a plugin from memory and from the cache, and returns whether it was loaded. Running calls
+    /// finish normally.
     pub fn unload(&self, plugin: &PluginHash) -> bool {
         if let Some(cache) = &self.cache {
             cache.remove(&self.engine, plugin);
@@ -162,7 +164,8 @@ impl Host {
         self.plugins.write().unwrap_or_else(PoisonError::into_inner).remove(plugin).is_some()
     }
 
-    /// Forgets all plugins but these, and what earlier runs left of others in the cache.
+    /// Unloads all plugins except `plugins`, and removes the cache files of all others, including those from
+    /// earlier runs.
     pub fn keep(&self, plugins: &BTreeSet<PluginHash>) {
         for loaded in self.list().iter().filter(|loaded| !plugins.contains(&loaded.hash)) {
             self.unload(&loaded.hash);
@@ -173,29 +176,31 @@ impl Host {
         }
     }
 
-    /// All plugins held, by hash.
+    /// Returns all loaded plugins, sorted by hash.
     pub fn list(&self) -> Vec<Loaded> {
         let plugins = self.plugins.read().unwrap_or_else(PoisonError::into_inner);
         plugins.values().map(|plugin| plugin.loaded.clone()).collect()
     }
 
-    /// Asks one question in a fresh instance. Blocks until it is answered or a limit ends it, and before that while
-    /// [`Limits::concurrent_calls`] others run.
+    /// Runs one call in a fresh instance, and blocks until it returns or hits a limit. If
+    /// [`Limits::concurrent_calls`] calls are already running, waits for one of them to finish first.
     pub fn call(&self, plugin: &PluginHash, call: Call) -> (Result<Answer, Failure>, Stats) {
         let Some(plugin) = self.find(plugin) else {
             return (Err(Failure::Missing), Stats::default());
         };
-        if !call.suits(plugin.loaded.world) {
+        if !call.is_supported_by(plugin.loaded.world) {
             return (Err(Failure::WrongWorld), Stats::default());
         }
         let compiled = &plugin.compiled;
         let budget = call.key().budget.unwrap_or(plugin.loaded.description.budget);
         let (answer, stats) =
-            self.run(&plugin.loaded.hash, compiled, budget, call.input_bytes(), |running| running.ask(&call));
+            self.run(&plugin.loaded.hash, compiled, budget, call.input_bytes(), |running| {
+                running.invoke(&call)
+            });
         (answer.and_then(|answer| self.within_limits(answer)), stats)
     }
 
-    /// A valid value (or state) made by the plugin itself from the seed; none where it has no generator.
+    /// Has the plugin generate a valid value or state from `seed`. Returns `None` if it has no generator.
     pub fn generate(&self, plugin: &PluginHash, seed: &[u8]) -> (Result<Option<Bytes>, Failure>, Stats) {
         let Some(plugin) = self.find(plugin) else {
             return (Err(Failure::Missing), Stats::default());
@@ -207,7 +212,8 @@ impl Host {
         (value.map(|value| value.map(Bytes::from)), stats)
     }
 
-    /// An operation made by the plugin itself from the seed; none where it has no generator, or no operations.
+    /// Has the plugin generate an operation from `seed`. Returns `None` if it has no generator or no
+    /// operations.
     pub fn generate_operation(
         &self,
         plugin: &PluginHash,
@@ -239,7 +245,7 @@ impl Host {
         input_bytes: u64,
         body: impl FnOnce(Running<'_>) -> wasmtime::Result<T>,
     ) -> (Result<T, Failure>, Stats) {
-        let _slot = self.slots.take();
+        let _slot = self.slots.acquire();
         let started = Instant::now();
         let guest = Guest::new(
             *hash,
@@ -254,11 +260,11 @@ impl Host {
         store.limiter(|guest| guest);
         store.set_fuel(fuel).expect("fuel is switched on in the engine");
         store.set_epoch_deadline(self.watchdog.deadline_ticks);
-        // What a guest may make the host allocate at a time: an answer that is just too large must still be read,
-        // so that its size can be told.
+        // Limit what a guest can make the host allocate. A slightly oversized answer must still be readable,
+        // so that its size can be reported.
         store.set_hostcall_fuel(self.limits.answer_bytes_max.saturating_mul(2).saturating_add(64 << 10));
 
-        // A panic of the engine is the node's fault and ends this call, not the thread that runs others.
+        // A panic in the engine is a host failure. It fails this call without killing the worker thread.
         let outcome = catch_unwind(AssertUnwindSafe(|| match compiled.pre.instantiate(&mut store) {
             Ok(instance) => body(Running { exports: &compiled.exports, store: &mut store, instance })
                 .map_err(|error| store.data().failure(&error)),
@@ -276,21 +282,21 @@ impl Host {
 
     fn within_limits(&self, answer: Answer) -> Result<Answer, Failure> {
         let limit = self.limits.answer_bytes_max;
-        let cut = |text: String| printable(&text, self.limits.message_bytes_max);
+        let truncate = |text: String| printable(&text, self.limits.message_bytes_max);
         match answer {
             Answer::Value(bytes) | Answer::Keep { value: bytes, .. } | Answer::Fingerprint(Some(bytes))
                 if bytes.len() > limit =>
             {
                 Err(Failure::TooLarge { bytes: bytes.len(), limit })
             }
-            Answer::Unresolved(reason) => Ok(Answer::Unresolved(cut(reason))),
-            Answer::Rejected { kind, message } => Ok(Answer::Rejected { kind, message: cut(message) }),
+            Answer::Unresolved(reason) => Ok(Answer::Unresolved(truncate(reason))),
+            Answer::Rejected { kind, message } => Ok(Answer::Rejected { kind, message: truncate(message) }),
             answer => Ok(answer),
         }
     }
 }
 
-/// Which plugins are being loaded: a second thread that wants one of them waits, and others go on.
+/// The plugins that are being loaded. A thread that loads the same plugin waits, while other loads proceed.
 #[derive(Default)]
 struct Loading {
     hashes: Mutex<BTreeSet<PluginHash>>,
@@ -298,21 +304,21 @@ struct Loading {
 }
 
 impl Loading {
-    fn take(&self, hash: PluginHash) -> Alone<'_> {
+    fn lock(&self, hash: PluginHash) -> LoadGuard<'_> {
         let hashes = self.hashes.lock().unwrap_or_else(PoisonError::into_inner);
         let waited = self.over.wait_while(hashes, |hashes| hashes.contains(&hash));
         waited.unwrap_or_else(PoisonError::into_inner).insert(hash);
-        Alone { loading: self, hash }
+        LoadGuard { loading: self, hash }
     }
 }
 
-/// Nobody else loads this plugin meanwhile.
-struct Alone<'a> {
+/// The exclusive right to load one plugin.
+struct LoadGuard<'a> {
     loading: &'a Loading,
     hash: PluginHash,
 }
 
-impl Drop for Alone<'_> {
+impl Drop for LoadGuard<'_> {
     fn drop(&mut self) {
         self.loading.hashes.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.hash);
         self.loading.over.notify_all();

@@ -1,4 +1,4 @@
-//! Runs merge functions written by users, in wasmtime, so that they cannot hurt (P7) and answer alike everywhere (P8).
+//! Runs user-written merge plugins in wasmtime, sandboxed (P7) and deterministically on every node (P8).
 //!
 //! ```text
 //!   upload ──► compile: scan, validate, native code ──► load ──► component, by BLAKE3 hash
@@ -7,11 +7,12 @@
 //!                              │ fuel, memory, watchdog, bounded log
 //! ```
 //!
-//! In come uploads and questions as plain data; out go answers or typed failures. A failure is never turned into a
-//! value here or anywhere (R7). Deliberately absent: threads to run calls on, files, the network, and the knowledge
-//! of keyspaces, quorums and causality: the server has those.
+//! Callers load a module into a [`Host`], pass it a [`Call`] as plain data, and get an [`Answer`] or a typed
+//! [`Failure`]. A failure is never turned into a value (R7). Calls run on the caller's thread. Worker
+//! threads, the network, keyspaces, quorums and causality belong to the server.
 //!
-//! Reading order: [`Limits`], [`Call`], [`Host`], then `admission`, `revision`, `compile`, `engine`, `load`, `exports`, `sandbox`; then [`laws`].
+//! Reading order: [`Limits`], [`Call`], [`Host`], then `admission`, `revision`, `compile`, `engine`, `load`,
+//! `exports`, `sandbox`; then [`laws`].
 
 mod admission;
 mod bindings;

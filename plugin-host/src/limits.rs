@@ -1,50 +1,54 @@
-//! Every figure that bounds a plugin, in one place, each with the reason for its default.
+//! The resource limits of plugins, each with the reason for its default.
 //!
-//! Fuel and memory are deterministic: they follow from the bytes of the input and from the plugin's *budget*, a number that
-//! is part of its bytes or of the keyspace's settings, so that the same call ends the same way on every node. Wall time
-//! is only the node's own guard: it may differ between nodes, and a call that it ends is a failure like any other (R7),
-//! never a different answer.
+//! The fuel and memory limits are deterministic, so that a call ends the same way on every node. They depend
+//! only on the input size and on the plugin's *budget*, a multiplier that the plugin declares or the keyspace
+//! sets. The wall time limit is a local safeguard and may differ between nodes. Exceeding it is a failure
+//! like any other (R7), never a different answer.
 
 use std::time::Duration;
 
 use crate::call::Stats;
 
-/// Largest budget of a plugin: with it the smallest input may use what any call may use at most.
+/// The largest budget. With it, even the smallest input gets the maximum fuel and memory.
 pub const BUDGET_MAX: u32 = 200;
 
-/// A call should use no more than one part in so many of its fuel: what samples show is less than what users store.
+/// A sample call should use at most this fraction (1/n) of its fuel, because real data is larger than
+/// samples.
 const HEADROOM: u64 = 8;
 
-/// What a plugin may use. The defaults were measured with the built-in plugins, see `docs/reference/plugins.md`.
+/// The resource limits of plugins. The defaults were measured with the built-in plugins; see
+/// `docs/reference/plugins.md`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Largest upload that is looked at. Checked before a single byte is parsed. The largest built-in plugin
-    /// (Automerge) has some 1.2 MB; a QuickJS plugin 1.6 MB.
+    /// The maximum size of an upload, checked before parsing. The largest built-in plugin (Automerge) is
+    /// about 1.2 MB, and a QuickJS plugin is 1.6 MB.
     pub module_bytes_max: usize,
-    /// How many calls may run at once; a further caller waits. Each reserves address space for one guest memory.
+    /// The maximum number of concurrent calls; further callers wait. Each reserves address space for guest
+    /// memory.
     pub concurrent_calls: u32,
-    /// Fuel that every call gets for each unit of its budget, whatever its input. One unit of fuel is about one Wasm
-    /// instruction; this is some 50 ms of a core.
+    /// The fuel that a call gets per unit of budget, regardless of its input. One unit of fuel is about one
+    /// Wasm instruction, and the default is about 50 ms of CPU.
     pub fuel_base: u64,
-    /// Fuel for each byte of input and unit of the budget.
+    /// Additional fuel per byte of input and unit of budget.
     pub fuel_per_byte: u64,
-    /// No call gets more fuel than this, some ten seconds of a core.
+    /// The maximum fuel of any call. The default is about ten seconds of CPU.
     pub fuel_max: u64,
-    /// Linear memory that every call may grow to for each unit of its budget, whatever its input.
+    /// The linear memory that a call may use per unit of budget, regardless of its input.
     pub memory_base_bytes: u64,
-    /// Linear memory for each byte of input, whatever the budget.
+    /// Additional linear memory per byte of input, regardless of the budget.
     pub memory_per_byte: u64,
-    /// No call may grow beyond this.
+    /// The maximum linear memory of any call.
     pub memory_max_bytes: u64,
-    /// The node's own guard against a call that is slow rather than long. Fuel should always end first.
+    /// The wall time limit, which guards against calls that run slowly for their fuel. Fuel should normally
+    /// run out first.
     pub wall: Duration,
-    /// Largest value, state, fingerprint or projection that is accepted as an answer.
+    /// The maximum size of a returned value, state, fingerprint or query result.
     pub answer_bytes_max: usize,
-    /// Longest text in an `unresolved` or a rejection; the rest is cut off.
+    /// The maximum length of an `unresolved` reason or a rejection message. Longer ones are truncated.
     pub message_bytes_max: usize,
-    /// Log lines forwarded per call. Later ones replace each other, so that the last is never hidden.
+    /// The number of log lines forwarded per call. Beyond that, only the last line is kept.
     pub log_lines_max: usize,
-    /// Bytes of one log line; the rest is cut off.
+    /// The maximum length of a log line. Longer ones are truncated.
     pub log_line_bytes_max: usize,
 }
 
@@ -69,14 +73,14 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// The fuel of a call under this budget whose input has this many bytes.
+    /// Returns the fuel limit of a call with this budget and input size.
     pub fn fuel(&self, budget: u32, input_bytes: u64) -> u64 {
         let standard = self.fuel_base.saturating_add(self.fuel_per_byte.saturating_mul(input_bytes));
         standard.saturating_mul(budget.into()).min(self.fuel_max)
     }
 
-    /// The least budget under which a call that used so much would have had [`HEADROOM`] times as much fuel, and twice the
-    /// memory.
+    /// Returns the smallest budget that allows [`HEADROOM`] times the fuel and twice the memory that a call
+    /// `used`.
     pub fn budget_for(&self, input_bytes: u64, used: &Stats) -> u32 {
         let fuel = used.fuel.saturating_mul(HEADROOM).min(self.fuel_max);
         let memory = used.memory_bytes.saturating_mul(2).min(self.memory_max_bytes);
@@ -86,13 +90,14 @@ impl Limits {
         (1..BUDGET_MAX).find(is_enough).unwrap_or(BUDGET_MAX)
     }
 
-    /// Guest memory of all calls together: one may be as large as it gets while the others have their base twice.
+    /// Returns the limit on the guest memory of all calls together: the maximum for one call, plus twice the
+    /// base for each other call.
     pub fn guest_bytes_max(&self) -> u64 {
         let others = u64::from(self.concurrent_calls.saturating_sub(1));
         self.memory_max_bytes.saturating_add(others.saturating_mul(2 * self.memory_base_bytes))
     }
 
-    /// The linear memory that a call under this budget may use whose input has this many bytes.
+    /// Returns the linear memory limit of a call with this budget and input size.
     pub fn memory_bytes(&self, budget: u32, input_bytes: u64) -> u64 {
         self.memory_base_bytes
             .saturating_mul(budget.into())
@@ -118,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_for_a_call_leaves_room_for_larger_ones() {
+    fn the_budget_for_a_call_leaves_headroom_for_larger_ones() {
         let limits = Limits::default();
         let used = |fuel, memory_bytes| Stats { fuel, memory_bytes, micros: 0 };
         for (input_bytes, used, budget) in [

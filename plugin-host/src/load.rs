@@ -1,9 +1,10 @@
-//! What surrounds compiling: a core module is made a component before, and the ways into native code are found after.
+//! The steps around compilation: wrapping a core module in a component beforehand, and loading the native
+//! code afterwards.
 //!
-//! In come the bytes of an upload, of which nothing is believed, and native code, of which all is; out goes a component
-//! that is known to import nothing but the log and to fulfil one of the three worlds. A plain core module, as `cargo build --target
-//! wasm32-unknown-unknown` makes it, is wrapped here, so that an author needs no tool besides the compiler.
-//! Deliberately absent: adapters for WASI. A module that wants a clock or a file is refused by name.
+//! Uploads are untrusted, while native code is fully trusted. A loaded component is known to import only the
+//! log and to implement one of the three worlds. Plain core modules, as built by `cargo build --target
+//! wasm32-unknown-unknown`, are wrapped here, so that authors need no tool besides the compiler. There is no
+//! WASI adapter: a module that imports a clock or files is rejected with the name of the import.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -23,25 +24,25 @@ use crate::revision::Revision;
 use crate::sandbox::{self, Guest};
 use crate::text::printable;
 
-/// Interfaces a plugin may import: the log, and the types, which hold no function.
+/// The interfaces that a plugin may import: the log, and the types, which have no functions.
 const ALLOWED_IMPORTS: [&str; 2] = ["merganser:plugin/log@", "merganser:plugin/types@"];
 
-/// Bytes of a reason that quotes what the upload says.
+/// The maximum length of an error message that quotes the upload.
 pub(crate) const REASON_BYTES_MAX: usize = 1 << 10;
 
-/// Bytes of an import's name in the refusal.
+/// The maximum length of an import's name in an error message.
 const IMPORT_BYTES_MAX: usize = 128;
 
 fn forbidden(import: &str) -> Error {
     Error::ForbiddenImport(printable(import, IMPORT_BYTES_MAX))
 }
 
-/// What a library says of an upload, which it may quote: on one line, and short.
+/// Converts a library's error, which may quote the upload, into a short single-line message.
 pub(crate) fn malformed(error: impl fmt::Display) -> Error {
     Error::Malformed(printable(&format!("{error:#}"), REASON_BYTES_MAX))
 }
 
-/// Whether a component may import this.
+/// Fails unless a component may import `name`.
 pub(crate) fn import_allowed(name: &str) -> Result<(), Error> {
     match ALLOWED_IMPORTS.iter().any(|allowed| name.starts_with(allowed)) {
         true => Ok(()),
@@ -52,36 +53,41 @@ pub(crate) fn import_allowed(name: &str) -> Result<(), Error> {
 pub(crate) const ONE_WORLD: &str =
     "exports must be those of one world: resolve, or merge, or merge and operations";
 
-/// A component, ready to be instantiated, and the ways into it.
+/// A component that is ready to be instantiated, and its exported functions.
 pub(crate) struct Compiled {
     pub(crate) pre: InstancePre<Guest>,
     pub(crate) exports: Exports,
     /// The upload was a core module.
     pub(crate) wrapped: bool,
-    /// What reaches the node's log of all its calls.
+    /// The rate limit on the log lines of all calls to this plugin.
     pub(crate) log_rate: Arc<LogRate>,
 }
 
-/// The linker that every plugin gets: the log and nothing else.
+/// Creates the linker for all plugins, which provides only the log.
 pub(crate) fn linker(engine: &Engine) -> Result<Linker<Guest>, Error> {
     let mut linker = Linker::new(engine);
     sandbox::add_log(&mut linker).map_err(|e| Error::Engine(format!("{e:#}")))?;
     Ok(linker)
 }
 
-/// Takes native code that was compiled before, and finds the ways into it.
+/// Loads previously compiled native code and looks up its exports.
 ///
 /// # Safety
-/// The code must come from [`crate::compile`] for these engine settings: it runs with the node's own rights.
+///
+/// The code must come from [`crate::compile`] for these engine settings, because it runs with the node's
+/// privileges.
 pub(crate) unsafe fn load(
     engine: &Engine,
     linker: &Linker<Guest>,
     native: &[u8],
     wrapped: bool,
 ) -> Result<Compiled, Error> {
-    // SAFETY: the caller vouches for the bytes.
+    // SAFETY: the caller guarantees the origin of the bytes.
     let component = unsafe { Component::deserialize(engine, native) }.map_err(|e| {
-        Error::Compiler(printable(&format!("its code does not fit the engine: {e:#}"), REASON_BYTES_MAX))
+        Error::Compiler(printable(
+            &format!("its native code is incompatible with the engine: {e:#}"),
+            REASON_BYTES_MAX,
+        ))
     })?;
 
     for (name, _) in component.component_type().imports(engine) {
@@ -104,13 +110,13 @@ pub(crate) fn is_core_module(wasm: &[u8]) -> Result<bool, Error> {
     }
 }
 
-/// Makes a component of a core module that exports the functions of a world under their canonical names.
+/// Wraps a core module that exports a world's functions under their canonical names in a component.
 ///
-/// The encoder does not get the metadata that `wit-bindgen` left in the module: decoding it recurses as deep as it says,
-/// and a forged one (packages that need each other) overflows our stack. It gets our own encoding of `revision`, for the
-/// world that the module's exports tell.
+/// The metadata that `wit-bindgen` embedded is not passed to the encoder, because decoding it recurses
+/// without a bound, and forged metadata (mutually dependent packages) would overflow the stack. The encoder
+/// gets our own encoding of `revision` instead, for the world that the module's exports imply.
 pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> {
-    let (mut bare, exports) = take_apart(module)?;
+    let (mut bare, exports) = strip_module(module)?;
     let exports_of = |interface: &str| {
         let prefix = format!("merganser:plugin/{interface}@1.0.0#");
         exports.iter().any(|name| name.starts_with(&prefix))
@@ -122,7 +128,7 @@ pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> 
         _ => return Err(Error::WrongExports(ONE_WORLD.into())),
     };
 
-    // The encoder is a build tool at heart: a module that is valid and yet odd may well reach an `unwrap` of it.
+    // The encoder is designed as a build tool, so a valid but unusual module may make it panic.
     let wrapped = catch_unwind(AssertUnwindSafe(|| {
         let mut wit = wit_parser::Resolve::default();
         let package = wit.push_str("plugin.wit", revision.wit())?;
@@ -133,13 +139,13 @@ pub(crate) fn wrap(module: &[u8], revision: Revision) -> Result<Vec<u8>, Error> 
     match wrapped {
         Ok(Ok(component)) => Ok(component),
         Ok(Err(e)) => Err(Error::WrongExports(printable(&format!("{e:#}"), REASON_BYTES_MAX))),
-        Err(_) => Err(Error::Malformed("core module cannot be made a component".into())),
+        Err(_) => Err(Error::Malformed("core module cannot be wrapped in a component".into())),
     }
 }
 
-/// The module without its custom sections (but for the names of functions, which traps are told with), and the names
-/// of its exports. Refuses imports other than ours by name.
-fn take_apart(module: &[u8]) -> Result<(Vec<u8>, Vec<String>), Error> {
+/// Returns the module without its custom sections (except function names, which trap messages use), and the
+/// names of its exports. Fails on a forbidden import.
+fn strip_module(module: &[u8]) -> Result<(Vec<u8>, Vec<String>), Error> {
     let (mut bare, mut exports) = (module[..8].to_vec(), Vec::new());
     for payload in wasmparser::Parser::new(0).parse_all(module) {
         let payload = payload.map_err(malformed)?;

@@ -1,17 +1,14 @@
-//! How many lines of a plugin reach the node's log: some at once, and then so many a second, whatever the number of calls.
-//!
-//! In: a line that wants to be written, and the time. Out: whether it may, and how many were dropped since the last that
-//! might. Absent: the lines themselves.
+//! A token bucket that limits how many of a plugin's log lines reach the node's log, across all its calls.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Lines that may come at once.
+/// The number of lines allowed in a burst.
 const BURST: f64 = 200.0;
-/// Lines a second after that.
+/// The sustained rate, in lines per second.
 const PER_S: f64 = 20.0;
 
-/// One for each plugin.
+/// The log rate limiter of one plugin.
 #[derive(Debug)]
 pub(crate) struct LogRate(Mutex<State>);
 
@@ -27,7 +24,8 @@ impl LogRate {
         LogRate(Mutex::new(State { left: BURST, at: now, dropped: 0 }))
     }
 
-    /// None where the line is dropped; else how many were dropped before it.
+    /// Returns `None` if the line must be dropped, and otherwise the number of lines dropped since the last
+    /// one allowed.
     pub(crate) fn take(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let since = now.saturating_duration_since(state.at).as_secs_f64();
@@ -48,15 +46,15 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_flood_is_cut_to_its_rate_and_what_was_dropped_is_told() {
+    fn a_flood_is_rate_limited_and_dropped_lines_are_counted() {
         let start = Instant::now();
         let rate = LogRate::new(start);
         // A thousand lines a second for ten seconds.
         let written =
             (0..10_000).filter(|line| rate.take(start + Duration::from_millis(*line)).is_some()).count();
         assert!((395..=405).contains(&written), "{written}");
-        let told = rate.take(start + Duration::from_secs(60));
-        assert!(told.is_some_and(|dropped| dropped > 0), "{told:?}");
+        let reported = rate.take(start + Duration::from_secs(60));
+        assert!(reported.is_some_and(|dropped| dropped > 0), "{reported:?}");
         assert_eq!(rate.take(start + Duration::from_secs(60)), Some(0));
     }
 }

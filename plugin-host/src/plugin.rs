@@ -1,18 +1,20 @@
-//! Who a plugin is: its hash, its world, what it says of itself.
+//! A plugin's identity and metadata: its hash, its world and its description.
 //!
-//! A plugin is immutable and addressed by the BLAKE3 hash of the uploaded bytes; name and version are for people.
+//! A plugin is immutable and is addressed by the BLAKE3 hash of the uploaded bytes. Its name and version are
+//! only for display.
 
 use std::fmt;
 use std::str::FromStr;
 
 use crate::revision::Revision;
 
-/// BLAKE3 of the uploaded bytes: a plugin's identity in metadata, metrics, receipts and the conflict log.
+/// The BLAKE3 hash of the uploaded bytes, which identifies a plugin in metadata, metrics, receipts and the
+/// conflict log.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PluginHash(pub [u8; 32]);
 
 impl PluginHash {
-    /// The hash of these uploaded bytes.
+    /// Computes the hash of an upload.
     pub fn of(wasm: &[u8]) -> PluginHash {
         PluginHash(*blake3::hash(wasm).as_bytes())
     }
@@ -30,7 +32,7 @@ impl fmt::Debug for PluginHash {
     }
 }
 
-/// The text is not 64 hexadecimal digits.
+/// The error for text that is not 64 hexadecimal digits.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a plugin hash has 64 hexadecimal digits")]
 pub struct NotAHash;
@@ -52,19 +54,19 @@ impl FromStr for PluginHash {
     }
 }
 
-/// Which of the three contracts a plugin fulfils.
+/// The WIT world that a plugin implements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum World {
     /// Any deterministic function of a sibling set.
     Resolver,
-    /// A join semilattice: PUT is a join.
+    /// A join semilattice, in which a put merges its value into the state.
     Lattice,
     /// A lattice with operations and queries.
     ReplicatedType,
 }
 
 impl World {
-    /// The name that the WIT package gives it.
+    /// Returns the name used in the WIT package.
     pub fn name(self) -> &'static str {
         match self {
             World::Resolver => "resolver",
@@ -80,7 +82,8 @@ impl fmt::Display for World {
     }
 }
 
-/// What a plugin says of itself. For people; identity is the hash.
+/// The description that a plugin declares. The name and version are only for display; the hash identifies the
+/// plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The plugin's name, at most 64 bytes.
@@ -89,21 +92,21 @@ pub struct Description {
     pub version: String,
     /// One or two sentences, at most 1 KiB.
     pub summary: String,
-    /// How many times the standard amount of fuel and memory its calls may use, where the keyspace does not say
-    /// otherwise: 1 to [`crate::BUDGET_MAX`].
+    /// The multiplier for the standard fuel and memory limits of its calls, from 1 to [`crate::BUDGET_MAX`].
+    /// A keyspace can override it.
     pub budget: u32,
 }
 
-/// What the host learned when it admitted a plugin.
+/// The metadata of a loaded plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loaded {
     /// The plugin's identity.
     pub hash: PluginHash,
-    /// The contract it fulfils.
+    /// The world that the plugin implements.
     pub world: World,
-    /// The revision of the contract by which it is called.
+    /// The interface revision with which the plugin is called.
     pub revision: Revision,
-    /// What it says of itself.
+    /// The description that the plugin declares.
     pub description: Description,
     /// Size of the upload.
     pub size_bytes: usize,

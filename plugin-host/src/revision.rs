@@ -41,7 +41,7 @@ impl Revision {
         }
     }
 
-    /// The functions of all worlds. Only types from the same validator can be compared.
+    /// Returns the functions of all worlds. Types are comparable only if they come from the same validator.
     fn functions(self, validator: &mut Validator) -> Result<Functions, Error> {
         let every = "world every { include replicated-type; export resolve; }";
         let encode = || {
@@ -55,7 +55,7 @@ impl Revision {
     }
 }
 
-/// Validates an upload and returns its revision. An upload whose functions fit neither revision is refused.
+/// Validates an upload and returns its revision. Fails if its functions match neither revision.
 pub(crate) fn validate(wasm: &[u8], is_core_module: bool) -> Result<Revision, Error> {
     let mut validator = Validator::new_with_features(admission::for_validation());
     let types = validator.validate_all(wasm).map_err(malformed)?;
@@ -76,8 +76,8 @@ pub(crate) fn validate(wasm: &[u8], is_core_module: bool) -> Result<Revision, Er
         (None, Some(_)) => Ok(Revision::First),
         (Some(_), None) => Ok(Revision::Second),
         (None, None) if retires => Ok(Revision::Second),
-        // Nothing says which. The second revision only appends fields to the answers of a resolver or a lattice, so
-        // the first one reads exactly the bytes that a module of either revision writes.
+        // The revision is ambiguous. The second revision only appends fields to the answers of resolvers and
+        // lattices, so the first can read what a module of either revision writes.
         (None, None) => Ok(Revision::First),
         (Some(first), Some(second)) => {
             let reason = format!(
@@ -115,7 +115,7 @@ impl<'a> Outline<'a> {
                         outline.exports.push(export.map_err(malformed)?.name.name);
                     }
                 }
-                // Libraries may embed metadata of other packages, which is of no interest.
+                // Ignore metadata that libraries embed for other packages.
                 Payload::CustomSection(section)
                     if section.name().starts_with("component-type")
                         && section.data().windows(PACKAGE.len()).any(|bytes| bytes == PACKAGE.as_bytes()) =>
@@ -180,7 +180,8 @@ impl Functions {
         Ok(Functions { types, functions })
     }
 
-    /// The name of the first function to which `contract` gives another type. Functions that it lacks are never called.
+    /// Returns the name of the first function whose type differs in `contract`. Functions that `contract`
+    /// lacks are ignored, because they are never called.
     fn mismatch(&self, contract: &Functions) -> Option<String> {
         let differs = |(name, own): &&(String, ComponentEntityType)| {
             let expected = contract.functions.iter().find(|(known, _)| known == name);
@@ -210,7 +211,7 @@ impl Functions {
     }
 }
 
-/// The functions of an exported instance, if its name is that of one of the contract's interfaces.
+/// Returns the functions of an exported instance, if it is one of the contract's interfaces.
 fn functions_of(
     types: &Types,
     name: &str,

@@ -1,6 +1,6 @@
-//! What surrounds one call: the guest's memory limit, its bounded log, and the reading of what went wrong.
+//! The sandbox of one call: the guest's memory limit, its bounded log, and the classification of failures.
 //!
-//! A fresh [`Guest`] is made for every call and dropped after it, so nothing a plugin does outlives its answer.
+//! Each call gets a fresh [`Guest`], so no plugin state outlives the call.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,29 +16,29 @@ use crate::log_rate::LogRate;
 use crate::plugin::PluginHash;
 use crate::text::printable;
 
-/// Most table elements that a guest may have; the pool reserves as many.
+/// The maximum number of elements in a guest's table, which matches what the pool reserves.
 const TABLE_ELEMENTS_MAX: usize = 32 << 10;
-/// Fuel that a line of the log costs, as much as writing it takes the host.
+/// The fuel charged per log line, which reflects the host's cost of writing it.
 const LOG_CALL_FUEL: u64 = 2_000;
-/// Fuel that each byte of the line costs, also of what is cut off.
+/// The fuel charged per byte of a log line, including truncated bytes.
 const LOG_BYTE_FUEL: u64 = 10;
-/// Guest functions named in a trap's message.
+/// The maximum number of guest functions named in a trap's message.
 const FRAMES_NAMED_MAX: usize = 4;
 
-/// The host's side of one call.
+/// The host-side state of one call.
 pub(crate) struct Guest {
     plugin: PluginHash,
     memory_bytes_max: u64,
-    /// Largest size the linear memory had.
+    /// The peak size of the linear memory.
     pub(crate) memory_bytes: u64,
-    /// The guest asked for more memory or table than it may have.
+    /// The guest tried to grow a memory or table beyond its limit.
     growth_denied: bool,
-    /// The node could not give what the guest may have.
+    /// Why the node could not provide memory that was within the guest's limit.
     host_failed: Option<String>,
-    /// Guest memory of all calls of the node, of which this call's part is given back at its end.
+    /// The total guest memory of all calls on the node. This call's share is released when it ends.
     all_bytes: Arc<AtomicU64>,
     all_bytes_max: u64,
-    /// Sizes of this call's memories, added up.
+    /// The total size of this call's memories.
     own_bytes: u64,
     log_rate: Arc<LogRate>,
     log_lines_left: usize,
@@ -46,7 +46,7 @@ pub(crate) struct Guest {
     log_lines_hidden: u64,
     /// The latest line beyond the limit, written at the end so that the tail is never hidden.
     log_tail: Option<(Level, String)>,
-    /// The latest error line: usually the panic that a trap is about.
+    /// The latest error line, which is usually the panic message behind a trap.
     last_error: Option<String>,
 }
 
@@ -76,7 +76,7 @@ impl Guest {
         }
     }
 
-    /// Writes what the log limit held back.
+    /// Writes the last line that the log limit suppressed, if any.
     pub(crate) fn finish_log(&mut self) {
         if let Some((level, line)) = self.log_tail.take() {
             let hidden = self.log_lines_hidden - 1;
@@ -84,7 +84,7 @@ impl Guest {
         }
     }
 
-    /// Turns what wasmtime reports into what the cluster is told.
+    /// Classifies a wasmtime error as a [`Failure`].
     pub(crate) fn failure(&self, error: &wasmtime::Error) -> Failure {
         if let Some(reason) = &self.host_failed {
             return Failure::Host(reason.clone());
@@ -94,12 +94,13 @@ impl Guest {
             Some(Trap::Interrupt) => Failure::Timeout,
             _ if self.growth_denied => Failure::OutOfMemory,
             Some(trap) => Failure::Trap(self.trap_text(*trap, error)),
-            // The error's causes are what is wrong; in front of them comes a trace of the guest.
+            // The root cause describes the problem; the outer layers only add a guest backtrace.
             None => Failure::BadAnswer(printable(&error.root_cause().to_string(), self.log_line_bytes_max)),
         }
     }
 
-    /// As [`Guest::failure`], of an instance that did not come about: what is no trap and no denial, the node lacked.
+    /// Like [`Guest::failure`], for a failed instantiation. Anything other than a trap or an exceeded limit
+    /// is a host failure.
     pub(crate) fn failure_to_start(&self, error: &wasmtime::Error) -> Failure {
         match self.failure(error) {
             Failure::BadAnswer(reason) => Failure::Host(reason),
@@ -107,14 +108,14 @@ impl Guest {
         }
     }
 
-    /// Ends the call. The guest never sees that it was refused: what it answered then would depend on limits and on
-    /// the machine, and two nodes would settle one conflict in two ways (P8).
+    /// Aborts the call. The guest must never observe a denied allocation: its answer would then depend on the
+    /// limits and the machine, and two nodes could resolve one conflict differently (P8).
     fn deny(&mut self) -> wasmtime::Result<bool> {
         self.growth_denied = true;
-        Err(wasmtime::Error::msg("the guest asked for more memory than it may have"))
+        Err(wasmtime::Error::msg("the guest exceeded its memory limit"))
     }
 
-    fn lacks(&mut self, reason: String) -> wasmtime::Error {
+    fn host_error(&mut self, reason: String) -> wasmtime::Error {
         let error = wasmtime::Error::msg(reason.clone());
         self.host_failed = Some(reason);
         error
@@ -143,7 +144,9 @@ impl ResourceLimiter for Guest {
         }
         if self.all_bytes.fetch_add(more, Ordering::Relaxed).saturating_add(more) > self.all_bytes_max {
             self.all_bytes.fetch_sub(more, Ordering::Relaxed);
-            return Err(self.lacks("the calls under way hold all the memory there is for guests".into()));
+            return Err(
+                self.host_error("the memory for plugin calls is exhausted by other running calls".into())
+            );
         }
         self.own_bytes = own;
         self.memory_bytes = self.memory_bytes.max(own);
@@ -151,7 +154,7 @@ impl ResourceLimiter for Guest {
     }
 
     fn memory_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
-        // Beyond what the guest itself said it would ever want, or there is none.
+        // The guest exceeded the maximum that it declared itself, or the allocation failed.
         match self.host_failed.is_some() || self.growth_denied {
             true => Err(error),
             false => self.deny().map(|_| ()),
@@ -176,8 +179,8 @@ impl Drop for Guest {
     }
 }
 
-/// Defines the log, the only function that a guest can call. Its text costs fuel by the byte and is looked at where it
-/// lies in the guest's memory, so that no guest makes the host copy for nothing.
+/// Defines the log, which is the only function that a guest can call. The text costs fuel per byte and is
+/// read in place, so that a guest cannot make the host copy data for free.
 pub(crate) fn add_log(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     let mut log = linker.instance("merganser:plugin/log@1.0.0")?;
     log.func_wrap("write", |mut store: StoreContextMut<'_, Guest>, (level, message): (Level, WasmStr)| {
@@ -209,7 +212,7 @@ impl Guest {
         }
     }
 
-    /// To the node's log, as far as this plugin's rate allows.
+    /// Writes a line to the node's log, subject to the plugin's rate limit.
     fn forward(&self, level: Level, line: &str) {
         let plugin = &self.plugin;
         let Some(dropped) = self.log_rate.take(Instant::now()) else { return };

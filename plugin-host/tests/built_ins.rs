@@ -1,4 +1,4 @@
-//! The shipped artifacts are what they say, and each does what it is for, through the host.
+//! Tests that the built-in plugins match their listed hashes and behave correctly through the host.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,7 +9,7 @@ use merganser_plugin_host::{
     built_in,
 };
 
-/// One host for all tests here; a plugin is compiled when a test first asks for it, because Automerge takes seconds.
+/// The host shared by these tests. Plugins are compiled on first use, because Automerge takes seconds.
 pub(crate) static HOST: LazyLock<Host> = LazyLock::new(|| Host::new(Limits::default()).expect("an engine"));
 
 pub(crate) fn plugin(name: &str) -> PluginHash {
@@ -29,13 +29,13 @@ pub(crate) fn resolve(name: &str, siblings: Vec<Sibling>) -> Answer {
     HOST.call(&plugin(name), call).0.expect(name)
 }
 
-/// An operation without an id that follows its actor's one before.
+/// Returns an operation without an id that directly follows its actor's previous one.
 pub(crate) fn operation(body: impl Into<Bytes>, dot: (u64, u64)) -> Operation {
     let (previous, millis) = (dot.1 - 1, 1_700_000_000_000 + dot.1);
     Operation { body: body.into(), dot, previous, millis, logical: 0, op_id: Bytes::new(), seen: None }
 }
 
-/// What a resolver keeps.
+/// Returns a resolver's answer that keeps `value`.
 pub(crate) fn kept(value: impl Into<Bytes>) -> Answer {
     Answer::Keep { value: value.into(), content_type: None }
 }

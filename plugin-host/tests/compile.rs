@@ -1,4 +1,4 @@
-//! Compiling in a child process, and what is kept of it on disk.
+//! Tests of compilation in a child process, and of the disk cache.
 
 use std::path::PathBuf;
 use std::sync::Mutex;
@@ -7,14 +7,15 @@ use merganser_plugin_host::{Cache, Compiler, Error, Host, Limits, built_in};
 
 use crate::guests::resolver;
 
-/// The CPU of children is counted for the whole process. So the corpus is not timed beside a test whose children work for seconds.
+/// The CPU time of children is counted per process, so the corpus must not be timed while another test runs
+/// expensive children.
 pub(crate) static COSTLY_CHILDREN: Mutex<()> = Mutex::new(());
 
 fn child() -> Compiler {
     Compiler::Child { program: PathBuf::from(env!("CARGO_BIN_EXE_compile-plugin")), args: Vec::new() }
 }
 
-/// Compiles nothing: what it loads was compiled before.
+/// Returns a compiler that always fails, so that only cached plugins can be loaded.
 fn no_compiler() -> Compiler {
     Compiler::Child { program: PathBuf::from("/nonexistent/compiler"), args: Vec::new() }
 }
@@ -36,7 +37,7 @@ fn the_next_start_reads_native_code_that_its_own_key_vouches_for_and_no_other() 
     let start =
         |compiler| Host::with(Limits::default(), compiler, Some(Cache::open(dir.path()).unwrap())).unwrap();
     let missing = start(no_compiler()).load(&wasm).unwrap_err();
-    assert!(matches!(missing, Error::Host(_)) && missing.is_passing(), "{missing:?}");
+    assert!(matches!(missing, Error::Host(_)) && missing.is_transient(), "{missing:?}");
     let loaded = start(child()).load(&wasm).unwrap();
     assert_eq!(start(no_compiler()).load(&wasm).unwrap().hash, loaded.hash);
 
@@ -47,34 +48,34 @@ fn the_next_start_reads_native_code_that_its_own_key_vouches_for_and_no_other() 
     bytes[middle] ^= 1;
     std::fs::write(&native, bytes).unwrap();
     assert!(matches!(start(no_compiler()).load(&wasm), Err(Error::Host(_))));
-    // Compiled anew, and kept anew; forgotten on disk too when it is unloaded.
+    // The plugin is recompiled and cached again. Unloading it removes the cached file.
     let host = start(child());
     assert_eq!(host.load(&wasm).unwrap().hash, loaded.hash);
     assert!(native.exists() && host.unload(&loaded.hash) && !native.exists());
 }
 
 #[test]
-fn a_compiler_that_says_nothing_is_the_nodes_fault_and_passes() {
+fn a_compiler_without_output_is_a_transient_host_error() {
     for script in ["exit 0", "exit 1"] {
         let compiler =
             Compiler::Child { program: PathBuf::from("/bin/sh"), args: vec!["-c".into(), script.into()] };
         let host = Host::with(Limits::default(), compiler, None).unwrap();
         let error = host.load(&resolver("(unreachable)")).unwrap_err();
-        assert!(error.is_passing(), "{error:?}");
+        assert!(error.is_transient(), "{error:?}");
     }
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn an_upload_is_compiled_at_the_lowest_priority_and_at_the_nodes_own_where_that_starves() {
-    // A child of the lowest priority gets nowhere, as on a busy machine. Any other child compiles.
+    // A child at the lowest priority makes no progress, as on a busy machine. Any other child compiles.
     let script = r#"[ "$(nice)" = 19 ] && exec tail -f /dev/null; exec "$0""#;
     let args = ["-c", script, env!("CARGO_BIN_EXE_compile-plugin")].map(String::from).into();
     let compiler = Compiler::Child { program: PathBuf::from("/bin/sh"), args };
     let (host, wasm) = (Host::with(Limits::default(), compiler, None).unwrap(), resolver("(unreachable)"));
     let began = std::time::Instant::now();
     host.load(&wasm).unwrap();
-    assert!(began.elapsed().as_secs() >= 1, "no child of the lowest priority was waited for");
+    assert!(began.elapsed().as_secs() >= 1, "the lowest-priority attempt was skipped");
 }
 
 #[cfg(target_os = "linux")]

@@ -1,14 +1,14 @@
-//! What calls of the shipped replicated types cost, in Wasm, on keys that remember some hundred operations.
+//! Measures the fuel that the built-in replicated types use on keys that remember a few hundred operations.
 //!
-//! Fuel is the same on every machine, so a limit is a test; the figures are printed for whoever changes a type:
-//! `cargo test --workspace --test main costs:: -- --nocapture`.
+//! Fuel is the same on every machine, so the limits can be asserted. To print the measurements, run `cargo
+//! test --workspace --test main costs:: -- --nocapture`.
 
 use bytes::Bytes;
 use merganser_plugin_host::{Answer, Call, KeyInfo, Operation};
 
 use crate::built_ins::{HOST, plugin};
 
-/// The operations of one client, or each of another one.
+/// Whether all operations come from one client, or each from a different one.
 #[derive(Debug, Clone, Copy)]
 enum Clients {
     One,
@@ -18,7 +18,7 @@ use Clients::{Many, One};
 
 const OPERATIONS: u64 = 400;
 
-/// Clients and actors have numbers of any size.
+/// Spreads small numbers over the whole range, as real client and actor ids are.
 fn spread(n: u64) -> u64 {
     n.wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -31,12 +31,12 @@ fn body(name: &str, n: u64) -> String {
     }
 }
 
-/// The median of thousand units of fuel that each of `apply`, `merge`, `validate` and `query` takes, once there are 200 operations,
-/// and the bytes of the state.
+/// Returns the median fuel, in thousands, of `apply`, `merge`, `validate` and `query` after the first 200
+/// operations, and the final size of the state.
 fn costs(name: &str, actors: u64, clients: Clients) -> ([u64; 4], usize) {
     let plugin = plugin(name);
     let mut fuel: [Vec<u64>; 4] = Default::default();
-    let mut ask = |at: usize, call: Call, counts: bool| {
+    let mut measure = |at: usize, call: Call, counts: bool| {
         let (answer, stats) = HOST.call(&plugin, call);
         if counts {
             fuel[at].push(stats.fuel / 1000);
@@ -57,12 +57,15 @@ fn costs(name: &str, actors: u64, clients: Clients) -> ([u64; 4], usize) {
         };
         let (key, counts) = (KeyInfo::default(), n > OPERATIONS / 2);
         let call = Call::Apply { key: key.clone(), state: state.clone(), operation };
-        let Answer::Value(after) = ask(0, call, counts) else { panic!("{name} refuses an operation") };
+        let Answer::Value(after) = measure(0, call, counts) else { panic!("{name} refuses an operation") };
         if let Some(before) = state.filter(|_| counts) {
             let states = vec![before, after.clone()];
-            assert_eq!(ask(1, Call::Merge { key: key.clone(), states }, true), Answer::Value(after.clone()));
-            ask(2, Call::Validate { key: key.clone(), value: after.clone() }, true);
-            ask(3, Call::Query { key, state: after.clone(), path: Bytes::new() }, true);
+            assert_eq!(
+                measure(1, Call::Merge { key: key.clone(), states }, true),
+                Answer::Value(after.clone())
+            );
+            measure(2, Call::Validate { key: key.clone(), value: after.clone() }, true);
+            measure(3, Call::Query { key, state: after.clone(), path: Bytes::new() }, true);
         }
         state = Some(after);
     }
@@ -73,7 +76,7 @@ fn costs(name: &str, actors: u64, clients: Clients) -> ([u64; 4], usize) {
     (medians, state.map_or(0, |state| state.len()))
 }
 
-/// The most is what the first version took, which remembered 32 operations and no more.
+/// The limits are the costs of an implementation that remembered only 32 operations.
 #[test]
 fn a_call_of_a_replicated_type_costs_little() {
     let mut too_much = Vec::new();

@@ -1,6 +1,6 @@
-//! Automerge documents of ordinary sizes, in Wasm and under the budget that the plugin has on every node. Each packs to a few
-//! hundred bytes, so that bytes say nothing of what a document costs. What is in the files says
-//! `plugins/automerge/tests/data/README.md`.
+//! Tests Automerge documents of realistic sizes in Wasm, with the plugin's production budget. Each compresses
+//! to a few hundred bytes, so its size says nothing about its cost. `plugins/automerge/tests/data/README.md`
+//! describes the files.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use merganser_plugin_host::{
 
 use crate::built_ins::operation;
 
-/// With the fuel and memory of every node, and patience for machines that do much else.
+/// A host with the production fuel and memory limits, and a long timeout for busy machines.
 static HOST: LazyLock<(Host, PluginHash)> = LazyLock::new(|| {
     let host = Host::new(Limits { wall: Duration::from_secs(300), ..Limits::default() }).expect("an engine");
     let automerge = built_in().iter().find(|plugin| plugin.name == "automerge").expect("it ships");
@@ -25,26 +25,26 @@ fn file(name: &str) -> Bytes {
     std::fs::read(path).expect(name).into()
 }
 
-fn ask(call: Call) -> (Result<Answer, Failure>, Stats) {
+fn invoke(call: Call) -> (Result<Answer, Failure>, Stats) {
     HOST.0.call(&HOST.1, call)
 }
 
 fn put(value: Bytes) -> Result<Answer, Failure> {
-    ask(Call::Validate { key: KeyInfo::default(), value }).0
+    invoke(Call::Validate { key: KeyInfo::default(), value }).0
 }
 
 fn apply(state: Option<Bytes>, body: Bytes) -> Result<Answer, Failure> {
-    ask(Call::Apply { key: KeyInfo::default(), state, operation: operation(body, (1, 1)) }).0
+    invoke(Call::Apply { key: KeyInfo::default(), state, operation: operation(body, (1, 1)) }).0
 }
 
 fn merge(states: &[&Bytes]) -> Bytes {
     let states = states.iter().copied().cloned().collect();
-    value(ask(Call::Merge { key: KeyInfo::default(), states }).0)
+    value(invoke(Call::Merge { key: KeyInfo::default(), states }).0)
 }
 
 fn query(state: &Bytes, path: &str) -> String {
     let path = Bytes::copy_from_slice(path.as_bytes());
-    let answer = ask(Call::Query { key: KeyInfo::default(), state: state.clone(), path }).0;
+    let answer = invoke(Call::Query { key: KeyInfo::default(), state: state.clone(), path }).0;
     String::from_utf8(value(answer).into()).expect("text")
 }
 
@@ -77,7 +77,7 @@ fn ordinary_documents_are_put_applied_read_and_joined() {
 }
 
 #[test]
-fn two_sides_that_typed_on_apart_are_joined_and_typed_on() {
+fn concurrent_edits_are_merged_and_remain_editable() {
     let base = file("typed-40000");
     let [left, right] = ["left", "right"].map(|side| file(&format!("typed-40000-{side}")));
     let [left_side, right_side] =
@@ -87,18 +87,18 @@ fn two_sides_that_typed_on_apart_are_joined_and_typed_on() {
     let text = query(&joined, "text");
     let end = &text[40_000..];
     assert!(end == "leftright" || end == "rightleft", "{end}");
-    // The other side's changes come once more, and change nothing.
+    // Applying the other side's changes again has no effect.
     assert_eq!(query(&value(apply(Some(joined), left)), "text"), text);
 }
 
-/// F8: a put took the first two, and an operation all; then nobody could read the document.
+/// Accepting any of these documents would leave a key that is too expensive to read.
 #[test]
 fn what_nobody_could_read_is_refused_by_puts_and_operations_for_little_fuel() {
     let good = file("maps-64");
     for name in ["text-5000000", "string-50000000", "string-50000000-change", "maps-1000"] {
         let bomb = file(name);
         let call = Call::Validate { key: KeyInfo::default(), value: bomb.clone() };
-        let (answer, stats) = ask(call);
+        let (answer, stats) = invoke(call);
         let answers = [answer, apply(None, bomb.clone()), apply(Some(good.clone()), bomb)];
         for answer in answers {
             assert!(
@@ -110,7 +110,8 @@ fn what_nobody_could_read_is_refused_by_puts_and_operations_for_little_fuel() {
     }
 }
 
-/// Each side is within the limit of operations. Joined they are above it: readable, and they take no more.
+/// Each side is within the size limit for operations, but their merge exceeds it. It stays readable, and
+/// rejects further operations.
 #[test]
 fn what_joins_made_larger_than_operations_may_is_read_and_grows_no_more() {
     let [left, right] = ["aa", "bb"].map(|actor| file(&format!("nulls-300000-{actor}")));

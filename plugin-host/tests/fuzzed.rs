@@ -1,5 +1,5 @@
-//! The committed corpus of the fuzz targets, through the same functions, on stable and in seconds. What a fuzzer finds is
-//! put there, so it stays found: docs/internals/testing.md.
+//! Replays the committed fuzz corpus through the fuzz targets' functions, on stable Rust and in seconds. Add
+//! inputs that a fuzzer finds to the corpus as regression tests; see docs/internals/testing.md.
 
 #[path = "../../fuzz/src/admission.rs"]
 #[expect(unreachable_pub, reason = "the fuzz targets call it from outside")]
@@ -8,7 +8,7 @@ mod admission;
 #[expect(unreachable_pub, reason = "the fuzz targets call it from outside")]
 mod answers;
 
-/// Every input of a target, which panics where it breaks a promise.
+/// Runs every corpus input of a target, which panics if an invariant is violated.
 fn replay(target: &str, run: fn(&[u8])) {
     let corpus = format!("{}/../fuzz/corpus/{target}", env!("CARGO_MANIFEST_DIR"));
     let inputs: Vec<_> =
@@ -17,7 +17,7 @@ fn replay(target: &str, run: fn(&[u8])) {
     for input in inputs {
         let bytes = std::fs::read(&input).unwrap();
         if std::panic::catch_unwind(|| run(&bytes)).is_err() {
-            panic!("{} breaks a promise; see above", input.display());
+            panic!("{} violates an invariant; see above", input.display());
         }
     }
 }

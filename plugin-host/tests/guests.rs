@@ -1,15 +1,16 @@
-//! Makes guests from WAT: a core module with the metadata of a world embedded, as a compiler would leave it, and a body
-//! for the one function that the test is about.
+//! Builds guests from WAT: a core module with a world's metadata embedded, as a compiler would produce it,
+//! and a custom body for the function under test.
 //!
-//! The canonical ABI, as far as it is needed here: strings and lists are (pointer, length); a key is three of them; what does
-//! not fit a register is returned by pointer. `$out` is such a place, all zeros: ok, none, or keep of nothing.
+//! In the canonical ABI, strings and lists are (pointer, length), a key is three of them, and results that do
+//! not fit in a register are returned by pointer. `$out` points to a zeroed result area, which reads as ok,
+//! none, or keep with an empty value.
 
 use wit_component::{StringEncoding, embed_component_metadata};
 
-/// A resolver. `resolve` is the body of a function with the parameters `$siblings` and `$count`; it leaves a pointer to a
-/// verdict: tag (0 keep, 1 delete, 2 unresolved) at 0, pointer at 4, length at 8, and for a keep the content type's tag at
-/// 12. A sibling takes 48 bytes; the tag of its
-/// content is at 24, pointer at 28, length at 32.
+/// Builds a resolver. `resolve` is the body of a function with the parameters `$siblings` and `$count`. It
+/// returns a pointer to a verdict: the tag (0 keep, 1 delete, 2 unresolved) at offset 0, a pointer at 4, a
+/// length at 8, and for keep, the content type's tag at 12. A sibling takes 48 bytes, with its content's tag
+/// at 24, pointer at 28 and length at 32.
 pub(crate) fn resolver(resolve: &str) -> Vec<u8> {
     resolver_with("", resolve)
 }
@@ -25,8 +26,9 @@ pub(crate) fn resolver_with(fields: &str, resolve: &str) -> Vec<u8> {
     module("resolver", &format!("{REALLOC} {fields} {function}"))
 }
 
-/// A lattice. `merge` is the body of a function with the parameters `$states` and `$count`; it leaves a pointer to a result:
-/// tag (0 ok) at 0, pointer at 4, length at 8. A state takes 8 bytes: pointer, length.
+/// Builds a lattice. `merge` is the body of a function with the parameters `$states` and `$count`. It returns
+/// a pointer to a result: the tag (0 ok) at offset 0, a pointer at 4 and a length at 8. A state takes 8
+/// bytes: pointer and length.
 pub(crate) fn lattice(merge: &str) -> Vec<u8> {
     let functions = format!(
         r#"(func (export "merganser:plugin/merge@1.0.0#merge")
@@ -47,7 +49,7 @@ pub(crate) fn resolver_with_allocator(realloc: &str) -> Vec<u8> {
     module("resolver", &format!("{realloc} {resolve}"))
 }
 
-/// Never frees: an instance lives for one call.
+/// A bump allocator. It never frees, because an instance lives for one call.
 const REALLOC: &str = r#"
     (func $alloc (export "cabi_realloc") (param $old i32) (param $size i32) (param $align i32) (param $new i32) (result i32)
       (local $at i32)
@@ -60,7 +62,7 @@ const REALLOC: &str = r#"
             (br $more))))
       (local.get $at))"#;
 
-/// What every guest has: a memory, a heap, and the interface `plugin` with defaults.
+/// Builds a guest with a memory, a heap and a default implementation of the `plugin` interface.
 fn module(world: &str, fields: &str) -> Vec<u8> {
     let text = format!(
         r#"(module
@@ -87,7 +89,7 @@ fn module(world: &str, fields: &str) -> Vec<u8> {
     wasm
 }
 
-/// Body of a resolver that answers with all contents, one after the other: neither idempotent nor settling.
+/// The body of a resolver that concatenates all values, which is neither idempotent nor settling.
 pub(crate) const CONCATENATE_SIBLINGS: &str = r#"
     (i32.store offset=4 (global.get $out) (global.get $heap))
     (block $done (loop $next
@@ -106,7 +108,7 @@ pub(crate) const CONCATENATE_SIBLINGS: &str = r#"
     (i32.store offset=8 (global.get $out) (local.get $at))
     (global.get $out)"#;
 
-/// Body of a lattice that answers with the first state: not commutative.
+/// The body of a lattice that returns the first state, which is not commutative.
 pub(crate) const FIRST_STATE: &str = r#"
     (i64.store (i32.add (global.get $out) (i32.const 4)) (i64.load (local.get $states)))
     (global.get $out)"#;

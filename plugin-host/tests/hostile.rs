@@ -1,4 +1,5 @@
-//! Whatever a module does, the host lives, says what happened, and answers the next call (P7, R7).
+//! Tests that whatever a module does, the host survives, reports the failure, and serves the next call (P7,
+//! R7).
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use crate::built_ins::{HOST as BUILT_INS, kept, plugin, sibling};
 use crate::guests::{resolver, resolver_with, resolver_with_allocator};
 use crate::log;
 
-/// Small limits, so that the hostile come to their end soon.
+/// A host with small limits, so that hostile guests fail quickly.
 static HOST: LazyLock<Host> = LazyLock::new(|| Host::new(limits()).expect("an engine"));
 
 fn limits() -> Limits {
@@ -56,7 +57,8 @@ fn an_endless_loop_ends_when_its_fuel_does() {
     host_still_works();
 }
 
-/// P8: the budget comes with the call, from the keyspace's settings or the plugin's bytes, so it is the same on every node.
+/// The budget comes from the keyspace's settings or from the plugin itself, so it is the same on every node
+/// (P8).
 #[test]
 fn a_call_may_use_what_the_keyspace_says_and_else_what_the_plugin_says() {
     // Some 30 million units of fuel; a budget of one is 20 million.
@@ -96,7 +98,8 @@ fn a_memory_bomb_hits_its_limit_and_only_that() {
     let (answer, stats) = resolve_on(&HOST, &resolver(bomb));
     assert_eq!(answer, Err(Failure::OutOfMemory));
     assert!(stats.memory_bytes <= limits().memory_bytes(1, 1_000), "{stats:?}");
-    // One that is refused memory and could live without is ended as well: its answer would depend on the limit (P8).
+    // A guest that could continue without the denied memory also fails, because its answer would depend on
+    // the limit (P8).
     let frugal = "(drop (memory.grow (i32.const 60000))) (i32.store8 (global.get $out) (i32.const 1)) (global.get $out)";
     assert_eq!(resolve(&resolver(frugal)), Err(Failure::OutOfMemory));
     host_still_works();
@@ -110,7 +113,7 @@ fn deep_recursion_overflows_the_guests_stack_and_not_ours() {
     host_still_works();
 }
 
-/// A resolver whose verdict is written by these stores.
+/// Returns a resolver whose verdict has this tag, pointer and length.
 fn verdict(tag: u8, pointer: i32, length: i32) -> Vec<u8> {
     resolver(&format!(
         "(i32.store8 (global.get $out) (i32.const {tag}))
@@ -160,7 +163,7 @@ fn an_answer_larger_than_allowed_is_refused_with_its_size() {
 }
 
 #[test]
-fn reasons_and_messages_are_cut_at_their_limit() {
+fn reasons_and_messages_are_truncated_at_their_limit() {
     let wordy = resolver(
         "(memory.fill (i32.const 8192) (i32.const 120) (i32.const 30000))
          (i32.store8 (global.get $out) (i32.const 2))
@@ -173,7 +176,7 @@ fn reasons_and_messages_are_cut_at_their_limit() {
 
 #[test]
 fn every_call_gets_a_fresh_instance() {
-    // Answers with as many bytes as it was called before, by its own count.
+    // Returns one byte for each earlier call that it has counted.
     let counting = resolver(
         "(i32.store offset=4 (global.get $out) (i32.const 16))
          (i32.store offset=8 (global.get $out) (global.get $calls))
@@ -238,7 +241,7 @@ fn what_is_no_plugin_is_refused_with_the_reason() {
     for (what, bytes) in [
         ("nothing", Vec::new()),
         ("text", b"(module)".to_vec()),
-        ("a cut module", good[..good.len() / 2].to_vec()),
+        ("a truncated module", good[..good.len() / 2].to_vec()),
         ("a header of a later version", b"\0asm\x02\0\0\0".to_vec()),
         ("a module with garbage", [&good[..200], &[0xff; 200]].concat()),
     ] {
@@ -254,7 +257,7 @@ fn what_is_no_plugin_is_refused_with_the_reason() {
 #[test]
 fn damaged_uploads_never_bring_the_host_down() {
     let good = resolver("(unreachable)");
-    // The embedded metadata is among what is damaged: decoding it once overflowed the stack.
+    // The corruption also hits the embedded metadata, whose decoding can overflow the stack.
     let mut refused = 0;
     for at in (8..good.len()).step_by(11) {
         let mut bytes = good.clone();
@@ -350,7 +353,7 @@ fn memory_that_other_calls_hold_is_the_hosts_lack_and_comes_back() {
     assert_eq!(call(), Ok(kept("")));
 }
 
-/// As what jco makes of JavaScript.
+/// jco produces components of this shape from JavaScript.
 #[test]
 fn a_component_with_three_memories_is_loaded_and_answers() {
     let mut component = merganser_plugin_host::admit(&resolver("(global.get $out)")).unwrap().to_vec();

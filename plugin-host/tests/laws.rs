@@ -1,4 +1,4 @@
-//! The law checker on plugins that obey, and on plugins that do not.
+//! Tests of the law checker, with plugins that satisfy the laws and plugins that violate them.
 
 use bytes::Bytes;
 use merganser_plugin_host::laws::{Corpus, Law, Report, Verdict, check};
@@ -30,7 +30,8 @@ fn the_built_in_plugins_obey() {
         assert!(report.budget_needed <= report.budget, "{}\n{report}", built_in.name);
         for finding in &report.findings {
             let expected = match (built_in.name, finding.law) {
-                // Its answer, written back, gets a stamp of its own: the head of its source says so.
+                // Its result gets a new timestamp when it is written back; see the header of the plugin's
+                // source.
                 ("lww", Law::Settling) => matches!(finding.verdict, Verdict::Warned(_)),
                 _ => finding.verdict == Verdict::Holds,
             };
@@ -52,7 +53,7 @@ fn the_same_seed_gives_the_same_report() {
     let corpus = Corpus::default();
     let mut reports = [1, 1, 2].map(|seed| check(&HOST, &plugin("or-set"), &corpus, seed, 20));
     for report in &mut reports {
-        // The only thing in it that is not deterministic.
+        // Elapsed time is the only nondeterministic part of a report.
         report.most.micros = 0;
     }
     assert_eq!(reports[0], reports[1]);

@@ -1,4 +1,4 @@
-//! Lets a test hear the lines that guests log on its thread.
+//! Lets a test observe the lines that guests log on its thread.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -30,7 +30,7 @@ impl tracing::Subscriber for Listener {
     fn exit(&self, _: &Id) {}
 }
 
-/// Does the work. `on_line` runs inside of the host function by which a guest logs.
+/// Runs `work`. `on_line` is called inside the host function through which a guest logs.
 pub(crate) fn listen<T>(on_line: impl Fn() + 'static, work: impl FnOnce() -> T) -> T {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| tracing::subscriber::set_global_default(Listener).expect("the only subscriber"));
@@ -40,7 +40,7 @@ pub(crate) fn listen<T>(on_line: impl Fn() + 'static, work: impl FnOnce() -> T) 
     done
 }
 
-/// Does the work, and counts the lines.
+/// Runs `work` and counts the logged lines.
 pub(crate) fn count<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let lines = Rc::new(Cell::new(0));
     let counted = Rc::clone(&lines);

@@ -1,4 +1,5 @@
-//! The host against real guests: the built-in plugins, and hostile ones written as text. No Wasm toolchain is needed.
+//! Tests of the host with real guests: the built-in plugins, and hostile ones written in WAT. No Wasm
+//! toolchain is needed.
 
 mod built_ins;
 mod compile;

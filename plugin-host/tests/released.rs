@@ -20,12 +20,12 @@ fn module(release: &str, name: &str) -> Vec<u8> {
     std::fs::read(releases().join(release).join(format!("plugins/artifacts/{name}.wasm"))).expect(name)
 }
 
-/// What `wasm-tools component new` makes of a module: it follows the module's own metadata.
+/// Wraps a module as `wasm-tools component new` does, following the module's own metadata.
 fn component(module: &[u8]) -> Vec<u8> {
     ComponentEncoder::default().validate(true).module(module).unwrap().encode().unwrap()
 }
 
-/// The module with its metadata sections renamed, so that they no longer count as such.
+/// Renames the module's metadata sections so that they are no longer recognized.
 fn without_metadata(module: &[u8]) -> Vec<u8> {
     let mut bare = module.to_vec();
     for at in (0..module.len()).filter(|&at| module[at..].starts_with(b"component-type")) {
@@ -50,16 +50,16 @@ fn each_release(name: &str, check: impl Fn(&str, &Loaded)) {
     }
 }
 
-fn ask(plugin: &Loaded, call: Call) -> Answer {
+fn invoke(plugin: &Loaded, call: Call) -> Answer {
     HOST.call(&plugin.hash, call).0.unwrap()
 }
 
 fn resolve(plugin: &Loaded, siblings: Vec<Sibling>) -> Answer {
-    ask(plugin, Call::Resolve { key: KeyInfo::default(), siblings })
+    invoke(plugin, Call::Resolve { key: KeyInfo::default(), siblings })
 }
 
 fn value(plugin: &Loaded, call: Call) -> Bytes {
-    match ask(plugin, call) {
+    match invoke(plugin, call) {
         Answer::Value(value) => value,
         other => panic!("{other:?}"),
     }
@@ -80,7 +80,7 @@ fn released_resolvers_give_the_same_verdicts() {
         assert_eq!(resolve(cart, vec![deleted(1), deleted(2)]), Answer::Delete);
         let answer = resolve(cart, vec![sibling(1, 1, "{}"), sibling(2, 2, "no cart")]);
         assert!(matches!(&answer, Answer::Unresolved(reason) if !reason.is_empty()), "{answer:?}");
-        let answer = ask(cart, Call::Validate { key: KeyInfo::default(), value: "no cart".into() });
+        let answer = invoke(cart, Call::Validate { key: KeyInfo::default(), value: "no cart".into() });
         assert!(matches!(answer, Answer::Rejected { .. }), "{answer:?}");
     });
 }
@@ -122,7 +122,7 @@ fn a_module_without_metadata_is_read_only_as_far_as_both_revisions_agree() {
     for (release, revision) in [(FIRST_RELEASE, Revision::First), ("f57b2aa", Revision::Second)] {
         let cart = HOST.load(&without_metadata(&module(release, "template-cart"))).unwrap();
         assert_eq!((cart.revision, resolve(&cart, carts())), (Revision::First, kept(MERGED_CART)));
-        // The exports of a replicated type tell its revision.
+        // The revision of a replicated type can be inferred from its exports.
         assert_eq!(HOST.load(&without_metadata(&module(release, "pn-counter"))).unwrap().revision, revision);
     }
 }

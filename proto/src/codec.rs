@@ -1,7 +1,7 @@
-//! Messages to and from the bytes of a call, in buffers as large as the messages.
+//! A gRPC codec that sizes its buffers to fit the messages.
 //!
-//! tonic's own codec takes 8 KiB twice for each call, and doubles its buffer until a long message fits. In: messages, bytes. Out: the other.
-//! Absent: limits on sizes, which are each service's.
+//! tonic's default codec allocates two 8 KiB buffers per call, and doubles a buffer until a large message
+//! fits. Each service enforces its own message size limits.
 
 use prost::Message;
 use std::marker::PhantomData;
@@ -9,12 +9,12 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, EncodeBuf, Encoder};
 use tonic_prost::{ProstCodec, ProstDecoder};
 
-/// Holds the request of a get, or the reply to a write.
+/// The initial buffer size, which fits a get request or a write reply.
 const BUFFER_BYTES: usize = 256;
-/// So much of a stream is encoded before it is sent on; as in tonic.
+/// How much of a stream is encoded before it is sent. The same as tonic's default.
 const YIELD_BYTES: usize = 32 << 10;
 
-/// Writes `T` and reads `U`.
+/// Encodes `T` and decodes `U`.
 pub struct Codec<T, U>(PhantomData<(T, U)>);
 
 impl<T, U> Default for Codec<T, U> {

@@ -1,8 +1,8 @@
-//! What is said on the wire: the messages and services of `merganser.v1` (for applications) and
-//! `merganser.internal.v1` (between nodes), generated from the `.proto` files beside this crate.
+//! The messages and services of `merganser.v1` (for applications) and `merganser.internal.v1` (between
+//! nodes), generated from this crate's `.proto` files.
 //!
-//! Byte fields are `Bytes`, so that values are not copied when a message is decoded. Absent on
-//! purpose: any conversion to or from the types of other rooms; that is `server` and `client`.
+//! Byte fields use `Bytes`, so that decoding does not copy values. Conversions to and from the types of other
+//! crates belong in `server` and `client`, not here.
 #![allow(missing_docs, unreachable_pub, clippy::all)]
 
 mod codec;

@@ -1,6 +1,7 @@
 //! Names of the gRPC headers and trailers that are part of the public API.
 
-/// Request header, with any value: the client moves to another node by itself, so a drained node refuses it instead of forwarding.
+/// Request header, with any value: the client fails over by itself, so a drained node rejects the request
+/// instead of forwarding it.
 pub const FAILOVER: &str = "merganser-failover";
 /// Request header: the largest reply to a batch that the client can receive, in bytes.
 pub const MAX_REPLY_BYTES: &str = "merganser-max-reply-bytes";

@@ -1,18 +1,18 @@
-//! `ScanReply` of `kv.proto`, written by hand, so that a node can say a page without building its items.
+//! A handwritten `ScanReply` for `kv.proto`, which lets a node encode a page without building its items.
 //!
-//! A generated item allocates twice, and is measured once for each message around it. In: items, or the bytes of a reply. Out: the other, exactly
-//! as the `.proto` file has it; tests hold the two together. Absent: any other message.
+//! A generated item needs two allocations, and its length is computed once per enclosing message. The
+//! encoding here matches the `.proto` file exactly, and tests check that it does.
 
 use super::{Counts, Dot, ScanItem, Stamp, State};
 use bytes::{Buf, BufMut, Bytes};
 use prost::encoding::{self, DecodeContext, WireType, encoded_len_varint, message};
 use prost::{DecodeError, Message};
 
-/// A page of a scan; `kv.proto` says what the fields mean.
+/// A page of a scan. `kv.proto` documents the fields.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ScanReply {
     pub items: Vec<ScanItem>,
-    /// Further items, which the receiver finds among `items`.
+    /// Additional items that are already encoded. The receiver decodes them into `items`.
     pub encoded_items: EncodedItems,
     pub next: Bytes,
     pub counts: Option<Counts>,
@@ -20,17 +20,17 @@ pub struct ScanReply {
     pub sort_to: Bytes,
 }
 
-/// Items as they go over the wire.
+/// Scan items in wire format.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EncodedItems {
-    /// All but the long values; behind `len` there is room.
+    /// The encoded items without their long values. The bytes after `len` are spare capacity.
     bytes: Vec<u8>,
     len: usize,
-    /// Each long value, and before which of those bytes it belongs.
+    /// Each long value, with the offset in `bytes` at which it belongs.
     long_values: Vec<(usize, Bytes)>,
 }
 
-/// All that an item with one value of one write says.
+/// The contents of an item that has a single value from a single write.
 pub struct Value<'a> {
     pub key: &'a [u8],
     pub sort_key: &'a [u8],
@@ -39,7 +39,7 @@ pub struct Value<'a> {
     pub dot: Dot,
     pub stamp: Stamp,
     pub content_type: &'a str,
-    /// 0: never.
+    /// 0 if the value never expires.
     pub expires_at_ms: u64,
 }
 
@@ -48,40 +48,40 @@ const NEXT: u32 = 2;
 const COUNTS: u32 = 3;
 const SORT_FROM: u32 = 4;
 const SORT_TO: u32 = 5;
-/// Of a `GetReply`: `state` is found, `resolution` is empty, `heeds_at_least`.
+/// The encoded `GetReply` fields for `state` = found, an empty `resolution`, and `heeds_at_least`.
 const FOUND: [u8; 6] = [1 << 3, State::Found as u8, 4 << 3 | 2, 0, 6 << 3, 1];
-/// From this length on a value costs more to copy than to share.
+/// Values of at least this length are cheaper to share than to copy.
 const LONG_VALUE_BYTES: usize = 512;
-/// So much room is cleared at once.
-const ROOM_BYTES: usize = 4 << 10;
+/// How many spare bytes are zeroed whenever the buffer grows.
+const SPARE_BYTES: usize = 4 << 10;
 
-/// The bytes of a field whose number is below 16, and whose content has this length.
+/// Returns the encoded size of a length-delimited field with a number below 16.
 #[inline(always)]
 fn delimited(length: usize) -> usize {
     1 + encoded_len_varint(length as u64) + length
 }
 
-/// The same of a field that is left out where it is empty.
+/// Like `delimited`, for a field that is omitted if empty.
 #[inline(always)]
 fn optional(content: &[u8]) -> usize {
     if content.is_empty() { 0 } else { delimited(content.len()) }
 }
 
 impl EncodedItems {
-    /// For items of about so many bytes together.
+    /// Creates a buffer for items with a total size of about `bytes`.
     pub fn with_capacity(bytes: usize) -> EncodedItems {
-        EncodedItems { bytes: Vec::with_capacity(bytes + ROOM_BYTES), ..EncodedItems::default() }
+        EncodedItems { bytes: Vec::with_capacity(bytes + SPARE_BYTES), ..EncodedItems::default() }
     }
 
     /// Appends any item.
     pub fn push(&mut self, item: &ScanItem) {
         let length = item.encoded_len();
-        let mut out = self.room(delimited(length));
+        let mut out = self.reserve(delimited(length));
         out.header(ITEMS, length);
         item.encode_raw(&mut out.0);
     }
 
-    /// Appends an item with one value. `share` gives a long value without a copy.
+    /// Appends an item with a single value. `share` returns a long value as `Bytes` without copying it.
     #[inline(always)]
     pub fn push_value(&mut self, item: Value, share: impl FnOnce(&[u8]) -> Bytes) {
         let Value { key, sort_key, value, context, dot, stamp, content_type, expires_at_ms } = item;
@@ -108,7 +108,7 @@ impl EncodedItems {
         debug_assert!(out.0.is_empty());
     }
 
-    /// Appends an item with a bare value; as [`EncodedItems::push_value`].
+    /// Like [`EncodedItems::push_value`], for a bare value.
     #[inline(always)]
     pub fn push_bare(
         &mut self,
@@ -119,7 +119,8 @@ impl EncodedItems {
         self.item(key_and_sort_key, delimited(value.len()), value, share).header(5, value.len());
     }
 
-    /// Appends an item whose outcome has so many bytes and ends with `value`; gives the room for what stands before the value.
+    /// Appends an item whose outcome has `outcome_bytes` bytes and ends with `value`. Returns a cursor for
+    /// writing the part of the outcome before the value.
     #[inline(always)]
     fn item(
         &mut self,
@@ -127,15 +128,15 @@ impl EncodedItems {
         outcome_bytes: usize,
         mut value: &[u8],
         share: impl FnOnce(&[u8]) -> Bytes,
-    ) -> Room<'_> {
+    ) -> Cursor<'_> {
         let item_bytes = optional(key) + optional(sort_key) + outcome_bytes;
         let front_bytes = delimited(item_bytes) - value.len();
         if value.len() >= LONG_VALUE_BYTES {
             self.long_values.push((self.len + front_bytes, share(std::mem::take(&mut value))));
         }
-        let (front, back) = self.room(front_bytes + value.len()).0.split_at_mut(front_bytes);
+        let (front, back) = self.reserve(front_bytes + value.len()).0.split_at_mut(front_bytes);
         back.copy_from_slice(value);
-        let mut out = Room(front);
+        let mut out = Cursor(front);
         out.header(ITEMS, item_bytes);
         out.optional(1, key);
         out.optional(2, sort_key);
@@ -143,13 +144,13 @@ impl EncodedItems {
     }
 
     #[inline(always)]
-    fn room(&mut self, bytes: usize) -> Room<'_> {
+    fn reserve(&mut self, bytes: usize) -> Cursor<'_> {
         let (begin, end) = (self.len, self.len + bytes);
         if end > self.bytes.len() {
-            self.bytes.resize(end + ROOM_BYTES, 0);
+            self.bytes.resize(end + SPARE_BYTES, 0);
         }
         self.len = end;
-        Room(&mut self.bytes[begin..end])
+        Cursor(&mut self.bytes[begin..end])
     }
 
     fn size_bytes(&self) -> usize {
@@ -167,10 +168,10 @@ impl EncodedItems {
     }
 }
 
-/// The bytes of an item that are yet to be written.
-struct Room<'a>(&'a mut [u8]);
+/// The part of an item's buffer that has not been written yet.
+struct Cursor<'a>(&'a mut [u8]);
 
-impl Room<'_> {
+impl Cursor<'_> {
     #[inline(always)]
     fn put(&mut self, piece: &[u8]) {
         let (front, rest) = std::mem::take(&mut self.0).split_at_mut(piece.len());

@@ -1,7 +1,4 @@
-//! `merganser.v1` is stable: whatever a release has said to applications, every later one still says.
-//!
-//! Compares the descriptors that this crate is built from with `tests/compatibility/releases/*/proto.txt`, which has a
-//! line for each field, enum value and call of a release. `merganser.internal.v1`, used between nodes, is not covered.
+//! Tests that `merganser.v1` is stable: everything that a release has offered to applications is still there.
 
 use merganser_proto::DESCRIPTORS;
 use prost::Message as _;
@@ -13,7 +10,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 const PACKAGE: &str = "merganser.v1";
 
-/// What a program may rely on.
+/// The parts of the API that applications may rely on.
 #[derive(Default)]
 struct Api {
     lines: BTreeSet<String>,
@@ -24,7 +21,7 @@ fn descriptors() -> Vec<FileDescriptorProto> {
     set.file.into_iter().filter(|file| file.package() == PACKAGE).collect()
 }
 
-/// Without the package, in which all of it is.
+/// Strips the package prefix from a name.
 fn short(name: &str) -> &str {
     name.strip_prefix('.').and_then(|name| name.strip_prefix(PACKAGE)?.strip_prefix('.')).unwrap_or(name)
 }
@@ -76,13 +73,13 @@ impl Api {
         self.lines.extend(values.value.iter().map(line));
     }
 
-    /// Lines of an earlier release that hold no longer.
+    /// Returns the lines of an earlier release that the API no longer has.
     fn broken<'a>(&self, released: &'a str) -> Vec<&'a str> {
         released.lines().filter(|line| !line.starts_with('#') && !self.lines.contains(*line)).collect()
     }
 }
 
-/// As its file writes it.
+/// Returns the field's type as written in the `.proto` file.
 fn kind(field: &FieldDescriptorProto, message: &DescriptorProto) -> String {
     let kind = match field.r#type() {
         Type::Message | Type::Enum => short(field.type_name()).to_owned(),
@@ -153,8 +150,8 @@ fn what_programs_would_notice_is_found() {
     }
 }
 
-/// As buf's rules for names have it, but for the two that this project words otherwise: services end with no `Service`, and
-/// the zero of an enum may mean something.
+/// Checks buf's naming rules, with two exceptions: service names have no `Service` suffix, and an enum's zero
+/// value may have a meaning.
 #[test]
 fn names_are_of_one_form() {
     let is_pascal = |name: &str| name.starts_with(|c: char| c.is_ascii_uppercase()) && !name.contains('_');

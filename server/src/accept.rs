@@ -1,20 +1,23 @@
-//! Accepting connections: who comes in, and how little a stranger may cost until then.
+//! Accepts connections, and limits the resources that a connection can use before it is authenticated.
 //!
 //! ```text
-//!   accepted ──▶ TLS, if there is any ──▶ a first greeting ──▶ (plain peer port: a proof) ──▶ known, one of `connections_max`
-//!      └───────────────── a stranger: see `strangers`; 64 KiB at most ─────────────────┘
+//!   accepted ──▶ TLS, if enabled ──▶ greeting ──▶ (plaintext peer port: proof) ──▶ one of `connections_max`
+//!      └────────── unauthenticated (see `unauthenticated`): 64 KiB at most ───────┘
 //! ```
 //!
-//! A stranger at the peer port may also be a newcomer that fetches its charter (`invitations`); its first byte tells. A keepalive begins once both sides have greeted, so that a silent socket would hold its place for ever. In: a bound
-//! listener. Out: a stream of sockets for tonic or for links, each with its [`Caller`], which every request on it carries in its extensions.
-//! Absent: what a caller may do.
+//! [`incoming`] turns a listener into a stream of sockets for tonic or for peer links. Each socket has a
+//! [`Caller`], which every request on it carries in its extensions. Authorization happens later, in `access`.
+//!
+//! Keepalives start only after both sides have sent their greeting, so without a deadline a silent socket
+//! would hold its slot forever. A connection to the peer port may also come from an invited node that fetches
+//! its join bundle (see `invitations`); the first byte identifies it.
 
 use crate::cork::Cork;
+use crate::environment::Network;
 use crate::invitations::{Invitations, REDEEM};
 use crate::metrics::Metrics;
-use crate::strangers::{Overdue, PROOF_WITHIN, Stranger, Strangers};
-use crate::surroundings::Network;
 use crate::tls::{self, Identity, Tls};
+use crate::unauthenticated::{AUTH_TIMEOUT, Overdue, UnauthenticatedConnection, UnauthenticatedConnections};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -32,69 +35,72 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::either::Either;
 use tonic::transport::server::Connected;
 
-/// Pause after an accept that failed for want of something, such as file descriptors.
+/// Delay after a failed accept, for example when file descriptors have run out.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// An HTTP/2 client greets with so many bytes at least (RFC 9113, 3.4): a preface of 24, and a frame of settings. A node's hello is longer.
+/// Minimum size of an HTTP/2 client greeting (RFC 9113, 3.4): a 24-byte preface and a SETTINGS frame. A
+/// node's hello is longer.
 const GREETING_BYTES: usize = 24 + 9;
-/// What a stranger may say before he has proven who he is: the first two frames of a link have some hundred bytes.
-const STRANGER_BYTES_MAX: usize = 64 << 10;
-/// How a TLS client begins.
+/// Maximum bytes read from a connection before it is authenticated. The first two frames of a link take a few
+/// hundred bytes.
+const UNAUTHENTICATED_BYTES_MAX: usize = 64 << 10;
+/// The first byte that a TLS client sends.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// Which port; each has its own proof.
+/// The port on which a connection arrived. The ports authenticate connections differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Port {
-    /// Without TLS a greeting is all that there is.
+    /// The client port. Without TLS, a greeting is enough.
     Clients,
-    /// Without TLS a stranger is known once his link is up.
+    /// The peer port. Without TLS, a connection is authenticated once its link is up.
     Peers,
 }
 
-/// What all connections of a port share.
+/// State shared by all connections of a port.
 pub(crate) struct Gate {
     port: Port,
     tls: Option<Arc<Tls>>,
     slots: Arc<Semaphore>,
-    strangers: Arc<Strangers>,
+    unauthenticated: Arc<UnauthenticatedConnections>,
     metrics: Arc<Metrics>,
 }
 
-/// Who is at the other end of a connection: among the extensions of each request.
+/// The remote end of a connection. Every request carries it in its extensions.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Caller {
-    /// Where from.
+    /// The remote address.
     pub(crate) address: Option<SocketAddr>,
-    /// What the certificate says; None: there is none, because this node speaks plaintext or lets anybody in.
+    /// The identity in the client certificate. `None` if this node uses plaintext or does not require a
+    /// certificate.
     pub(crate) identity: Option<Arc<Identity>>,
-    known: Arc<AtomicBool>,
+    authenticated: Arc<AtomicBool>,
 }
 
 impl Caller {
-    /// Of whom nothing else is known.
+    /// Returns a caller of which only the address is known.
     pub(crate) fn at(address: SocketAddr) -> Caller {
         Caller { address: Some(address), ..Caller::default() }
     }
 
-    /// He has proven himself by what he said.
-    pub(crate) fn is_known(&self) {
-        self.known.store(true, Ordering::Relaxed);
+    /// Marks the connection as authenticated.
+    pub(crate) fn mark_authenticated(&self) {
+        self.authenticated.store(true, Ordering::Relaxed);
     }
 }
 
-/// Why a connection was closed before anybody was known at its other end.
+/// Why a connection was closed before it was authenticated.
 #[derive(Debug, thiserror::Error)]
 enum Refused {
-    #[error("nobody proved who he is within {} s", PROOF_WITHIN.as_secs())]
+    #[error("connection not authenticated within {} s", AUTH_TIMEOUT.as_secs())]
     Late,
-    #[error("others came, and this one had been silent for longest")]
+    #[error("too many unauthenticated connections; this one was silent the longest")]
     Crowded,
-    #[error("all places are taken")]
+    #[error("connection limit reached")]
     Full,
-    #[error("it speaks TLS, and this node does not; see `tls.dir`")]
+    #[error("the remote end uses TLS, but this node does not; see `tls.dir`")]
     SpeaksTls,
-    #[error("it said more than {STRANGER_BYTES_MAX} bytes before it proved who it is")]
-    Talkative,
-    #[error("it shows the token of no invitation that waits here")]
+    #[error("received more than {UNAUTHENTICATED_BYTES_MAX} bytes before authentication")]
+    TooManyBytes,
+    #[error("the invitation token matches no pending invitation on this node")]
     Uninvited,
     #[error("{0}")]
     Handshake(String),
@@ -108,17 +114,17 @@ impl Gate {
         metrics: Arc<Metrics>,
     ) -> Arc<Gate> {
         let slots = Arc::new(Semaphore::new(connections_max));
-        Arc::new(Gate { port, tls, slots, strangers: Arc::default(), metrics })
+        Arc::new(Gate { port, tls, slots, unauthenticated: Arc::default(), metrics })
     }
 
-    /// So many more connections may be open.
-    pub(crate) fn widen(&self, connections: usize) {
+    /// Raises the connection limit by `connections`.
+    pub(crate) fn raise_limit(&self, connections: usize) {
         self.slots.add_permits(connections);
     }
 
     fn refuse(&self, caller: &Caller, why: &Refused) -> io::Error {
         let counter = match why {
-            Refused::Late | Refused::Crowded | Refused::Talkative | Refused::Uninvited => {
+            Refused::Late | Refused::Crowded | Refused::TooManyBytes | Refused::Uninvited => {
                 &self.metrics.connections_refused_stranger
             }
             Refused::Full => &self.metrics.connections_refused_full,
@@ -129,37 +135,38 @@ impl Gate {
         io::Error::new(io::ErrorKind::ConnectionAborted, why.to_string())
     }
 
-    /// What becomes of a stranger before HTTP/2 or a link begins. None: the connection is over.
+    /// Handles a new connection until HTTP/2 or a link can start on it. Returns `None` if the connection has
+    /// ended.
     async fn receive<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: Arc<Gate>,
         mut stream: BufReader<S>,
         caller: Caller,
-        mut stranger: Stranger,
+        mut unauthenticated: UnauthenticatedConnection,
         invitations: Option<&Invitations>,
     ) -> Option<Socket<BufReader<S>>> {
         if let Some(invitations) = invitations {
             let is_served = tokio::select! {
                 biased;
                 is_served = serve_newcomer(&mut stream, &caller, invitations) => is_served,
-                overdue = stranger.overdue() => Err(overdue.into()),
+                overdue = unauthenticated.overdue() => Err(overdue.into()),
             };
             if is_served.map_err(|why| self.refuse(&caller, &why)).unwrap_or(true) {
                 return None;
             }
         }
         match self.tls.clone() {
-            Some(tls) => self.shake_hands(&tls, stream, caller, stranger).await,
-            None => Some(Socket::new(Either::Left(stream), self, caller, stranger)),
+            Some(tls) => self.tls_handshake(&tls, stream, caller, unauthenticated).await,
+            None => Some(Socket::new(Either::Left(stream), self, caller, unauthenticated)),
         }
     }
 
-    /// The handshake of a connection, within the time of a stranger.
-    async fn shake_hands<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
+    /// Performs the TLS handshake, within the deadline for unauthenticated connections.
+    async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         self: Arc<Gate>,
         tls: &Tls,
         stream: S,
         mut caller: Caller,
-        mut stranger: Stranger,
+        mut unauthenticated: UnauthenticatedConnection,
     ) -> Option<Socket<S>> {
         let acceptor = match self.port {
             Port::Clients => tls.for_clients(),
@@ -167,8 +174,8 @@ impl Gate {
         };
         let shaken = tokio::select! {
             biased;
-            shaken = tls::aside(acceptor.accept(stream).into_fallible()) => shaken,
-            overdue = stranger.overdue() => {
+            shaken = tls::offload(acceptor.accept(stream).into_fallible()) => shaken,
+            overdue = unauthenticated.overdue() => {
                 self.refuse(&caller, &overdue.into());
                 return None;
             }
@@ -177,30 +184,31 @@ impl Gate {
             Ok(stream) => {
                 let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 caller.identity = shown.and_then(|shown| Identity::of(shown)).map(Arc::new);
-                caller.is_known();
-                Some(Socket::new(Either::Right(Box::new(stream)), self, caller, stranger))
+                caller.mark_authenticated();
+                Some(Socket::new(Either::Right(Box::new(stream)), self, caller, unauthenticated))
             }
             Err((error, stream)) => {
                 let why = tls::explain(&error).unwrap_or_else(|| error.to_string());
                 self.refuse(&caller, &Refused::Handshake(why));
                 tokio::select! {
                     biased;
-                    _ = hear_out(stream) => None,
-                    _ = stranger.overdue() => None,
+                    _ = drain(stream) => None,
+                    _ = unauthenticated.overdue() => None,
                 }
             }
         }
     }
 }
 
-/// Reads what a refused stranger still says, until the stranger hangs up. A socket that is closed with unread bytes is reset; the
-/// stranger's next write would then fail before the stranger has read the reason.
-async fn hear_out(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
+/// Reads and discards input from a refused connection until the remote end closes it. Closing a socket with
+/// unread bytes resets it, and the remote end's next write would then fail before it has read the reason.
+async fn drain(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<u64> {
     stream.shutdown().await?;
-    tokio::io::copy(&mut stream.take(STRANGER_BYTES_MAX as u64), &mut tokio::io::sink()).await
+    tokio::io::copy(&mut stream.take(UNAUTHENTICATED_BYTES_MAX as u64), &mut tokio::io::sink()).await
 }
 
-/// Hands a newcomer its charter. False: the stranger is no newcomer, and nothing of what it has said is gone.
+/// Sends an invited node its join bundle. Returns `false`, without consuming input, if the connection is not
+/// redeeming an invitation.
 async fn serve_newcomer(
     stream: &mut BufReader<impl AsyncRead + AsyncWrite + Unpin>,
     caller: &Caller,
@@ -209,7 +217,7 @@ async fn serve_newcomer(
     if !matches!(stream.fill_buf().await, Ok([REDEEM, ..])) {
         return Ok(false);
     }
-    let node = invitations.hand_out(stream).await.ok().flatten().ok_or(Refused::Uninvited)?;
+    let node = invitations.serve_redemption(stream).await.ok().flatten().ok_or(Refused::Uninvited)?;
     tracing::info!(node, from = ?caller.address, "invitation_redeemed");
     Ok(true)
 }
@@ -223,7 +231,8 @@ impl From<Overdue> for Refused {
     }
 }
 
-/// Sockets from `listener`; newcomers are served from `invitations`. Ends when the stream is dropped.
+/// Returns the sockets accepted from `listener`, and serves invited nodes from `invitations`. Accepting stops
+/// when the stream is dropped.
 pub(crate) fn incoming<N: Network>(
     listener: N::Listener,
     gate: Arc<Gate>,
@@ -247,13 +256,15 @@ pub(crate) fn incoming<N: Network>(
             };
             gate.metrics.connections.add(1);
             let address = stream.connect_info().remote_addr();
-            let stranger = gate.strangers.admit(address.map(|address| address.ip()));
+            let unauthenticated = gate.unauthenticated.admit(address.map(|address| address.ip()));
             let caller = address.map(Caller::at).unwrap_or_default();
             let (gate, sockets, invitations) = (Arc::clone(&gate), sockets.clone(), invitations.clone());
             tokio::spawn(async move {
-                // One byte can be looked at; all longer reads go past the buffer.
+                // The buffer allows peeking at one byte. Longer reads bypass it.
                 let stream = BufReader::with_capacity(1, stream);
-                if let Some(socket) = gate.receive(stream, caller, stranger, invitations.as_deref()).await {
+                if let Some(socket) =
+                    gate.receive(stream, caller, unauthenticated, invitations.as_deref()).await
+                {
                     // Closed only when the node stops.
                     let _ = sockets.send(Ok(socket)).await;
                 }
@@ -267,27 +278,27 @@ pub(crate) fn incoming<N: Network>(
 pub(crate) struct Socket<S> {
     stream: Cork<Either<S, Box<TlsStream<S>>>>,
     caller: Caller,
-    place: Place,
+    admission: Admission,
 }
 
-enum Place {
-    /// One of those that may be open.
-    Known {
+enum Admission {
+    /// Authenticated; counts against the connection limit.
+    Authenticated {
         _slot: OwnedSemaphorePermit,
     },
     OnProbation(Box<Probation>),
 }
 
-/// A stranger's connection, and what he has said so far.
+/// An unauthenticated connection, and the number of bytes read from it.
 struct Probation {
     gate: Arc<Gate>,
-    stranger: Stranger,
+    unauthenticated: UnauthenticatedConnection,
     bytes: usize,
 }
 
 impl Probation {
-    /// After a read of `new` bytes: his place, if there is a proof now.
-    fn look(
+    /// Accounts for the bytes in `new`. Returns a connection slot once the connection is authenticated.
+    fn on_read(
         &mut self,
         new: &[u8],
         caller: &Caller,
@@ -297,14 +308,14 @@ impl Probation {
             return Err(Refused::SpeaksTls);
         }
         self.bytes += new.len();
-        let is_known = self.gate.port == Port::Clients || caller.known.load(Ordering::Relaxed);
+        let is_known = self.gate.port == Port::Clients || caller.authenticated.load(Ordering::Relaxed);
         if self.bytes >= GREETING_BYTES && is_known {
             return Arc::clone(&self.gate.slots).try_acquire_owned().map(Some).map_err(|_| Refused::Full);
         }
-        if self.bytes > STRANGER_BYTES_MAX {
-            return Err(Refused::Talkative);
+        if self.bytes > UNAUTHENTICATED_BYTES_MAX {
+            return Err(Refused::TooManyBytes);
         }
-        match self.stranger.poll_overdue(cx) {
+        match self.unauthenticated.poll_overdue(cx) {
             Poll::Ready(overdue) => Err(overdue.into()),
             Poll::Pending => Ok(None),
         }
@@ -316,10 +327,10 @@ impl<S> Socket<S> {
         stream: Either<S, Box<TlsStream<S>>>,
         gate: Arc<Gate>,
         caller: Caller,
-        stranger: Stranger,
+        unauthenticated: UnauthenticatedConnection,
     ) -> Socket<S> {
-        let place = Place::OnProbation(Box::new(Probation { gate, stranger, bytes: 0 }));
-        Socket { stream: Cork::new(stream), caller, place }
+        let admission = Admission::OnProbation(Box::new(Probation { gate, unauthenticated, bytes: 0 }));
+        Socket { stream: Cork::new(stream), caller, admission }
     }
 }
 
@@ -340,10 +351,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Socket<S> {
         let this = &mut *self;
         let before = buf.filled().len();
         let read = Pin::new(&mut this.stream).poll_read(cx, buf);
-        let Place::OnProbation(probation) = &mut this.place else { return read };
-        match probation.look(&buf.filled()[before..], &this.caller, cx) {
+        let Admission::OnProbation(probation) = &mut this.admission else { return read };
+        match probation.on_read(&buf.filled()[before..], &this.caller, cx) {
             Ok(None) => {}
-            Ok(Some(slot)) => this.place = Place::Known { _slot: slot },
+            Ok(Some(slot)) => this.admission = Admission::Authenticated { _slot: slot },
             Err(why) => return Poll::Ready(Err(probation.gate.refuse(&this.caller, &why))),
         }
         read

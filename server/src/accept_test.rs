@@ -1,21 +1,21 @@
-//! Strangers at a plaintext port, in moved time.
+//! Tests of unauthenticated connections on a plaintext port, with a paused clock.
 
 use super::*;
 use tokio::io::DuplexStream;
 
 fn accepted(port: Port, connections_max: usize) -> (DuplexStream, Socket<DuplexStream>, Arc<Gate>) {
-    let (client, stream) = tokio::io::duplex(STRANGER_BYTES_MAX + 1);
+    let (client, stream) = tokio::io::duplex(UNAUTHENTICATED_BYTES_MAX + 1);
     let gate = Gate::new(port, connections_max, None, Arc::default());
-    let stranger = gate.strangers.admit(None);
-    let socket = Socket::new(Either::Left(stream), Arc::clone(&gate), Caller::default(), stranger);
+    let unauthenticated = gate.unauthenticated.admit(None);
+    let socket = Socket::new(Either::Left(stream), Arc::clone(&gate), Caller::default(), unauthenticated);
     (client, socket, gate)
 }
 
-/// What a connection ends with after this was said to it.
+/// Sends `said` on a new connection and returns the error that closes it.
 async fn refusal(port: Port, connections_max: usize, said: &[u8]) -> String {
     let (mut client, mut socket, gate) = accepted(port, connections_max);
     client.write_all(said).await.expect("it fits");
-    let error = socket.read_to_end(&mut Vec::new()).await.expect_err("nobody was known");
+    let error = socket.read_to_end(&mut Vec::new()).await.expect_err("the connection is not authenticated");
     let metrics = &gate.metrics;
     let counters = [
         &metrics.connections_refused_stranger,
@@ -27,16 +27,16 @@ async fn refusal(port: Port, connections_max: usize, said: &[u8]) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stranger_is_refused_by_name() {
+async fn unauthenticated_connection_is_refused_with_a_reason() {
     let greeting = [b'P'; GREETING_BYTES];
-    let flood = vec![b'P'; STRANGER_BYTES_MAX + 1];
+    let flood = vec![b'P'; UNAUTHENTICATED_BYTES_MAX + 1];
     let rows: [(Port, usize, &[u8], &str); 7] = [
         (Port::Clients, 1, b"", "within 5 s"),
         (Port::Clients, 1, b"P", "within 5 s"),
         (Port::Clients, 1, &greeting[1..], "within 5 s"),
-        (Port::Clients, 1, &[TLS_HANDSHAKE, 3, 1], "speaks TLS"),
-        (Port::Clients, 0, &greeting, "all places are taken"),
-        // A greeting is no proof between nodes.
+        (Port::Clients, 1, &[TLS_HANDSHAKE, 3, 1], "uses TLS"),
+        (Port::Clients, 0, &greeting, "connection limit reached"),
+        // A greeting does not authenticate a peer.
         (Port::Peers, 1, &greeting, "within 5 s"),
         (Port::Peers, 1, &flood, "more than 65536 bytes"),
     ];
@@ -47,18 +47,18 @@ async fn a_stranger_is_refused_by_name() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_is_known_may_be_silent_and_say_as_much_as_he_likes() {
+async fn authenticated_connection_has_no_deadline_or_byte_limit() {
     for port in [Port::Clients, Port::Peers] {
         let (mut client, mut socket, gate) = accepted(port, 1);
         client.write_all(&[b'P'; GREETING_BYTES]).await.expect("it fits");
-        socket.caller.is_known();
+        socket.caller.mark_authenticated();
         let mut greeting = [0; GREETING_BYTES];
         socket.read_exact(&mut greeting).await.expect("it came");
         assert_eq!(gate.slots.available_permits(), 0);
-        let silence = tokio::time::timeout(20 * PROOF_WITHIN, socket.read_u8()).await;
+        let silence = tokio::time::timeout(20 * AUTH_TIMEOUT, socket.read_u8()).await;
         assert!(silence.is_err(), "nothing ended it");
-        client.write_all(&vec![0; STRANGER_BYTES_MAX + 1]).await.expect("it fits");
-        socket.read_exact(&mut vec![0; STRANGER_BYTES_MAX + 1]).await.expect("it came");
+        client.write_all(&vec![0; UNAUTHENTICATED_BYTES_MAX + 1]).await.expect("it fits");
+        socket.read_exact(&mut vec![0; UNAUTHENTICATED_BYTES_MAX + 1]).await.expect("it came");
         drop(socket);
         assert_eq!(gate.slots.available_permits(), 1);
     }

@@ -24,10 +24,10 @@ use tokio::sync::watch;
 const FILE: &str = "addresses.json";
 const TEMPORARY: &str = "addresses.json.tmp";
 const ADDRESS_BYTES_MAX: usize = 300;
-/// Room for all members and for as many nodes that have left or are not known here yet.
+/// Enough for all members, and as many nodes that have left or are not known here yet.
 const ANNOUNCEMENTS_MAX: usize = 2 * MEMBERS_MAX;
 
-/// Where a member says that it is.
+/// The addresses that a member announces for itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Announcement {
     client_address: String,
@@ -150,8 +150,8 @@ impl AddressBook {
         self.known.subscribe()
     }
 
-    /// Whether a node has ever announced itself, which nodes of earlier releases do not.
-    pub(crate) fn has_heard(&self, node: NodeId) -> bool {
+    /// Returns whether `node` has ever announced itself. Nodes of earlier releases do not.
+    pub(crate) fn has_announced(&self, node: NodeId) -> bool {
         self.known.borrow().contains_key(&node)
     }
 
@@ -160,17 +160,17 @@ impl AddressBook {
         self.known.borrow().get(&self.this).is_some_and(|own| own.peer_moved)
     }
 
-    /// Takes in what a peer has sent. Returns whether another member has moved.
+    /// Merges announcements from a peer. Returns whether another member has moved.
     pub(crate) fn learn(&self, announcements: impl IntoIterator<Item = (NodeId, Announcement)>) -> bool {
         let mut has_moved = false;
         self.known.send_if_modified(|known| {
             let mut has_changed = false;
             for (node, new) in announcements {
-                let has_room = known.len() < ANNOUNCEMENTS_MAX;
+                let has_capacity = known.len() < ANNOUNCEMENTS_MAX;
                 match known.get_mut(&node) {
                     Some(own) if node == self.this => has_changed |= own.supersede(&new),
                     Some(old) if old.version >= new.version => {}
-                    None if !has_room => {}
+                    None if !has_capacity => {}
                     _ => {
                         (has_changed, has_moved) = (true, has_moved || new.version > 0);
                         known.insert(node, new);
@@ -182,7 +182,7 @@ impl AddressBook {
         has_moved
     }
 
-    /// Compares this node's address with that of its invitation, and makes room by forgetting nodes that are no members.
+    /// Compares this node's address with that of its invitation, and frees capacity by dropping non-members.
     ///
     /// An invitation may name a proxy in front of the peer port, so only the client address is compared.
     pub(crate) fn follow(&self, layout: &Layout) {
@@ -199,8 +199,9 @@ impl AddressBook {
         });
     }
 
-    /// What `peer` has not been sent yet, according to `sent`: this node's announcement, those of members that have moved, and the
-    /// peer's own, by which a peer with an empty disk notices that it has moved.
+    /// Returns what `peer` has not been sent yet, according to `sent`: this node's announcement, those of
+    /// members that have moved, and the peer's own, by which a peer with an empty disk notices that it has
+    /// moved.
     pub(crate) fn news_for(&self, peer: NodeId, sent: &mut BTreeMap<NodeId, u64>) -> Vec<wire::Announcement> {
         let known = self.known.borrow();
         sent.retain(|node, _| known.contains_key(node));
@@ -242,7 +243,8 @@ impl AddressBook {
     }
 }
 
-/// Makes the stopped node of this `storage.dir` forget all moves, so that it goes by its configuration alone.
+/// Deletes the stored address announcements of the stopped node in `dir`, so that it uses only its
+/// configuration.
 pub fn forget_addresses(dir: &Path) -> io::Result<()> {
     match fs::remove_file(dir.join(FILE)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -26,7 +26,7 @@ fn link(one: &AddressBook, other: &AddressBook) {
     }
 }
 
-/// Where a node that is configured with `host` for b looks for b.
+/// Returns b's addresses as seen by a node whose configuration places b at `host`.
 fn b_according_to(book: &AddressBook, host: &str) -> Member {
     let mut b = member("b", host);
     book.all().get(&NodeId::from_name("b")).inspect(|announced| announced.apply(&mut b));

@@ -1,19 +1,19 @@
-//! The admin listener: HTTP/1.1 for machines that watch this node.
+//! The admin listener: HTTP/1.1 endpoints for monitoring.
 //!
 //! ```text
-//!   GET /metrics   all figures, for Prometheus
-//!   GET /livez     200 while the node's driver answers
-//!   GET /readyz    200 while the node takes requests of clients and is past its start (see `readiness`), else 503 and why not
+//!   GET /metrics   all metrics, in Prometheus format
+//!   GET /livez     200 while the event loop responds
+//!   GET /readyz    200 while the node is ready for clients (see `readiness`), otherwise 503 and the reason
 //! ```
 //!
-//! In: a bound listener, of this machine alone unless the configuration says otherwise. Out: text. Who asks from this machine proves
-//! nothing; from elsewhere figures need the right `metrics`, once the cluster has principals. Absent: anything that changes the node,
-//! values, keys, secrets; TLS.
+//! The listener binds to loopback by default, where it needs no authentication. On any other address,
+//! `/metrics` requires the `metrics` right once the cluster has principals. The endpoints are read-only,
+//! expose no keys, values or secrets, and do not use TLS.
 
 use crate::accept::Caller;
 use crate::access::Access;
 use crate::config::Config;
-use crate::driver::Door;
+use crate::driver::DriverHandle;
 use crate::error::Error;
 use crate::grpc::Directory;
 use crate::metrics::exposition::{self, CONTENT_TYPE};
@@ -33,47 +33,42 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
 
-/// The default port lies this far above that of clients.
+/// The default admin port is the client port plus this offset.
 const PORT_OFFSET: u16 = 200;
-/// Further connections wait to be accepted.
+/// Maximum number of open connections. Further connections wait to be accepted.
 const CONNECTIONS_MAX: usize = 64;
-/// A connection that asks nothing for so long is closed; Prometheus asks more often, as a rule.
+/// Idle connections are closed after this long. Prometheus usually scrapes more often.
 const IDLE_MAX: Duration = Duration::from_secs(90);
-/// Pause after an accept that failed for want of something, such as file descriptors.
+/// Delay after a failed accept, for example when file descriptors have run out.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-/// A driver that does not answer for so long is not alive.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// `/livez` fails if the event loop does not respond within this time.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the answers come from.
+/// The node state that the endpoints report.
 pub(crate) struct Admin {
-    pub(crate) door: Door,
+    pub(crate) driver: DriverHandle,
     pub(crate) directory: Arc<Directory>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) access: Arc<Access>,
-    /// Whether the node has joined, and no other process of its name is heard.
+    /// Whether the node has joined, and no other process is running under its name.
     pub(crate) serving: watch::Receiver<bool>,
     pub(crate) readiness: Arc<Readiness>,
-    /// Whether an operator has sent clients elsewhere.
+    /// Whether an operator has drained the node.
     pub(crate) drained: watch::Receiver<bool>,
-    /// True from the beginning of a stop.
+    /// True once shutdown has begun.
     pub(crate) stopping: watch::Receiver<bool>,
     pub(crate) storage: PathBuf,
 }
 
-/// Binds where the configuration says. Where it says nothing: beside the port for clients, or, as nobody has asked for that
-/// one, at any that is free.
+/// Binds the configured admin address. If there is none, binds loopback at the client port plus
+/// [`PORT_OFFSET`], or at any free port if that is taken.
 pub(crate) fn listen(config: &Config, clients: SocketAddr) -> Result<TcpListener, Error> {
     let bind = |address| {
         let bound = TcpListener::bind(address).and_then(|listener| {
             listener.set_nonblocking(true)?;
             Ok(listener)
         });
-        bound.map_err(|source| Error::Listen {
-            what: "whoever watches this node",
-            key: "admin",
-            address,
-            source,
-        })
+        bound.map_err(|source| Error::Listen { what: "monitoring", key: "admin", address, source })
     };
     if let Some(address) = config.admin_address()? {
         return bind(address);
@@ -103,13 +98,13 @@ pub(crate) async fn serve(listener: tokio::net::TcpListener, admin: Admin) {
         tokio::spawn(async move {
             let answer = service_fn(|request| {
                 let admin = Arc::clone(&admin);
-                let stranger = (!is_local).then(|| Caller::at(from));
-                async move { Ok::<_, Infallible>(admin.answer(&request, stranger.as_ref()).await) }
+                let unauthenticated = (!is_local).then(|| Caller::at(from));
+                async move { Ok::<_, Infallible>(admin.answer(&request, unauthenticated.as_ref()).await) }
             });
             let mut http = hyper::server::conn::http1::Builder::new();
             http.timer(TokioTimer::new()).header_read_timeout(IDLE_MAX);
             if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).await {
-                tracing::debug!(%error, "an admin connection ended");
+                tracing::debug!(%error, "admin connection failed");
             }
             drop(slot);
         });
@@ -117,67 +112,67 @@ pub(crate) async fn serve(listener: tokio::net::TcpListener, admin: Admin) {
 }
 
 impl Admin {
-    /// `stranger`: somebody who may be on another machine.
-    async fn answer(&self, request: &Request<Incoming>, stranger: Option<&Caller>) -> Response<Full<Bytes>> {
+    /// Answers one request. `remote` is set if the caller may be on another machine.
+    async fn answer(&self, request: &Request<Incoming>, remote: Option<&Caller>) -> Response<Full<Bytes>> {
         if ![Method::GET, Method::HEAD].contains(request.method()) {
-            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "only GET is answered here\n");
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "only GET and HEAD are supported\n");
             response.headers_mut().insert(ALLOW, "GET, HEAD".parse().expect("is a header"));
             return response;
         }
         match request.uri().path() {
             "/metrics" => {
-                let refusal = stranger.and_then(|stranger| {
-                    let asker = self.access.asker("GET /metrics", request.headers(), Some(stranger));
-                    asker.may(Right::Metrics, "").err()
+                let refusal = remote.and_then(|remote| {
+                    let requester = self.access.requester("GET /metrics", request.headers(), Some(remote));
+                    requester.may(Right::Metrics, "").err()
                 });
-                let Some(missing) = refusal else { return self.figures().await };
+                let Some(missing) = refusal else { return self.metrics().await };
                 let mut response = text(StatusCode::UNAUTHORIZED, format!("{missing}\n"));
                 response.headers_mut().insert(WWW_AUTHENTICATE, "Bearer".parse().expect("is a header"));
                 response
             }
-            "/livez" => match tokio::time::timeout(PATIENCE, self.door.now()).await {
+            "/livez" => match tokio::time::timeout(TIMEOUT, self.driver.now()).await {
                 Ok(Some(_)) => text(StatusCode::OK, "live\n"),
-                _ => text(StatusCode::SERVICE_UNAVAILABLE, "the driver does not answer\n"),
+                _ => text(StatusCode::SERVICE_UNAVAILABLE, "the event loop is not responding\n"),
             },
             "/readyz" => match self.unready() {
                 None => text(StatusCode::OK, "ready\n"),
                 Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
             },
-            _ => text(StatusCode::NOT_FOUND, "there are /metrics, /livez and /readyz\n"),
+            _ => text(StatusCode::NOT_FOUND, "not found; try /metrics, /livez or /readyz\n"),
         }
     }
 
-    /// Why it takes no requests, if so.
+    /// Returns why the node is not ready, if it is not.
     fn unready(&self) -> Option<String> {
         if *self.stopping.borrow() {
             Some("stopping".into())
         } else if *self.drained.borrow() {
-            Some("drained: it may be stopped, or take requests again after `cluster drain --undo`".into())
+            Some("drained: the node can be stopped, or resumed with `cluster drain --undo`".into())
         } else if !*self.serving.borrow() {
-            Some("not joined: the log says what it waits for".into())
+            Some("not joined: see the log for what the node is waiting for".into())
         } else {
             self.readiness.waits_for()
         }
     }
 
-    async fn figures(&self) -> Response<Full<Bytes>> {
-        let Some(snapshot) = self.door.look().await else {
+    async fn metrics(&self) -> Response<Full<Bytes>> {
+        let Some(snapshot) = self.driver.snapshot().await else {
             return text(StatusCode::SERVICE_UNAVAILABLE, "the node has stopped\n");
         };
         let (directory, metrics) = (Arc::clone(&self.directory), Arc::clone(&self.metrics));
         let (storage, ready) = (self.storage.clone(), self.unready().is_none());
-        // Not on the node's own thread, which requests wait for.
+        // Render off the event loop's thread, so that requests are not delayed.
         let rendered = tokio::task::spawn_blocking(move || {
-            exposition::render(&snapshot, &metrics, &directory, &Machine::look(&storage), ready)
+            exposition::render(&snapshot, &metrics, &directory, &Machine::sample(&storage), ready)
         });
         match rendered.await {
-            Ok(Ok(figures)) => {
-                let mut response = text(StatusCode::OK, figures);
+            Ok(Ok(body)) => {
+                let mut response = text(StatusCode::OK, body);
                 let header = CONTENT_TYPE.parse().expect("is a header");
                 response.headers_mut().insert(CONTENT_TYPE_HEADER, header);
                 response
             }
-            _ => text(StatusCode::INTERNAL_SERVER_ERROR, "the figures could not be written down\n"),
+            _ => text(StatusCode::INTERNAL_SERVER_ERROR, "cannot render the metrics\n"),
         }
     }
 }

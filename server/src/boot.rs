@@ -1,7 +1,5 @@
-//! From an open database to a node: who the node is, and the document that it knew.
-//!
-//! In: the configuration, the node's own records. Out: a node that has not started, or why this disk is not to be used. Absent: what the
-//! records mean, which is core's.
+//! Builds the core `Node` from an open database: loads the node's identity and its copy of the cluster
+//! metadata, or reports why the disk must not be used.
 
 use crate::config::Config;
 use crate::error::Error;
@@ -17,27 +15,29 @@ use merganser_storage::{Db, Durability};
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// Who this node is and what it knew: read from disk, and synced before anything is served.
+/// Reads the node's identity and cluster metadata, and returns a node that has not started yet. The updated
+/// identity is synced before anything is served.
 pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<Node, Error> {
-    let (identity, _) = own_record(config, db, storage_key::identity(), "who this node is")?;
+    let (identity, _) = own_record(config, db, storage_key::identity(), "the node identity")?;
     let (mut identity, _) =
         boot::begin(identity.as_ref(), &owner::of(config), random.random(), random.random())
             .map_err(|refusal| owner::refused(config, &refusal))?;
     migrate::run(config, db, &identity)?;
-    let (document, document_is_lost) = own_record(config, db, storage_key::document(), "the catalog")?;
+    let (metadata, metadata_is_lost) = own_record(config, db, storage_key::metadata(), "the catalog")?;
     let (journal, journal_is_lost) = own_record(config, db, storage_key::journal(), "the catalog")?;
-    let (members, catalog_is_lost) = (config.core_members(), document_is_lost || journal_is_lost);
+    let (members, catalog_is_lost) = (config.core_members(), metadata_is_lost || journal_is_lost);
     let ledger = match catalog_is_lost {
-        // Votes may be lost: this node votes as another disk, once the others have listed that.
+        // Consensus votes may be lost, so this node votes under a new disk id once the others have recorded
+        // it.
         true => Ledger::open(None, None, &members, DiskId(random.random())),
-        false => Ledger::open(document.map(|it| it.body), journal.map(|it| it.body), &members, identity.disk),
+        false => Ledger::open(metadata.map(|it| it.body), journal.map(|it| it.body), &members, identity.disk),
     };
     let ledger = ledger.map_err(|error| Error::Damaged { what: "the catalog", reason: error.to_string() })?;
-    let (finalized, protocol) = (ledger.document().catalog.protocol(), config.protocol());
+    let (finalized, protocol) = (ledger.metadata().catalog.protocol(), config.protocol());
     if finalized > protocol {
         return Err(Error::TooOld { finalized, speaks: protocol });
     }
-    follow_layout(config, &ledger.document().layout)?;
+    follow_layout(config, &ledger.metadata().layout)?;
     let is_restored = restored::is_marked(&config.storage.dir);
     if is_restored {
         identity.restore(random.random(), random.random());
@@ -58,7 +58,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     );
     let limits = &config.limits;
     let this = NodeId::from_name(&config.node.name);
-    // Until the cluster has keys for them, contexts are sealed with the secret that all nodes hold for longest.
+    // Until the cluster has context keys, contexts are signed with the oldest secret, which all nodes hold.
     let secret = config.cluster.secret.each().last().unwrap_or_default();
     let core = CoreConfig {
         built_in: resolve::built_in(),
@@ -76,7 +76,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
         gossip_period_ms: limits.gossip_period_ms,
         forget_ms: config.repair.forget_h * 3_600_000,
         collect_period_ms: config.repair.collect_period_ms,
-        grave_ms: config.repair.grave_s * 1_000,
+        gc_marker_ms: config.repair.grave_s * 1_000,
         hint_bytes_max: config.repair.hint_mb << 20,
         hint_age_ms_max: config.repair.hint_h * 3_600_000,
         hint_rate_bytes_per_s: config.repair.mb_per_s << 20,
@@ -100,8 +100,9 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     Ok(node)
 }
 
-/// One of this node's own records, and whether it is lost: what its block said the other members know as well, or, of
-/// who this node is, need not know. Without other members there is nobody to ask.
+/// Reads one of the node's own records, and returns whether it was lost to corruption. A loss is tolerated if
+/// there are other members: they also have the metadata, and the identity can be replaced. On a single node
+/// it is an error.
 fn own_record(
     config: &Config,
     db: &Db,
@@ -121,8 +122,9 @@ fn own_record(
     }
 }
 
-/// The stored keys lie where the document says, so its zones, weights and vnodes replace the configured ones. Addresses stay the
-/// configuration's, which must therefore name the same members, until those have changed: from then on the document alone names them.
+/// Replaces the configured zones, weights and vnodes with those of the stored layout, because that determines
+/// where keys are. Addresses still come from the configuration, so it must list the same members. After the
+/// first membership change, only the layout defines the members.
 fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
     if layout.plan != PlanVersion::FIRST || config.node.invited_at.is_some() {
         return Ok(());
@@ -135,7 +137,7 @@ fn follow_layout(config: &mut Config, layout: &Layout) -> Result<(), Error> {
     }
     if configured.members != layout.members {
         tracing::warn!(
-            "zones, weights or vnodes in the configuration are not those of the stored layout, and are ignored"
+            "the configured zones, weights or vnodes differ from the stored layout and are ignored"
         );
     }
     for stored in &layout.members {

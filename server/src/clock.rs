@@ -1,52 +1,53 @@
-//! The node's clock: wall time that never goes back and never stands still.
+//! The node's clock: wall time that never goes backwards and never stops.
 //!
-//! In: a wall clock and the runtime's monotonic one. Out: [`Millis`]. When the wall clock was
-//! set back, or stands still, this one goes on at half speed until the two meet, so that deadlines still come.
-//! Absent: whether the wall clock is right, which core judges by those of the others.
+//! If the wall clock is set back or stops, [`Clock`] advances at half the speed of the monotonic clock until
+//! wall time catches up, so that deadlines still expire. Core detects a wrong wall clock by comparing it with
+//! the other nodes' clocks.
 
 use merganser_core::id::Millis;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// See the head of this file.
+/// A monotonic view of wall time.
 pub(crate) struct Clock {
     /// Time since the Unix epoch.
     wall: fn() -> Duration,
     offset_ms: i64,
     began: Instant,
     last: Millis,
-    /// When `last` was told, and what of that time is not yet counted.
+    /// The monotonic time at which `last` was advanced.
     at: Instant,
 }
 
 impl Clock {
-    /// Ahead of `wall` by so much.
+    /// Creates a clock that runs `offset_ms` ahead of `wall`.
     pub(crate) fn new(wall: fn() -> Duration, offset_ms: i64) -> Clock {
         let began = Instant::now();
         Clock { wall, offset_ms, began, last: with_offset(wall(), offset_ms), at: began }
     }
 
-    /// At or after every earlier answer.
+    /// Returns the current time, which is never earlier than a previous result.
     pub(crate) fn now(&mut self) -> Millis {
-        self.tell(self.wall(), Instant::now())
+        self.advance(self.wall(), Instant::now())
     }
 
-    /// What the wall clock says, wherever it was set.
+    /// Returns the wall clock plus the offset, which may go backwards.
     pub(crate) fn wall(&self) -> Millis {
         with_offset((self.wall)(), self.offset_ms)
     }
 
-    /// When this clock was made.
+    /// Returns when this clock was created.
     pub(crate) fn began(&self) -> Instant {
         self.began
     }
 
-    /// Milliseconds since this clock was made, by the monotonic one: it goes on while the process stands still.
+    /// Returns the monotonic milliseconds since this clock was created, including time during which the
+    /// process was suspended.
     pub(crate) fn running_ms(&self) -> u64 {
         self.began.elapsed().as_millis() as u64
     }
 
-    fn tell(&mut self, wall: Millis, at: Instant) -> Millis {
+    fn advance(&mut self, wall: Millis, at: Instant) -> Millis {
         if wall > self.last {
             (self.last, self.at) = (wall, at);
         } else {
@@ -72,12 +73,12 @@ mod tests {
         let mut clock =
             Clock { wall: || Duration::ZERO, offset_ms: 0, began: start, last: Millis(10_000), at: start };
         let after = |ms| start + Duration::from_millis(ms);
-        assert_eq!(clock.tell(Millis(10_100), after(100)), Millis(10_100));
-        assert_eq!(clock.tell(Millis(9_000), after(101)), Millis(10_100));
-        assert_eq!(clock.tell(Millis(9_100), after(200)), Millis(10_150));
-        assert_eq!(clock.tell(Millis(9_101), after(201)), Millis(10_150));
-        assert_eq!(clock.tell(Millis(9_900), after(1_000)), Millis(10_550));
-        assert_eq!(clock.tell(Millis(11_200), after(2_300)), Millis(11_200));
+        assert_eq!(clock.advance(Millis(10_100), after(100)), Millis(10_100));
+        assert_eq!(clock.advance(Millis(9_000), after(101)), Millis(10_100));
+        assert_eq!(clock.advance(Millis(9_100), after(200)), Millis(10_150));
+        assert_eq!(clock.advance(Millis(9_101), after(201)), Millis(10_150));
+        assert_eq!(clock.advance(Millis(9_900), after(1_000)), Millis(10_550));
+        assert_eq!(clock.advance(Millis(11_200), after(2_300)), Millis(11_200));
     }
 
     #[test]
@@ -87,7 +88,7 @@ mod tests {
             let mut clock = Clock::new(wall, offset_ms);
             assert_eq!((clock.wall(), clock.last), (Millis(first), Millis(first)));
             let at = clock.at;
-            assert_eq!(clock.tell(Millis(first), at + Duration::from_millis(100)), Millis(first + 50));
+            assert_eq!(clock.advance(Millis(first), at + Duration::from_millis(100)), Millis(first + 50));
         }
     }
 }

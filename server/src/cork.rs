@@ -1,10 +1,10 @@
-//! Replies that are ready together leave in one write.
+//! Coalesces HTTP/2 replies that are ready together into one write.
 //!
-//! The HTTP/2 library flushes after each frame of 256 bytes or more, since it refers to such a payload instead of copying it. The
-//! trailers of a get then take a system call and a packet of their own, and so does every further reply of the turn. The library
-//! always flushes once more before its task rests. So the cork keeps what was written with a payload until that second flush.
-//!
-//! In: writes and flushes of HTTP/2. Out: fewer of them. Absent: timers; no byte waits for a later turn.
+//! The HTTP/2 library flushes after each frame of 256 bytes or more, because it references such a payload
+//! instead of copying it. The trailers of a get, and every further reply of the same event loop iteration,
+//! would then cost their own system call and packet. The library always flushes once more before its task
+//! goes idle, so [`Cork`] buffers a payload until that second flush. It uses no timers, and no byte waits for
+//! a later iteration.
 
 use bytes::{Buf, BytesMut};
 use std::io::{self, IoSlice};
@@ -12,17 +12,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What is kept at most. Beyond this a system call costs little beside its bytes.
+/// Maximum number of buffered bytes. Beyond this, a system call is cheap compared with copying.
 const HELD_BYTES_MAX: usize = 64 << 10;
-/// Room for the frames behind a payload, so that they do not move it.
+/// Capacity reserved for the frames after a payload, to avoid a reallocation.
 const TRAILERS_BYTES: usize = 256;
 
-/// A stream for HTTP/2 to write to; see the head of this file.
+/// A stream that defers the flush that directly follows an HTTP/2 payload.
 pub(crate) struct Cork<S> {
     stream: S,
     /// Takes no memory while it is empty.
     held: BytesMut,
-    /// The last write brought a payload, and no flush has come since.
+    /// Whether the last write contained a payload and has not been followed by a flush.
     is_more_to_come: bool,
 }
 
@@ -33,7 +33,7 @@ impl<S> Cork<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Cork<S> {
-    fn poll_pour(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_write_held(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.held.has_remaining() {
             match ready!(Pin::new(&mut self.stream).poll_write(cx, &self.held))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -68,7 +68,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cork<S> {
         let this = &mut *self;
         let bytes: usize = bufs.iter().map(|buf| buf.len()).sum();
         if this.held.len() + bytes > HELD_BYTES_MAX {
-            ready!(this.poll_pour(cx))?;
+            ready!(this.poll_write_held(cx))?;
         }
         this.is_more_to_come = bufs.len() > 1 && bytes <= HELD_BYTES_MAX;
         if this.held.is_empty() && !this.is_more_to_come {
@@ -87,12 +87,12 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Cork<S> {
         if std::mem::take(&mut self.is_more_to_come) {
             return Poll::Ready(Ok(()));
         }
-        ready!(self.poll_pour(cx))?;
+        ready!(self.poll_write_held(cx))?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.poll_pour(cx))?;
+        ready!(self.poll_write_held(cx))?;
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

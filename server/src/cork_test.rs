@@ -1,4 +1,4 @@
-//! The cork under the real HTTP/2 library, on whose second flush it relies.
+//! Tests `Cork` with the real HTTP/2 library, because it relies on that library's second flush.
 
 use super::*;
 use bytes::Bytes;
@@ -36,7 +36,8 @@ impl AsyncWrite for Counted {
     }
 }
 
-/// Answers `calls` calls in one turn, with `bytes` each, through a socket that takes `socket_bytes` at a time. Gives the writes that took.
+/// Answers `calls` calls at once with `bytes` bytes each, through a socket with a buffer of `socket_bytes`.
+/// Returns the number of writes.
 async fn answer(calls: usize, bytes: usize, has_trailers: bool, socket_bytes: usize) -> usize {
     let (near, far) = tokio::io::duplex(socket_bytes);
     let writes = Arc::new(AtomicUsize::new(0));
@@ -50,13 +51,13 @@ async fn answer(calls: usize, bytes: usize, has_trailers: bool, socket_bytes: us
     tokio::spawn(connection);
     let (mut replies, mut responders) = (Vec::new(), Vec::new());
     for _ in 0..calls {
-        client = client.ready().await.expect("room for a call");
+        client = client.ready().await.expect("capacity for a call");
         let request = Request::get("http://node/").body(()).expect("a request");
         replies.push(client.send_request(request, true).expect("sent").0);
         responders.push(server.accept().await.expect("a call").expect("sound").1);
     }
     tokio::spawn(async move { server.accept().await.map(drop) });
-    // Paused time passes once nothing else is left to do: the settings are exchanged then.
+    // The paused clock advances only when all tasks are idle, so the settings have been exchanged after this.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let before = writes.load(Ordering::Relaxed);
 
@@ -82,7 +83,7 @@ async fn answer(calls: usize, bytes: usize, has_trailers: bool, socket_bytes: us
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_replies_of_a_turn_leave_in_one_write_with_their_trailers() {
+async fn simultaneous_replies_and_their_trailers_share_one_write() {
     for (calls, bytes) in [(1, 10), (1, 1 << 10), (1, 40 << 10), (20, 1 << 10)] {
         assert_eq!(answer(calls, bytes, true, 1 << 20).await, 1, "{calls} of {bytes} bytes");
     }

@@ -1,20 +1,20 @@
-//! File descriptors: one limit for clients, peers and storage, of which clients get what the others do not need.
+//! Manages the open file limit, which clients, peers and storage share. Unix only.
 //!
-//! In: the process's limit, the configuration. Out: a limit raised as far as it goes, and how many client connections
-//! fit below it. Absent: other systems than Unix.
+//! The limit is raised as far as possible, and client connections are capped so that storage and peers always
+//! have enough descriptors.
 
 use crate::config::{Config, Origin};
 use crate::peers;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Tables, logs and manifest of storage, its reads of directories, and the runtime's own.
+/// Descriptors reserved for storage (tables, logs, manifest, directory reads) and for the runtime.
 const STORAGE: u64 = 128;
-/// Clients get at least one in so many, however few there are.
+/// Clients always get at least `1 / CLIENTS_SHARE_MIN` of the limit.
 const CLIENTS_SHARE_MIN: u64 = 4;
 /// What macOS always grants (`OPEN_MAX`). Its hard limit reads "unlimited", and it may refuse that as the soft one.
 const OPEN_MAX: u64 = 10_240;
 
-/// Raises the process's limit of open files to what it may be; answers it.
+/// Raises the process's open file limit as far as possible, and returns it.
 pub(crate) fn raise() -> u64 {
     raise_from(getrlimit(Resource::Nofile), |raised| setrlimit(Resource::Nofile, raised))
 }
@@ -25,14 +25,15 @@ fn raise_from(limit: Rlimit, set: impl Fn(Rlimit) -> rustix::io::Result<()>) -> 
     for current in [limit.maximum, Some(OPEN_MAX.max(now))] {
         match set(Rlimit { current, ..limit }) {
             Ok(()) => return current.unwrap_or(u64::MAX),
-            Err(error) => tracing::debug!(%error, ?current, "this limit of open files is refused"),
+            Err(error) => tracing::debug!(%error, ?current, "cannot raise the open file limit to this value"),
         }
     }
     now
 }
 
-/// Bounds the client connections of a configuration so that, with `limit` open files, storage and peers find theirs.
-pub(crate) fn leave_room(config: &mut Config, limit: u64) {
+/// Lowers `limits.connections` if necessary, so that storage and peers have enough of the `limit`
+/// descriptors.
+pub(crate) fn cap_client_connections(config: &mut Config, limit: u64) {
     let connections = clients(limit, config.cluster.members.len() as u64);
     if u64::from(config.limits.connections) <= connections {
         return;
@@ -41,14 +42,14 @@ pub(crate) fn leave_room(config: &mut Config, limit: u64) {
         open_files = limit,
         asked = config.limits.connections,
         connections,
-        "the process may not open as many files as `limits.connections` asks for; storage and peers keep theirs, and \
-         clients get the rest: raise `ulimit -n` (LimitNOFILE), or lower `limits.connections`"
+        "the open file limit is too low for `limits.connections`, so fewer clients can connect; \
+             raise `ulimit -n` (LimitNOFILE), or lower `limits.connections`"
     );
     config.limits.connections = u32::try_from(connections).unwrap_or(u32::MAX);
     config.origins.note("limits.connections", Origin::System);
 }
 
-/// So many clients fit.
+/// Returns how many client connections fit within `limit` open files.
 pub(crate) fn clients(limit: u64, members: u64) -> u64 {
     let reserve = STORAGE + 2 * members + peers::CONNECTIONS_SPARE as u64;
     limit.saturating_sub(reserve).max(limit / CLIENTS_SHARE_MIN).max(1)
@@ -83,9 +84,9 @@ mod tests {
         }
         let mut config = Config::default();
         config.limits.connections = 1_024;
-        leave_room(&mut config, 65_536);
+        cap_client_connections(&mut config, 65_536);
         assert_eq!(config.limits.connections, 1_024);
-        leave_room(&mut config, 64);
+        cap_client_connections(&mut config, 64);
         assert_eq!(config.limits.connections, 16);
     }
 }

@@ -1,7 +1,9 @@
-//! What operators ask of the disk, on threads of its own, so that neither clients nor the driver wait for it.
+//! Runs flushes, compactions and verifications that operators request, on dedicated threads, so that neither
+//! clients nor the event loop wait for them.
 //!
-//! In: jobs, one of a kind at a time; one more may wait. Out: how far each is, and how it ended. A job goes on when nobody listens any
-//! more, and ends when the database is closed. Absent: what the engine does by itself; see `merganser_storage`.
+//! Each worker runs one job at a time and queues one more. A job reports its progress on a watch channel,
+//! continues if nobody is watching, and ends when the database is closed. The engine's own background work is
+//! in `merganser_storage`.
 
 use crate::niceness;
 use merganser_storage::{Damage, Db, Error, VerifyCursor};
@@ -10,59 +12,62 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// Jobs that may wait for the one under way.
+/// Number of jobs that may be queued behind the running one.
 const WAITING_MAX: usize = 1;
-/// How often it is looked how far a merge is.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Read at once by a verification.
+/// Interval at which the progress of a compaction is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Bytes read in one step of a verification.
 const STEP_BYTES: u64 = 1 << 20;
-/// Damaged pieces that a job tells of; it counts all.
-const DAMAGE_TOLD_MAX: usize = 100;
+/// Maximum number of damaged pieces that a job lists. It counts all of them.
+const DAMAGE_LISTED_MAX: usize = 100;
 
-/// Something for the disk.
+/// A storage maintenance job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Job {
-    /// What is in memory becomes a table.
+    /// Flushes the memtables to a table.
     Flush,
-    /// All tables become one, without what was overwritten, deleted or has expired.
+    /// Compacts all tables, dropping overwritten, deleted and expired data.
     Compact,
-    /// Every table is read again, at this pace.
+    /// Rereads every table at this rate.
     Verify { bytes_per_s: u64 },
 }
 
-/// How far a job is.
+/// The progress of a job.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     /// Keys merged, or bytes read.
     pub(crate) done: u64,
-    /// Of about so many.
+    /// Estimated final value of `done`.
     pub(crate) total: u64,
-    /// Pieces of tables that cannot be read as they were written: the first ones.
+    /// The first damaged pieces of tables that were found.
     pub(crate) damage: Vec<Damage>,
-    /// How many there are.
+    /// Total number of damaged pieces.
     pub(crate) damaged_pieces: u64,
-    /// What the tables took when it was over.
+    /// Total size of the tables when the job ended.
     pub(crate) table_bytes: u64,
-    /// Set once it is over.
+    /// The result, once the job has ended.
     pub(crate) ended: Option<Result<(), Error>>,
 }
 
-/// Too much is asked for at once.
+/// The job queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node's disk is busy with what was asked for before; wait for that")]
+#[error("this node is busy with earlier storage maintenance; retry when it has finished")]
 pub(crate) struct Busy;
 
-type Asked = (Job, watch::Sender<Progress>);
+type QueuedJob = (Job, watch::Sender<Progress>);
 
-/// Flushes have a thread of their own: a node that is to be stopped does not wait for a merge. Dropping it waits for what is under way, as
-/// the directory must be free for the next start. Close the database before.
+/// The maintenance workers. Flushes have their own thread, so that a node that is being stopped does not wait
+/// for a compaction.
+///
+/// Dropping this waits for running jobs, because the directory must be free for the next start. Close the
+/// database first.
 pub(crate) struct DiskWork {
     flushes: Worker,
     others: Worker,
 }
 
 struct Worker {
-    jobs: Option<SyncSender<Asked>>,
+    jobs: Option<SyncSender<QueuedJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -71,7 +76,7 @@ impl DiskWork {
         Ok(DiskWork { flushes: Worker::start(db)?, others: Worker::start(db)? })
     }
 
-    /// Begins a job, or lets it wait.
+    /// Starts or queues a job.
     pub(crate) fn begin(&self, job: Job) -> Result<watch::Receiver<Progress>, Busy> {
         let worker = if job == Job::Flush { &self.flushes } else { &self.others };
         let (told, progress) = watch::channel(Progress::default());
@@ -94,14 +99,14 @@ impl Drop for Worker {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
-            // One that panicked has told so itself.
+            // A panic has already been reported by the thread.
             let _ = thread.join();
         }
     }
 }
 
-fn run(db: &Db, asked: &Receiver<Asked>) {
-    niceness::yield_to_others();
+fn run(db: &Db, asked: &Receiver<QueuedJob>) {
+    niceness::lower_thread_priority();
     while let Ok((job, told)) = asked.recv() {
         let result = match job {
             Job::Flush => db.flush(),
@@ -114,13 +119,13 @@ fn run(db: &Db, asked: &Receiver<Asked>) {
     }
 }
 
-/// Merges everything; somebody else looks how far that is, as the engine does not return before its end.
+/// Compacts all tables. A second thread polls the progress, because the engine's call blocks until the end.
 fn compact(db: &Db, told: &watch::Sender<Progress>) -> Result<(), Error> {
     let before = db.metrics();
     std::thread::scope(|scope| {
         let (end, ended) = channel::<()>();
         scope.spawn(move || {
-            while ended.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 let done = db.metrics().merged_keys - before.merged_keys;
                 told.send_modify(|progress| {
                     (progress.done, progress.total) = (done, before.table_keys.max(done));
@@ -133,7 +138,7 @@ fn compact(db: &Db, told: &watch::Sender<Progress>) -> Result<(), Error> {
     })
 }
 
-/// Reads every table once. The node's own verifier tells core what is damaged, and core has it repaired.
+/// Reads every table once. The node's background verifier reports the damage to core, which repairs it.
 fn verify(db: &Db, bytes_per_s: u64, told: &watch::Sender<Progress>) -> Result<(), Error> {
     let (began, total) = (Instant::now(), db.metrics().table_bytes);
     let mut cursor = VerifyCursor::default();
@@ -145,13 +150,13 @@ fn verify(db: &Db, bytes_per_s: u64, told: &watch::Sender<Progress>) -> Result<(
         told.send_modify(|progress| {
             (progress.done, progress.total) = (read, total.max(read));
             progress.damaged_pieces += new.len() as u64;
-            let room = DAMAGE_TOLD_MAX - progress.damage.len();
-            progress.damage.extend(new.drain(..).take(room));
+            let remaining = DAMAGE_LISTED_MAX - progress.damage.len();
+            progress.damage.extend(new.drain(..).take(remaining));
         });
         let Some(next) = step.cursor else { return Ok(()) };
         cursor = next;
         let due = Duration::from_secs_f64(read as f64 / bytes_per_s as f64);
-        // Seldom for long: a step is small.
-        std::thread::sleep(due.saturating_sub(began.elapsed()).min(LOOK_EVERY));
+        // Steps are small, so this sleep is usually short.
+        std::thread::sleep(due.saturating_sub(began.elapsed()).min(POLL_INTERVAL));
     }
 }

@@ -1,13 +1,12 @@
-//! What is wrong with a node and its machine, and what to do about it.
+//! Diagnoses problems of a node and its machine, for `merganser doctor`.
 //!
 //! ```text
-//!   before a start   directory · ports · peers that can be reached ─┐
-//!   at any time      room · open files · memory · certificates ─────┼─▶ findings, each with its advice
-//!   while it runs    clock · peers · chain · disk · plugins ────────┘
+//!   before startup   directory · ports · peer reachability ───────────┐
+//!   at any time      disk space · open files · memory · certificates ─┼─▶ findings with advice
+//!   while running    clock · peers · metadata log · disk · plugins ───┘
 //! ```
 //!
-//! In: a configuration, what the system says, a look at the node. Out: a finding for each thing that was looked at, sound ones too.
-//! Absent: what only several nodes together can tell, which is the command line's.
+//! Every check yields a [`Finding`], also when it passes. Checks that compare several nodes are in the CLI.
 
 mod memory;
 
@@ -19,7 +18,7 @@ use crate::grpc::Directory;
 use crate::metrics::machine::Machine;
 use crate::owner;
 use crate::tls::{Role, Tls};
-use merganser_core::admin::ChainView;
+use merganser_core::admin::MetadataLogView;
 use merganser_core::membership::MemberState;
 use rustix::fs::{Access, access};
 use rustix::process::{Resource, getrlimit};
@@ -28,39 +27,41 @@ use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
-/// How bad it is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Verdict {
-    /// As it should be.
+    /// The check passed.
     Sound,
-    /// It works, and will not always.
+    /// It works now, but may fail later.
     Warning,
     /// Something does not work.
     Broken,
 }
 
-/// One thing that was looked at.
+/// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// `disk`, `files`, `memory`, `ports`, `certificates`, `clock`, `peers`, `chain`, `plugins`.
+    /// One of `disk`, `files`, `memory`, `ports`, `certificates`, `clock`, `peers`, `chain` (the metadata
+    /// log) and `plugins`.
     pub area: &'static str,
-    /// How bad it is.
+    /// The severity.
     pub verdict: Verdict,
     /// What was found.
     pub what: String,
-    /// What to do; empty where nothing is.
+    /// What to do. Empty if no action is needed.
     pub advice: String,
 }
 
-/// Free room below this part of the disk is a warning, as merges need some; below the second, puts will soon be refused.
+/// Thresholds of free disk space, in percent. Below the first is a warning, because compaction needs space.
+/// Below the second, puts will soon be refused.
 const FREE_PERCENT: (f64, f64) = (15.0, 5.0);
-/// What a node may take of its machine's memory by its configuration.
+/// Percentage of the machine's memory that the configuration may claim without a warning.
 const MEMORY_PERCENT: u64 = 80;
 /// Memtables that may be in memory at once: the active one, and those that wait for their flush.
 const MEMTABLES: u64 = 5;
-/// A certificate that ends so soon is a warning.
+/// A certificate that expires within this time causes a warning.
 const EXPIRES_S: u64 = 30 * 86_400;
-/// Clocks that differ by more are a warning; by more than the second, writes are refused.
+/// Thresholds of clock skew. Above the first is a warning. Above the second, writes are refused.
 const CLOCK_MS: (i64, i64) = (100, 500);
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
@@ -72,7 +73,7 @@ fn sound(area: &'static str, what: impl Into<String>) -> Finding {
     finding(area, Verdict::Sound, what, "")
 }
 
-/// Of a node that does not run: whether it could. Changes nothing.
+/// Checks whether a stopped node could start. Changes nothing.
 pub fn examine(config: &Config) -> Vec<Finding> {
     let mut findings = vec![directory(config)];
     findings.extend(of_machine(config));
@@ -85,47 +86,54 @@ pub fn examine(config: &Config) -> Vec<Finding> {
     findings
 }
 
-/// Of a node that runs.
+/// Checks a running node.
 pub(crate) fn examine_running(config: &Config, snapshot: &Snapshot, directory: &Directory) -> Vec<Finding> {
     let mut findings = of_machine(config);
     findings.extend(certificates(directory.tls.as_deref()));
     findings.push(disk(snapshot));
     findings.push(clock(snapshot, directory));
     findings.extend(peers(snapshot, directory));
-    findings.push(chain(&snapshot.chain, directory));
+    findings.push(metadata_log(&snapshot.metadata_log, directory));
     findings.push(plugins(snapshot));
     findings
 }
 
-fn chain(ChainView { voters, unlisted, forked, .. }: &ChainView, directory: &Directory) -> Finding {
+fn metadata_log(
+    MetadataLogView { voters, unlisted, forked, .. }: &MetadataLogView,
+    directory: &Directory,
+) -> Finding {
     if !forked.is_empty() {
-        let what = format!("other settings hold at {}", directory.names(forked).join(", "));
-        let advice = "run `merganser cluster recover` through a node of the side that is to hold";
+        let what =
+            format!("the cluster metadata has diverged from that of {}", directory.names(forked).join(", "));
+        let advice = "run `merganser cluster recover` through a node on the side that you want to keep";
         return finding("chain", Verdict::Broken, what, advice);
     }
     let what = format!(
-        "{} of {} voters have the disk whose votes count",
+        "{} of {} voters have the disk that is registered for voting",
         voters.len() - unlisted.len(),
         voters.len()
     );
     match unlisted.len() {
         0 => sound("chain", what),
-        few if 2 * few < voters.len() => {
-            finding("chain", Verdict::Warning, what, "start all voters: they list a new disk by themselves")
-        }
+        few if 2 * few < voters.len() => finding(
+            "chain",
+            Verdict::Warning,
+            what,
+            "start all voters; they register a new disk automatically",
+        ),
         _ => finding(
             "chain",
             Verdict::Broken,
             what,
-            "no setting can change; see `merganser cluster recover --help`",
+            "the cluster metadata cannot be changed; see `merganser cluster recover --help`",
         ),
     }
 }
 
-/// What holds whether the node runs or not.
+/// Runs the checks that apply whether or not the node is running.
 fn of_machine(config: &Config) -> Vec<Finding> {
-    let machine = Machine::look(existing(&config.storage.dir));
-    let findings = [room(config, &machine), Some(files(config)), memory(config)];
+    let machine = Machine::sample(existing(&config.storage.dir));
+    let findings = [disk_space(config, &machine), Some(files(config)), memory(config)];
     findings.into_iter().flatten().collect()
 }
 
@@ -133,7 +141,8 @@ fn directory(config: &Config) -> Finding {
     let dir = &config.storage.dir;
     match (access(existing(dir), Access::WRITE_OK), owner::check(config)) {
         (Err(error), _) => {
-            let advice = "let the user that runs the node read and write `storage.dir`, or name another";
+            let advice =
+                "give the node's user read and write access to `storage.dir`, or choose another directory";
             finding("disk", Verdict::Broken, format!("{} cannot be written: {error}", dir.display()), advice)
         }
         (_, Err(error)) => finding("disk", Verdict::Broken, error.to_string(), error.advice()),
@@ -141,17 +150,17 @@ fn directory(config: &Config) -> Finding {
     }
 }
 
-/// What there is of a path: a start makes the rest.
+/// Returns the nearest existing ancestor of `path`. Startup creates the rest.
 fn existing(path: &Path) -> &Path {
     path.ancestors().find(|part| part.exists()).unwrap_or(Path::new("."))
 }
 
-fn room(config: &Config, machine: &Machine) -> Option<Finding> {
+fn disk_space(config: &Config, machine: &Machine) -> Option<Finding> {
     let (free, size) = (machine.disk_free_bytes?, machine.disk_size_bytes?);
     let percent = 100.0 * free / size.max(1.0);
     let needed_mb = config.storage.ballast_mb + 2 * config.storage.memtable_mb;
-    let what = format!("{:.0} % of the disk are free ({:.1} GiB)", percent, free / f64::from(1 << 30));
-    let advice = "make room, or move `storage.dir` to a larger disk: merges need some, too";
+    let what = format!("{:.0} % of the disk is free ({:.1} GiB)", percent, free / f64::from(1 << 30));
+    let advice = "free up disk space, or move `storage.dir` to a larger disk; compaction also needs space";
     let verdict = match percent {
         _ if free < (needed_mb << 20) as f64 => Verdict::Broken,
         percent if percent < FREE_PERCENT.1 => Verdict::Broken,
@@ -163,17 +172,19 @@ fn room(config: &Config, machine: &Machine) -> Option<Finding> {
 
 fn files(config: &Config) -> Finding {
     let most = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-    let room = descriptors::clients(most, config.cluster.members.len() as u64);
+    let capacity = descriptors::clients(most, config.cluster.members.len() as u64);
     let asked = u64::from(config.limits.connections);
     let is_limited = config.origins.of("limits.connections") == Some(&Origin::System);
-    if is_limited || room < asked {
-        let what =
-            format!("the system lets {} clients connect, and fewer than were asked for", room.min(asked));
+    if is_limited || capacity < asked {
+        let what = format!(
+            "the open file limit allows only {} client connections, fewer than configured",
+            capacity.min(asked)
+        );
         let advice =
             "raise the hard limit of open files (LimitNOFILE, `ulimit -Hn`), or lower `limits.connections`";
         return finding("files", Verdict::Warning, what, advice);
     }
-    sound("files", format!("the limit of open files leaves room for all {asked} clients"))
+    sound("files", format!("the open file limit allows all {asked} client connections"))
 }
 
 fn memory(config: &Config) -> Option<Finding> {
@@ -185,9 +196,10 @@ fn memory(config: &Config) -> Option<Finding> {
         + limits.view_cache_mb
         + limits.plugin_queue_mb
         + limits.peer_queue_mb * cluster.members.len().saturating_sub(1) as u64;
-    let what = format!("the node may take {wanted_mb} MiB of {total_mb} MiB");
+    let what = format!("the node may use up to {wanted_mb} MiB of {total_mb} MiB");
     if wanted_mb * 100 > total_mb * MEMORY_PERCENT {
-        let advice = "lower `storage.memtable_mb`, `storage.cache_mb` and `limits.in_flight_mb`, or the system may kill it";
+        let advice = "lower `storage.memtable_mb`, `storage.cache_mb` and `limits.in_flight_mb`, or the node may \
+             be killed for lack of memory";
         return Some(finding("memory", Verdict::Warning, what, advice));
     }
     Some(sound("memory", what))
@@ -195,14 +207,14 @@ fn memory(config: &Config) -> Option<Finding> {
 
 fn certificates(tls: Option<&Tls>) -> Vec<Finding> {
     let Some(tls) = tls else {
-        let what = "plaintext: whoever reaches the ports reads and writes everything";
-        let advice = "make certificates with `merganser cert`, and name them in `tls.dir`";
+        let what = "plaintext: anyone who can reach the ports can read and write all data";
+        let advice = "create certificates with `merganser cert`, and set `tls.dir`";
         return vec![finding("certificates", Verdict::Warning, what, advice)];
     };
     let expiry = tls.expiry();
     let (certificate, left_s) = (&expiry.certificate, expiry.remaining_s());
     let what = format!(
-        "the certificate holds for {} more days; the first to expire is {certificate}",
+        "the certificate is valid for {} more days; the first to expire is {certificate}",
         left_s / 86_400
     );
     let advice = match expiry.role {
@@ -211,7 +223,8 @@ fn certificates(tls: Option<&Tls>) -> Vec<Finding> {
             "renew the intermediate certificate and replace it in every tls.crt; nodes need no restart"
         }
         Role::Authority => {
-            "make a new authority and append it to ca.crt on all nodes and clients, then replace their certificates; nodes need no restart"
+            "create a new certificate authority and append it to ca.crt on all nodes and clients, \
+                 then replace their certificates; nodes need no restart"
         }
     };
     let mut findings = vec![match left_s {
@@ -221,14 +234,14 @@ fn certificates(tls: Option<&Tls>) -> Vec<Finding> {
     }];
     if let Err(error) = tls.check_files() {
         let what =
-            format!("the files in `tls.dir` cannot be used, and the former ones are in force: {error}");
+            format!("the files in `tls.dir` cannot be used, so the previous ones remain in use: {error}");
         findings.push(finding("certificates", Verdict::Broken, what, RENEW));
     }
     findings
 }
 
 const RENEW: &str =
-    "run `merganser cert node NAME` again and bring the files to the node; it needs no restart";
+    "run `merganser cert node NAME` again and copy the files to the node; it needs no restart";
 
 fn ports(config: &Config) -> Vec<Finding> {
     let admin = config.admin_address().ok().flatten();
@@ -244,7 +257,8 @@ fn ports(config: &Config) -> Vec<Finding> {
             Err(error) => {
                 let advice = match error.kind() {
                     ErrorKind::AddrInUse => {
-                        "the node runs already, or another process has the port: `ss -ltnp`"
+                        "the node is already running, or another process uses the port; check with \
+                             `ss -ltnp`"
                     }
                     ErrorKind::PermissionDenied => "choose a port above 1023",
                     _ => "give an address of this machine",
@@ -256,7 +270,7 @@ fn ports(config: &Config) -> Vec<Finding> {
     addresses.into_iter().filter_map(check).collect()
 }
 
-/// Whether the other members' ports for peers can be reached from here.
+/// Checks whether the other members' peer ports are reachable.
 fn neighbours(config: &Config) -> Vec<Finding> {
     let announced = AddressBook::open(config, Some(&config.storage.dir)).all();
     let mut others = config.cluster.members.clone();
@@ -277,7 +291,7 @@ fn neighbours(config: &Config) -> Vec<Finding> {
         Ok(()) => sound("peers", format!("{} can be reached at {}", member.name, member.peer_address)),
         Err(error) => {
             let what = format!("{} cannot be reached at {}: {error}", member.name, member.peer_address);
-            let advice = "start it, or see whether names, routes and firewalls let this machine through";
+            let advice = "start that node, or check DNS, routing and firewalls";
             finding("peers", Verdict::Warning, what, advice)
         }
     };
@@ -285,25 +299,28 @@ fn neighbours(config: &Config) -> Vec<Finding> {
 }
 
 fn disk(snapshot: &Snapshot) -> Finding {
-    let figure = |name: &str| {
+    let value_of = |name: &str| {
         let found = snapshot.metrics.iter().find(|metric| metric.name == name);
         found.map_or(0.0, |metric| metric.value)
     };
-    if figure("storage_full") > 0.0 {
-        let advice = "make room, or delete: the node takes values again by itself";
-        return finding("disk", Verdict::Broken, "the disk is full: only deletes are taken", advice);
+    if value_of("storage_full") > 0.0 {
+        let advice = "free up disk space or delete keys; the node then accepts writes again automatically";
+        return finding("disk", Verdict::Broken, "the disk is full: only deletes are accepted", advice);
     }
     if snapshot.damaged_pieces > 0 {
         let what = format!("{} pieces of tables are damaged", snapshot.damaged_pieces);
-        let advice = "other replicas refill them; if it happens again, replace the disk";
+        let advice = "they are rebuilt from other replicas; if this happens again, replace the disk";
         return finding("disk", Verdict::Warning, what, advice);
     }
-    let pressure = figure("storage_pressure");
+    let pressure = value_of("storage_pressure");
     if pressure > 0.5 {
-        let what = format!("the disk is behind: {:.0} % of what it may be", pressure * 100.0);
-        return finding("disk", Verdict::Warning, what, "write less at once, or give the node a faster disk");
+        let what = format!(
+            "the disk is not keeping up with writes: the backlog is at {:.0} % of its limit",
+            pressure * 100.0
+        );
+        return finding("disk", Verdict::Warning, what, "reduce the write load, or use a faster disk");
     }
-    sound("disk", "tables are sound as far as they were read, and the disk keeps up")
+    sound("disk", "no damage has been found in tables, and the disk keeps up with writes")
 }
 
 fn clock(snapshot: &Snapshot, directory: &Directory) -> Finding {
@@ -312,9 +329,9 @@ fn clock(snapshot: &Snapshot, directory: &Directory) -> Finding {
         return sound("clock", "there are no other clocks to compare it with");
     };
     let (ahead_ms, error_ms) = (offset.ahead_ms, offset.error_ms);
-    let what = format!("{ahead_ms:+} ms beside most members' (±{error_ms})");
+    let what = format!("{ahead_ms:+} ms relative to most members (±{error_ms})");
     let surely_off_ms = ahead_ms.abs() - i64::try_from(error_ms).unwrap_or(i64::MAX);
-    let advice = "set it right: run chrony or systemd-timesyncd on every machine";
+    let advice = "synchronize the clocks: run chrony or systemd-timesyncd on every machine";
     match surely_off_ms {
         off if off > CLOCK_MS.1 => finding("clock", Verdict::Broken, what, advice),
         off if off > CLOCK_MS.0 => finding("clock", Verdict::Warning, what, advice),
@@ -330,20 +347,20 @@ fn peers(snapshot: &Snapshot, directory: &Directory) -> Vec<Finding> {
         let name = &member.name;
         let found = match (member.forgotten, member.linked, member.state) {
             (true, ..) => {
-                let what = format!("{name} was away for so long that its disk is forgotten");
+                let what = format!("{name} was offline for so long that its disk is forgotten");
                 finding(
                     "peers",
                     Verdict::Broken,
                     what,
-                    "start it: it sets its old data aside and is refilled",
+                    "start it; it moves its old data aside and is rebuilt from other replicas",
                 )
             }
             (_, false, _) => {
                 let refused = directory.refusals.of(member.node);
-                let why =
-                    refused.map_or_else(|| "nobody answers there".into(), |why| format!("refused: {why}"));
-                let what = format!("no link with {name} at {}: {why}", address_of(directory, member.node));
-                let advice = "see whether it runs, and whether this machine reaches its port for peers";
+                let why = refused.map_or_else(|| "no response".into(), |why| format!("refused: {why}"));
+                let what =
+                    format!("no connection to {name} at {}: {why}", address_of(directory, member.node));
+                let advice = "check that it is running and that this machine can reach its peer port";
                 finding("peers", Verdict::Broken, what, advice)
             }
             (_, true, MemberState::Up) => {
@@ -352,21 +369,16 @@ fn peers(snapshot: &Snapshot, directory: &Directory) -> Vec<Finding> {
             }
             _ => {
                 let what = format!(
-                    "{name} is late: its heart was heard {} ms ago",
+                    "{name} is slow to respond: its last heartbeat was {} ms ago",
                     member.last_heard_ms.unwrap_or(0)
                 );
-                finding(
-                    "peers",
-                    Verdict::Warning,
-                    what,
-                    "its machine, or the network between, has too much to do",
-                )
+                finding("peers", Verdict::Warning, what, "its machine or the network may be overloaded")
             }
         };
         findings.push(found);
     }
     if findings.is_empty() {
-        findings.push(sound("peers", format!("all {heard} other members are heard")));
+        findings.push(sound("peers", format!("all {heard} other members are up")));
     }
     findings
 }
@@ -379,16 +391,16 @@ fn plugins(snapshot: &Snapshot) -> Finding {
     let open = snapshot.breakers.iter().filter(|(_, open)| *open);
     let open: Vec<&str> = open.map(|((keyspace, _), _)| keyspace.as_str()).collect();
     if open.is_empty() {
-        return sound("plugins", "none is stopped");
+        return sound("plugins", "no plugin is suspended");
     }
     let what = format!(
-        "the plugin of {} failed for too many keys and is not asked: siblings are served",
+        "the plugin of {} failed for too many keys and is suspended; reads return siblings",
         open.join(", ")
     );
     finding(
         "plugins",
         Verdict::Warning,
         what,
-        "the log says why; once it is mended: `merganser plugin rearm KEYSPACE`",
+        "see the log for the cause; after fixing it, run `merganser plugin rearm KEYSPACE`",
     )
 }

@@ -1,8 +1,8 @@
-//! Why a node could not start, or had to stop.
+//! Errors that prevent a node from starting or force it to stop.
 
 use crate::config::ConfigError;
 use crate::set_aside::NotSetAside;
-use merganser_core::boot::NotThisNodes;
+use merganser_core::boot::UnusableDisk;
 use merganser_core::catalog::Protocol;
 use merganser_core::membership::{RejoinReason, StandDown};
 use merganser_storage::Error as Storage;
@@ -10,26 +10,27 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-/// Peers can refill only what they hold, so the advice names its condition.
-const AFTER_DAMAGE: &str = "if the other nodes are healthy and hold copies of its keys, move the contents of `storage.dir` away, keep \
-     them, and start the node again under its name: its peers fill it; otherwise restore the directory from a backup";
+/// Advice after disk damage. Peers can rebuild only the keys that they hold, so it states that condition.
+const AFTER_DAMAGE: &str = "if the other nodes are healthy and hold copies of this node's keys, move the contents of \
+     `storage.dir` elsewhere, keep them, and restart the node under the same name, so that it is rebuilt \
+     from its peers; otherwise restore the directory from a backup";
 
-/// Each variant is another thing for the operator to do.
+/// Why a node could not start or had to stop. Each variant calls for a different action by the operator.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Correct the configuration; nothing was started.
+    /// The configuration is invalid. Nothing was started.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Another program has the address, or it is not one of this machine.
+    /// The address is in use, or does not belong to this machine.
     #[error("cannot listen for {what} at {address}: {source}; choose another `listen.{key}`")]
     Listen {
-        /// `clients` or `peers`.
+        /// Whom the listener serves: `clients`, `peers` or `monitoring`.
         what: &'static str,
-        /// The key of the configuration.
+        /// The key in the `listen` section.
         key: &'static str,
-        /// Where.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The data directory cannot be used, or the disk failed while the node ran.
@@ -38,94 +39,99 @@ pub enum Error {
     /// `storage.dir`, or a file of the node in it, cannot be used.
     #[error("cannot use {}: {source}", path.display())]
     Path {
-        /// Which.
+        /// The path that cannot be used.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
     /// One of the node's own records fails its checksum, or is missing.
     #[error("{what} on disk is damaged: {reason}")]
     Damaged {
-        /// Which record.
+        /// The record that is damaged.
         what: &'static str,
-        /// Why.
+        /// What is wrong with it.
         reason: String,
     },
     /// The configuration does not match a directory of release 7e2c27e. Its records were left as they are.
     #[error(
-        "{} was written by release 7e2c27e for another `node.name` or other `cluster.members`, and was not migrated; \
-         start the node with the name and the members that it had under that release", dir.display()
+        "{} was written by release 7e2c27e with a different `node.name` or `cluster.members`, and \
+             was not migrated; start the node with the name and the members that it had under that \
+             release", dir.display()
     )]
     NotMigrated {
         /// `storage.dir`.
         dir: PathBuf,
     },
-    /// The data directory is not this node's; nothing of it was changed.
+    /// The data directory belongs to another node or cluster. Nothing was changed.
     #[error(
-        "`storage.dir` {} is not for node {node:?} of cluster {cluster:?}: {reason}; nothing was changed; \
-        give this node its own directory, or an empty one, which its peers fill", dir.display()
+        "`storage.dir` {} does not belong to node {node:?} of cluster {cluster:?}: {reason}; nothing \
+             was changed; give this node its own directory, or an empty one, which is rebuilt from its \
+             peers", dir.display()
     )]
     NotThisNodes {
-        /// Which directory.
+        /// The data directory.
         dir: PathBuf,
-        /// The node of this configuration.
+        /// The configured node name.
         node: String,
-        /// Its cluster.
+        /// The configured cluster name.
         cluster: String,
-        /// Whose it is.
-        reason: NotThisNodes,
+        /// How the directory differs.
+        reason: UnusableDisk,
     },
-    /// The directory is that of a former member; nothing was changed.
-    #[error("the node of {} has left its cluster, and the members need nothing of it", dir.display())]
+    /// The directory belongs to a former member. Nothing was changed.
+    #[error("the node in {} has left its cluster, and the members no longer need its data", dir.display())]
     Left {
         /// `storage.dir`.
         dir: PathBuf,
     },
-    /// The cluster was finalized for a protocol that this node does not speak; nothing was changed.
+    /// The cluster was finalized for a protocol version that this node does not support. Nothing was changed.
     #[error(
-        "this cluster was finalized for protocol {finalized}, and this node speaks none later than {speaks}; start a later release, \
-         or leave `node.protocol_max` out"
+        "this cluster was finalized for protocol {finalized}, but this node supports at most \
+             {speaks}; run a later release, or remove `node.protocol_max`"
     )]
     TooOld {
-        /// The cluster's.
+        /// The cluster's protocol version.
         finalized: Protocol,
-        /// The newest of this node.
+        /// The newest version that this node supports.
         speaks: Protocol,
     },
-    /// The configuration names other members than the stored layout; nothing was changed.
-    #[error("this node's keys were placed for the members {}, and `cluster.members` names others; give it that list again; members change by `merganser cluster invite` and `commit`", stored.join(", "))]
+    /// The configured members differ from those of the stored layout. Nothing was changed.
+    #[error("this node's keys were placed for the members {}, but `cluster.members` lists others; restore \
+         that list, and change members with `merganser cluster invite` and `commit`", stored.join(", "))]
     OtherMembers {
-        /// Their names.
+        /// The names of the stored members.
         stored: Vec<String>,
     },
-    /// This disk may not be used again. It was set aside; start again, with an empty directory.
+    /// The disk must not be used again, and its contents were moved aside. Restart the node with the emptied
+    /// directory.
     #[error(
-        "{}; its contents are in {} now: start the node again, and its peers fill it", why(*.reason), aside.display()
+        "{}; its contents were moved to {}; restart the node, and it is rebuilt from its peers", why(*.reason), aside.display()
     )]
     SetAside {
-        /// Why.
+        /// Why the disk must not be used.
         reason: RejoinReason,
-        /// Where its contents are.
+        /// Where its contents are now.
         aside: PathBuf,
     },
-    /// This disk may not be used again, and stays where it is: an operator has to look.
-    #[error("{}; the contents of `storage.dir` stay where they are: {source}", why(*.reason))]
+    /// The disk must not be used again, but its contents could not be moved aside. An operator must
+    /// intervene.
+    #[error("{}; the contents of `storage.dir` were left in place: {source}", why(*.reason))]
     NotSetAside {
-        /// Why the disk may not be used.
+        /// Why the disk must not be used.
         reason: RejoinReason,
-        /// Why it was not set aside.
+        /// Why its contents were not moved.
         source: NotSetAside,
     },
-    /// An earlier start began to set the directory's contents aside and could not finish.
-    #[error("the contents of `storage.dir` were being set aside: {0}")]
+    /// An earlier run began to move the directory's contents aside, and the move cannot be completed.
+    #[error("cannot finish moving the contents of `storage.dir` aside: {0}")]
     HalfSetAside(NotSetAside),
-    /// Another process of this node's name goes on; this one left its disk as it is.
-    #[error("{}", stood_down(.0))]
+    /// Another process is running under this node's name. This one left its disk unchanged.
+    #[error("{}", name_in_use_message(.0))]
     NameInUse(StandDown),
     /// The plugin engine does not run on this machine, or a built-in plugin was refused.
     #[error("plugins: {0}")]
     Plugins(String),
-    /// The operating system gave no thread or no event queue.
+    /// The operating system could not create a thread or an event queue.
     #[error("cannot start: {0}")]
     System(#[from] io::Error),
     /// A thread of the node panicked; see the log.
@@ -134,68 +140,77 @@ pub enum Error {
 }
 
 impl Error {
-    /// A failure of the system at a path.
+    /// Returns a function that turns an I/O error at `path` into an [`Error::Path`].
     pub(crate) fn at(path: &Path) -> impl FnOnce(io::Error) -> Error + '_ {
         |source| Error::Path { path: path.to_owned(), source }
     }
 
-    /// What an operator can do about it, where the error itself does not say so.
+    /// Returns advice for the operator, or an empty string if the error message already contains it.
     pub fn advice(&self) -> &'static str {
         match self {
-            Error::Path { source, .. } => of_the_system(source),
+            Error::Path { source, .. } => io_advice(source),
             Error::Damaged { .. } => AFTER_DAMAGE,
             Error::Left { .. } => {
-                "delete the directory; `merganser cluster invite` brings the machine back as a new member"
+                "delete the directory; use `merganser cluster invite` to add the machine again as a \
+                     new member"
             }
             Error::Storage(error) => match error {
-                Storage::Locked { .. } => "stop that process, or give this node a `storage.dir` of its own",
-                Storage::Io { source, .. } => of_the_system(source),
+                Storage::Locked { .. } => "stop that process, or give this node its own `storage.dir`",
+                Storage::Io { source, .. } => io_advice(source),
                 Storage::Corruption { .. } => AFTER_DAMAGE,
                 Storage::Poisoned { .. } => {
-                    "check the disk, then start the node again: it recovers what is durable"
+                    "check the disk, then restart the node; it recovers all durable writes"
                 }
                 Storage::NoSpace { .. } => {
-                    "make room on the file system of `storage.dir` and start the node again"
+                    "free up disk space on the file system of `storage.dir` and restart the node"
                 }
                 Storage::UnsupportedVersion { .. } | Storage::UnknownFormat { .. } => {
-                    "keep the directory, in which nothing was changed, and start the release that wrote it, or a newer one"
+                    "keep the directory, which is unchanged, and run the release that wrote it, or a \
+                         newer one"
                 }
-                _ => "look into the node's log",
+                _ => "see the node's log",
             },
-            Error::System(_) | Error::Plugins(_) | Error::Panicked => "look into the node's log",
+            Error::System(_) | Error::Plugins(_) | Error::Panicked => "see the node's log",
             _ => "",
         }
     }
 }
 
-fn of_the_system(error: &io::Error) -> &'static str {
+fn io_advice(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
-            "let the user that runs the node read and write `storage.dir` and all in it"
+            "give the node's user read and write access to `storage.dir` and its contents"
         }
         io::ErrorKind::NotADirectory | io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists => {
-            "set `storage.dir` to a directory, or to a path at which one can be made"
+            "set `storage.dir` to a directory, or to a path where one can be created"
         }
-        _ => "see whether `storage.dir` can be read and written, and its disk is sound",
+        _ => "check that `storage.dir` is readable and writable, and that its disk is healthy",
     }
 }
 
-fn stood_down(why: &StandDown) -> String {
+fn name_in_use_message(why: &StandDown) -> String {
     let StandDown { rival, had_served } = why;
     let what = match had_served {
-        true => "this process stood still or was cut off, and another of its name has taken its place",
-        false => "another process of this node's name serves",
+        true => {
+            "this process was paused or partitioned, and another process with the same name has replaced it"
+        }
+        false => "another process is serving under this node's name",
     };
     format!(
-        "{what}: it is found at {}, session {:016x}, and was heard {} ms ago; `storage.dir` was left as it is; stop the other \
-        process first if this one is to go on, or give this one a name of its own",
-        rival.address, rival.session, rival.heard_ms_ago
+        "{what}: it is at {}, has boot id {:016x}, and was last seen {} ms ago; `storage.dir` is \
+             unchanged; stop the other process before restarting this one, or give this node a different \
+             name",
+        rival.address, rival.boot_id, rival.heard_ms_ago
     )
 }
 
 fn why(reason: RejoinReason) -> &'static str {
     match reason {
-        RejoinReason::OldDisk => "this disk is older than what its node has told others since",
-        RejoinReason::Forgotten => "this node was away for so long that the others have forgotten it",
+        RejoinReason::OldDisk => {
+            "this disk is older than the state that its node has since reported to other members"
+        }
+        RejoinReason::Forgotten => {
+            "this node was offline for so long that the other members have forgotten it"
+        }
     }
 }

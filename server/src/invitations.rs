@@ -1,15 +1,16 @@
-//! Tokens that are good once: the node that has invited keeps the newcomer's charter, sealed, until the token fetches it (E45).
+//! Single-use invitation tokens. The inviting node keeps the new node's join bundle (`Charter`), encrypted,
+//! until the token is redeemed.
 //!
 //! ```text
-//!   Cluster.Invite ─▶ a fresh key K ─▶ the token: name, this node's peer address, K
-//!                                   └▶ kept in memory until its time is over: id(K), the charter sealed under cipher(K)
-//!   serve --join ── REDEEM, id(K) ──▶ the peer port, before any TLS
-//!                ◀─ the sealed charter, which is forgotten here first
+//!   Cluster.Invite ─▶ fresh key K ─▶ token: name, this node's peer address, K
+//!                                 └▶ kept in memory until it expires: id(K), bundle encrypted with cipher(K)
+//!   serve --join ── REDEEM, id(K) ──▶ peer port, before any TLS
+//!                ◀─ the encrypted bundle, which is first deleted here
 //! ```
 //!
-//! `id` and `cipher` are BLAKE3's key derivation, and the seal is ChaCha20-Poly1305. So the charter is as safe on a plaintext network as
-//! under TLS, and a newcomer needs no certificate to fetch its own. In: charters, ids of strangers. Out: tokens, sealed charters. Absent: a
-//! disk; after a restart of this node the operator invites again.
+//! `id` and `cipher` are BLAKE3 key derivations, and the encryption is ChaCha20-Poly1305. The bundle is
+//! therefore as safe on a plaintext network as under TLS, and a new node needs no certificate to fetch its
+//! own. Invitations are not persisted: if this node restarts, the operator must invite again.
 
 use merganser_core::layout::MEMBERS_MAX;
 use merganser_proto::v1::Charter;
@@ -24,58 +25,59 @@ use std::{fmt, str::FromStr};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::Instant;
 
-/// The first byte of a newcomer; neither TLS nor a link's frame begins so.
+/// The first byte of a redemption request. Neither TLS nor a link's frame starts with it.
 pub(crate) const REDEEM: u8 = 0x9a;
-/// How a token begins; the digit is its format.
+/// The prefix of an invitation token. The digit is its format version.
 const PREFIX: &str = "merganser2";
-/// A charter of the largest cluster has some 700 KiB.
-const SEALED_BYTES_MAX: u64 = 2 << 20;
-/// For each step of a newcomer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Maximum size of an encrypted join bundle. That of the largest cluster has about 700 KiB.
+const BUNDLE_BYTES_MAX: u64 = 2 << 20;
+/// Timeout for each step of a redemption.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What `merganser cluster invite` prints: `merganser2/NAME/HOST:PORT/KEY`.
+/// An invitation token, as printed by `merganser cluster invite`: `merganser2/NAME/HOST:PORT/KEY`.
 #[derive(Clone, PartialEq)]
 pub struct InviteToken {
-    /// Of the invited node.
+    /// The name of the invited node.
     pub name: String,
-    /// The peer address of the node that keeps the charter.
+    /// The peer address of the node that holds the join bundle.
     pub address: String,
     key: blake3::Hash,
 }
 
-/// Why a token brings no charter.
+/// Why an invitation token could not be redeemed.
 #[derive(Debug, thiserror::Error)]
 pub enum NotRedeemed {
-    /// The text is no token.
-    #[error("this is no token, or not all of one")]
+    /// The text is not an invitation token.
+    #[error("malformed or incomplete invitation token")]
     Malformed,
-    /// The node of the token was not reached, or broke off.
-    #[error("the node that has invited does not answer at {0}: {1}")]
+    /// The inviting node could not be reached, or the connection broke.
+    #[error("cannot reach the inviting node at {0}: {1}")]
     Unreachable(String, io::Error),
-    /// The node has no charter for the token.
+    /// The inviting node has no join bundle for the token.
     #[error(
-        "the token was used, has expired, or was replaced by a later one; or the node that has invited was started again"
+        "the invitation token was already used, has expired or was replaced by a later one, or the \
+             inviting node has restarted"
     )]
     Unknown,
-    /// What came is not what the node had sealed.
-    #[error("the answer from {0} is not sealed with the token's key")]
+    /// The reply failed authentication.
+    #[error("the reply from {0} was not encrypted with the invitation token's key")]
     Forged(String),
 }
 
 impl InviteToken {
-    /// Names the token without opening anything.
+    /// Returns an id that identifies the token but cannot decrypt the bundle.
     pub fn id(&self) -> blake3::Hash {
         blake3::derive_key("merganser 2026 invitation id", self.key.as_bytes()).into()
     }
 
-    /// The key seals one charter, so the nonce is constant.
+    /// Returns the cipher. Each key encrypts only one bundle, so a constant nonce is safe.
     fn cipher(&self) -> (LessSafeKey, Nonce) {
         let key = blake3::derive_key("merganser 2026 invitation cipher", self.key.as_bytes());
         let key = UnboundKey::new(&CHACHA20_POLY1305, &key).expect("the key has 32 bytes");
         (LessSafeKey::new(key), Nonce::assume_unique_for_key([0; 12]))
     }
 
-    /// Fetches the charter, which uses the token up. Blocks for 10 s at most for each step.
+    /// Fetches the join bundle, which consumes the token. Blocks for at most 10 s per step.
     pub fn redeem(&self) -> Result<Charter, NotRedeemed> {
         self.open(self.fetch().map_err(|error| NotRedeemed::Unreachable(self.address.clone(), error))?)
     }
@@ -83,23 +85,23 @@ impl InviteToken {
     fn fetch(&self) -> io::Result<Vec<u8>> {
         let mut stream = Err(io::ErrorKind::AddrNotAvailable.into());
         for address in self.address.to_socket_addrs()? {
-            stream = stream.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE));
+            stream = stream.or_else(|_| TcpStream::connect_timeout(&address, TIMEOUT));
         }
-        let (mut stream, mut sealed) = (stream?, Vec::new());
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let (mut stream, mut ciphertext) = (stream?, Vec::new());
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(&[&[REDEEM][..], self.id().as_bytes()].concat())?;
-        stream.take(SEALED_BYTES_MAX).read_to_end(&mut sealed)?;
-        Ok(sealed)
+        stream.take(BUNDLE_BYTES_MAX).read_to_end(&mut ciphertext)?;
+        Ok(ciphertext)
     }
 
-    fn open(&self, mut sealed: Vec<u8>) -> Result<Charter, NotRedeemed> {
-        if sealed.is_empty() {
+    fn open(&self, mut ciphertext: Vec<u8>) -> Result<Charter, NotRedeemed> {
+        if ciphertext.is_empty() {
             return Err(NotRedeemed::Unknown);
         }
         let (cipher, nonce) = self.cipher();
-        let opened = cipher.open_in_place(nonce, Aad::from(&self.name), &mut sealed).ok();
-        let charter = opened.and_then(|bytes| Charter::decode(&*bytes).ok());
-        charter.ok_or_else(|| NotRedeemed::Forged(self.address.clone()))
+        let opened = cipher.open_in_place(nonce, Aad::from(&self.name), &mut ciphertext).ok();
+        let join_bundle = opened.and_then(|bytes| Charter::decode(&*bytes).ok());
+        join_bundle.ok_or_else(|| NotRedeemed::Forged(self.address.clone()))
     }
 }
 
@@ -121,42 +123,49 @@ impl FromStr for InviteToken {
     }
 }
 
-/// The charters that wait at this node, the oldest first: one for each name.
+/// The pending invitations of this node, oldest first, with at most one per name.
 #[derive(Default)]
-pub(crate) struct Invitations(Mutex<VecDeque<Waiting>>);
+pub(crate) struct Invitations(Mutex<VecDeque<PendingInvitation>>);
 
-struct Waiting {
+struct PendingInvitation {
     name: String,
     id: blake3::Hash,
-    sealed: Vec<u8>,
+    ciphertext: Vec<u8>,
     until: Instant,
 }
 
 impl Invitations {
-    /// Keeps a charter for so long, and answers its token. `key` is fresh and secret; `address` is this node's for peers.
-    pub(crate) fn keep(
+    /// Stores a join bundle for `ttl` and returns its invitation token. `key` must be fresh and secret.
+    /// `address` is this node's peer address.
+    pub(crate) fn issue(
         &self,
-        charter: &Charter,
+        join_bundle: &Charter,
         address: String,
         key: [u8; 32],
         ttl: Duration,
     ) -> InviteToken {
-        let token = InviteToken { name: charter.name.clone(), address, key: key.into() };
-        let (mut sealed, (cipher, nonce)) = (charter.encode_to_vec(), token.cipher());
+        let token = InviteToken { name: join_bundle.name.clone(), address, key: key.into() };
+        let (mut ciphertext, (cipher, nonce)) = (join_bundle.encode_to_vec(), token.cipher());
         cipher
-            .seal_in_place_append_tag(nonce, Aad::from(&token.name), &mut sealed)
-            .expect("a charter is short");
+            .seal_in_place_append_tag(nonce, Aad::from(&token.name), &mut ciphertext)
+            .expect("a join bundle is small enough to encrypt");
         let (mut waiting, now) = (self.0.lock(), Instant::now());
         waiting.retain(|other| other.name != token.name && other.until > now);
         if waiting.len() >= MEMBERS_MAX {
             waiting.pop_front();
         }
-        waiting.push_back(Waiting { name: token.name.clone(), id: token.id(), sealed, until: now + ttl });
+        waiting.push_back(PendingInvitation {
+            name: token.name.clone(),
+            id: token.id(),
+            ciphertext,
+            until: now + ttl,
+        });
         token
     }
 
-    /// Answers a stranger that has begun with [`REDEEM`]. The name of the node whose charter it got; None: it got nothing.
-    pub(crate) async fn hand_out(
+    /// Serves a connection that began with [`REDEEM`]. Returns the invited node's name, or `None` if no
+    /// invitation matched.
+    pub(crate) async fn serve_redemption(
         &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
     ) -> io::Result<Option<String>> {
@@ -169,7 +178,7 @@ impl Invitations {
             at.and_then(|at| waiting.remove(at))
         };
         if let Some(taken) = &taken {
-            stream.write_all(&taken.sealed).await?;
+            stream.write_all(&taken.ciphertext).await?;
         }
         stream.shutdown().await?;
         Ok(taken.map(|taken| taken.name))
@@ -182,21 +191,21 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    fn charter(name: &str) -> Charter {
+    fn join_bundle(name: &str) -> Charter {
         Charter { name: name.into(), secret: "the cluster's secret".into(), ..Charter::default() }
     }
 
     fn invite(invitations: &Invitations, name: &str, key: u8) -> InviteToken {
-        invitations.keep(&charter(name), "[::1]:7501".into(), [key; 32], HOUR)
+        invitations.issue(&join_bundle(name), "[::1]:7501".into(), [key; 32], HOUR)
     }
 
-    /// What crosses the network towards a newcomer.
+    /// Returns the bytes that are sent to the invited node.
     async fn sent(invitations: &Invitations, token: &InviteToken) -> Vec<u8> {
-        let ((mut newcomer, node), mut sealed) = (tokio::io::duplex(1 << 16), Vec::new());
+        let ((mut newcomer, node), mut ciphertext) = (tokio::io::duplex(1 << 16), Vec::new());
         newcomer.write_all(&[&[REDEEM][..], token.id().as_bytes()].concat()).await.unwrap();
-        invitations.hand_out(node).await.unwrap();
-        newcomer.read_to_end(&mut sealed).await.unwrap();
-        sealed
+        invitations.serve_redemption(node).await.unwrap();
+        newcomer.read_to_end(&mut ciphertext).await.unwrap();
+        ciphertext
     }
 
     #[tokio::test(start_paused = true)]
@@ -209,24 +218,24 @@ mod tests {
         for (after_s, token, is_good) in rows.into_iter().chain([(3_599, &newer, true), (1, &late, false)]) {
             tokio::time::advance(Duration::from_secs(after_s)).await;
             match token.open(sent(&invitations, token).await) {
-                Ok(found) => assert!(is_good && found == charter(&token.name)),
+                Ok(found) => assert!(is_good && found == join_bundle(&token.name)),
                 Err(error) => assert!(!is_good && matches!(error, NotRedeemed::Unknown), "{error}"),
             }
         }
     }
 
     #[tokio::test]
-    async fn whoever_listens_learns_no_secret_and_can_change_no_byte() {
+    async fn join_bundle_is_confidential_and_tamper_proof() {
         let invitations = Invitations::default();
         let token = invite(&invitations, "b", 1);
-        let sealed = sent(&invitations, &token).await;
-        assert!(!sealed.windows(6).any(|bytes| bytes == b"secret"));
-        for at in 0..sealed.len() {
-            let mut changed = sealed.clone();
+        let ciphertext = sent(&invitations, &token).await;
+        assert!(!ciphertext.windows(6).any(|bytes| bytes == b"secret"));
+        for at in 0..ciphertext.len() {
+            let mut changed = ciphertext.clone();
             changed[at] ^= 1;
             assert!(matches!(token.open(changed), Err(NotRedeemed::Forged(_))), "byte {at}");
         }
-        assert!(InviteToken { name: "c".into(), ..token }.open(sealed).is_err());
+        assert!(InviteToken { name: "c".into(), ..token }.open(ciphertext).is_err());
     }
 
     #[tokio::test]

@@ -1,20 +1,25 @@
-//! The I/O shell of a node: everything that waits, around a core that never does.
+//! The Merganser server: all I/O of a node, around the state machine in `merganser-core`.
 //!
 //! ```text
 //!   gRPC clients ──▶ grpc ──┐                  ┌──▶ replies
 //!   peers ─────────▶ peers ─┤   driver:        ├──▶ peers' outboxes, one push each
-//!   storage ───────▶ store ─┼─▶ one task owns ─┼──▶ storage, one hand-over
+//!   storage ───────▶ store ─┼─▶ one task owns ─┼──▶ storage, one batch
 //!   plugins ───────▶ resolve┤   the Node       ├──▶ plugin pool
 //!   clock ──────────────────┘                  └──▶ topology, log lines
 //! ```
 //!
-//! In reading order: [`Config`] (what an operator says) · `run` (start and stop, in order) ·
-//! `driver` (the hall) · `store`, `resolve`, `peers`, `grpc` (what surrounds it) · `roster` (who the members are) · `surroundings`
-//! (what all of it stands on) · `accept`, `strangers`, `invitations`, `tls` (who comes in) · `access` (what he may) · `clock`, `metrics`,
-//! `admin` (who watches the node asks here), `telemetry`.
+//! [`serve`] and [`start`] run a node from a [`Config`] until it is stopped. The server makes no decisions
+//! about keys, replicas or conflicts; those belong to `merganser-core`.
 //!
-//! In: a configuration. Out: a node that serves until it is told to stop. Absent on purpose: any
-//! decision about keys, replicas or conflicts; that is `merganser-core`'s.
+//! In reading order:
+//!
+//! - `config` and `run`: settings, startup and shutdown.
+//! - `driver`: the event loop.
+//! - `store`, `resolve`, `peers`, `grpc`: storage, plugin calls, peer connections and the client API.
+//! - `roster`: the member list. `environment`: the network, disk and clock, which tests can replace.
+//! - `accept`, `unauthenticated`, `invitations`, `tls`: accepting and authenticating connections.
+//! - `access`: authorization and the audit log.
+//! - `clock`, `metrics`, `admin`, `telemetry`: time and observability.
 
 mod accept;
 mod access;
@@ -28,6 +33,7 @@ mod descriptors;
 mod disk_work;
 mod doctor;
 mod driver;
+mod environment;
 mod error;
 mod grpc;
 mod invitations;
@@ -45,11 +51,10 @@ mod service_manager;
 mod set_aside;
 mod signals;
 mod store;
-mod strangers;
-mod surroundings;
 mod telemetry;
 mod tls;
 mod traces;
+mod unauthenticated;
 mod verify;
 
 pub use addresses::forget_addresses;
@@ -58,12 +63,12 @@ pub use config::{
     Origin, Origins, Secret, Setting, Storage, Tls,
 };
 pub use doctor::{Finding, Verdict, examine};
+pub use environment::{Environment, Network};
 pub use error::Error;
 pub use invitations::{InviteToken, NotRedeemed};
-pub use metrics::figures::{Alarm, FIGURES, Figure};
+pub use metrics::alerts::{Alert, METRIC_GUIDES, MetricGuide};
 pub use owner::has_left;
 pub use resolve::COMPILE_COMMAND;
 pub use run::{Running, run_within, serve, start};
 pub use set_aside::NotSetAside;
-pub use surroundings::{Network, Surroundings};
 pub use tls::{Holder, Identity};

@@ -15,7 +15,7 @@ use merganser_core::version::Stamp;
 use merganser_plugin_host::BuiltIn;
 use merganser_storage::{Db, Durability, FormatCheck, PageRequest};
 
-/// Leaves that one batch marks as stale.
+/// Number of Merkle leaves that one batch marks as stale.
 const LEAVES_PER_BATCH: usize = if cfg!(test) { 16 } else { 16_384 };
 
 /// Makes storage refuse a directory with an unknown record before it changes any file.
@@ -29,7 +29,7 @@ pub(crate) fn format_check() -> FormatCheck {
     }
 }
 
-/// The error for an own record whose checksum holds and which does not decode.
+/// Returns the error for a node record that has a valid checksum but does not decode.
 pub(crate) fn unknown_format(config: &Config, what: impl ToString) -> Error {
     merganser_storage::Error::UnknownFormat { path: config.storage.dir.clone(), what: what.to_string() }
         .into()
@@ -37,7 +37,7 @@ pub(crate) fn unknown_format(config: &Config, what: impl ToString) -> Error {
 
 /// Migrates the database if 7e2c27e wrote it. It is safe to run again after a crash at any point.
 pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Error> {
-    let (catalog, catalog_is_damaged) = read(db, storage_key::document())?;
+    let (catalog, catalog_is_damaged) = read(db, storage_key::metadata())?;
     let (identity, members) = (read(db, storage_key::identity())?.0, read(db, storage_key::members())?.0);
     let migration = Migration::of(Stored { identity, catalog, catalog_is_damaged, members });
     let Some(migration) = migration.map_err(|error| unknown_format(config, error))? else {
@@ -51,14 +51,14 @@ pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Er
     mark_leaves(db, &migration)?;
     let built_in = merganser_plugin_host::built_in_of_7e2c27e().iter().map(as_pushed).collect();
     let mut ops = migration.finish(&members, renewed.disk, built_in);
-    // An old identity is a reason to migrate, so it goes in the same batch.
+    // An old identity record triggers the migration, so it must be replaced in the same batch.
     ops.push(renewed.op(false));
     db.write(ops.into_iter().map(store::op).collect(), Durability::Sync)?;
     tracing::info!(from = "7e2c27e", "migrated");
     Ok(())
 }
 
-/// A record, and whether it is damaged. The boot that follows reports the damage.
+/// Reads a record, and returns whether it is damaged. The boot that follows reports the damage.
 fn read(db: &Db, key: Bytes) -> Result<(Option<merganser_core::event::Record>, bool), Error> {
     match db.get(&key) {
         Ok(record) => Ok((record.map(store::to_core), false)),
@@ -90,7 +90,8 @@ fn mark_leaves(db: &Db, migration: &Migration) -> Result<(), Error> {
     Ok(())
 }
 
-/// The entry is the same on every node. Its name leaves the plain name to the plugin that is built in today.
+/// Returns an old built-in plugin as an uploaded one. The entry is the same on every node, and its suffix
+/// leaves the plain name to the current built-in plugin.
 fn as_pushed(plugin: &BuiltIn) -> (PluginEntry, Bytes) {
     let entry = PluginEntry {
         hash: PluginHash(plugin.hash.0),

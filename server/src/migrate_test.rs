@@ -5,7 +5,7 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::store::CoreFold;
 use bytes::Bytes;
-use merganser_core::layout::Document;
+use merganser_core::layout::Metadata;
 use merganser_core::leaf::LeafRecord;
 use merganser_core::storage_key;
 use merganser_storage::fs::sim::SimFs;
@@ -37,10 +37,10 @@ fn open(fs: &SimFs) -> Result<Db, Error> {
     Ok(Db::open(Arc::new(fs.clone()), Path::new(DIR), options, Arc::new(CoreFold), Arc::new(NoSink))?.0)
 }
 
-fn start(config: &Config, fs: &SimFs) -> Result<(Db, Document), Error> {
+fn start(config: &Config, fs: &SimFs) -> Result<(Db, Metadata), Error> {
     let db = open(fs)?;
     let node = boot(&mut config.clone(), &db, &mut StdRng::seed_from_u64(1))?;
-    Ok((db, node.document().clone()))
+    Ok((db, node.metadata().clone()))
 }
 
 fn records(db: &Db, (from, to): (Bytes, Bytes)) -> Vec<(Bytes, Record)> {
@@ -61,7 +61,7 @@ fn records(db: &Db, (from, to): (Bytes, Bytes)) -> Vec<(Bytes, Record)> {
 
 /// All records but the identity, which counts the starts.
 fn contents(db: &Db) -> Vec<(Bytes, Record)> {
-    records(db, (storage_key::document(), storage_key::end()))
+    records(db, (storage_key::metadata(), storage_key::end()))
 }
 
 #[test]
@@ -93,12 +93,12 @@ fn keys_and_hints_stay_as_they_are_and_only_leaves_of_lattices_turn_stale() {
     let kept =
         |db: &Db| [storage_key::objects_all(), storage_key::hints_all()].map(|range| records(db, range));
     let before = kept(&open(&fs).expect("the old directory"));
-    let (db, document) = start(&config, &fs).expect("the migration");
+    let (db, metadata) = start(&config, &fs).expect("the migration");
     assert!(before.iter().all(|records| !records.is_empty()) && kept(&db) == before);
     for (_, record) in &before[0] {
         assert!(merganser_core::version::codec::is_sound(&crate::store::to_core(record.clone())));
     }
-    for keyspace in document.catalog.keyspaces.values() {
+    for keyspace in metadata.catalog.keyspaces.values() {
         let leaves = records(&db, storage_key::leaves_of(keyspace.id)).into_iter();
         let mut leaves =
             leaves.map(|(_, record)| LeafRecord::decode(&crate::store::to_core(record)).expect("a leaf"));

@@ -1,13 +1,13 @@
-//! Threads whose work can wait, which are those of plugins, scans, handshakes, compactions and the verifier, come after the driver
-//! and the log: one that burns a core does not slow them.
+//! Lowers the priority of background threads (plugins, scans, handshakes, compactions and the verifier), so
+//! that a busy one does not slow the event loop or the write-ahead log.
 //!
-//! In: the calling thread. Out: its priority. Absent: other systems than Linux, where all threads run at par.
+//! This works only on Linux. Elsewhere all threads have the same priority.
 
 #[cfg(target_os = "linux")]
 const NICENESS: i32 = 5;
 
-/// Lowers the priority of the calling thread, for good. Where that is refused, it runs at par.
-pub(crate) fn yield_to_others() {
+/// Permanently lowers the priority of the calling thread. Failures are ignored.
+pub(crate) fn lower_thread_priority() {
     #[cfg(target_os = "linux")]
     let _ = rustix::process::setpriority_process(None, NICENESS);
 }

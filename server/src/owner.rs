@@ -1,36 +1,37 @@
-//! Whose data directory this is, in a file that is read before the directory is opened.
+//! Records which node and cluster a data directory belongs to, in a file that is checked before storage is
+//! opened.
 //!
 //! ```text
-//!   start ─▶ check OWNER ─▶ open storage ─▶ check the identity record ─▶ note OWNER
+//!   start ─▶ check OWNER ─▶ open storage ─▶ check the identity record ─▶ write OWNER
 //! ```
 //!
-//! To open storage is to recover it, which writes. So that a directory at another node's or another cluster's place is refused
-//! with not one byte changed, the file `OWNER` beside the data says in two lines what the identity record says. The record is
-//! what counts: a directory without the file is judged by it. In: the configuration. Out: go on, or whose the
-//! directory is. The empty file `LEFT` says that the owner has left the cluster (E49). Absent: who a node is after a start, which core's `boot` says.
+//! Opening storage runs recovery, which writes. So that another node's or cluster's directory can be refused
+//! without changing a byte, the two lines of `COMPONENT` duplicate the names in the identity record. The record
+//! is authoritative, and decides if the file is missing. The empty file `LEFT` marks the directory of a node
+//! that has left the cluster.
 
 use crate::config::Config;
 use crate::error::Error;
-use merganser_core::boot::{NotThisNodes, Owner};
+use merganser_core::boot::{DiskOwner, UnusableDisk};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// Its name in the data directory.
+/// The file's name in the data directory.
 pub(crate) const FILE: &str = "OWNER";
-/// Written whole and synced, then renamed.
+/// The temporary file, which is written, synced and then renamed.
 pub(crate) const TEMPORARY: &str = "OWNER.tmp";
-/// Lies beside it once the node has left the cluster.
+/// The marker file of a node that has left the cluster.
 const LEFT: &str = "LEFT";
 
-/// Whom the configuration describes.
-pub(crate) fn of(config: &Config) -> Owner {
-    Owner { cluster: config.cluster.name.clone(), node: config.node.name.clone() }
+/// Returns the node and cluster names of the configuration.
+pub(crate) fn of(config: &Config) -> DiskOwner {
+    DiskOwner { cluster: config.cluster.name.clone(), node: config.node.name.clone() }
 }
 
-/// What an operator is told of a directory that is not this node's.
-pub(crate) fn refused(config: &Config, reason: &NotThisNodes) -> Error {
-    if let NotThisNodes::Later { .. } = reason {
+/// Returns the error for a directory that does not belong to this node.
+pub(crate) fn refused(config: &Config, reason: &UnusableDisk) -> Error {
+    if let UnusableDisk::Later { .. } = reason {
         return crate::migrate::unknown_format(config, reason);
     }
     Error::NotThisNodes {
@@ -41,7 +42,7 @@ pub(crate) fn refused(config: &Config, reason: &NotThisNodes) -> Error {
     }
 }
 
-/// Refuses a directory whose file names somebody else, and that of a node that has left.
+/// Refuses a directory whose file names another node or cluster, or whose node has left.
 pub(crate) fn check(config: &Config) -> Result<(), Error> {
     if has_left(&config.storage.dir) {
         return Err(Error::Left { dir: config.storage.dir.clone() });
@@ -55,14 +56,14 @@ pub(crate) fn check(config: &Config) -> Result<(), Error> {
         Err(error) => return Err(Error::at(&path)(error)),
     };
     match parse(&text) {
-        Some(owner) if owner != of(config) => Err(refused(config, &NotThisNodes::Owner(owner))),
-        // Its own, or torn: the record says more.
+        Some(owner) if owner != of(config) => Err(refused(config, &UnusableDisk::Owner(owner))),
+        // The file matches, or is torn. The identity record decides.
         _ => Ok(()),
     }
 }
 
-/// Writes the file where it does not say the same already. Requires that the identity record is this node's.
-pub(crate) fn note(config: &Config) -> Result<(), Error> {
+/// Writes the file unless it is up to date. The identity record must already have been checked.
+pub(crate) fn write_file(config: &Config) -> Result<(), Error> {
     let (dir, text) = (&config.storage.dir, text(&of(config)));
     let path = dir.join(FILE);
     if fs::read_to_string(&path).is_ok_and(|there| there == text) {
@@ -78,28 +79,29 @@ pub(crate) fn note(config: &Config) -> Result<(), Error> {
     write().map_err(Error::at(&path))
 }
 
-/// Whether this is the `storage.dir` of a node that has left its cluster.
+/// Returns whether `dir` is the `storage.dir` of a node that has left its cluster.
 pub fn has_left(dir: &Path) -> bool {
     dir.join(LEFT).exists()
 }
 
-/// The node has left. Where that cannot be written, the members tell it again at its next start.
-pub(crate) fn note_leave(dir: &Path) -> io::Result<()> {
+/// Marks the directory as that of a node that has left. If this fails, the members notify the node again at
+/// its next start.
+pub(crate) fn mark_left(dir: &Path) -> io::Result<()> {
     File::create(dir.join(LEFT))?;
     sync_dir(dir)
 }
 
-fn text(owner: &Owner) -> String {
+fn text(owner: &DiskOwner) -> String {
     format!("cluster {}\nnode {}\n", owner.cluster, owner.node)
 }
 
-fn parse(text: &str) -> Option<Owner> {
+fn parse(text: &str) -> Option<DiskOwner> {
     let (cluster, node) = text.strip_suffix('\n')?.split_once('\n')?;
     let (cluster, node) = (cluster.strip_prefix("cluster ")?, node.strip_prefix("node ")?);
-    Some(Owner { cluster: cluster.to_owned(), node: node.to_owned() })
+    Some(DiskOwner { cluster: cluster.to_owned(), node: node.to_owned() })
 }
 
-/// Makes names in a directory durable.
+/// Syncs a directory, which makes its entries durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     // On macOS this is F_FULLFSYNC; a bare `fsync` there leaves the data in the drive's cache.
     fs::File::open(dir)?.sync_all()
@@ -117,12 +119,12 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_is_its_owners_and_nobody_elses() {
+    fn directory_of_another_node_or_cluster_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let mine = config(dir.path(), "shop", "a");
         check(&mine).expect("nobody's yet");
-        note(&mine).expect("noted");
-        note(&mine).expect("noted already");
+        write_file(&mine).expect("noted");
+        write_file(&mine).expect("noted already");
         check(&mine).expect("its own");
         for (cluster, node) in [("shop", "b"), ("staging", "a")] {
             let error = check(&config(dir.path(), cluster, node)).expect_err("another's").to_string();
@@ -130,13 +132,13 @@ mod tests {
             assert!(error.contains(&dir.path().display().to_string()), "{error}");
         }
         fs::write(dir.path().join(FILE), "cluster sh").expect("torn");
-        check(&mine).expect("the record judges");
+        check(&mine).expect("a torn file is ignored");
     }
 
     #[test]
     fn the_directory_of_a_node_that_has_left_is_refused_with_the_way_back() {
         let dir = tempfile::tempdir().expect("a directory");
-        note_leave(dir.path()).expect("noted");
+        mark_left(dir.path()).expect("noted");
         let error = check(&config(dir.path(), "shop", "a")).expect_err("it has left");
         assert!(
             error.to_string().contains("has left") && error.advice().contains("cluster invite"),
@@ -144,9 +146,9 @@ mod tests {
         );
     }
 
-    /// D8: "Permission denied", and of what?
+    /// A bare "Permission denied" would not say which path is meant.
     #[test]
-    fn what_cannot_be_read_is_named_and_so_is_a_way_out() {
+    fn unreadable_file_is_named_with_advice() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(FILE);
         fs::create_dir(&path).expect("in its way");

@@ -1,7 +1,8 @@
-//! Whether a node that has started is connected well enough for the next node to be restarted.
+//! Decides when a started node is connected well enough for the next node to be restarted.
 //!
-//! A node serves as soon as one member has vouched for it. A rolling restart that went on at that moment could lose the quorum, so
-//! `/readyz`, the `ready` line and the service manager also wait for the node's links. The wait is bounded and happens once per start.
+//! A node serves as soon as one member has vouched for it. A rolling restart that continued at that point
+//! could lose the quorum, so `/readyz`, the `ready` line and the service manager also wait for the node's
+//! links. The wait is bounded and happens once per start.
 
 use crate::grpc::Directory;
 use merganser_core::layout::Admission;
@@ -27,7 +28,8 @@ impl Readiness {
         Readiness { directory, deadline: Instant::now() + WAIT_MAX, is_over: AtomicBool::new(false) }
     }
 
-    /// What the node still waits for. Call this only while the node serves: until then it may not know the members.
+    /// Returns what the node still waits for. Call this only while the node is serving; before that, it may
+    /// not know the members.
     pub(crate) fn waits_for(&self) -> Option<String> {
         if self.is_over.load(Ordering::Relaxed) {
             return None;
@@ -49,7 +51,7 @@ impl Readiness {
         }
         let others: Vec<_> = roster.entries().map(|(id, _)| id).filter(|id| id != this).collect();
         let awaited = self.directory.names(&pairs.awaited(&others));
-        (!awaited.is_empty()).then(|| format!("not linked yet with {}", awaited.join(", ")))
+        (!awaited.is_empty()).then(|| format!("not yet connected to {}", awaited.join(", ")))
     }
 
     /// Copies `serving` to `ready` once the wait is over.

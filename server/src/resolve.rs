@@ -1,4 +1,4 @@
-//! Plugin calls, on threads of their own: bounded in number and in bytes, fair between keyspaces.
+//! Runs plugin calls on dedicated threads, with a bounded queue and fair scheduling between keyspaces.
 //!
 //! ```text
 //!   Effect::Plugin ─▶ poison, breaker ─▶ lane of (keyspace, plugin) ─▶ worker ─▶ Host::call ─▶ PluginDone
@@ -6,9 +6,9 @@
 //!   Effect::KeepPlugins ────────────────────────────────────▶ loader ─▶ Host::keep
 //! ```
 //!
-//! No lane, nor all slow ones together, holds all workers or all room, and lanes take turns, so that a plugin
-//! that loops delays nobody but its own keyspace (P7). In: core's calls. Out: answers, or that there is none (R7).
-//! Absent: what an answer means.
+//! Lanes are served round-robin. Neither one lane nor all slow lanes together can occupy all workers, and one
+//! lane cannot fill the queue, so a plugin that loops delays only its own keyspace (P7). A failed call is
+//! reported to core as a failure, never as a value (R7).
 
 mod claims;
 mod convert;
@@ -18,7 +18,7 @@ mod poison;
 mod priority;
 mod worker;
 
-use crate::driver::{Door, Input};
+use crate::driver::{DriverHandle, Input};
 use crate::error::Error;
 use crate::metrics::Metrics;
 use bytes::Bytes;
@@ -41,14 +41,14 @@ use std::sync::{Arc, OnceLock, mpsc};
 use std::time::Instant;
 use worker::Next;
 
-/// One figure for what clients upload, what peers send, and what is compiled.
+/// The size limit for modules, whether uploaded, received from peers or compiled.
 pub(crate) const MODULE_BYTES_MAX: usize = merganser_core::plugin::MODULE_BYTES_MAX as usize;
 /// The hidden command of the program that runs [`host::child_main`].
 pub const COMPILE_COMMAND: &str = "compile-plugin";
-/// Native code of plugins, in the data directory.
+/// The subdirectory of the data directory that caches compiled plugins.
 const NATIVE_DIR: &str = "plugins-native";
 
-/// A keyspace and the plugin it asks.
+/// A keyspace and the plugin that it uses.
 pub(crate) type Lane = (String, PluginHash);
 
 /// The node's handle on its plugins.
@@ -67,16 +67,16 @@ struct Shared {
     claims: Claims,
     priorities: Priorities,
     started: Instant,
-    door: Door,
+    driver: DriverHandle,
     metrics: Arc<Metrics>,
 }
 
 impl Plugins {
-    /// With `threads` workers and a loader. They end when the handle is dropped.
+    /// Starts `threads` workers and a loader thread. They end when the handle is dropped.
     pub(crate) fn start(
         threads: u32,
         queue_bytes_max: usize,
-        door: &Door,
+        driver: &DriverHandle,
         metrics: &Arc<Metrics>,
     ) -> Result<Plugins, Error> {
         let shared = Arc::new(Shared {
@@ -88,7 +88,7 @@ impl Plugins {
             claims: Claims::new(),
             priorities: Priorities::start()?,
             started: Instant::now(),
-            door: door.clone(),
+            driver: driver.clone(),
             metrics: Arc::clone(metrics),
         });
         for number in 0..threads {
@@ -98,12 +98,13 @@ impl Plugins {
         let (loader, loads) = mpsc::channel();
         let of_loader = Arc::clone(&shared);
         std::thread::Builder::new().name("plugin-load".into()).spawn(move || {
-            loads::run(&loads, loads::AGAIN, |load| of_loader.load(load));
+            loads::run(&loads, loads::RETRY_DELAY, |load| of_loader.load(load));
         })?;
         Ok(Plugins { shared, loader })
     }
 
-    /// Asks; the answer comes by the door, or at once where the plugin is not asked.
+    /// Queues a call, whose result arrives later as an input to the driver. If the call is refused, returns
+    /// its failure event at once.
     pub(crate) fn call(&self, ticket: Ticket, plugin: PluginHash, call: PluginCall) -> Option<Event> {
         let refused = |reason: &str| {
             self.shared.metrics.plugin_calls_refused.add(1);
@@ -115,13 +116,13 @@ impl Plugins {
         if let Some(reason) = self.shared.poison.lock().reason(&lane, subject, self.shared.now_ms()) {
             return refused(&reason);
         }
-        // A probe must be noted, so room in the queue is looked at first.
-        if !self.shared.lanes.has_room(&lane, &call) {
-            return refused("too many plugin calls wait on this node");
+        // Check the queue first, because a probe that the breaker grants must be run.
+        if !self.shared.lanes.has_capacity(&lane, &call) {
+            return refused("too many plugin calls are queued on this node");
         }
         let permit = self.shared.breaker(&lane, |breaker, now| breaker.permit(&call.key().key, now));
         if let Permit::No { .. } = permit {
-            return refused("quarantined: it failed for too many keys; it is tried again soon");
+            return refused("plugin suspended: it failed for too many keys and will be retried soon");
         }
         self.shared.lanes.push(lane, Job { ticket, call, subject, is_probe: permit == Permit::Probe });
         None
@@ -133,7 +134,7 @@ impl Plugins {
         let _ = self.loader.send(Load::Uploaded(hash, module));
     }
 
-    /// Forgets all modules but these and those that are built in.
+    /// Unloads all modules except these and the built-in ones.
     pub(crate) fn keep(&self, hashes: BTreeSet<PluginHash>) {
         let _ = self.loader.send(Load::Keep(hashes));
     }
@@ -151,7 +152,7 @@ impl Plugins {
         }
     }
 
-    /// Notes that a keyspace refers to a module. A built-in one is compiled before it is asked for.
+    /// Records that a keyspace refers to a module. A built-in module is compiled ahead of its first call.
     pub(crate) fn prepare(&self, hash: PluginHash) {
         self.shared.priorities.note_awaited(hash);
         let _ = self.loader.send(Load::BuiltIn(hash));
@@ -165,7 +166,7 @@ impl Plugins {
         self.shared.lanes.waiting_bytes()
     }
 
-    /// Of each keyspace and plugin that was asked, whether the breaker is open.
+    /// Returns whether the breaker is open, for each keyspace and plugin that has been called.
     pub(crate) fn breakers(&self) -> Vec<(Lane, bool)> {
         let breakers = self.shared.breakers.lock();
         breakers.iter().map(|(lane, breaker)| (lane.clone(), breaker.is_open())).collect()
@@ -173,7 +174,8 @@ impl Plugins {
 }
 
 impl Plugins {
-    /// The plugin of a keyspace is asked again, also for keys that it failed for. How many breakers that closed.
+    /// Re-enables a keyspace's plugin, including for keys on which it failed. Returns the number of breakers
+    /// that were open.
     pub(crate) fn rearm(&self, keyspace: &str) -> u64 {
         self.shared.poison.lock().forget(keyspace);
         let mut breakers = self.shared.breakers.lock();
@@ -189,7 +191,7 @@ impl Drop for Plugins {
 }
 
 impl Shared {
-    /// One call.
+    /// Waits for one call and runs it.
     fn work(&self) -> Next {
         let Some(Taken { lane, job, slow }) = self.lanes.take() else { return Next::End };
         self.metrics.plugin_calls.add(1);
@@ -199,15 +201,15 @@ impl Shared {
         }
         let (outcome, stats) = self.host.call(&plugin, job.call);
         tracing::debug!(%plugin, keyspace = lane.0, fuel = stats.fuel, micros = stats.micros, "plugin_called");
-        let change = match self.note(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
-            true => self.breaker(&lane, |breaker, now| breaker.note(&outcome, stats.micros, now)),
+        let change = match self.record_outcome(&lane, job.subject, &outcome, stats.micros) || job.is_probe {
+            true => self.breaker(&lane, |breaker, now| breaker.record(&outcome, stats.micros, now)),
             false => Change::None,
         };
         if outcome.is_err() {
             self.metrics.plugin_calls_failed.add(1);
         }
         let module = format!("{:?}", lane.1);
-        self.metrics.plugin_calls_by_module.note(&lane.0, &module, &stats, outcome.is_err());
+        self.metrics.plugin_calls_by_module.record(&lane.0, &module, &stats, outcome.is_err());
         let of_host = matches!(outcome, Err(Failure::Host(_)));
         if of_host {
             self.metrics.plugin_host_failures.add(1);
@@ -222,8 +224,8 @@ impl Shared {
         if !self.attached.lock().contains_key(&lane.0) {
             self.forget(&lane.0);
         }
-        self.door.put(Input::PluginDone { ticket: job.ticket, answer });
-        if of_host { Next::Replace } else { Next::GoOn }
+        self.driver.send(Input::PluginDone { ticket: job.ticket, answer });
+        if of_host { Next::Replace } else { Next::Continue }
     }
 
     fn forget(&self, keyspace: &str) {
@@ -233,7 +235,7 @@ impl Shared {
         self.metrics.plugin_calls_by_module.forget(keyspace);
     }
 
-    /// Whether the load is settled; one that failed for a passing reason is tried again.
+    /// Performs a load. Returns `false` if it failed transiently and must be retried.
     fn load(&self, load: &Load) -> bool {
         match load {
             Load::Uploaded(hash, module) => {
@@ -243,18 +245,16 @@ impl Shared {
                 let result = self.priorities.load(*hash, move |priority| host.load_with(&module, priority));
                 let hash = *hash;
                 let result = match result {
-                    Err(error) if error.is_passing() => {
+                    Err(error) if error.is_transient() => {
                         self.metrics.plugin_host_failures.add(1);
                         tracing::warn!(plugin = %convert::hash(hash), %error, "plugin_load_put_off");
                         return false;
                     }
-                    Ok(loaded) if loaded.hash.0 != hash.0 => {
-                        Err("its bytes are not those of its hash".into())
-                    }
+                    Ok(loaded) if loaded.hash.0 != hash.0 => Err("the module does not match its hash".into()),
                     Ok(loaded) => Ok(convert::facts(loaded)),
                     Err(error) => Err(error.to_string()),
                 };
-                self.door.put(Input::PluginLoaded { hash, result });
+                self.driver.send(Input::PluginLoaded { hash, result });
             }
             Load::BuiltIn(hash) => return self.load_built_in(&convert::hash(*hash)),
             Load::Keep(hashes) => {
@@ -272,7 +272,7 @@ impl Shared {
         true
     }
 
-    /// As [`Shared::load`].
+    /// Like [`Shared::load`], for a built-in module.
     fn load_built_in(&self, plugin: &host::PluginHash) -> bool {
         let Some(built_in) = host::built_in().iter().find(|built_in| built_in.hash == *plugin) else {
             return true;
@@ -281,7 +281,7 @@ impl Shared {
         let host = Arc::clone(&self.host);
         let result = self.priorities.load_now(move |priority| host.load_with(built_in.wasm, priority));
         if let Err(error) = &result
-            && error.is_passing()
+            && error.is_transient()
         {
             self.metrics.plugin_host_failures.add(1);
             tracing::warn!(plugin = built_in.name, %error, "plugin_load_put_off");
@@ -291,13 +291,19 @@ impl Shared {
         if let Err(error) = &result {
             tracing::error!(plugin = built_in.name, %error, "built_in_refused");
         }
-        self.door.put(Input::PluginLoaded { hash: PluginHash(plugin.0), result });
+        self.driver.send(Input::PluginLoaded { hash: PluginHash(plugin.0), result });
         true
     }
 
-    /// Notes what came of a key's call. Says whether the breaker should know: a key that fails again and again is one
-    /// failure to it, so that no one who polls a poison key stops the plugin for others.
-    fn note(&self, lane: &Lane, subject: Subject, outcome: &Result<Answer, Failure>, micros: u64) -> bool {
+    /// Records the outcome of a key's call, and returns whether to report it to the breaker. Repeated
+    /// failures of one key count once, so that polling a poison key cannot suspend the plugin for other keys.
+    fn record_outcome(
+        &self,
+        lane: &Lane,
+        subject: Subject,
+        outcome: &Result<Answer, Failure>,
+        micros: u64,
+    ) -> bool {
         let mut poison = self.poison.lock();
         match outcome {
             Ok(_) => {
@@ -321,12 +327,12 @@ impl Shared {
     }
 }
 
-/// One engine a process: nodes of one process (tests) share compiled modules. Nothing is
-/// kept between calls, so they share nothing else.
+/// The process's Wasm engine. In tests, several nodes in one process share its compiled modules. They share
+/// nothing else, because no state is kept between calls.
 static HOST: OnceLock<Result<Arc<Host>, String>> = OnceLock::new();
 
-/// For a process that is one node: plugins are compiled in children of this program, and native code is kept in this
-/// directory. To be called before the node starts; a process that never calls it compiles on the loader's thread.
+/// Makes this process compile plugins in child processes and cache native code under `dir`. Call it before
+/// the node starts, in a process that runs one node. Otherwise plugins are compiled in-process.
 pub(crate) fn compile_in_children(dir: &Path, threads: u32) -> Result<(), Error> {
     let compiler = Compiler::this_program(COMPILE_COMMAND)?;
     let made = || {
@@ -342,17 +348,17 @@ fn shared_host(threads: u32) -> Result<Arc<Host>, Error> {
     HOST.get_or_init(made).clone().map_err(Error::Plugins)
 }
 
-/// A place for each worker, and one for the loader.
+/// Returns the host's limits, with one call slot per worker and one for the loader.
 fn limits(threads: u32) -> Limits {
     Limits { module_bytes_max: MODULE_BYTES_MAX, concurrent_calls: threads + 1, ..Limits::default() }
 }
 
-/// What ships with every node, for core.
+/// Returns the catalog entries of the built-in plugins.
 pub(crate) fn built_in() -> Vec<merganser_core::catalog::PluginEntry> {
     host::built_in().iter().map(convert::built_in).collect()
 }
 
-/// The world as core names it.
+/// Converts a plugin's world to core's type.
 pub(crate) fn world(world: host::World) -> World {
     match world {
         host::World::Resolver => World::Resolver,

@@ -12,7 +12,7 @@ use std::path::Path;
 
 const MARKER: &str = "RESTORED";
 
-/// Whether the marker lies in this data directory.
+/// Returns whether this data directory contains the marker.
 pub(crate) fn is_marked(dir: &Path) -> bool {
     dir.join(MARKER).exists()
 }
@@ -23,7 +23,8 @@ pub(crate) fn unmark(dir: &Path) -> Result<(), Error> {
     fs::remove_file(&path).and_then(|()| sync_dir(dir)).map_err(Error::at(&path))
 }
 
-/// What the operator of a node is told that keeps an outdated directory, because `members` are not known to be intact.
+/// Returns the advice for a node that keeps an outdated directory because `members` are not known to be
+/// intact.
 pub(crate) fn advice(
     reason: RejoinReason,
     members: &[String],
@@ -32,19 +33,20 @@ pub(crate) fn advice(
 ) -> String {
     let outdated = match reason {
         RejoinReason::OldDisk => "this node's data directory is older than what the other members know of it",
-        RejoinReason::Forgotten => "this node was away for longer than `repair.forget_h`",
+        RejoinReason::Forgotten => "this node was offline for longer than `repair.forget_h`",
     };
     let (danger, wait) = match has_single_copies {
         true => ("a keyspace has only one copy of each key".to_owned(), ""),
         false => (
             format!("these members are down, outdated or being rebuilt: {}", members.join(", ")),
-            "It is set aside and rebuilt once they are intact. ",
+            "It is moved aside and rebuilt once they are healthy. ",
         ),
     };
     format!(
-        "{outdated}, so the node does not serve. The directory is kept, because it may hold the last copy of some keys ({danger}). \
-         {wait}To go on with its data, as after a restore, stop the node, create the empty file {}, and start the node again; \
-         values that were deleted since may come back. To give its data up, stop the node and move the directory's contents away",
+        "{outdated}, so the node is not serving. The directory is kept, because it may hold the last \
+             copy of some keys ({danger}). {wait}To keep its data, as after a restore, stop the node, \
+             create the empty file {}, and start the node again; values that were deleted since may come \
+             back. To discard its data, stop the node and move the directory's contents elsewhere",
         dir.join(MARKER).display()
     )
 }

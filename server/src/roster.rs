@@ -1,8 +1,9 @@
-//! Who the members are and where they are found, as links, views and clients need to know it.
+//! The members and their addresses, as needed by links, status views and clients.
 //!
-//! The document names the members, and has the addresses with which a newcomer was invited. The configuration may know a better
-//! address of a member that was there before this node, and a member that has moved knows best (see `addresses`). In: the configuration,
-//! a layout, announcements. Out: one [`Roster`] for each of their states. Absent: who is up, which the driver knows.
+//! The cluster metadata lists the members, and holds the addresses with which later members were invited. For
+//! a member that was there before this node, the configuration takes precedence. The announcement of a member
+//! that has moved overrides both (see `addresses`). A new [`Roster`] is built whenever the layout or an
+//! announcement changes. It does not track which members are up; the driver does.
 
 use crate::addresses::Announcements;
 use crate::config::{Config, Member};
@@ -12,15 +13,15 @@ use merganser_core::ring::{PlanVersion, Ring};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// See the head of this file.
+/// An immutable snapshot of the members and their addresses.
 #[derive(Debug)]
 pub(crate) struct Roster {
     this: NodeId,
-    /// The version that has invited this node; 0 of a founder.
+    /// The metadata version that invited this node, or 0 for a founder.
     since: u64,
-    /// The latest version of which this node knows that it has changed the members. None: they are the founders.
+    /// The latest metadata version known to have changed the members. `None` if they are still the founders.
     pub(crate) changed_at: Option<u64>,
-    /// This node joins without a token and has not been given a document yet.
+    /// Whether this node joins without an invitation token and has not received the cluster metadata yet.
     pub(crate) awaits_invitation: bool,
     entries: BTreeMap<NodeId, Entry>,
     departed: BTreeMap<NodeId, String>,
@@ -32,18 +33,19 @@ pub(crate) struct Entry {
     pub(crate) member: Member,
     /// The peer address of the configuration or the invitation, if the member has moved away from it.
     pub(crate) former_peer_address: Option<String>,
-    /// Of all keys, those of which it is the first primary.
+    /// The fraction of all keys for which this member is the first primary.
     pub(crate) share: f64,
     pub(crate) admission: Admission,
     since: u64,
 }
 
 impl Roster {
-    /// Requires: `ring` is that of `layout`.
+    /// Builds a roster. `ring` must be the ring of `layout`.
     pub(crate) fn new(config: &Config, layout: &Layout, ring: &Ring, announced: &Announcements) -> Roster {
         let (this, invited_at) = (NodeId::from_name(&config.node.name), config.node.invited_at.unwrap_or(0));
         let have_changed = layout.plan != PlanVersion::FIRST;
-        // The configuration of a node that was invited again, or joins without a token, does not say when it first came.
+        // The configuration of a node that was invited again, or joins without a token, does not record when
+        // it first joined.
         let since = match layout.newcomers.get(&this) {
             Some(newcomer) => newcomer.since,
             None if have_changed && layout.has(this) => 0,
@@ -52,7 +54,7 @@ impl Roster {
         let entry = |member: &merganser_core::config::Member| {
             let (id, name) = (member.ring.id, member.name.clone());
             let newcomer = layout.newcomers.get(&id);
-            // A later member may have a name that the configuration knows of a member that has left.
+            // A later member may reuse the name of a former member that is still in the configuration.
             let is_later = newcomer.is_some_and(|newcomer| newcomer.since > since.max(invited_at));
             let configured = config.cluster.members.iter().find(|member| member.name == name && !is_later);
             let (client_address, peer_address) = match (configured, newcomer) {
@@ -63,7 +65,7 @@ impl Roster {
             let (zone, weight) = (member.ring.zone.clone(), member.ring.weight);
             let mut member = Member { name, client_address, peer_address, zone, weight };
             let (admission, listed) = (layout.admission(id), member.peer_address.clone());
-            // What was announced under the name of a node that has not come is an earlier member's.
+            // An announcement under the name of a node that has not joined yet comes from a former member.
             if let Some(announced) = announced.get(&id).filter(|_| admission != Admission::Invited) {
                 announced.apply(&mut member);
             }
@@ -81,34 +83,35 @@ impl Roster {
         }
     }
 
-    /// The members that have come, in the order of their ids.
+    /// Returns the members that have joined, in id order.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (NodeId, &Entry)> {
         let present = self.entries.iter().filter(|(_, entry)| entry.admission != Admission::Invited);
         present.map(|(id, entry)| (*id, entry))
     }
 
-    /// A member, also one that has not come.
+    /// Returns a member, including one that is only invited.
     pub(crate) fn entry(&self, id: NodeId) -> Option<&Entry> {
         self.entries.get(&id)
     }
 
-    /// How many members there are, those that have not come included.
+    /// Returns the number of members, including those that are only invited.
     pub(crate) fn count(&self) -> usize {
         self.entries.len()
     }
 
-    /// The name of a member, or of one that has left.
+    /// Returns the name of a current or former member.
     pub(crate) fn name(&self, id: NodeId) -> Option<&str> {
         self.entry(id).map(|entry| &entry.member.name).or(self.departed.get(&id)).map(String::as_str)
     }
 
-    /// Another member that has come. This node keeps a link with each.
+    /// Returns another member that has joined. This node keeps a link to each of them.
     pub(crate) fn peer(&self, id: NodeId) -> Option<&Entry> {
         self.entry(id).filter(|entry| id != self.this && entry.admission != Admission::Invited)
     }
 
-    /// The member, if this node is the one of the pair that dials first: the later member, which alone knows the other for certain; of
-    /// two founders, the one with the lower id. A node that has left or waits for its invitation dials all.
+    /// Returns the member if this node is the side of the pair that dials first. That is the later member,
+    /// because only it is certain to know the other, or of two founders the one with the lower id. A node
+    /// that has left or awaits its invitation dials everyone.
     pub(crate) fn dialled(&self, id: NodeId) -> Option<&Member> {
         let entry = self.peer(id)?;
         let is_unknown = self.awaits_invitation || self.entry(self.this).is_none();
@@ -122,7 +125,7 @@ pub(crate) mod tests {
     use merganser_core::layout::Newcomer;
     use merganser_core::ring::TokenFunction;
 
-    /// As an empty disk knows the members.
+    /// Returns the roster of a node with an empty disk.
     pub(crate) fn configured(config: &Config) -> Roster {
         let layout = Layout::first(&config.core_members(), TokenFunction::Nested);
         Roster::new(config, &layout, &layout.ring(), &Announcements::new())
@@ -142,7 +145,7 @@ pub(crate) mod tests {
         config
     }
 
-    /// The founders a and b; c and d came at the versions 5 and 9.
+    /// Returns a roster with founders a and b, and with c and d invited at versions 5 and 9.
     fn grown(config: &Config) -> Roster {
         let mut layout = Layout::first(
             &self::config("a", None, &["a", "b", "c", "d"]).core_members(),
@@ -184,7 +187,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_configuration_has_the_address_of_an_earlier_member_and_the_document_that_of_a_later_one() {
+    fn earlier_members_use_configured_addresses_and_later_ones_invited_addresses() {
         let roster = grown(&config("c", Some(5), &["a", "c", "d"]));
         let address =
             |name| roster.entry(NodeId::from_name(name)).map(|entry| entry.member.peer_address.as_str());

@@ -1,14 +1,13 @@
-//! Start and stop, in order.
+//! Node startup and shutdown.
 //!
 //! ```text
-//!   start   ports ─▶ storage, recovered ─▶ who am I: identity synced ─▶ node ─▶ serve, "ready"
-//!   stop    health says so, no new calls ─▶ in flight drained ─▶ links closed ─▶ clean marker
-//!           synced ─▶ storage closed
+//!   start   bind ports ─▶ recover storage ─▶ sync identity ─▶ build node ─▶ serve, print "ready"
+//!   stop    health NOT_SERVING, no new calls ─▶ drain requests ─▶ close links
+//!           ─▶ sync clean marker ─▶ close storage
 //! ```
 //!
-//! In: a checked configuration. Out: a node on a thread of its own, with a runtime of its own on
-//! which all of its services run: one thread, so that the driver finds many inputs a turn; or, for tests,
-//! on the caller's. Absent: what it serves.
+//! [`start`] runs a node on its own thread and runtime. All services share that one thread, so that the
+//! driver finds many inputs per iteration. [`run_within`] runs a node on the caller's runtime, for tests.
 
 use crate::accept::{self, Gate, Port};
 use crate::access::{Access, Audit};
@@ -19,7 +18,8 @@ use crate::clock::Clock;
 use crate::config::Config;
 use crate::descriptors;
 use crate::disk_work::DiskWork;
-use crate::driver::{Door, Driver, Input, Spans, Stopped, UnderWay};
+use crate::driver::{Driver, DriverHandle, Input, LoopState, Spans, Stopped};
+use crate::environment::{Environment, Network, Tcp, system_wall};
 use crate::error::Error;
 use crate::grpc::{self, Directory};
 use crate::invitations::Invitations;
@@ -33,7 +33,6 @@ use crate::service_manager;
 use crate::set_aside::{self, NotSetAside};
 use crate::signals;
 use crate::store::{self, Commits, CoreFold, Readers};
-use crate::surroundings::{Network, Surroundings, Tcp, system_wall};
 use crate::telemetry;
 use crate::tls::Tls;
 use crate::traces::Traces;
@@ -55,11 +54,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
-/// How long a stop waits for the last bytes of replies to leave.
+/// How long shutdown waits for the last replies to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Connections that wait to be accepted; the system may allow fewer.
-const CONNECTIONS_WAITING_MAX: i32 = 4_096;
+/// The listen backlog. The system may cap it.
+const LISTEN_BACKLOG: i32 = 4_096;
 
 /// Serves until SIGINT, SIGTERM, SIGHUP or SIGQUIT, until the disk fails, or until the node has left the cluster.
 pub fn serve(mut config: Config) -> Result<(), Error> {
@@ -67,13 +66,14 @@ pub fn serve(mut config: Config) -> Result<(), Error> {
     let _telemetry = telemetry::start(&config.log)?;
     resolve::compile_in_children(&config.storage.dir, config.limits.plugin_threads)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    // Before recovery: as process 1 of a container, the node would lose a signal for which it has no handler.
+    // Install handlers before recovery: as PID 1 of a container, the node would lose any signal that it does
+    // not handle.
     let mut stop = {
         let _within = runtime.enter();
-        signals::survive()?;
+        signals::ignore_unused()?;
         signals::Stop::listen()?
     };
-    descriptors::leave_room(&mut config, descriptors::raise());
+    descriptors::cap_client_connections(&mut config, descriptors::raise());
     loop {
         let Some(mut running) = runtime.block_on(start_unless_stopped(config.clone(), &mut stop))? else {
             return Ok(());
@@ -84,43 +84,44 @@ pub fn serve(mut config: Config) -> Result<(), Error> {
             let mut is_ready = running.ready.clone();
             let ready = async {
                 if is_ready.wait_for(|is_ready| *is_ready).await.is_ok() {
-                    telemetry::say(format!("ready: clients {clients}, peers {peers}, admin {admin}"));
+                    telemetry::print_line(format!("ready: clients {clients}, peers {peers}, admin {admin}"));
                 }
                 std::future::pending::<()>().await
             };
             tokio::select! {
                 () = ready => {}
                 () = service_manager::follow(running.ready.clone()) => {}
-                signal = stop.told() => {
+                signal = stop.recv() => {
                     tracing::info!(signal, "told_to_stop");
-                    service_manager::tell("STOPPING=1\nSTATUS=stopping: requests in flight are answered");
+                    service_manager::notify("STOPPING=1\nSTATUS=stopping: finishing requests in flight");
                 }
                 _ = &mut running.ended => {}
             }
         });
         match running.stop() {
-            // Bounded: it is set aside a few times a day, and then no more.
+            // This loop is bounded, because a directory is moved aside only a few times a day.
             Err(error @ Error::SetAside { .. }) => tracing::error!(%error, "starting_empty"),
             ended => return ended,
         }
     }
 }
 
-/// None: a signal came first. The start is then abandoned, which is as safe as a crash during it.
+/// Starts the node, or returns `None` if a signal arrives first. Abandoning a start is as safe as crashing
+/// during it.
 async fn start_unless_stopped(config: Config, stop: &mut signals::Stop) -> Result<Option<Running>, Error> {
     let (sender, started) = oneshot::channel();
     std::thread::Builder::new().name("start".into()).spawn(move || drop(sender.send(start(config))))?;
     tokio::select! {
         biased;
         started = started => started.unwrap_or(Err(Error::Panicked)).map(Some),
-        signal = stop.told() => {
+        signal = stop.recv() => {
             tracing::info!(signal, "told_to_stop");
             Ok(None)
         }
     }
 }
 
-/// A node that serves, on a thread of its own. Dropping it stops it.
+/// A node that runs on its own thread. Dropping it stops the node.
 pub struct Running {
     client_address: SocketAddr,
     peer_address: SocketAddr,
@@ -133,33 +134,33 @@ pub struct Running {
 }
 
 impl Running {
-    /// Where it listens for clients.
+    /// Returns the address of the client port.
     pub fn client_address(&self) -> SocketAddr {
         self.client_address
     }
 
-    /// Where it listens for peers.
+    /// Returns the address of the peer port.
     pub fn peer_address(&self) -> SocketAddr {
         self.peer_address
     }
 
-    /// Where it tells how it is: `/metrics`, `/livez`, `/readyz`.
+    /// Returns the address of `/metrics`, `/livez` and `/readyz`.
     pub fn admin_address(&self) -> SocketAddr {
         self.admin_address
     }
 
-    /// Until it serves, that is, has joined the cluster; false if it ended before.
+    /// Waits until the node has joined the cluster and is serving. Returns `false` if it ends first.
     pub async fn serves(&self) -> bool {
         self.serving.clone().wait_for(|serving| *serving).await.is_ok()
     }
 
-    /// Stops it in order and says how it ended.
+    /// Shuts the node down and returns its result.
     pub fn stop(mut self) -> Result<(), Error> {
         self.end()
     }
 
     fn end(&mut self) -> Result<(), Error> {
-        // Gone already if the node has ended by itself.
+        // The receiver is gone if the node has already ended.
         let _ = self.stop.take().map(|stop| stop.send(()));
         self.thread.take().map_or(Ok(()), |thread| thread.join().unwrap_or(Err(Error::Panicked)))
     }
@@ -168,7 +169,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if let Err(error) = self.end() {
-            tracing::error!(%error, "the node ended badly");
+            tracing::error!(%error, "the node stopped with an error");
         }
     }
 }
@@ -179,16 +180,16 @@ pub fn start(config: Config) -> Result<Running, Error> {
     let clients = listen("clients", "client", config.client_address()?)?;
     let peers = listen("peers", "peer", config.peer_address()?)?;
     let (client_address, peer_address) = (clients.local_addr()?, peers.local_addr()?);
-    let watchers = admin::listen(&config, client_address)?;
-    let admin_address = watchers.local_addr()?;
+    let admin_listener = admin::listen(&config, client_address)?;
+    let admin_address = admin_listener.local_addr()?;
     owner::check(&config)?;
     if let Some(aside) = set_aside::finish(&config.storage.dir).map_err(Error::HalfSetAside)? {
         tracing::warn!(aside = %aside.display(), "finished_setting_aside");
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let surroundings = {
+    let environment = {
         let _within = runtime.enter();
-        Surroundings {
+        Environment {
             network: Tcp,
             clients: tokio::net::TcpListener::from_std(clients)?,
             peers: tokio::net::TcpListener::from_std(peers)?,
@@ -201,12 +202,12 @@ pub fn start(config: Config) -> Result<Running, Error> {
     let (end, ended) = oneshot::channel();
     let name = format!("node-{}", config.node.name);
     let background = store::threads(&config.storage);
-    let mut parts = Parts::assemble(config, surroundings, background)?;
-    parts.watchers = Some({
+    let mut parts = Parts::assemble(config, environment, background)?;
+    parts.admin_listener = Some({
         let _within = runtime.enter();
-        tokio::net::TcpListener::from_std(watchers)?
+        tokio::net::TcpListener::from_std(admin_listener)?
     });
-    owner::note(&parts.config)?;
+    owner::write_file(&parts.config)?;
     let (serving, ready) = (parts.driver.serving.subscribe(), parts.ready.subscribe());
     let thread = std::thread::Builder::new().name(name).spawn(move || {
         let result = runtime.block_on(parts.run(stopped, set_aside::set_aside));
@@ -220,19 +221,21 @@ pub fn start(config: Config) -> Result<Running, Error> {
     Ok(Running { client_address, peer_address, admin_address, serving, ready, stop, ended, thread })
 }
 
-/// A node on the caller's runtime, in surroundings of his making, until `stop` is sent or dropped: for
-/// tests. Its disk has no threads, so that nothing of it runs but what the runtime polls; only plugins
-/// have threads, and they rest while no keyspace has a plugin. What it spawned ends with the runtime.
+/// Runs a node on the caller's runtime and in the given environment, until `stop` is sent or dropped. For
+/// tests.
+///
+/// Storage runs without threads, so only what the runtime polls makes progress. Plugins do have threads,
+/// which are idle while no keyspace has a plugin. Spawned tasks end with the runtime.
 ///
 /// After [`Error::SetAside`] the caller must not use the files again.
 pub async fn run_within<N: Network>(
     config: Config,
-    surroundings: Surroundings<N>,
+    environment: Environment<N>,
     stop: oneshot::Receiver<()>,
 ) -> Result<(), Error> {
     config.check()?;
-    let parts = Parts::assemble(config, surroundings, Background::Stepped)?;
-    let work = tokio::spawn(store::work_off(parts.db.clone()));
+    let parts = Parts::assemble(config, environment, Background::Stepped)?;
+    let work = tokio::spawn(store::run_stepped(parts.db.clone()));
     let result = parts.run(stop, |dir| Ok(dir.to_owned())).await;
     work.abort();
     result
@@ -241,25 +244,25 @@ pub async fn run_within<N: Network>(
 fn listen(what: &'static str, key: &'static str, address: SocketAddr) -> Result<TcpListener, Error> {
     let bound = TcpListener::bind(address).and_then(|listener| {
         listener.set_nonblocking(true)?;
-        // The standard library asks for 128: a crowd of strangers would keep everybody else's first packet out.
-        rustix::net::listen(&listener, CONNECTIONS_WAITING_MAX)?;
+        // The standard library's backlog of 128 would let a flood of connections lock out legitimate ones.
+        rustix::net::listen(&listener, LISTEN_BACKLOG)?;
         Ok(listener)
     });
     bound.map_err(|source| Error::Listen { what, key, address, source })
 }
 
-/// Everything of a node that is about to serve.
+/// The components of a node that is ready to run.
 struct Parts<N: Network> {
     config: Config,
     network: N,
     clients: N::Listener,
     peers: N::Listener,
-    /// For those who watch the node; None in tests that simulate the network.
-    watchers: Option<tokio::net::TcpListener>,
-    /// Whether the node serves and its wait after the start is over.
+    /// The admin listener. `None` in tests that simulate the network.
+    admin_listener: Option<tokio::net::TcpListener>,
+    /// Whether the node is serving and its readiness wait is over.
     ready: watch::Sender<bool>,
     random: StdRng,
-    door: Door,
+    handle: DriverHandle,
     inputs: mpsc::UnboundedReceiver<Input>,
     metrics: Arc<Metrics>,
     directory: Arc<Directory>,
@@ -276,32 +279,32 @@ struct Parts<N: Network> {
 impl<N: Network> Parts<N> {
     fn assemble(
         mut config: Config,
-        surroundings: Surroundings<N>,
+        environment: Environment<N>,
         background: Background,
     ) -> Result<Parts<N>, Error> {
-        let Surroundings { network, clients, peers, files, wall, seed } = surroundings;
+        let Environment { network, clients, peers, files, wall, seed } = environment;
         let tls = Tls::open(&config)?;
         let mut random = StdRng::from_seed(seed);
-        let (door, inputs) = Door::new();
+        let (handle, inputs) = DriverHandle::new();
         let metrics = Arc::new(Metrics::default());
 
-        let sink = Arc::new(Commits(door.clone()));
+        let sink = Arc::new(Commits(handle.clone()));
         let options = store::options(&config.storage, background, random.random());
         let (db, recovery) = Db::open(files, &config.storage.dir, options, Arc::new(CoreFold), sink)?;
         tracing::info!(dir = %config.storage.dir.display(), ?recovery, "storage_opened");
         let node = boot(&mut config, &db, &mut random)?;
 
         let plugin_bytes_max = (config.limits.plugin_queue_mb << 20) as usize;
-        let plugins = Plugins::start(config.limits.plugin_threads, plugin_bytes_max, &door, &metrics)?;
+        let plugins = Plugins::start(config.limits.plugin_threads, plugin_bytes_max, &handle, &metrics)?;
         let (readers, verifier, disk_work) = match background {
             Background::Threads { .. } => (
-                Readers::start(config.storage.read_threads, &db, &door, &metrics)?,
-                Some(Verifier::start(&db, &door, config.repair.scrub_mb_per_s << 20)?),
+                Readers::start(config.storage.read_threads, &db, &handle, &metrics)?,
+                Some(Verifier::start(&db, &handle, config.repair.scrub_mb_per_s << 20)?),
                 Some(Arc::new(DiskWork::start(&db)?)),
             ),
             Background::Stepped => {
                 let inline =
-                    Readers::Inline { db: db.clone(), door: door.clone(), metrics: Arc::clone(&metrics) };
+                    Readers::Inline { db: db.clone(), driver: handle.clone(), metrics: Arc::clone(&metrics) };
                 (inline, None, None)
             }
         };
@@ -333,17 +336,17 @@ impl<N: Network> Parts<N> {
             metrics: Arc::clone(&metrics),
             clock: Clock::new(wall, config.node.clock_offset_ms),
             spans: Spans::default(),
-            under_way: UnderWay::default(),
+            state: LoopState::default(),
         };
         Ok(Parts {
             config,
             network,
             clients,
             peers,
-            watchers: None,
+            admin_listener: None,
             ready: watch::Sender::new(false),
             random,
-            door,
+            handle,
             inputs,
             metrics,
             directory,
@@ -370,16 +373,16 @@ impl<N: Network> Parts<N> {
         match stopped? {
             Stopped::Clean(marker) => {
                 db.write(vec![store::op(marker)], Durability::Sync)?;
-                tracing::info!("stopped clean");
+                tracing::info!("stopped cleanly");
                 Ok(db.close()?)
             }
             Stopped::Unclean => {
-                tracing::warn!("stopped with work in flight; the next start takes a new actor");
+                tracing::warn!("stopped with work in flight; the next start uses a new actor");
                 Ok(db.close()?)
             }
             Stopped::RejoinEmpty(reason) => {
                 let dir = db.dir().to_owned();
-                // Whatever it still held is given up with the rest.
+                // Errors do not matter, because the data is being discarded.
                 let _ = db.close();
                 Err(match set_aside(&dir) {
                     Ok(aside) => Error::SetAside { reason, aside },
@@ -392,10 +395,10 @@ impl<N: Network> Parts<N> {
             }
             Stopped::Left => {
                 tracing::info!(
-                    advice = "this node is no member any more; its directory may be deleted",
+                    advice = "this node is no longer a member; its directory can be deleted",
                     "left"
                 );
-                if let Err(error) = owner::note_leave(db.dir()) {
+                if let Err(error) = owner::mark_left(db.dir()) {
                     tracing::warn!(%error, "leave_not_noted");
                 }
                 Ok(db.close()?)
@@ -406,14 +409,14 @@ impl<N: Network> Parts<N> {
 
     async fn serve(mut self, mut stop: oneshot::Receiver<()>) -> Result<Stopped, Error> {
         let (peers_seed, ids_seed) = (self.random.random(), self.random.random());
-        let Parts { config, network, door, metrics, directory, access, .. } = self;
-        let session = self.driver.node.moment().session;
+        let Parts { config, network, handle, metrics, directory, access, .. } = self;
+        let boot_id = self.driver.node.uptime().boot_id;
         let credentials =
-            Credentials::new(&config, session, Arc::clone(&directory.finalized), directory.rosters());
+            Credentials::new(&config, boot_id, Arc::clone(&directory.finalized), directory.rosters());
         let counted = Arc::clone(&metrics);
         let tls = directory.tls.clone();
         let links =
-            Peers::new(credentials, &config, &directory, door.clone(), counted, self.bulk, peers_seed);
+            Peers::new(credentials, &config, &directory, handle.clone(), counted, self.bulk, peers_seed);
         let live = Arc::new(Mutex::new(config.clone()));
         if let Some(file) = config.cluster.secret_file.clone() {
             links.follow_secret(file, Arc::clone(&live));
@@ -421,7 +424,8 @@ impl<N: Network> Parts<N> {
         match &tls {
             Some(tls) => drop(tokio::spawn(Arc::clone(tls).follow())),
             None => tracing::warn!(
-                "insecure: both ports speak plaintext; whoever reaches them reads and writes everything"
+                "insecure: the client and peer ports use plaintext; anyone who can reach them can \
+                     read and write all data"
             ),
         }
 
@@ -432,9 +436,9 @@ impl<N: Network> Parts<N> {
         let invitations = Arc::<Invitations>::default();
         let shared = grpc::Shared {
             invitations: Arc::clone(&invitations),
-            door: door.clone(),
-            clock: grpc::RequestClock::start(&config, session, self.driver.clock.began()),
-            give_way: Arc::default(),
+            driver: handle.clone(),
+            clock: grpc::RequestClock::start(&config, boot_id, self.driver.clock.began()),
+            throttle: Arc::default(),
             directory: Arc::clone(&directory),
             access: Arc::clone(&access),
             topology: self.topology,
@@ -449,13 +453,22 @@ impl<N: Network> Parts<N> {
         let health_follows = tokio::spawn(follow(serving_seen, told));
         let readiness = Arc::new(Readiness::new(Arc::clone(&directory)));
         tokio::spawn(Arc::clone(&readiness).publish(self.driver.serving.subscribe(), self.ready));
-        if let Some(listener) = self.watchers {
+        if let Some(listener) = self.admin_listener {
             let (serving, stopping) = (self.driver.serving.subscribe(), stopping_seen.clone());
             let drained = self.driver.drained.subscribe();
-            let (door, directory) = (door.clone(), Arc::clone(&directory));
+            let (handle, directory) = (handle.clone(), Arc::clone(&directory));
             let (metrics, storage) = (Arc::clone(&metrics), config.storage.dir.clone());
-            let admin =
-                Admin { door, directory, metrics, access, serving, readiness, drained, stopping, storage };
+            let admin = Admin {
+                driver: handle,
+                directory,
+                metrics,
+                access,
+                serving,
+                readiness,
+                drained,
+                stopping,
+                storage,
+            };
             tokio::spawn(admin::serve(listener, admin));
         }
 
@@ -468,7 +481,7 @@ impl<N: Network> Parts<N> {
         }));
 
         let gate = Gate::new(Port::Peers, peers::CONNECTIONS_SPARE, tls, Arc::clone(&metrics));
-        tokio::spawn(make_room(Arc::clone(&gate), directory.rosters()));
+        tokio::spawn(grow_peer_limit(Arc::clone(&gate), directory.rosters()));
         let incoming = accept::incoming::<N>(self.peers, gate, Some(invitations));
         tokio::spawn(links.clone().accept_all(incoming));
         tokio::spawn(links.clone().export_all(network.clone(), directory.rosters(), self.orders));
@@ -477,19 +490,19 @@ impl<N: Network> Parts<N> {
         let mut driver = tokio::spawn(self.driver.run(self.inputs));
         let ended = tokio::select! {
             biased;
-            // Also when the handle was dropped without a word.
+            // This also completes if the sender was dropped.
             _ = &mut stop => None,
             stopped = &mut driver => Some(stopped),
         };
-        // Whatever ends it, nobody is sent here from now on, and whoever watches its health is told.
+        // Whatever the cause, report NOT_SERVING from now on, so that clients go elsewhere.
         tracing::info!("stopping");
         health_follows.abort();
-        tell(&health, ServingStatus::NotServing).await;
+        set_health(&health, ServingStatus::NotServing).await;
         let _ = stopping.send(true);
         let stopped = match ended {
             Some(stopped) => stopped,
             None => {
-                door.put(Input::Stop { drain_ms: config.limits.drain_ms });
+                handle.send(Input::Stop { drain_ms: config.limits.drain_ms });
                 driver.await
             }
         };
@@ -502,30 +515,31 @@ impl<N: Network> Parts<N> {
     }
 }
 
-/// The peer port has two places for each member, as many as there have been at once.
-async fn make_room(gate: Arc<Gate>, mut rosters: watch::Receiver<Arc<Roster>>) {
+/// Grows the peer port's connection limit by two per member, up to the largest cluster size seen.
+async fn grow_peer_limit(gate: Arc<Gate>, mut rosters: watch::Receiver<Arc<Roster>>) {
     let mut most = 0;
     loop {
         let members = rosters.borrow_and_update().count().max(most);
-        gate.widen(2 * (members - std::mem::replace(&mut most, members)));
+        gate.raise_limit(2 * (members - std::mem::replace(&mut most, members)));
         if rosters.changed().await.is_err() {
             return;
         }
     }
 }
 
-async fn tell(health: &HealthReporter, status: ServingStatus) {
+async fn set_health(health: &HealthReporter, status: ServingStatus) {
     for service in grpc::SERVICES.into_iter().chain([""]) {
         health.set_service_status(service, status).await;
     }
 }
 
-/// Health says what the node does: it serves once it has joined, and not while another process of its name is heard.
+/// Keeps the gRPC health status in step with `serving`. A node serves once it has joined, and not while
+/// another process runs under its name.
 async fn follow(mut serving: watch::Receiver<bool>, health: HealthReporter) {
     loop {
         let status =
             if *serving.borrow_and_update() { ServingStatus::Serving } else { ServingStatus::NotServing };
-        tell(&health, status).await;
+        set_health(&health, status).await;
         if serving.changed().await.is_err() {
             return;
         }

@@ -1,28 +1,28 @@
-//! What the service manager is told, as `sd_notify(3)` says it: the node serves, it does not, it stops.
+//! Reports the node's state to the service manager with the `sd_notify(3)` protocol.
 //!
-//! In: whether the node serves, and `NOTIFY_SOCKET`, as systemd sets it for `Type=notify`. Out: datagrams; without
-//! the variable, nothing. Absent: a watchdog, and waiting for a manager that takes no datagrams.
+//! Datagrams go to `NOTIFY_SOCKET`, which systemd sets for `Type=notify`. Without that variable nothing is
+//! sent. Sending never blocks, and the watchdog is not supported.
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use tokio::sync::watch;
 
-/// Tells whenever the node begins or ceases to serve. Does not end.
+/// Notifies the service manager whenever the node starts or stops serving. Never returns.
 pub(crate) async fn follow(mut serving: watch::Receiver<bool>) {
-    tell("STATUS=joining: its members are asked what they know of its disk");
+    notify("STATUS=joining: waiting for the members to verify this node's disk");
     while serving.wait_for(|serving| *serving).await.is_ok() {
-        tell("READY=1\nSTATUS=serving");
+        notify("READY=1\nSTATUS=serving");
         if serving.wait_for(|serving| !*serving).await.is_err() {
             break;
         }
-        tell("STATUS=not serving: the log says why");
+        notify("STATUS=not serving: see the log");
     }
     std::future::pending().await
 }
 
 /// Sends `state`, lines of NAME=VALUE, to the service manager, if there is one.
-pub(crate) fn tell(state: &str) {
+pub(crate) fn notify(state: &str) {
     let told = std::env::var_os("NOTIFY_SOCKET").map_or(Ok(()), |socket| send(&socket, state));
     if let Err(error) = told {
         tracing::warn!(%error, state, "service_manager_not_told");
@@ -36,7 +36,7 @@ fn send(socket: &OsStr, state: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// A name that begins with `@` is no file: Linux has a namespace of its own for such sockets.
+/// Parses the socket's name. On Linux, a leading `@` denotes the abstract namespace.
 fn address(socket: &OsStr) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(name) = std::os::unix::ffi::OsStrExt::as_bytes(socket).strip_prefix(b"@") {

@@ -1,18 +1,17 @@
-//! Setting a data directory's contents aside, so that a node whose disk may not be used again goes
-//! on with an empty one.
+//! Moves a data directory's contents aside, so that a node whose disk must not be used again can continue
+//! with an empty one.
 //!
 //! ```text
-//!   allowed? ─▶ dir/SETTING-ASIDE, synced ─▶ the database's files into dir/set-aside-MILLIS/ ─▶ marker removed
+//!   check limits ─▶ sync dir/SETTING-ASIDE ─▶ move database files to dir/set-aside-MILLIS/ ─▶ remove marker
 //! ```
 //!
-//! Within the directory, because it may be a mount point. Only files of the database are moved: what else lies there
-//! (`lost+found`, snapshots, an operator's notes) stays. The marker makes the move whole after a crash in between: [`finish`]
-//! goes on at the next start. Nothing is deleted; an operator does that.
+//! The files stay within the directory, because it may be a mount point. Only database files are moved;
+//! others, such as `lost+found`, stay. Nothing is deleted. After a crash, the marker lets [`finish`] complete
+//! the move at the next start.
 //!
-//! A node that sets its disk aside again and again is one that something is wrong with, and each time costs what is only on this disk:
-//! [`MOST_IN_A_DAY`] a day, [`SPACING`] apart, [`MOST_KEPT`] in all, and only where the file system has room for as much again. Beyond, the node stops
-//! and asks for an operator. In: the directory of storage, closed. Out: where its contents are now, or why they stay.
-//! Absent: why the disk may not be used.
+//! Repeated moves indicate a fault, and each one loses what exists only on this disk. They are therefore
+//! limited to [`MOST_IN_A_DAY`] a day, [`SPACING`] apart, and [`MOST_KEPT`] in total, and require as much
+//! free space as the data takes. Beyond these limits the node stops, and an operator must intervene.
 
 use crate::owner::{self, sync_dir};
 use merganser_storage::is_database_file;
@@ -24,61 +23,63 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const MARKER: &str = "SETTING-ASIDE";
 const PREFIX: &str = "set-aside-";
-/// Directories set aside within a day, by themselves.
+/// Maximum number of automatic moves within a day.
 const MOST_IN_A_DAY: usize = 3;
 const DAY: Duration = Duration::from_secs(24 * 3_600);
-/// Directories that may lie there, of whatever age.
+/// Maximum number of set-aside directories, of any age.
 const MOST_KEPT: usize = 8;
-/// Between two of them.
+/// Minimum time between two moves.
 const SPACING: Duration = Duration::from_secs(60);
 const BLOCK_BYTES: u64 = 4096;
 
-/// Why a directory's contents were not set aside, or not all of them.
+/// Why a directory's contents were not moved aside, or not completely.
 #[derive(Debug, thiserror::Error)]
 pub enum NotSetAside {
-    /// It was done too often already.
+    /// The rate limit was reached.
     #[error(
-        "it was set aside {count} times within a day, the last time {last_s} s ago ({MOST_IN_A_DAY} a day are allowed, a minute \
-        apart); find out why before you move the contents of the directory away by hand: two nodes of one name, or a \
-        directory that is restored again and again?"
+        "the data was moved aside {count} times within a day, most recently {last_s} s ago (the \
+             limit is {MOST_IN_A_DAY} a day, a minute apart); find the cause, such as two nodes with the \
+             same name or a directory that is restored repeatedly, before you move the directory's \
+             contents away by hand"
     )]
     TooOften {
-        /// Within a day.
+        /// Number of moves within the last day.
         count: usize,
-        /// How long ago.
+        /// Seconds since the last move.
         last_s: u64,
     },
-    /// Nobody has looked at the earlier ones.
+    /// Too many earlier set-aside directories remain.
     #[error(
-        "{count} directories `{PREFIX}…` lie there already ({MOST_KEPT} are allowed); delete or move those that you do not need \
-        and start the node again"
+        "{count} `{PREFIX}…` directories already exist (the limit is {MOST_KEPT}); delete or move \
+             those that you do not need, and start the node again"
     )]
     TooMany {
-        /// Of whatever age.
+        /// Number of set-aside directories, of any age.
         count: usize,
     },
-    /// The peers could not fill an empty directory beside what is set aside.
+    /// There is not enough disk space to rebuild the data next to the old copy.
     #[error(
-        "its {bytes} bytes would stay beside as many that the peers send, and {free_bytes} are free; move the contents of the \
-        directory to another disk by hand and start the node again"
+        "not enough disk space to keep its {bytes} bytes and rebuild as much from the peers: \
+             {free_bytes} bytes are free; move the directory's contents to another disk by hand and start \
+             the node again"
     )]
-    NoRoom {
-        /// Of the database.
+    NoSpace {
+        /// Size of the database.
         bytes: u64,
-        /// On its file system.
+        /// Free space on its file system.
         free_bytes: u64,
     },
-    /// An entry stays where it is; the next start goes on from there.
-    #[error("{} cannot be moved: {source}; make that possible and start the node again", path.display())]
+    /// A file operation failed. The next start continues from there.
+    #[error("cannot move {}: {source}; fix this and start the node again", path.display())]
     Entry {
-        /// Which.
+        /// The path on which the operation failed.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         source: io::Error,
     },
 }
 
-/// Sets the contents aside. Requires that no storage is open on `dir`.
+/// Moves the contents aside and returns their new location. Storage must not be open on `dir`.
 pub(crate) fn set_aside(dir: &Path) -> Result<PathBuf, NotSetAside> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     set_aside_at(dir, now, free_bytes(dir))
@@ -100,8 +101,8 @@ fn set_aside_at(dir: &Path, now: Duration, free_bytes: Option<u64>) -> Result<Pa
     for name in database_files(dir).map_err(of(dir))? {
         let path = dir.join(&name);
         if name.ends_with(".wal") {
-            // Its file system may not be able to: then the zeros stay.
-            let _ = give_back_zeros(&path);
+            // If the file system does not support this, the zeros keep their disk space.
+            let _ = punch_trailing_zeros(&path);
         }
     }
     let bytes = database_files(dir)
@@ -110,7 +111,7 @@ fn set_aside_at(dir: &Path, now: Duration, free_bytes: Option<u64>) -> Result<Pa
         })
         .map_err(of(dir))?;
     if let Some(free_bytes) = free_bytes.filter(|free| *free < bytes) {
-        return Err(NotSetAside::NoRoom { bytes, free_bytes });
+        return Err(NotSetAside::NoSpace { bytes, free_bytes });
     }
     let place = format!("{PREFIX}{}", now.as_millis());
     let marker = dir.join(MARKER);
@@ -121,10 +122,10 @@ fn set_aside_at(dir: &Path, now: Duration, free_bytes: Option<u64>) -> Result<Pa
         sync_dir(dir)
     };
     write().map_err(of(&marker))?;
-    carry(dir, &place)
+    move_files(dir, &place)
 }
 
-/// Goes on where a crash has interrupted; None if there is nothing to do.
+/// Completes a move that a crash interrupted. Returns `None` if there was none.
 pub(crate) fn finish(dir: &Path) -> Result<Option<PathBuf>, NotSetAside> {
     let marker = dir.join(MARKER);
     let place = match fs::read_to_string(&marker) {
@@ -134,12 +135,12 @@ pub(crate) fn finish(dir: &Path) -> Result<Option<PathBuf>, NotSetAside> {
         }
         Err(error) => return Err(of(&marker)(error)),
     };
-    // Torn before its first sync: then nothing was moved yet, and any place will do.
+    // If the marker is torn, it was never synced and nothing was moved yet, so start over.
     let is_ours = place.strip_prefix(PREFIX).is_some_and(|millis| millis.bytes().all(|b| b.is_ascii_digit()));
-    if is_ours { carry(dir, &place).map(Some) } else { set_aside(dir).map(Some) }
+    if is_ours { move_files(dir, &place).map(Some) } else { set_aside(dir).map(Some) }
 }
 
-fn carry(dir: &Path, place: &str) -> Result<PathBuf, NotSetAside> {
+fn move_files(dir: &Path, place: &str) -> Result<PathBuf, NotSetAside> {
     let aside = dir.join(place);
     match fs::create_dir(&aside) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(of(&aside)(error)),
@@ -162,7 +163,7 @@ fn of(path: &Path) -> impl FnOnce(io::Error) -> NotSetAside {
     move |source| NotSetAside::Entry { path, source }
 }
 
-/// The names in `dir` that are the database's, or speak of it.
+/// Returns the names of the database's files in `dir`, including the owner file.
 fn database_files(dir: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -174,7 +175,7 @@ fn database_files(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// When something was set aside here, since the Unix epoch.
+/// Returns the times of earlier moves, since the Unix epoch.
 fn earlier(dir: &Path) -> io::Result<Vec<Duration>> {
     let mut times = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -185,13 +186,13 @@ fn earlier(dir: &Path) -> io::Result<Vec<Duration>> {
     Ok(times)
 }
 
-/// None where the file system does not say.
+/// Returns the free disk space, or `None` if the file system does not report it.
 fn free_bytes(dir: &Path) -> Option<u64> {
     rustix::fs::statvfs(dir).ok().map(|stat| stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// A log has room for what was never written: the zeros at its end, which go on being read as zeros.
-fn give_back_zeros(path: &Path) -> io::Result<()> {
+/// Frees the preallocated, never written end of a log file. It still reads as zeros.
+fn punch_trailing_zeros(path: &Path) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(path)?;
     let bytes = file.metadata()?.len();
     let mut end = bytes;
@@ -313,13 +314,14 @@ mod tests {
     fn a_disk_is_not_set_aside_where_the_peers_could_not_fill_another() {
         let dir = tempfile::tempdir().expect("a directory");
         fs::write(dir.path().join("00000001.sst"), vec![1; 100_000]).expect("written");
-        let refused = set_aside_at(dir.path(), seconds(1_800_000_000), Some(50_000)).expect_err("no room");
-        assert!(matches!(refused, NotSetAside::NoRoom { bytes, .. } if bytes >= 100_000), "{refused}");
+        let refused = set_aside_at(dir.path(), seconds(1_800_000_000), Some(50_000))
+            .expect_err("not enough disk space");
+        assert!(matches!(refused, NotSetAside::NoSpace { bytes, .. } if bytes >= 100_000), "{refused}");
         assert_eq!(names(dir.path()), ["00000001.sst"]);
     }
 
     #[test]
-    fn a_log_keeps_its_bytes_and_gives_back_the_room_for_what_was_never_written() {
+    fn log_keeps_its_bytes_and_frees_its_unwritten_space() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("00000001.wal");
         let mut content = vec![0; 16 << 20];

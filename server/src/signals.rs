@@ -1,18 +1,16 @@
-//! What the system tells the process.
-//!
-//! In: signals. Out: a clean stop for those that ask for an end, nothing for those that a node has no use for.
-//! Absent: a reload; a changed configuration is for the next start.
+//! Signal handling. Termination signals cause a clean shutdown, and signals that a node has no use for are
+//! ignored. No signal reloads the configuration.
 
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Beyond the limit of a file's size (SIGXFSZ): the write fails as well, and storage sees to that.
+/// SIGXFSZ, sent when a file exceeds its size limit. The write also fails, which storage handles.
 const FILE_TOO_LARGE: i32 = 25;
 
-/// From here on a write beyond the limit of a file's size (`ulimit -f`) is an error like a full disk, and SIGUSR1 and
-/// SIGUSR2, which mean nothing to a node, do nothing. To be called within a runtime.
-pub(crate) fn survive() -> io::Result<()> {
-    // A handler that was installed stays for good.
+/// Ignores SIGUSR1, SIGUSR2 and SIGXFSZ, so that a write beyond the file size limit (`ulimit -f`) fails like
+/// one to a full disk. Must be called within a runtime.
+pub(crate) fn ignore_unused() -> io::Result<()> {
+    // A handler stays installed after its stream is dropped.
     for kind in
         [SignalKind::from_raw(FILE_TOO_LARGE), SignalKind::user_defined1(), SignalKind::user_defined2()]
     {
@@ -21,7 +19,7 @@ pub(crate) fn survive() -> io::Result<()> {
     Ok(())
 }
 
-/// The signals that ask for an end.
+/// The signals that request a shutdown.
 pub(crate) struct Stop {
     interrupt: Signal,
     terminate: Signal,
@@ -30,7 +28,8 @@ pub(crate) struct Stop {
 }
 
 impl Stop {
-    /// From here on none of them ends the process by itself. To be called within a runtime.
+    /// Installs the handlers, so that these signals no longer kill the process. Must be called within a
+    /// runtime.
     pub(crate) fn listen() -> io::Result<Stop> {
         Ok(Stop {
             interrupt: signal(SignalKind::interrupt())?,
@@ -40,8 +39,8 @@ impl Stop {
         })
     }
 
-    /// Waits for one; its name.
-    pub(crate) async fn told(&mut self) -> &'static str {
+    /// Waits for one of the signals and returns its name.
+    pub(crate) async fn recv(&mut self) -> &'static str {
         tokio::select! {
             _ = self.interrupt.recv() => "SIGINT",
             _ = self.terminate.recv() => "SIGTERM",

@@ -1,20 +1,17 @@
-//! Between core's effects and the storage engine.
+//! Connects core's effects to the storage engine.
 //!
 //! ```text
 //!   driver ── submit ─────────▶ Db ── committed, from the log thread ──▶ one input for the driver
 //!   driver ── try_get, inline ─▶ Db
-//!   driver ── read, if that would wait ─▶ pool of threads ── get ─▶ Db ──▶ an input
-//!   driver ── scan, excise, remove ─▶ one thread ── page ─▶ Db ──▶ an input     and another for pages that clients wait for
+//!   driver ── read that would block ─▶ thread pool ── get ─▶ Db ──▶ an input
+//!   driver ── scan, excise, remove ─▶ one thread ── page ─▶ Db ──▶ an input     (a second thread serves clients' scans)
 //! ```
 //!
-//! Without threads (tests, on simulated disks) what they would do is done at once instead, and
-//! [`work_off`] does the engine's own work.
-//!
-//! In: core's writes and keys. Out: core's events. Absent: any knowledge of what a record holds;
-//! core's fold is handed through.
+//! In tests on simulated disks there are no threads: reads run inline, and [`run_stepped`] drives the
+//! engine's own work. This module does not interpret records; it passes core's fold function to the engine.
 
 use crate::config;
-use crate::driver::{Door, Input};
+use crate::driver::{DriverHandle, Input};
 use crate::metrics::Metrics;
 use crate::niceness;
 use bytes::Bytes;
@@ -29,27 +26,27 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Reads that may wait for the disk before further ones are refused.
+/// Maximum number of reads queued for the disk. Further ones are refused.
 const READS_WAITING_MAX: usize = 4096;
-/// Pages of ranges that may wait; core asks for few at a time.
+/// Maximum number of queued scan jobs. Core issues only a few at a time.
 const SCANS_WAITING_MAX: usize = 64;
 
-/// Where the engine has no threads: how often what was submitted is worked off, in the runtime's
-/// time. A simulated disk takes so long.
+/// Interval, in the runtime's time, at which an engine without threads processes its work. This is the
+/// latency of a simulated disk.
 const WORK_PERIOD: Duration = Duration::from_millis(1);
 
-/// Of a node whose disk has threads.
+/// Returns the background mode of an engine with threads.
 pub(crate) fn threads(config: &config::Storage) -> Background {
     Background::Threads { compaction: config.compaction_threads as usize }
 }
 
-/// `hash_seed` counts where the database is made by this start. Nobody outside may know it: with it, a value could be written
-/// that looks like the end of a log, or keys that pass every filter.
+/// Returns the engine's options. `hash_seed` is used only if the database is new. It must stay secret: with
+/// it, an attacker could write a value that looks like the end of a log, or keys that pass every filter.
 pub(crate) fn options(config: &config::Storage, background: Background, hash_seed: u64) -> Options {
     let mb = |mb: u64| mb << 20;
     Options {
         background,
-        begin_thread: niceness::yield_to_others,
+        on_compaction_thread_start: niceness::lower_thread_priority,
         memtable_bytes: mb(config.memtable_mb) as usize,
         cache_bytes: mb(config.cache_mb),
         log_file_bytes: mb(config.log_file_mb),
@@ -61,7 +58,7 @@ pub(crate) fn options(config: &config::Storage, background: Background, hash_see
     }
 }
 
-/// Core's fold behind storage's seam.
+/// Adapts core's fold to storage's [`Fold`] trait.
 pub(crate) struct CoreFold;
 
 impl Fold for CoreFold {
@@ -71,7 +68,7 @@ impl Fold for CoreFold {
         folded.map(from_core).map_err(|error| FoldError(error.to_string()))
     }
 
-    fn fold_at_once(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
+    fn fold_eagerly(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
         merganser_core::fold::fold_at_once(key, newer_head, older_head)
     }
 
@@ -86,8 +83,8 @@ impl Fold for CoreFold {
     }
 }
 
-/// Tells the driver of each group commit: one input.
-pub(crate) struct Commits(pub(crate) Door);
+/// Sends the driver one input for each group commit.
+pub(crate) struct Commits(pub(crate) DriverHandle);
 
 impl CommitSink for Commits {
     fn committed(&self, tickets: &[u64], result: Result<(), Error>) {
@@ -96,14 +93,14 @@ impl CommitSink for Commits {
             Err(error @ (Error::Poisoned { .. } | Error::NotOpen)) => Some(error.clone()),
             _ => None,
         };
-        self.0.put(Input::Committed { tickets, result: result.map_err(|error| failure(&error)) });
+        self.0.send(Input::Committed { tickets, result: result.map_err(|error| failure(&error)) });
         if let Some(error) = poisoned {
-            self.0.put(Input::StorageStopped(error));
+            self.0.send(Input::StorageStopped(error));
         }
     }
 }
 
-/// What a storage error means to core. A full disk may have room again, so it counts as overload.
+/// Converts a storage error for core. A full disk may get space again, so it counts as overload.
 pub(crate) fn failure(error: &Error) -> StorageFailure {
     match error {
         Error::Corruption { .. } | Error::Fold { .. } | Error::UnsupportedVersion { .. } => {
@@ -156,7 +153,7 @@ fn page(db: &Db, wanted: PageWanted) -> Result<event::ScanPage, Error> {
     Ok(event::ScanPage { entries, rows: rows.finish(), next, damaged, damage_seen })
 }
 
-/// What a read without waiting found; None where it would have to wait.
+/// Reads a key without blocking. Returns `None` if the read would have to wait for the disk.
 pub(crate) fn try_get(db: &Db, key: &Bytes) -> Option<Result<Option<event::Record>, StorageFailure>> {
     match db.try_get(key) {
         Ok(Lookup::Found(record)) => Some(Ok(Some(to_core(record)))),
@@ -166,20 +163,20 @@ pub(crate) fn try_get(db: &Db, key: &Bytes) -> Option<Result<Option<event::Recor
     }
 }
 
-/// Does the engine's work where it has no threads, for as long as it is polled.
-pub(crate) async fn work_off(db: Db) {
+/// Drives an engine that has no threads, for as long as this future is polled.
+pub(crate) async fn run_stepped(db: Db) {
     loop {
         tokio::time::sleep(WORK_PERIOD).await;
         while db.step() != Step::Idle {}
     }
 }
 
-fn read(db: &Db, door: &Door, ticket: Ticket, key: &Bytes) {
+fn read(db: &Db, driver: &DriverHandle, ticket: Ticket, key: &Bytes) {
     let result = db.get(key).map(|found| found.map(to_core)).map_err(|error| failure(&error));
-    door.put(Input::ReadDone { ticket, result });
+    driver.send(Input::ReadDone { ticket, result });
 }
 
-/// What the thread for ranges does.
+/// A job for a scan thread.
 enum ScanJob {
     Page(Ticket, PageWanted),
     Excise(KeySpan, u64),
@@ -187,37 +184,39 @@ enum ScanJob {
 }
 
 impl ScanJob {
-    fn run(self, db: &Db, door: &Door, metrics: &Metrics) {
+    fn run(self, db: &Db, driver: &DriverHandle, metrics: &Metrics) {
         match self {
             ScanJob::Page(ticket, wanted) => {
                 let began = Instant::now();
                 let result = page(db, wanted).map_err(|error| failure(&error));
-                metrics.scans.note_time(began.elapsed());
-                door.put(Input::ScanDone { ticket, result });
+                metrics.scans.record_duration(began.elapsed());
+                driver.send(Input::ScanDone { ticket, result });
             }
             ScanJob::Remove(ticket, spans) => {
                 let result = db.remove_spans(&spans).map_err(|error| failure(&error));
-                door.put(Input::Committed { tickets: vec![ticket], result });
+                driver.send(Input::Committed { tickets: vec![ticket], result });
             }
             ScanJob::Excise(keys, seen) => match db.excise(&keys, seen) {
                 Ok(pieces) => {
                     let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
                     tracing::info!(%from, %to, pieces, "damage_repaired");
                 }
-                Err(error) => tracing::warn!(%error, "damage stays although it was repaired"),
+                Err(error) => tracing::warn!(%error, "cannot remove damaged data that was already repaired"),
             },
         }
     }
 }
 
-/// Threads for reads that wait for the disk. Dropping it waits for them: each holds the database,
-/// whose directory must be free for the next start once this node has stopped.
-/// Pages of ranges have two threads of their own, so that no read waits for them, and no client for repair.
+/// Threads for reads that block on the disk. Scans have two threads of their own, so that reads never wait
+/// for scans, and clients' scans never wait for repair.
+///
+/// Dropping this waits for the threads, because they hold the database, whose directory must be free for the
+/// next start.
 pub(crate) enum Readers {
-    /// See above.
+    /// Reads run on threads.
     Threads(Threads),
-    /// Everything is done at once.
-    Inline { db: Db, door: Door, metrics: Arc<Metrics> },
+    /// Reads run inline.
+    Inline { db: Db, driver: DriverHandle, metrics: Arc<Metrics> },
 }
 
 /// See [`Readers`].
@@ -232,7 +231,7 @@ impl Readers {
     pub(crate) fn start(
         threads: u32,
         db: &Db,
-        door: &Door,
+        driver: &DriverHandle,
         metrics: &Arc<Metrics>,
     ) -> std::io::Result<Readers> {
         let (queue, waiting) = mpsc::sync_channel::<(Ticket, Bytes)>(READS_WAITING_MAX);
@@ -241,26 +240,26 @@ impl Readers {
             Threads { queue: Some(queue), scans: None, awaited_scans: None, threads: Vec::new() };
         for is_awaited in [false, true] {
             let (scans, waiting) = mpsc::sync_channel::<ScanJob>(SCANS_WAITING_MAX);
-            let (db, door, metrics) = (db.clone(), door.clone(), Arc::clone(metrics));
+            let (db, driver, metrics) = (db.clone(), driver.clone(), Arc::clone(metrics));
             let name = if is_awaited { "client-scan" } else { "scan" };
             let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
                 if !is_awaited {
-                    niceness::yield_to_others();
+                    niceness::lower_thread_priority();
                 }
                 for job in waiting {
-                    job.run(&db, &door, &metrics);
+                    job.run(&db, &driver, &metrics);
                 }
             })?;
             readers.threads.push(thread);
             *(if is_awaited { &mut readers.awaited_scans } else { &mut readers.scans }) = Some(scans);
         }
         for number in 0..threads {
-            let (waiting, db, door) = (Arc::clone(&waiting), db.clone(), door.clone());
+            let (waiting, db, driver) = (Arc::clone(&waiting), db.clone(), driver.clone());
             let thread = std::thread::Builder::new().name(format!("read-{number}")).spawn(move || {
                 loop {
                     let next = waiting.lock().recv();
                     let Ok((ticket, key)) = next else { return };
-                    read(&db, &door, ticket, &key);
+                    read(&db, &driver, ticket, &key);
                 }
             })?;
             readers.threads.push(thread);
@@ -268,35 +267,36 @@ impl Readers {
         Ok(Readers::Threads(readers))
     }
 
-    /// False: too many wait already.
+    /// Queues a scan. Returns `false` if the queue is full.
     #[must_use]
     pub(crate) fn scan(&self, ticket: Ticket, page: PageWanted) -> bool {
         let is_awaited = page.is_awaited;
         self.put(ScanJob::Page(ticket, page), is_awaited)
     }
 
-    /// False: too many wait already.
+    /// Queues the removal of key spans. Returns `false` if the queue is full.
     #[must_use]
     pub(crate) fn remove(&self, ticket: Ticket, spans: Vec<KeySpan>) -> bool {
         self.put(ScanJob::Remove(ticket, spans), false)
     }
 
-    /// Gives up what is damaged; if too much waits, the damage is found and repaired once more.
+    /// Queues the removal of damaged data. If the queue is full, the damage is found and repaired again
+    /// later.
     pub(crate) fn excise(&self, keys: KeySpan, seen: u64) {
         if !self.put(ScanJob::Excise(keys, seen), false) {
-            tracing::warn!("damage stays although it was repaired: too much waits for the disk");
+            tracing::warn!("cannot remove damaged data that was already repaired: the disk queue is full");
         }
     }
 
-    /// False: too many wait already.
+    /// Queues a read. Returns `false` if the queue is full.
     #[must_use]
     pub(crate) fn read(&self, ticket: Ticket, key: Bytes) -> bool {
         match self {
             Readers::Threads(Threads { queue, .. }) => {
                 queue.as_ref().is_some_and(|queue| queue.try_send((ticket, key)).is_ok())
             }
-            Readers::Inline { db, door, .. } => {
-                read(db, door, ticket, &key);
+            Readers::Inline { db, driver, .. } => {
+                read(db, driver, ticket, &key);
                 true
             }
         }
@@ -308,8 +308,8 @@ impl Readers {
                 let scans = if is_awaited { awaited_scans } else { scans };
                 scans.as_ref().is_some_and(|scans| scans.try_send(job).is_ok())
             }
-            Readers::Inline { db, door, metrics } => {
-                job.run(db, door, metrics);
+            Readers::Inline { db, driver, metrics } => {
+                job.run(db, driver, metrics);
                 true
             }
         }
@@ -320,7 +320,7 @@ impl Drop for Threads {
     fn drop(&mut self) {
         (self.queue, self.scans, self.awaited_scans) = (None, None, None);
         for thread in self.threads.drain(..) {
-            // One that panicked has told so itself.
+            // A panic has already been reported by the thread.
             let _ = thread.join();
         }
     }
@@ -334,7 +334,7 @@ mod tests {
     use merganser_storage::NoSink;
     use merganser_storage::fs::sim::SimFs;
 
-    /// A put of an `lww` keyspace, as core writes it.
+    /// Returns a put to an `lww` keyspace, as core writes it.
     fn put(key: &Bytes, millis: u64) -> Op {
         let version = Version {
             content: Content::Value(Bytes::from(format!("{millis} ").repeat(2_000))),
@@ -356,7 +356,7 @@ mod tests {
             Db::open(Arc::new(SimFs::new()), "/db".as_ref(), options, Arc::new(CoreFold), Arc::new(NoSink));
         let (db, _) = opened.expect("an empty disk");
         let key = merganser_core::storage_key::object(KeyspaceId(1), b"k");
-        // The highest stamp is neither the last nor the first that comes.
+        // The highest stamp is written neither first nor last.
         for millis in [3, 9, 4, 1, 7] {
             for millis in [millis * 10, millis * 10 + 1] {
                 db.write(vec![put(&key, millis)], Durability::Sync).expect("written");

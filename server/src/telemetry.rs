@@ -1,8 +1,8 @@
-//! Where log lines go: to standard error, for people or as JSON.
+//! Logging to standard error, as text or JSON.
 //!
-//! In: level and format of the configuration. Out: one subscriber for the process; a program
-//! that has one already keeps it. Nobody has to read the lines: what nobody takes is dropped and counted, and no
-//! thread of the node waits for it. Absent: files and rotation, which are the service manager's.
+//! [`start`] installs one subscriber for the process, unless the program already has one. Logging never
+//! blocks the node: lines that cannot be written are dropped and counted. Log files and rotation are left to
+//! the service manager.
 
 mod flood;
 mod lines;
@@ -17,10 +17,10 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _};
 
-/// How long the end of the process waits for the last lines.
+/// How long process exit waits for the last lines.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The process's log. Dropping it waits, not for long, until the last lines are out.
+/// A guard for the process's log. Dropping it waits briefly for the last lines to be written.
 pub(crate) struct Telemetry(Option<Lines>);
 
 impl Drop for Telemetry {
@@ -36,7 +36,7 @@ pub(crate) fn start(log: &Log) -> io::Result<Telemetry> {
     let filter = EnvFilter::try_new(&log.level).unwrap_or_else(|_| EnvFilter::new("info"));
     let flood = Arc::new(Flood::default());
     let told = Arc::clone(&flood);
-    let lines = Lines::start(io::stderr(), lost(log.format), move || tell(&told))?;
+    let lines = Lines::start(io::stderr(), lost(log.format), move || report_suppressed(&told))?;
     let writer = lines.clone();
     let lines_out = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let lines_out = match log.format {
@@ -54,27 +54,28 @@ pub(crate) fn start(log: &Log) -> io::Result<Telemetry> {
     Ok(Telemetry(Some(lines)))
 }
 
-/// Tells how many lines were kept back of those that came too often.
-fn tell(flood: &Flood) {
-    for kept in flood.kept_back(Instant::now()) {
+/// Logs how many lines the rate limiter has suppressed.
+fn report_suppressed(flood: &Flood) {
+    for kept in flood.take_suppressed(Instant::now()) {
         tracing::warn!(line = kept.line, from = kept.target, count = kept.count, "lines_kept_back");
     }
 }
 
-/// What stands in the log for lines that nobody took.
+/// Returns the function that formats the notice about dropped lines.
 fn lost(format: LogFormat) -> fn(u64) -> String {
     match format {
-        LogFormat::Text => |count| format!("{count} log lines were lost here: nobody took them\n"),
+        LogFormat::Text => {
+            |count| format!("{count} log lines were lost here because the log could not be written\n")
+        }
         LogFormat::Json => {
             |count| format!("{{\"level\":\"WARN\",\"message\":\"lines_lost\",\"count\":{count}}}\n")
         }
     }
 }
 
-/// A line for whoever started the process, on standard output. Whether anybody takes it is not the node's affair, so
-/// a thread of its own waits for that.
-pub(crate) fn say(line: String) {
-    // Without a thread nobody is told; the log has the same.
+/// Prints a line to standard output from a separate thread, so that a blocked pipe cannot stall the node.
+pub(crate) fn print_line(line: String) {
+    // If no thread can be spawned, the line is skipped. The log has the same information.
     let _ = std::thread::Builder::new().name("say".into()).spawn(move || {
         let mut out = io::stdout().lock();
         let _ = writeln!(out, "{line}").and_then(|()| out.flush());

@@ -1,9 +1,9 @@
-//! The thread that reads every block and value again, slowly, whether anybody asks for it or not.
+//! A background thread that slowly rereads every block and value to detect corruption.
 //!
-//! In: the database, a pace. Out: ranges that cannot be read, for core to refill from replicas.
-//! Absent: what values should be; core's scrub compares them.
+//! It reports unreadable ranges to core, which rebuilds them from other replicas. Comparing values between
+//! replicas is the job of core's scrub.
 
-use crate::driver::{Door, Input};
+use crate::driver::{DriverHandle, Input};
 use crate::niceness;
 use merganser_storage::{Db, VerifyCursor};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,14 +11,14 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Read at once.
+/// Bytes read in one step.
 const STEP_BYTES: u64 = 256 << 10;
-/// Between two passes, and after an error.
+/// Pause between two passes, and after an error.
 const REST: Duration = Duration::from_secs(60);
-/// How often it looks what others have found.
-const LOOK: Duration = Duration::from_secs(1);
+/// Interval at which damage found by reads and compactions is collected.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Dropping it stops it.
+/// The verifier thread. Dropping it stops the thread.
 pub(crate) struct Verifier {
     stop: Option<mpsc::Sender<()>>,
     bytes_per_s: Arc<AtomicU64>,
@@ -26,18 +26,18 @@ pub(crate) struct Verifier {
 }
 
 impl Verifier {
-    pub(crate) fn start(db: &Db, door: &Door, bytes_per_s: u64) -> std::io::Result<Verifier> {
+    pub(crate) fn start(db: &Db, driver: &DriverHandle, bytes_per_s: u64) -> std::io::Result<Verifier> {
         let (stop, stopped) = mpsc::channel();
-        let (db, door) = (db.clone(), door.clone());
+        let (db, driver) = (db.clone(), driver.clone());
         let bytes_per_s = Arc::new(AtomicU64::new(bytes_per_s));
         let pace = Arc::clone(&bytes_per_s);
         let thread = std::thread::Builder::new()
             .name("verify".into())
-            .spawn(move || run(&db, &door, &pace, &stopped))?;
+            .spawn(move || run(&db, &driver, &pace, &stopped))?;
         Ok(Verifier { stop: Some(stop), bytes_per_s, thread: Some(thread) })
     }
 
-    /// From now on it reads so much each second.
+    /// Sets the read rate.
     pub(crate) fn set_pace(&self, bytes_per_s: u64) {
         self.bytes_per_s.store(bytes_per_s, Ordering::Relaxed);
     }
@@ -47,19 +47,19 @@ impl Drop for Verifier {
     fn drop(&mut self) {
         self.stop = None;
         if let Some(thread) = self.thread.take() {
-            // One that panicked has told so itself.
+            // A panic has already been reported by the thread.
             let _ = thread.join();
         }
     }
 }
 
-fn run(db: &Db, door: &Door, bytes_per_s: &AtomicU64, stopped: &mpsc::Receiver<()>) {
-    niceness::yield_to_others();
+fn run(db: &Db, driver: &DriverHandle, bytes_per_s: &AtomicU64, stopped: &mpsc::Receiver<()>) {
+    niceness::lower_thread_priority();
     let (mut cursor, mut told, mut rest) = (VerifyCursor::default(), 0, Duration::ZERO);
     loop {
-        // Reads and compactions meet damage, too: while this rests, or before it comes by.
-        told = tell(door, db.damaged(), told);
-        let nap = rest.min(LOOK);
+        // Reads and compactions also find damage, while this thread pauses or before it gets there.
+        told = report_damage(driver, db.damaged(), told);
+        let nap = rest.min(POLL_INTERVAL);
         rest -= nap;
         if stopped.recv_timeout(nap) != Err(mpsc::RecvTimeoutError::Timeout) {
             return;
@@ -82,14 +82,14 @@ fn run(db: &Db, door: &Door, bytes_per_s: &AtomicU64, stopped: &mpsc::Receiver<(
     }
 }
 
-/// Tells of damage found after the one numbered `told`; answers the last number.
-fn tell(door: &Door, damage: Vec<merganser_storage::Damage>, told: u64) -> u64 {
+/// Reports damage with a number above `told`, and returns the highest number.
+fn report_damage(driver: &DriverHandle, damage: Vec<merganser_storage::Damage>, told: u64) -> u64 {
     let last = damage.iter().map(|damage| damage.number).fold(told, u64::max);
     let new = damage.into_iter().filter(|damage| damage.number > told);
     let ranges: Vec<_> = new.map(|damage| (damage.keys.from, damage.keys.to)).collect();
     if !ranges.is_empty() {
         tracing::error!(count = ranges.len(), "damage_found");
-        door.put(Input::Damaged { ranges });
+        driver.send(Input::Damaged { ranges });
     }
     last
 }

@@ -1,4 +1,4 @@
-//! Who watches a node: readiness, and figures as Prometheus reads them.
+//! Tests of the admin HTTP port: readiness, and Prometheus metrics.
 
 use crate::cluster::{Cluster, problem, put, single};
 use merganser_proto::v1::GetRequest;
@@ -8,12 +8,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus};
 
-/// Status and body of what is found there.
+/// Performs a GET request, and returns the status and body.
 pub(crate) async fn http_get(address: SocketAddr, path: &str) -> (u16, String) {
     http_get_with(address, path, "").await
 }
 
-/// The same with more headers, each with its line end.
+/// Like `http_get`, with additional headers, each ending in CRLF.
 pub(crate) async fn http_get_with(address: SocketAddr, path: &str, headers: &str) -> (u16, String) {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nhost: node\r\nconnection: close\r\n{headers}\r\n");
@@ -24,8 +24,8 @@ pub(crate) async fn http_get_with(address: SocketAddr, path: &str, headers: &str
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
-/// All figures of a node.
-pub(crate) async fn figures(cluster: &Cluster, node: usize) -> String {
+/// Returns all metrics of a node.
+pub(crate) async fn metrics(cluster: &Cluster, node: usize) -> String {
     let address = cluster.nodes[node].as_ref().expect("it runs").admin_address();
     let (status, text) = http_get(address, "/metrics").await;
     assert_eq!(status, 200, "{text}");
@@ -40,7 +40,7 @@ async fn a_node_is_ready_once_it_has_joined_and_no_longer_when_it_stops() {
     let address = running.admin_address();
     assert!(address.ip().is_loopback());
     assert_eq!(http_get(address, "/livez").await.0, 200);
-    // Alone it waits for those who might know better of its disk.
+    // On its own, the node waits for the other members to verify its disk.
     let (status, why) = http_get(address, "/readyz").await;
     assert_eq!(status, 503);
     assert!(why.starts_with("not joined"), "{why}");
@@ -53,11 +53,11 @@ async fn a_node_is_ready_once_it_has_joined_and_no_longer_when_it_stops() {
 
     let mut health = HealthClient::new(cluster.channel(0).await);
     let request = HealthCheckRequest { service: "merganser.v1.Kv".into() };
-    let mut told = health.watch(request).await.unwrap().into_inner();
+    let mut updates = health.watch(request).await.unwrap().into_inner();
     let running = cluster.nodes[0].take().unwrap();
     let stopped = tokio::task::spawn_blocking(move || running.stop());
     let mut last = None;
-    while let Ok(Some(reply)) = told.message().await {
+    while let Ok(Some(reply)) = updates.message().await {
         last = Some(reply.status());
     }
     assert_eq!(last, Some(ServingStatus::NotServing));
@@ -72,7 +72,7 @@ async fn requests_are_counted_by_keyspace_kind_and_outcome() {
     kv.put(put(b"a", "2")).await.unwrap();
     let nowhere = GetRequest { keyspace: "nowhere".into(), key: "a".into(), ..Default::default() };
     problem(&kv.get(nowhere).await.unwrap_err());
-    let text = figures(&cluster, 0).await;
+    let text = metrics(&cluster, 0).await;
     for line in [
         r#"merganser_request_duration_seconds_count{cluster="test",node="node-0",keyspace="k",kind="put",outcome="ok"} 2"#,
         r#"merganser_request_duration_seconds_count{cluster="test",node="node-0",keyspace="(others)",kind="get",outcome="refused"} 1"#,
@@ -85,24 +85,24 @@ async fn requests_are_counted_by_keyspace_kind_and_outcome() {
     assert!(text.ends_with("# EOF\n"));
 }
 
-/// `MERGANSER_BLESS=1` writes the page anew.
+/// Set `MERGANSER_BLESS=1` to regenerate the page.
 #[tokio::test]
-async fn the_page_of_metrics_lists_what_a_node_tells() {
+async fn the_metrics_page_lists_what_a_node_exports() {
     let cluster = Cluster::start(1);
-    let text = figures(&cluster, 0).await;
+    let text = metrics(&cluster, 0).await;
     let of = |what: &str| -> BTreeMap<String, String> {
         let lines = text.lines().filter_map(|line| line.strip_prefix(what)?.split_once(' '));
         lines.map(|(name, said)| (name.to_owned(), said.to_owned())).collect()
     };
     let (helps, types) = (of("# HELP "), of("# TYPE "));
-    assert_eq!(text.matches("# TYPE ").count(), types.len(), "a name is told twice");
+    assert_eq!(text.matches("# TYPE ").count(), types.len(), "a metric name is exported twice");
     let row = |(name, kind): (&String, &String)| {
         let suffix = if kind == "counter" { "_total" } else { "" };
         format!("| `{name}{suffix}` | {kind} | {} |\n", helps[name])
     };
     let rows: String = types.iter().map(row).collect();
     let page = format!(
-        "# Metrics\n\n{}\n\n| name | type | what it says |\n|---|---|---|\n{rows}",
+        "# Metrics\n\n{}\n\n| name | type | description |\n|---|---|---|\n{rows}",
         "These are all metrics at a node's `/metrics`; [Alerts](alerts.md) explains those that call for action. Every series has the labels `cluster` and `node`.\n\
          Names and labels are stable across releases. This page is generated from a running node."
     );
@@ -111,5 +111,5 @@ async fn the_page_of_metrics_lists_what_a_node_tells() {
         std::fs::write(path, &page).unwrap();
     }
     let found = std::fs::read_to_string(path).unwrap_or_default();
-    assert!(found == page, "docs/reference/metrics.md is behind the program; run with MERGANSER_BLESS=1");
+    assert!(found == page, "docs/reference/metrics.md is out of date; run with MERGANSER_BLESS=1");
 }

@@ -1,4 +1,5 @@
-//! Somebody who holds the cluster's secret sends bad chunks: the receiver says why it takes none, keeps nothing of them, and serves on.
+//! Tests that a node rejects bad chunks from an authenticated peer with a reason, keeps none of their data,
+//! and continues to serve.
 
 use crate::cluster::{Cluster, SECRET, metric, put};
 use crate::links::{receive, send};
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tokio::net::TcpStream;
 
-/// A connection to node 0 on which a chunk may be sent, in the name of a later member.
+/// Opens a chunk transfer connection to node 0, as a member that joined later.
 async fn connect(cluster: &Cluster) -> TcpStream {
     let dial = async |layout| {
         let mut peer = TcpStream::connect(&cluster.members[0].peer_address).await.unwrap();
@@ -30,7 +31,7 @@ async fn connect(cluster: &Cluster) -> TcpStream {
         let Frame::Hello(theirs) = receive(&mut peer).await else { panic!("a hello is answered") };
         (peer, theirs)
     };
-    // Whose layout differs is told the node's own.
+    // A peer with a different layout receives the node's own layout.
     let (mut peer, theirs) = dial(dial(None).await.1.layout).await;
     let mut mac =
         blake3::Hasher::new_keyed(&blake3::derive_key("merganser 2026-11 peer link v1", SECRET.as_bytes()));
@@ -42,7 +43,7 @@ async fn connect(cluster: &Cluster) -> TcpStream {
     peer
 }
 
-/// One record. `form`: twice the length of the value, and one more if `body` is compressed.
+/// Encodes one record. `form` is twice the length of the value, plus one if `body` is compressed.
 fn record(key: &str, form: u64, body: &[u8]) -> Bytes {
     let key = storage_key::object(KeyspaceEntry::id_of("k"), key.as_bytes());
     let (mut piece, head) = (Vec::new(), codec::record(&KeyState::empty(Kind::Causal)).head);
@@ -71,22 +72,22 @@ async fn a_bad_chunk_is_refused_with_the_reason_and_leaves_no_file() {
         Frame::ChunkEnd(ChunkEnd { placed: u64::MAX, digest: blake3::hash(of).as_bytes().to_vec().into() })
     };
     let rows = [
-        (vec![Frame::Piece(vec![0xff; 64].into())], "no record"),
-        (vec![Frame::Piece(good.slice(..good.len() - 1))], "no record"),
-        (vec![Frame::Piece(record("a", 1 << 40 | 1, b"bomb"))], "no record"),
-        (vec![Frame::Piece(record("a", 100 << 1 | 1, b"no zstd"))], "does not decompress"),
+        (vec![Frame::Piece(vec![0xff; 64].into())], "malformed record"),
+        (vec![Frame::Piece(good.slice(..good.len() - 1))], "malformed record"),
+        (vec![Frame::Piece(record("a", 1 << 40 | 1, b"bomb"))], "malformed record"),
+        (vec![Frame::Piece(record("a", 100 << 1 | 1, b"no zstd"))], "failed to decompress"),
         (vec![piece(), piece()], "out of order"),
-        (vec![Frame::Piece(Bytes::new())], "order of a chunk's frames"),
-        (vec![piece(), Frame::Taken(true)], "order of a chunk's frames"),
-        (vec![piece(), Frame::ChunkEnd(ChunkEnd::default())], "not those that were sent"),
-        (vec![piece(), end(b"other")], "not those that were sent"),
-        (vec![piece(), end(&good)], "no link with this process"),
-        (vec![end(b"")], "no link with this process"),
+        (vec![Frame::Piece(Bytes::new())], "unexpected frame during a chunk transfer"),
+        (vec![piece(), Frame::Taken(true)], "unexpected frame during a chunk transfer"),
+        (vec![piece(), Frame::ChunkEnd(ChunkEnd::default())], "does not match its digest"),
+        (vec![piece(), end(b"other")], "does not match its digest"),
+        (vec![piece(), end(&good)], "no connection to this process"),
+        (vec![end(b"")], "no connection to this process"),
     ];
     let before = tables(&cluster);
     for (frames, expected) in rows {
         let mut peer = connect(&cluster).await;
-        assert_ne!(tables(&cluster), before, "the chunk is staged where this test looks");
+        assert_ne!(tables(&cluster), before, "the chunk is staged in this directory");
         for frame in frames {
             send(&mut peer, frame).await;
         }
@@ -97,7 +98,7 @@ async fn a_bad_chunk_is_refused_with_the_reason_and_leaves_no_file() {
         );
         assert_eq!(tables(&cluster), before, "{expected}");
     }
-    // A donor that hangs up gives its place back: there are two places.
+    // A sender that disconnects releases its import slot, of which there are two.
     for _ in 0..5 {
         send(&mut connect(&cluster).await, piece()).await;
     }

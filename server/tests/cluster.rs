@@ -1,4 +1,4 @@
-//! Nodes for the tests: addresses, configurations, channels, and waiting without sleeping.
+//! A test cluster: addresses, configurations, channels, and helpers that wait without sleeping.
 
 use merganser_proto::v1::cluster_client::ClusterClient;
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
@@ -19,7 +19,7 @@ use tonic::{Code, Status};
 pub(crate) const SECRET: &str = "a secret that all nodes share";
 pub(crate) const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
-/// Some nodes that know each other.
+/// A cluster of in-process nodes.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Option<Running>>,
     pub(crate) members: Vec<Member>,
@@ -27,14 +27,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// `count` nodes, all of them started.
+    /// Starts a cluster of `count` nodes.
     pub(crate) fn start(count: usize) -> Cluster {
         let mut cluster = Cluster::addresses(count);
         (0..count).for_each(|node| cluster.start_node(node));
         cluster
     }
 
-    /// Addresses for `count` nodes, none of them started.
+    /// Allocates addresses for `count` nodes without starting them.
     pub(crate) fn addresses(count: usize) -> Cluster {
         let members = (0..count)
             .map(|number| Member {
@@ -57,7 +57,7 @@ impl Cluster {
         self.nodes[node] = Some(start(self.config(node)).unwrap());
     }
 
-    /// Stops it in order; whether it ended well.
+    /// Stops a node gracefully, and panics if that fails.
     pub(crate) fn stop_node(&mut self, node: usize) {
         self.nodes[node].take().expect("it runs").stop().unwrap();
     }
@@ -78,14 +78,14 @@ impl Cluster {
         cluster.status(StatusRequest {}).await.unwrap().into_inner()
     }
 
-    /// Until the node's topology is as wished; follows its stream.
-    pub(crate) async fn wait(&self, node: usize, wished: impl Fn(&TopologyReply) -> bool) {
+    /// Follows the node's topology stream until it satisfies the predicate.
+    pub(crate) async fn wait(&self, node: usize, predicate: impl Fn(&TopologyReply) -> bool) {
         let mut cluster = ClusterClient::new(self.channel(node).await);
         let mut replies = cluster.topology(TopologyRequest {}).await.unwrap().into_inner();
-        while !wished(&replies.message().await.unwrap().expect("the stream goes on")) {}
+        while !predicate(&replies.message().await.unwrap().expect("the stream goes on")) {}
     }
 
-    /// Until all nodes are linked to all others, and serve.
+    /// Waits until all nodes are connected to each other and serving.
     pub(crate) async fn formed(&self) {
         for node in 0..self.members.len() {
             self.wait(node, |topology| topology.nodes.iter().all(|node| node.up)).await;
@@ -107,7 +107,7 @@ impl Cluster {
     }
 }
 
-/// One node, with a keyspace `k` of one replica under this policy.
+/// Starts one node with a keyspace `k` that has one replica and this policy.
 pub(crate) async fn single(policy: &str) -> Cluster {
     let cluster = Cluster::start(1);
     cluster.keyspace("k", policy, 1).await;
@@ -126,13 +126,13 @@ pub(crate) fn config(members: &[Member], node: usize, dir: &Path) -> Config {
     config.storage.log_file_mb = 16;
     config.storage.ballast_mb = 16;
     config.limits.gossip_period_ms = 100;
-    // Machines that build and test at once are slow; nothing here tests patience.
+    // Machines that build and test at the same time are slow, and no test here depends on this timeout.
     config.limits.timeout_ms = 30_000;
     config
 }
 
-/// An address of this machine that nobody uses. Below the range from which the system takes ports
-/// for outgoing connections, so that none of those takes it before the node does.
+/// Returns an unused local address. The port is below the ephemeral range, so that no outgoing connection
+/// takes it before the node binds it.
 pub(crate) fn free_address() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     loop {
@@ -154,7 +154,7 @@ pub(crate) fn put(key: &[u8], value: impl Into<bytes::Bytes>) -> PutRequest {
     }
 }
 
-/// The problem in a status's details, which must agree with its code.
+/// Returns the `Problem` in a status's details, and checks that it matches the status.
 pub(crate) fn problem(status: &Status) -> Problem {
     let details = tonic_types::pb::Status::decode(status.details()).unwrap();
     assert_eq!(Code::from(details.code), status.code());
@@ -166,7 +166,7 @@ pub(crate) fn problem(status: &Status) -> Problem {
     problem
 }
 
-/// The value of a metric of a node.
+/// Returns the value of one of a node's metrics.
 pub(crate) fn metric(status: &StatusReply, name: &str) -> f64 {
     let metric = status.metrics.iter().find(|metric| metric.name == name);
     metric.unwrap_or_else(|| panic!("no metric {name}")).value

@@ -1,4 +1,4 @@
-//! Puts and gets: through each node, in batches, pipelined, streamed, and fast enough.
+//! Tests of puts and gets: through each node, batched, pipelined and streamed, and their latency.
 
 use crate::cluster::{Cluster, problem, put, single};
 use bytes::Bytes;
@@ -200,7 +200,7 @@ async fn a_pipeline_answers_each_request_by_its_id_and_ends_when_all_are_answere
             other => panic!("{other:?}"),
         }
     }
-    // Many in flight share turns and syncs; that is what makes them cheap.
+    // Concurrent requests share event loop iterations and syncs, which makes them cheap.
     let status = cluster.status(0).await;
     assert!(crate::cluster::metric(&status, "appends_per_sync") > 2.0);
     assert!(crate::cluster::metric(&status, "events_per_turn") > 2.0);

@@ -1,4 +1,4 @@
-//! Start, stop, start again.
+//! Tests of starting, stopping and restarting a node.
 
 use crate::cluster::{Cluster, put, single};
 use merganser_proto::v1::GetRequest;
@@ -20,7 +20,7 @@ async fn a_clean_stop_keeps_data_catalog_and_actor() {
     let get = GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
     let reply = cluster.kv(0).await.get(get).await.unwrap().into_inner();
     assert_eq!(reply.siblings.len(), 1);
-    // The marker was for one start: its counters go on where they stopped.
+    // After a clean shutdown, the actor's counter continues where it stopped.
     let second = cluster.kv(0).await.put(put(b"b", "2")).await.unwrap().into_inner();
     assert!(second.dot.unwrap().counter > reply.siblings[0].dots[0].counter);
 }
@@ -69,14 +69,14 @@ async fn once_there_is_a_keyspace_the_stored_layout_holds_whatever_the_configura
         .await
         .unwrap()
         .err()
-        .expect("half of the keys would be looked for elsewhere");
+        .expect("half of the keys would be looked up on the wrong node");
     assert!(matches!(&refused, Error::OtherMembers { stored } if stored == &["node-0"]), "{refused}");
     cluster.members[0].weight = 3.0;
     cluster.start_node(0);
     assert_eq!(cluster.status(0).await.nodes[0].weight, 1.0);
 }
 
-/// S5: whoever knows the seed can write a value that passes for a frame of the log.
+/// Anyone who knows the seed could write a value that looks like a valid log frame.
 #[tokio::test]
 async fn no_two_databases_have_one_seed() {
     let mut cluster = Cluster::start(2);

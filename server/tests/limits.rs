@@ -1,4 +1,4 @@
-//! What clients may not do, and that they are told so by name.
+//! Tests that requests that exceed a limit fail with a typed error.
 
 use crate::cluster::{problem, put, single};
 use bytes::Bytes;
@@ -36,7 +36,7 @@ async fn each_limit_that_a_put_breaks_is_a_typed_problem_and_nothing_is_stored()
     assert!(matches!(detail, Detail::InvalidArgument(argument) if argument.field == "key"));
     let value = vec![0; (1 << 20) + 1];
     assert_eq!(refused(put(b"a", value)).await, too_large("value", (1 << 20) + 1, 1 << 20));
-    // Too large to be decoded at all: refused by its announced length.
+    // This request is too large to decode, and is rejected by its announced length.
     let (code, detail) = refused(put(b"a", vec![0; 3 << 20])).await;
     assert_eq!(code, Code::InvalidArgument);
     assert!(
@@ -92,7 +92,8 @@ async fn a_context_that_was_changed_or_is_of_another_key_is_refused() {
     kv.put(request).await.unwrap();
 }
 
-/// An upload of `announced` bytes that would send as much; how many chunks were taken from it.
+/// Announces an upload of `announced` bytes and tries to send `sent_bytes`. Returns the error and the number
+/// of chunks consumed.
 async fn upload(announced: u64, sent_bytes: usize) -> (tonic::Status, usize) {
     let cluster = single("siblings").await;
     let mut plugins = PluginsClient::new(cluster.channel(0).await);

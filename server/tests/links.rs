@@ -1,4 +1,4 @@
-//! Nodes that should not be linked are not, and say why; a link that breaks comes back.
+//! Tests that mismatched nodes refuse to connect and report why, and that a broken link is reestablished.
 
 use crate::cluster::{Cluster, metric, put};
 use merganser_proto::internal::v1::{Frame, Hello, Layout, Messages, frame};
@@ -7,7 +7,7 @@ use prost::Message as _;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The node that dials and the one that is dialled, of a pair.
+/// Returns the dialing and the dialed node of a two-node cluster.
 fn dialler(cluster: &Cluster) -> (usize, usize) {
     let id = |node: usize| merganser_core::id::NodeId::from_name(&cluster.members[node].name);
     if id(0) < id(1) { (0, 1) } else { (1, 0) }
@@ -25,8 +25,9 @@ pub(crate) async fn receive(peer: &mut TcpStream) -> frame::Frame {
     Frame::decode(&bytes[..]).unwrap().frame.expect("a node sends no empty frame")
 }
 
-/// What a stranger with this hello is told at the end, and the hello that he is answered with, if any.
-async fn stranger(cluster: &Cluster, hello: Hello) -> (String, Option<Hello>) {
+/// Connects with `hello` but without the secret. Returns the reason for which the node closes the connection,
+/// and its hello, if any.
+async fn unauthenticated(cluster: &Cluster, hello: Hello) -> (String, Option<Hello>) {
     let (_, dialled) = dialler(cluster);
     let mut peer = TcpStream::connect(&cluster.members[dialled].peer_address).await.unwrap();
     for frame in [frame::Frame::Hello(hello), frame::Frame::Messages(Messages::default())] {
@@ -37,13 +38,13 @@ async fn stranger(cluster: &Cluster, hello: Hello) -> (String, Option<Hello>) {
         match receive(&mut peer).await {
             frame::Frame::Hello(hello) => answer = Some(hello),
             frame::Frame::Farewell(reason) => return (reason, answer),
-            other => panic!("a stranger was sent {other:?}"),
+            other => panic!("an unauthenticated peer was sent {other:?}"),
         }
     }
 }
 
 #[tokio::test]
-async fn strangers_are_refused_with_the_reason_and_counted() {
+async fn unauthenticated_peers_are_refused_with_the_reason_and_counted() {
     let mut cluster = Cluster::addresses(2);
     let (low, high) = dialler(&cluster);
     cluster.start_node(high);
@@ -59,8 +60,8 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
         session: 9,
         protocol_oldest: 0,
     };
-    // Whose layout differs is told this node's, so that both can say what differs.
-    let (_, answer) = stranger(&cluster, good.clone()).await;
+    // A peer with a different layout receives this node's layout, so that both can report the difference.
+    let (_, answer) = unauthenticated(&cluster, good.clone()).await;
     let good = Hello { layout: answer.expect("it is answered").layout, ..good };
     let no_vnodes = Some(Layout { vnodes: 0, ..good.layout.clone().unwrap() });
     let cases: [(Hello, &str, &str); 6] = [
@@ -73,12 +74,12 @@ async fn strangers_are_refused_with_the_reason_and_counted() {
             "its own name",
             "links_refused_node",
         ),
-        // All said well, and then no proof.
+        // A valid hello, but no proof.
         (good, "proof", "links_refused_protocol"),
     ];
     for (hello, reason, counter) in cases {
         let before = metric(&cluster.status(high).await, counter);
-        let (farewell, _) = stranger(&cluster, hello).await;
+        let (farewell, _) = unauthenticated(&cluster, hello).await;
         assert!(farewell.contains(reason), "{farewell:?} does not say {reason:?}");
         assert_eq!(metric(&cluster.status(high).await, counter), before + 1.0);
     }
@@ -100,7 +101,7 @@ async fn a_node_with_another_secret_never_links() {
         }
         tokio::task::yield_now().await;
     }
-    // With the right one it does, without the other being told anything.
+    // With the right secret it connects, without any change on the other node.
     cluster.stop_node(low);
     cluster.start_node(low);
     cluster.formed().await;

@@ -1,5 +1,5 @@
-//! The server as its clients and peers meet it: real nodes in this process, on loopback, with
-//! real files. What the cluster promises under faults is the simulator's business, not this one's.
+//! Tests of the server through its client and peer interfaces, with real nodes in this process, loopback
+//! connections and real files. The cluster's guarantees under faults are tested by the simulator.
 
 mod admin;
 mod chunks;

@@ -1,4 +1,4 @@
-//! What operators want of one node: drained, flushed, merged, verified, compared, throttled, examined.
+//! Tests of single-node operations: drain, flush, compact, verify, repair, set config and examine.
 
 use crate::admin::http_get;
 use crate::cluster::{Cluster, metric, problem, put, single};
@@ -18,13 +18,13 @@ async fn operations(cluster: &Cluster, node: usize) -> OperationsClient<Channel>
     OperationsClient::new(cluster.channel(node).await)
 }
 
-/// The last word of a node.
+/// Returns the last reply of a stream.
 async fn last<T>(reply: Result<tonic::Response<Streaming<T>>, tonic::Status>) -> T {
     let (mut replies, mut last) = (reply.unwrap().into_inner(), None);
     while let Some(reply) = replies.message().await.unwrap() {
         last = Some(reply);
     }
-    last.expect("a word")
+    last.expect("the stream has a reply")
 }
 
 #[tokio::test]
@@ -49,7 +49,7 @@ async fn clients_of_a_drained_node_go_elsewhere_and_come_back_after_its_restart(
     let refused = cluster.kv(1).await.put(failing_over).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(matches!(problem(&refused).detail, Some(Detail::NotServing(it)) if it.node == "node-1"));
-    // A plain channel stays where it is, so the node forwards for it.
+    // A plain gRPC client does not fail over, so the node forwards its requests.
     let mut plain = cluster.kv(1).await;
     plain.put(put(b"plain", "1")).await.unwrap();
     let get =
@@ -63,7 +63,7 @@ async fn clients_of_a_drained_node_go_elsewhere_and_come_back_after_its_restart(
     let (status, why) = http_get(admin, "/readyz").await;
     assert!(status == 503 && why.starts_with("drained"), "{status} {why}");
     assert!(cluster.status(1).await.drained && !cluster.status(0).await.drained);
-    // It is a replica for as long as it runs, and what it had in memory is in tables.
+    // The node remains a replica while it runs, and its memtables have been flushed.
     write("drained").await;
     assert!(metric(&cluster.status(1).await, "storage_flushes") >= 1.0);
 
@@ -73,14 +73,14 @@ async fn clients_of_a_drained_node_go_elsewhere_and_come_back_after_its_restart(
     cluster.formed().await;
     cluster.kv(1).await.put(put(b"a", "1")).await.unwrap();
 
-    // Taken back without a restart.
+    // A drain can be undone without a restart.
     let mut node = operations(&cluster, 0).await;
     last(node.drain(DrainRequest {}).await).await;
     node.resume(ResumeRequest {}).await.unwrap();
     cluster.kv(0).await.put(put(b"a", "2")).await.unwrap();
     let mut health = HealthClient::new(cluster.channel(0).await);
-    let mut told = health.watch(request).await.unwrap().into_inner();
-    while told.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
+    let mut updates = health.watch(request).await.unwrap().into_inner();
+    while updates.message().await.unwrap().unwrap().status() != ServingStatus::Serving {}
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn replicas_are_compared_when_an_operator_wants_it_and_not_with_those_that
         kv.put(put(&[key], "v")).await.unwrap();
     }
     let mut node = operations(&cluster, 0).await;
-    // One keyspace, two others.
+    // One keyspace times two other replicas.
     let compared = last(node.repair_now(RepairNowRequest {}).await).await;
     assert!(compared.done && (compared.proven, compared.total) == (2, 2), "{compared:?}");
     cluster.stop_node(2);
@@ -145,7 +145,7 @@ async fn a_node_says_what_holds_and_takes_another_pace_until_it_stops() {
     let request = SetConfigRequest { key: "limits.hedge_ms".into(), value: "8".into() };
     let refused = node.set_config(request).await.unwrap_err();
     assert_eq!(refused.code(), Code::InvalidArgument);
-    assert!(problem(&refused).message.contains("does not change while the node runs"), "{refused:?}");
+    assert!(problem(&refused).message.contains("cannot be changed while the node is running"), "{refused:?}");
 }
 
 #[tokio::test]

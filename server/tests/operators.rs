@@ -1,4 +1,4 @@
-//! What operators and tools ask: reflection, health, status, keyspaces, plugins.
+//! Tests of the APIs for operators and tools: reflection, health, status, keyspaces and plugins.
 
 use crate::cluster::{Cluster, metric, problem, put, single};
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
@@ -50,7 +50,7 @@ async fn reflection_lists_the_public_services_and_health_says_serving() {
 }
 
 #[tokio::test]
-async fn status_shows_shares_links_and_figures() {
+async fn status_shows_shares_links_and_metrics() {
     let cluster = Cluster::start(2);
     cluster.formed().await;
     let status = cluster.status(0).await;
@@ -84,14 +84,15 @@ async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field()
         assert_eq!(status.code(), Code::InvalidArgument);
         assert!(problem(&status).message.contains(said), "{:?} does not say {said:?}", status.message());
     }
-    // F14: where nothing is said a single node's keyspace wanted two of three replicas, and could never be written. Now it is thin.
-    for (n, copies, is_thin) in [(0, 3, true), (1, 1, false)] {
+    // With the default of three replicas, a keyspace on a single node is created as under-replicated, so that
+    // it is writable.
+    for (n, copies, is_under_replicated) in [(0, 3, true), (1, 1, false)] {
         let settings = KeyspaceSettings { n, r: 1, w: 1, ..settings("siblings") };
         let made = keyspaces.create(create(&format!("n{n}"), settings)).await.unwrap().into_inner();
         let made = made.keyspace.unwrap();
         assert_eq!(
             (made.settings.unwrap().n, made.thin, made.warnings.len()),
-            (copies, is_thin, is_thin.into())
+            (copies, is_under_replicated, is_under_replicated.into())
         );
     }
     let unknown = keyspaces.create(create("x", settings("resolver:none"))).await.unwrap_err();
@@ -109,7 +110,11 @@ async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field()
     assert_eq!((now.ttl_ms, now.quorums()), (Some(60_000), Quorums::Strict));
     let unknown = UpdateKeyspaceRequest { reset: vec!["policy".into()], ..request };
     let status = keyspaces.update(unknown).await.unwrap_err();
-    assert!(problem(&status).message.contains("ttl_ms"), "{:?} lists what can be set back", status.message());
+    assert!(
+        problem(&status).message.contains("ttl_ms"),
+        "{:?} should list the settings that can be reset",
+        status.message()
+    );
     let reset = vec!["ttl_ms".into(), "quorums".into()];
     let request = UpdateKeyspaceRequest { name: "k".into(), reset, ..Default::default() };
     let updated = keyspaces.update(request).await.unwrap().into_inner().keyspace.unwrap();
@@ -124,7 +129,8 @@ async fn keyspaces_are_created_once_changed_in_part_and_refused_with_the_field()
     );
 }
 
-/// F8: 246 bytes that hold 40,000 typed letters were acknowledged, and then nobody could read them.
+/// The document's 246 bytes hold 40,000 typed letters. Once it is acknowledged, it must be readable with the
+/// plugin's own budget.
 #[tokio::test]
 async fn an_ordinary_document_is_read_unless_the_keyspace_says_that_it_costs_too_much() {
     let cluster = single("lattice:automerge").await;
@@ -138,14 +144,14 @@ async fn an_ordinary_document_is_read_unless_the_keyspace_says_that_it_costs_too
         path: "text".into(),
         ..Default::default()
     };
-    // As the plugin says, then by the keyspace's word, then by the plugin's again.
+    // First the plugin's budget, then the keyspace's, and then the plugin's again.
     for (plugin_budget, is_read) in [(0, true), (1, false), (100, true), (0, true)] {
         let reset = if plugin_budget == 0 { vec!["plugin_budget".into()] } else { Vec::new() };
         let settings = Some(KeyspaceSettings { plugin_budget, ..Default::default() });
         let request = UpdateKeyspaceRequest { name: "k".into(), settings, reset, ..Default::default() };
         let keyspace = keyspaces.update(request).await.unwrap().into_inner().keyspace.unwrap();
         assert_eq!(keyspace.settings.unwrap().plugin_budget, plugin_budget);
-        // A slow machine has not looked at the document yet when the put is acknowledged.
+        // On a slow machine, the put may be acknowledged before the document is validated.
         let answer = loop {
             match kv.query(query.clone()).await {
                 Err(status) if status.message().contains("not validated yet") => {
@@ -169,10 +175,10 @@ async fn a_built_in_plugin_settles_conflicts_and_cannot_be_removed() {
     let all = plugins.list(ListPluginsRequest {}).await.unwrap().into_inner().plugins;
     let counter = all.iter().find(|plugin| plugin.name == "pn-counter").unwrap();
     assert!(counter.built_in && counter.keyspaces == ["k"]);
-    // The node's own version was shown for those that had not been compiled yet.
+    // Plugins that have not been compiled yet report no version.
     let is_silent = |plugin: &&merganser_proto::v1::Plugin| plugin.summary == "ships with every node";
     assert!(all.iter().filter(is_silent).all(|plugin| plugin.version.is_empty()), "{all:?}");
-    // An operation that it does not know is refused in its own words, not a failure of the node.
+    // An unknown operation is rejected by the plugin, and is not a failure of the node.
     let apply = ApplyRequest {
         keyspace: "k".into(),
         key: "hits".into(),
@@ -189,7 +195,7 @@ async fn a_built_in_plugin_settles_conflicts_and_cannot_be_removed() {
     let by_hash = counter.hash.iter().map(|byte| format!("{byte:02x}")).collect();
     let found = plugins.get(GetPluginRequest { plugin: by_hash }).await.unwrap().into_inner().plugin.unwrap();
     assert_eq!(found.name, "pn-counter");
-    // Compiled by now, so it speaks for itself.
+    // The plugin has been compiled by now, so it has its own description.
     assert!(found.summary != "ships with every node", "{found:?}");
     assert!(metric(&cluster.status(0).await, "plugin_calls") >= 1.0);
 }

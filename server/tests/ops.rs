@@ -1,100 +1,100 @@
-//! What operators load into other programs, written from one table: the figures of docs/reference/alerts.md, the alarms and the
-//! dashboard in `ops/`. `MERGANSER_BLESS=1` writes them anew.
+//! Checks the files that are generated from the table of key metrics: docs/reference/alerts.md, and the alert
+//! rules and dashboard in `ops/`. Set `MERGANSER_BLESS=1` to regenerate them.
 
-use crate::admin::figures;
+use crate::admin::metrics;
 use crate::cluster::Cluster;
-use merganser_server::{FIGURES, Figure};
+use merganser_server::{METRIC_GUIDES, MetricGuide};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 const HEAD: &str =
-    "# Written from server/src/metrics/figures.rs by `MERGANSER_BLESS=1 cargo test --test main ops`.\n";
+    "# Written from server/src/metrics/alerts.rs by `MERGANSER_BLESS=1 cargo test --test main ops`.\n";
 
-/// Holds a file to what it should be.
-fn hold(path: &str, expected: &str) {
+/// Asserts that a generated file has the expected contents.
+fn assert_generated(path: &str, expected: &str) {
     let path = format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("MERGANSER_BLESS").is_some() {
         std::fs::write(&path, expected).unwrap();
     }
     let found = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(found == expected, "{path} is behind the table of figures; run with MERGANSER_BLESS=1");
+    assert!(found == expected, "{path} is out of date; run with MERGANSER_BLESS=1");
 }
 
 #[test]
-fn the_figures_of_the_documentation_are_the_table() {
+fn the_metrics_of_the_documentation_are_the_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/alerts.md");
     let document = std::fs::read_to_string(path).unwrap();
     let (begin, end) = ("<!-- figures -->\n", "<!-- end of figures -->");
     let from = document.find(begin).expect("the document has the mark") + begin.len();
     let to = document.find(end).expect("the document has the end mark");
-    let mut table = "| figure | good | if not | alarm |\n|---|---|---|---|\n".to_owned();
-    for Figure { names, good, if_not, alarm } in FIGURES {
-        let alarm = alarm.map_or_else(String::new, |alarm| format!("`Merganser{}`", alarm.name));
-        writeln!(table, "| {names} | {good} | {if_not} | {alarm} |").unwrap();
+    let mut table = "| Metric | Healthy | If not | Alert |\n|---|---|---|---|\n".to_owned();
+    for MetricGuide { names, good, if_not, alert } in METRIC_GUIDES {
+        let alert = alert.map_or_else(String::new, |alert| format!("`Merganser{}`", alert.name));
+        writeln!(table, "| {names} | {good} | {if_not} | {alert} |").unwrap();
     }
-    hold("docs/reference/alerts.md", &format!("{}{table}{}", &document[..from], &document[to..]));
+    assert_generated("docs/reference/alerts.md", &format!("{}{table}{}", &document[..from], &document[to..]));
 }
 
 #[test]
-fn the_alarms_are_the_table() {
+fn the_alerts_are_the_table() {
     let mut rules = format!("{HEAD}groups:\n  - name: merganser\n    rules:\n");
     let text = |text: &str| Value::from(text).to_string();
-    for (alarm, figure) in FIGURES.iter().filter_map(|figure| Some((figure.alarm?, figure))) {
-        let advice = format!("{}: {}", figure.names.replace('`', ""), figure.if_not.replace('`', ""));
+    for (alert, metric) in METRIC_GUIDES.iter().filter_map(|metric| Some((metric.alert?, metric))) {
+        let advice = format!("{}: {}", metric.names.replace('`', ""), metric.if_not.replace('`', ""));
         write!(
             rules,
             "      - alert: Merganser{}\n        expr: {}\n        for: {}\n        labels: {{severity: {}}}\n        \
              annotations:\n          summary: {}\n          advice: {}\n",
-            alarm.name,
-            text(alarm.expression),
-            alarm.lasts,
-            alarm.severity,
-            text(alarm.summary),
+            alert.name,
+            text(alert.expression),
+            alert.lasts,
+            alert.severity,
+            text(alert.summary),
             text(&advice),
         )
         .unwrap();
     }
-    hold("ops/alarms.yaml", &rules);
+    assert_generated("ops/alarms.yaml", &rules);
 }
 
-/// What a node tells: names, without what the kind adds, and kinds.
+/// Returns the type of each metric that a node exports, by its name without prefix or type suffix.
 async fn kinds() -> BTreeMap<String, String> {
-    let told = figures(&Cluster::start(1), 0).await;
-    let lines = told.lines().filter_map(|line| line.strip_prefix("# TYPE merganser_")?.split_once(' '));
+    let exported = metrics(&Cluster::start(1), 0).await;
+    let lines = exported.lines().filter_map(|line| line.strip_prefix("# TYPE merganser_")?.split_once(' '));
     lines.map(|(name, kind)| (name.to_owned(), kind.to_owned())).collect()
 }
 
-/// The words between backquotes.
+/// Returns the words between backticks.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// Whatever is told under a name of the table, which may end with a star.
-fn told<'a>(kinds: &'a BTreeMap<String, String>, name: &str) -> Vec<(&'a String, &'a String)> {
+/// Returns the exported metrics that match a name from the table, which may end in a `*` wildcard.
+fn matching<'a>(kinds: &'a BTreeMap<String, String>, name: &str) -> Vec<(&'a String, &'a String)> {
     let name = name.strip_suffix("_ms").map_or_else(|| name.to_owned(), |name| format!("{name}_seconds"));
     let is_it = |found: &str| name.strip_suffix('*').map_or(found == name, |start| found.starts_with(start));
     kinds.iter().filter(|(found, _)| is_it(found)).collect()
 }
 
 #[tokio::test]
-async fn alarms_ask_for_nothing_that_no_node_tells() {
+async fn alerts_use_only_exported_metrics() {
     let kinds = kinds().await;
-    for alarm in FIGURES.iter().filter_map(|figure| figure.alarm) {
-        let words = alarm.expression.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
+    for alert in METRIC_GUIDES.iter().filter_map(|metric| metric.alert) {
+        let words = alert.expression.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
         for name in words.filter_map(|word| word.strip_prefix("merganser_")) {
-            let is_told = kinds.iter().any(|(told, kind)| match kind.as_str() {
-                "counter" => name.strip_suffix("_total") == Some(told),
-                "histogram" => name.strip_suffix("_count").or(name.strip_suffix("_bucket")) == Some(told),
-                _ => name == told,
+            let is_exported = kinds.iter().any(|(exported, kind)| match kind.as_str() {
+                "counter" => name.strip_suffix("_total") == Some(exported),
+                "histogram" => name.strip_suffix("_count").or(name.strip_suffix("_bucket")) == Some(exported),
+                _ => name == exported,
             });
-            assert!(is_told, "{} asks for {name}", alarm.name);
+            assert!(is_exported, "{} uses the unknown metric {name}", alert.name);
         }
     }
 }
 
 #[tokio::test]
-async fn the_dashboard_shows_every_figure_of_the_table() {
+async fn the_dashboard_shows_every_metric_of_the_table() {
     let kinds = kinds().await;
     let mut panels = Vec::new();
     let of = r#"cluster="$cluster",node=~"$node""#;
@@ -103,19 +103,19 @@ async fn the_dashboard_shows_every_figure_of_the_table() {
     for (title, unit, expression, legend) in [
         ("Requests", "reqps", format!("sum by (kind) (rate({count}}}[$__rate_interval]))"), "{{kind}}"),
         (
-            "Not answered with ok",
+            "Failed requests",
             "reqps",
             format!("sum by (outcome) (rate({count},outcome!=\"ok\"}}[$__rate_interval]))"),
             "{{outcome}}",
         ),
         (
-            "Time of 50 %",
+            "Latency, p50",
             "s",
             format!("histogram_quantile(0.5, sum by (kind, le) (rate({times})))"),
             "{{kind}}",
         ),
         (
-            "Time of 99 %",
+            "Latency, p99",
             "s",
             format!("histogram_quantile(0.99, sum by (kind, le) (rate({times})))"),
             "{{kind}}",
@@ -123,12 +123,12 @@ async fn the_dashboard_shows_every_figure_of_the_table() {
     ] {
         panels.push(panel(panels.len(), title, "", unit, &[(expression, legend.to_owned())]));
     }
-    for figure in FIGURES {
+    for metric in METRIC_GUIDES {
         let mut targets = Vec::new();
-        for name in quoted(figure.names) {
-            let told = told(&kinds, name);
-            assert!(!told.is_empty(), "no node tells {name}");
-            for (name, kind) in told {
+        for name in quoted(metric.names) {
+            let exported = matching(&kinds, name);
+            assert!(!exported.is_empty(), "no node exports {name}");
+            for (name, kind) in exported {
                 let legend = format!("{{{{node}}}} {{{{member}}}} {name}");
                 match kind.as_str() {
                     "counter" => {
@@ -141,8 +141,8 @@ async fn the_dashboard_shows_every_figure_of_the_table() {
             }
         }
         if !targets.is_empty() {
-            let about = format!("Good: {}. If not: {}", figure.good, figure.if_not);
-            panels.push(panel(panels.len(), &figure.names.replace('`', ""), &about, "short", &targets));
+            let about = format!("Good: {}. If not: {}", metric.good, metric.if_not);
+            panels.push(panel(panels.len(), &metric.names.replace('`', ""), &about, "short", &targets));
         }
     }
     let variable = |name: &str, query: &str, many: bool| {
@@ -162,10 +162,10 @@ async fn the_dashboard_shows_every_figure_of_the_table() {
         ]},
         "panels": panels,
     });
-    hold("ops/dashboard.json", &format!("{dashboard:#}\n"));
+    assert_generated("ops/dashboard.json", &format!("{dashboard:#}\n"));
 }
 
-/// Three in a row.
+/// Returns a dashboard panel. Each row has three.
 fn panel(place: usize, title: &str, about: &str, unit: &str, targets: &[(String, String)]) -> Value {
     let target =
         |(expression, legend): &(String, String)| json!({"expr": expression, "legendFormat": legend});

@@ -1,6 +1,6 @@
-//! A put whose value its plugin could not look at, as a client meets it (R7).
+//! Tests of puts whose value the plugin failed to validate, as a client sees them (R7).
 
-use crate::admin::figures;
+use crate::admin::metrics;
 use crate::cluster::{Cluster, problem, put};
 use bytes::Bytes;
 use merganser_proto::v1::keyspaces_client::KeyspacesClient;
@@ -11,7 +11,7 @@ use merganser_proto::v1::{
     RestoreKeyspaceRequest, UploadHeader, UploadRequest, resolution, upload_request::Part,
 };
 
-/// A lattice whose `validate` traps at a value of four bytes. Its join is the first state.
+/// A lattice whose `validate` traps on four-byte values, and whose merge returns the first state.
 const TRAPS: &str = r#"(module
   (memory (export "memory") 1)
   (global $heap (mut i32) (i32.const 4096))
@@ -30,7 +30,7 @@ const TRAPS: &str = r#"(module
     (i32.const 1024))
   (func (export "merganser:plugin/merge@1.0.0#fingerprint") (param i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (i32.const 1024)))"#;
 
-/// One node, with the keyspace `k` on that lattice.
+/// Starts one node with a keyspace `k` that uses this lattice.
 async fn with(on_unvalidated: OnUnvalidated) -> Cluster {
     let cluster = Cluster::start(1);
     let module = Bytes::from(wat::parse_str(TRAPS).unwrap());
@@ -49,7 +49,7 @@ fn get() -> GetRequest {
 }
 
 #[tokio::test]
-async fn what_was_not_validated_is_said_kept_apart_and_deleted_by_its_own_context() {
+async fn an_unvalidated_value_is_reported_quarantined_and_deleted_by_its_own_context() {
     let cluster = with(OnUnvalidated::Keep).await;
     let mut kv = cluster.kv(0).await;
     assert_eq!(kv.put(put(b"a", "sound")).await.unwrap().into_inner().unvalidated, "");
@@ -58,10 +58,10 @@ async fn what_was_not_validated_is_said_kept_apart_and_deleted_by_its_own_contex
 
     let read = kv.get(get()).await.unwrap().into_inner();
     assert_eq!(read.resolution.unwrap().kind(), resolution::Kind::Unresolved);
-    let [sound, apart] = &read.siblings[..] else { panic!("{:?}", read.siblings) };
-    assert!(sound.apart.is_empty() && !apart.apart.is_empty(), "{:?}", read.siblings);
+    let [sound, quarantined] = &read.siblings[..] else { panic!("{:?}", read.siblings) };
+    assert!(sound.apart.is_empty() && !quarantined.apart.is_empty(), "{:?}", read.siblings);
 
-    let context = apart.context.clone();
+    let context = quarantined.context.clone();
     kv.delete(DeleteRequest { keyspace: "k".into(), key: "a".into(), context, ..Default::default() })
         .await
         .unwrap();
@@ -83,7 +83,7 @@ async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
     let cluster = with(OnUnvalidated::Keep).await;
     let (mut kv, mut keyspaces) = (cluster.kv(0).await, KeyspacesClient::new(cluster.channel(0).await));
     let series = async || -> Vec<String> {
-        figures(&cluster, 0)
+        metrics(&cluster, 0)
             .await
             .lines()
             .filter(|line| line.contains("keyspace=\"k\""))
@@ -96,7 +96,7 @@ async fn a_dropped_keyspace_leaves_no_metrics_and_no_open_breaker() {
     let is_open = |line: &String| line.starts_with("merganser_plugin_breaker_open") && line.ends_with(" 1.0");
     assert!(series().await.iter().any(is_open));
 
-    // It can be restored, so its plugin stays loaded.
+    // The keyspace can be restored, so its plugin stays loaded.
     KeyspacesClient::drop(&mut keyspaces, DropKeyspaceRequest { name: "k".into(), keep_ms: 3_600_000 })
         .await
         .unwrap();

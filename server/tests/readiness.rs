@@ -1,4 +1,4 @@
-//! `/readyz` of a node that has started waits for its links.
+//! Tests that a starting node is not ready until it is connected to its peers.
 
 use crate::admin::http_get;
 use crate::cluster::{Cluster, free_address};
@@ -7,7 +7,7 @@ use merganser_server::start;
 #[tokio::test]
 async fn a_node_is_not_ready_until_it_is_linked_with_the_members_that_its_peers_see() {
     let mut cluster = Cluster::addresses(3);
-    // The nodes 1 and 2 each look for the other at a wrong address.
+    // Nodes 1 and 2 each have a wrong address for the other.
     let misled = |cluster: &Cluster, node: usize| {
         let mut config = cluster.config(node);
         config.cluster.members[3 - node].peer_address = free_address();
@@ -23,16 +23,16 @@ async fn a_node_is_not_ready_until_it_is_linked_with_the_members_that_its_peers_
     loop {
         let (status, why) = http_get(admin, "/readyz").await;
         assert_eq!(status, 503, "it is ready without a link with node-1");
-        if why == "not linked yet with node-1\n" {
+        if why == "not yet connected to node-1\n" {
             break;
         }
     }
 
-    // It does not wait for a member that nobody sees any more.
+    // The node does not wait for a member that no peer is connected to.
     cluster.stop_node(1);
     let stopped = std::time::Instant::now();
     while http_get(admin, "/readyz").await.0 != 200 {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
-    assert!(stopped.elapsed().as_secs() < 30, "it has waited until its time was up");
+    assert!(stopped.elapsed().as_secs() < 30, "the node waited for its full readiness timeout");
 }

@@ -1,4 +1,4 @@
-//! Who may do what, at the door of a node: every method there is, and every way to ask for a key.
+//! Tests of access control, for every gRPC method and every way to access a key.
 
 use crate::admin::http_get_with;
 use crate::cluster::{Cluster, free_address, problem, put, single};
@@ -16,19 +16,19 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-/// Who needs to prove nothing: load balancers, and tools that ask what there is.
+/// Methods that need no authentication, for load balancers and discovery tools.
 const FOR_ALL: [&str; 4] = [
     "grpc.health.v1.Health/Check",
     "grpc.health.v1.Health/Watch",
     "grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
     "grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
 ];
-/// What somebody may do who has no right at all.
+/// Methods that any authenticated user may call, without any rights.
 const FOR_PRINCIPALS: [&str; 10] = [
     "merganser.v1.Cluster/Topology",
     "merganser.v1.Keyspaces/Get",
     "merganser.v1.Keyspaces/List",
-    // Without an item.
+    // These are allowed only because the test's requests have no items.
     "merganser.v1.Kv/BatchGet",
     "merganser.v1.Kv/BatchWrite",
     "merganser.v1.Kv/Now",
@@ -58,7 +58,8 @@ async fn add(admin: &Admin, name: &str, rights: &[&str]) -> PrincipalReply {
         .unwrap()
 }
 
-/// A node with the keyspaces `k` and `other`, closed; an operator of it, and the token of `ada`.
+/// Starts a node with access control and the keyspaces `k` and `other`. Returns it with an operator's client
+/// and the access token of `ada`.
 async fn closed(rights: &[&str]) -> (Cluster, Admin, String) {
     let cluster = single("siblings").await;
     cluster.keyspace("other", "siblings", 1).await;
@@ -88,7 +89,7 @@ fn methods() -> BTreeSet<String> {
 }
 
 #[tokio::test]
-async fn no_method_of_any_service_is_open_to_strangers_or_to_those_without_the_right() {
+async fn every_method_rejects_callers_without_authentication_or_the_required_right() {
     let (cluster, _, token) = closed(&[]).await;
     let channel = cluster.channel(0).await;
     let methods = methods();
@@ -132,7 +133,7 @@ async fn a_principal_reads_and_writes_what_was_granted_by_whatever_call() {
                 other => panic!("{other:?}"),
             }
         }
-        // Whether there is such a keyspace is not told to those who may do nothing with it.
+        // A caller without rights to a keyspace cannot learn whether it exists.
         let unknown = client.keyspace("nowhere").get("key").await.unwrap_err();
         assert_eq!(unknown.code(), "missing_right");
     }
@@ -180,7 +181,7 @@ async fn a_token_that_ended_opens_nothing_not_even_on_a_stream_that_it_opened() 
     let wrong = format!("{}0", &third[..third.len() - 1]);
     for token in [token, second, third, expired, wrong, "x".into()] {
         let refused = connect(&cluster, &token).await.unwrap_err();
-        assert!(refused.what().starts_with("the token is nobody's"), "{refused}");
+        assert!(refused.what().starts_with("invalid access token"), "{refused}");
     }
     let nobody = connect(&cluster, "").await.unwrap_err();
     assert!(nobody.hint().contains("MERGANSER_TOKEN"), "{nobody}");
@@ -201,7 +202,7 @@ async fn a_cluster_stays_closed_when_its_nodes_start_again() {
 }
 
 #[tokio::test]
-async fn figures_are_for_this_machine_and_elsewhere_for_those_who_may_read_them() {
+async fn metrics_are_for_this_machine_and_elsewhere_for_those_who_may_read_them() {
     let mut cluster = Cluster::addresses(1);
     let port = free_address().rsplit_once(':').unwrap().1.to_owned();
     let mut config = cluster.config(0);

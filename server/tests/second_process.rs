@@ -1,4 +1,5 @@
-//! Whose name and whose directory it is: a second process of a node that lives, and directories at the wrong place.
+//! Tests of node identity: a second process for a running node, and data directories used by the wrong node
+//! or cluster.
 
 use crate::cluster::{Cluster, free_address, metric, put};
 use merganser_core::id::NodeId;
@@ -24,7 +25,7 @@ async fn health_at(address: &str) -> ServingStatus {
     health.check(request).await.unwrap().into_inner().status()
 }
 
-/// Every file below a directory, with its bytes.
+/// Returns every file in a directory, with its contents.
 fn contents(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let read = |path: std::path::PathBuf| (path.display().to_string(), std::fs::read(&path).unwrap());
@@ -43,13 +44,13 @@ fn copy(from: &Path, to: &Path) {
 async fn a_second_process_of_a_node_that_lives_does_not_serve_and_neither_sets_anything_aside() {
     let cluster = Cluster::start(3);
     cluster.formed().await;
-    // Of one replica: what its node loses is lost.
+    // With one replica, anything that a node loses is lost for good.
     cluster.keyspace("k", "siblings", 1).await;
     let keys: Vec<String> = (0..60).map(|number| format!("key {number}")).collect();
     for key in &keys {
         cluster.kv(0).await.put(put(key.as_bytes(), "v")).await.unwrap();
     }
-    // The one that dials both others.
+    // The node that dials both others.
     let incumbent = (0..3).min_by_key(|node| NodeId::from_name(&cluster.members[*node].name)).unwrap();
     let before = cluster.status(incumbent).await.incarnation;
     let second_dir = cluster.dir.path().join("second");
@@ -76,7 +77,7 @@ async fn a_second_process_of_a_node_that_lives_does_not_serve_and_neither_sets_a
     for dir in [second_dir, cluster.config(incumbent).storage.dir] {
         assert!(contents(&dir).keys().all(|name| !name.contains("set-aside")), "{}", dir.display());
     }
-    // It has ended, and its name was the other's all along.
+    // The second process has stopped, and the first kept its identity throughout.
     cluster.formed().await;
 }
 
@@ -101,13 +102,13 @@ async fn a_directory_at_another_nodes_or_another_clusters_place_is_refused_and_n
             _ => config.cluster.name = "staging".into(),
         }
         if !with_file {
-            // The record of the disk says the same.
+            // The disk's identity record also names its node and cluster.
             std::fs::remove_file(place.join("OWNER")).unwrap();
         }
         let before = contents(&place);
-        // On a thread of its own: a start that fails drops a runtime, which no task may do.
+        // Use a blocking thread, because a failed start drops a runtime, which a task must not do.
         let started = tokio::task::spawn_blocking(move || start(config)).await.unwrap();
-        let refused = started.err().expect("it is not its own");
+        let refused = started.err().expect("the directory belongs to another node or cluster");
         let said = refused.to_string();
         assert!(matches!(refused, Error::NotThisNodes { .. }), "{said}");
         let whose = format!("node {:?} of cluster \"test\"", cluster.members[0].name);
@@ -116,7 +117,7 @@ async fn a_directory_at_another_nodes_or_another_clusters_place_is_refused_and_n
             assert_eq!(contents(&place), before, "not a byte has changed");
         }
     }
-    // At its own place it is served, and all is there.
+    // The right node still serves the directory with all its data.
     cluster.start_node(0);
     cluster.formed().await;
     let get = GetRequest { keyspace: "k".into(), key: "a".into(), ..Default::default() };
@@ -128,7 +129,7 @@ async fn health_says_that_a_node_serves_once_it_has_joined_and_not_before() {
     let mut cluster = Cluster::addresses(3);
     cluster.start_node(0);
     let address = cluster.members[0].client_address.clone();
-    // Alone it waits for those who might know better of its disk.
+    // On its own, the node waits for the other members to verify its disk.
     assert_eq!(health_at(&address).await, ServingStatus::NotServing);
     let refused = cluster.kv(0).await.put(put(b"a", "1")).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);

@@ -1,4 +1,5 @@
-//! Generated gRPC stubs with their default settings: no `until`, no request ids, replies of 4 MiB at most.
+//! Tests with generated gRPC stubs and their default settings: no `until`, no request ids, and replies of at
+//! most 4 MiB.
 
 use crate::admin::http_get;
 use crate::cluster::{Cluster, metric, problem, put, single};
@@ -81,7 +82,7 @@ async fn a_batch_reply_fits_in_4_mib_unless_the_call_asks_for_more() {
 async fn a_reply_that_fits_only_without_its_envelope_does_not_end_a_pipeline() {
     let cluster = single("siblings").await;
     let mut kv = KvClient::new(cluster.channel(0).await);
-    // Two keys with four siblings each. The first tells how much to add to the second.
+    // Two keys with four siblings each. The size of the first reply determines the padding of the second.
     let mut last_bytes = 1_000_000;
     for key in [b"a", b"b"] {
         for (byte, bytes) in (0..).zip([1 << 20, 1 << 20, 1 << 20, last_bytes]) {
@@ -125,7 +126,7 @@ async fn a_client_that_writes_far_ahead_on_a_pipeline_is_held_back_and_keeps_its
             tokio::task::yield_now().await;
         }
         requests.send_data(Bytes::new(), true).unwrap();
-        // The answer to a ping shows that the node has received what came before it.
+        // The ping's reply proves that the node has received all earlier frames.
         pings.ping(h2::Ping::opaque()).await.unwrap();
     };
     tokio::select! {

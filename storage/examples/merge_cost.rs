@@ -1,8 +1,9 @@
-//! What a small merge beside each write costs: `cargo run --release -p merganser-storage --example merge_cost`.
+//! Measures the cost of adding a small merge to each write: `cargo run --release -p merganser-storage
+//! --example merge_cost`.
 //!
-//! In: nothing. Out: nanoseconds on the CPU (so that others on the machine do not count) for a put alone, and for a put with a merge of 16 bytes to one of 65,536 counters,
-//! as a replicated store keeps its hash tree; best of some rounds, the disk's sync left out. Deliberately absent:
-//! comparisons with other engines.
+//! It compares a put alone with a put plus a 16-byte merge into one of 65,536 counters, which is how a
+//! replicated store maintains its Merkle tree. Times are thread CPU time, so other processes do not affect
+//! them. They are the best of three rounds and exclude disk syncs.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::*;
 
-/// Adds up heads of 16 bytes.
+/// A fold that adds up 16-byte heads.
 struct Sums;
 
 impl Fold for Sums {
@@ -27,7 +28,7 @@ impl Fold for Sums {
         Some(Bytes::copy_from_slice(&sum.to_le_bytes()))
     }
 
-    fn fold_at_once(&self, _key: &[u8], newer: &Bytes, older: &Bytes) -> Option<Bytes> {
+    fn fold_eagerly(&self, _key: &[u8], newer: &Bytes, older: &Bytes) -> Option<Bytes> {
         let number = |head: &Bytes| Some(u128::from_le_bytes(head.as_ref().try_into().ok()?));
         Some(Bytes::copy_from_slice(&number(newer)?.wrapping_add(number(older)?).to_le_bytes()))
     }
@@ -65,9 +66,10 @@ fn round(merges: bool, writes: u64, value_bytes: usize) -> (f64, u64) {
     ((cpu_nanos() - start) as f64 / writes as f64, db.metrics().memtable_bytes / writes)
 }
 
-/// What this thread has spent.
+/// Returns the CPU time that this thread has used.
 fn cpu_nanos() -> u64 {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells it");
+    let stat =
+        std::fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat is readable on Linux");
     stat.split(' ').next().and_then(|nanos| nanos.parse().ok()).expect("the first number")
 }
 

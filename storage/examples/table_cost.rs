@@ -1,8 +1,8 @@
-//! What tables cost the CPU: `cargo run --release -p merganser-storage --example table_cost`.
+//! Measures the CPU cost of tables: `cargo run --release -p merganser-storage --example table_cost`.
 //!
-//! In: nothing. Out: nanoseconds a record for flushes and merges, for a read of a key that is there and of one that is not, and for a
-//! walk over heads and over records; best of some rounds, by the thread's own time, so that others on the machine do not
-//! count. Deliberately absent: the log and the disk, and comparisons with other engines.
+//! It prints nanoseconds per record for flushes and compactions, for lookups of present and missing keys, and
+//! for scans of heads and of whole records. Times are thread CPU time, so other processes do not affect them.
+//! They are the best of three rounds and exclude the WAL and disk latency.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ fn key(n: u64) -> Bytes {
     [&n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes()[..], b"-and-a-key"].concat().into()
 }
 
-/// Nanoseconds of this thread a time.
+/// Returns the thread CPU time of `work` in nanoseconds, divided by `times`.
 fn cost(times: u64, mut work: impl FnMut()) -> f64 {
     let start = cpu_nanos();
     work();
@@ -67,9 +67,10 @@ fn round(value_bytes: usize) -> [f64; 5] {
     [merging, found, missing, heads, records]
 }
 
-/// What this thread has spent.
+/// Returns the CPU time that this thread has used.
 fn cpu_nanos() -> u64 {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux tells it");
+    let stat =
+        std::fs::read_to_string("/proc/thread-self/schedstat").expect("schedstat is readable on Linux");
     stat.split(' ').next().and_then(|nanos| nanos.parse().ok()).expect("the first number")
 }
 
@@ -81,7 +82,7 @@ fn main() {
     for value_bytes in [100, 1_000] {
         let rounds: Vec<[f64; 5]> = (0..3).map(|_| round(value_bytes)).collect();
         let best = |at: usize| rounds.iter().map(|round| round[at]).fold(f64::MAX, f64::min);
-        let figures: Vec<String> = (0..5).map(|at| format!("{:9.0}", best(at))).collect();
-        println!("{value_bytes:>10} {}", figures.join(" "));
+        let metrics: Vec<String> = (0..5).map(|at| format!("{:9.0}", best(at))).collect();
+        println!("{value_bytes:>10} {}", metrics.join(" "));
     }
 }

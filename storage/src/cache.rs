@@ -1,7 +1,7 @@
-//! One budget of memory for blocks and values that were read from tables.
+//! The block cache, which holds decoded data blocks and large values within one memory budget.
 //!
-//! In: decoded blocks and bodies, by table and offset. Out: the same, for a while. Deliberately absent:
-//! reading. Tables decide what is admitted, and of scans only pages that are read again (`reread`).
+//! Entries are keyed by table number and offset. Callers decide what to insert: point lookups fill the cache,
+//! and scans do so only for pages that are read repeatedly (see `reread`).
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -12,8 +12,8 @@ use quick_cache::{OptionsBuilder, Weighter};
 use crate::metrics::Metrics;
 use crate::table::block::Block;
 
-/// Where in which table something was read.
-type Place = (u64, u64);
+/// A table number and an offset in that table.
+type CacheKey = (u64, u64);
 
 #[derive(Clone)]
 pub(crate) enum Cached {
@@ -21,16 +21,16 @@ pub(crate) enum Cached {
     Body(Bytes),
 }
 
-/// What an entry costs beside its bytes.
+/// Memory overhead of a cache entry.
 const ENTRY_OVERHEAD_BYTES: u64 = 96;
-/// However much indexes and filters take, this share of the budget stays for data.
+/// Data always keeps `1 / DATA_SHARE` of the budget, however large indexes and filters grow.
 const DATA_SHARE: u64 = 4;
 
 #[derive(Clone)]
 struct ByBytes;
 
-impl Weighter<Place, Cached> for ByBytes {
-    fn weight(&self, _place: &Place, cached: &Cached) -> u64 {
+impl Weighter<CacheKey, Cached> for ByBytes {
+    fn weight(&self, _place: &CacheKey, cached: &Cached) -> u64 {
         let bytes = match cached {
             Cached::Block(block) => block.len(),
             Cached::Body(body) => body.len(),
@@ -39,21 +39,21 @@ impl Weighter<Place, Cached> for ByBytes {
     }
 }
 
-/// A fixed hash: what is evicted, and so what a read finds, is the same in every run of a simulation.
+/// An unseeded hasher, so that evictions and cache hits are the same in every run of a simulation.
 #[derive(Clone, Default)]
 struct FixedHash;
 
-struct PlaceHasher(u64);
+struct CacheKeyHasher(u64);
 
 impl BuildHasher for FixedHash {
-    type Hasher = PlaceHasher;
+    type Hasher = CacheKeyHasher;
 
-    fn build_hasher(&self) -> PlaceHasher {
-        PlaceHasher(0)
+    fn build_hasher(&self) -> CacheKeyHasher {
+        CacheKeyHasher(0)
     }
 }
 
-impl Hasher for PlaceHasher {
+impl Hasher for CacheKeyHasher {
     fn write(&mut self, bytes: &[u8]) {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
     }
@@ -69,11 +69,11 @@ impl Hasher for PlaceHasher {
 }
 
 pub(crate) struct Cache {
-    entries: QuickCache<Place, Cached, ByBytes, FixedHash>,
+    entries: QuickCache<CacheKey, Cached, ByBytes, FixedHash>,
     budget_bytes: u64,
 }
 
-/// Fixed, so that behaviour does not depend on the machine's cores.
+/// Number of cache shards. It is fixed so that behaviour does not depend on the number of cores.
 const SHARDS: usize = 8;
 
 impl Cache {
@@ -88,7 +88,7 @@ impl Cache {
         Cache { entries, budget_bytes }
     }
 
-    /// Charges memory that tables hold anyway, indexes and filters, to the same budget.
+    /// Charges the indexes and filters of open tables to the cache's budget.
     pub(crate) fn reserve(&self, resident_bytes: u64) {
         let left = self.budget_bytes.saturating_sub(resident_bytes);
         self.entries.set_capacity(left.max(self.budget_bytes / DATA_SHARE));
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_goes_and_what_tables_hold_is_charged() {
+    fn the_cache_evicts_to_its_budget_and_charges_resident_memory() {
         let cache = Cache::new(64 << 10);
         let fill =
             || (0..1000u64).for_each(|at| cache.insert(1, at, Cached::Body(Bytes::from(vec![0; 1000]))));

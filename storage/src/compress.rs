@@ -1,7 +1,6 @@
-//! zstd, with contexts kept per thread, and the decision whether compressing pays.
+//! zstd compression with per-thread contexts. Data that does not compress well is left raw.
 //!
-//! In: raw bytes. Out: compressed bytes, or the news that they are better left raw. Deliberately absent:
-//! any framing; lengths and checksums belong to the format files.
+//! Callers store lengths and checksums in their own formats.
 
 use std::cell::RefCell;
 
@@ -10,7 +9,8 @@ use zstd::bulk::{Compressor, Decompressor};
 struct Packer {
     level: i32,
     compressor: Compressor<'static>,
-    /// Large enough for any result so far; results are copied out, so that they hold no slack.
+    /// Output buffer, large enough for every result so far. Results are copied out so that they have no spare
+    /// capacity.
     scratch: Vec<u8>,
 }
 
@@ -22,15 +22,16 @@ thread_local! {
 /// A scratch buffer larger than this is not kept.
 const SCRATCH_BYTES_MAX: usize = 1 << 20;
 
-/// Bytes above which a sample is tried before the whole.
+/// Inputs larger than this are compressed only if a sample of them compresses.
 const PROBE_ABOVE_BYTES: usize = 16 << 10;
-/// The size of that sample.
+/// Size of the sample.
 const PROBE_BYTES: usize = 4 << 10;
 
-/// Compresses when that saves at least an eighth; `None` means: store it raw.
+/// Compresses `raw`. Returns `None` if that saves less than an eighth, in which case the caller stores it
+/// raw.
 pub(crate) fn compress(raw: &[u8], level: i32) -> Option<Vec<u8>> {
     if raw.len() > PROBE_ABOVE_BYTES {
-        // From the middle: beginnings are often headers that compress better than the rest.
+        // Sample the middle, because the start is often a header that compresses better than the rest.
         let start = (raw.len() - PROBE_BYTES) / 2;
         attempt(&raw[start..start + PROBE_BYTES], level)?;
     }
@@ -38,7 +39,7 @@ pub(crate) fn compress(raw: &[u8], level: i32) -> Option<Vec<u8>> {
 }
 
 fn attempt(raw: &[u8], level: i32) -> Option<Vec<u8>> {
-    let worth = raw.len() - raw.len() / 8;
+    let len_max = raw.len() - raw.len() / 8;
     PACKER.with_borrow_mut(|slot| {
         if slot.as_ref().is_none_or(|packer| packer.level != level) {
             *slot = Some(Packer { level, compressor: Compressor::new(level).ok()?, scratch: Vec::new() });
@@ -49,7 +50,7 @@ fn attempt(raw: &[u8], level: i32) -> Option<Vec<u8>> {
             packer.scratch.resize(bound, 0);
         }
         let len = packer.compressor.compress_to_buffer(raw, packer.scratch.as_mut_slice()).ok()?;
-        let packed = (len < worth).then(|| packer.scratch[..len].to_vec());
+        let packed = (len < len_max).then(|| packer.scratch[..len].to_vec());
         if packer.scratch.len() > SCRATCH_BYTES_MAX {
             packer.scratch = Vec::new();
         }
@@ -57,9 +58,9 @@ fn attempt(raw: &[u8], level: i32) -> Option<Vec<u8>> {
     })
 }
 
-/// Decompresses to exactly `raw_len` bytes; `None` when the input does not hold that.
+/// Decompresses `stored`. Returns `None` unless it yields exactly `raw_len` bytes.
 ///
-/// Requires: the caller has bounded `raw_len`.
+/// The caller must have bounded `raw_len`.
 pub(crate) fn decompress(stored: &[u8], raw_len: usize) -> Option<Vec<u8>> {
     DECOMPRESSOR.with_borrow_mut(|slot| {
         if slot.is_none() {

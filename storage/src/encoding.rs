@@ -1,10 +1,9 @@
-//! The few number encodings that all formats share.
+//! The integer and slice encodings that all file formats share.
 //!
-//! In: byte slices that may be damaged. Out: numbers and sub-slices, or `None` when the bytes do not hold
-//! them: no length is trusted before it is checked against what is there. Deliberately absent: any layout
-//! (each format file owns its own).
+//! Input may be corrupt, so every length is checked against the remaining bytes. Decoding returns `None` on
+//! malformed input.
 
-/// Appends an unsigned number in 7-bit groups, low first.
+/// Appends a varint: 7 bits per byte, least significant first.
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -19,7 +18,7 @@ pub(crate) fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Walks over a slice; every step checks that the bytes are there.
+/// A bounds-checked cursor over a byte slice.
 #[derive(Clone, Copy)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
@@ -80,7 +79,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    /// A varint that must fit in memory sizes here: at most `max`.
+    /// Reads a varint length, which must be at most `max`.
     #[inline(always)]
     pub(crate) fn len_up_to(&mut self, max: usize) -> Option<usize> {
         self.varint().filter(|len| *len <= max as u64).map(|len| len as usize)

@@ -1,8 +1,7 @@
-//! What can go wrong, told as decisions for the caller.
+//! The engine's error type, whose variants correspond to what the caller should do next.
 //!
-//! In: failures of the file system seam and of our own decoders. Out: one cloneable enum (a group commit
-//! tells the same failure to many waiters). Deliberately absent: "not found", which is a normal answer,
-//! and any retry: corruption and failed syncs are never retried here.
+//! It is cloneable, because a group commit reports one failure to many waiters. A missing key is a normal
+//! result and not an error. The engine never retries after corruption or a failed sync.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +9,7 @@ use std::sync::Arc;
 
 use crate::key_span::KeySpan;
 
-/// Why an operation of the engine did not succeed.
+/// An error of the storage engine.
 ///
 /// Unless a variant says otherwise, no state was changed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -21,31 +20,31 @@ pub enum Error {
     /// Another process (or another handle) has this directory open.
     #[error("{dir} is in use by another process")]
     Locked {
-        /// The directory that was asked for.
+        /// The database directory.
         dir: PathBuf,
     },
     /// The operating system refused an operation. Reads may be tried again.
     #[error("failed to {op} {file}: {source}")]
     Io {
-        /// What was attempted: `open`, `read`, `write`, `sync` …
+        /// The operation, such as `open`, `read`, `write` or `sync`.
         op: &'static str,
-        /// On which file or directory.
+        /// The file or directory.
         file: PathBuf,
-        /// The system's own words.
+        /// The operating system's error.
         source: Arc<io::Error>,
-        /// The keys that were to be read, where that is known.
+        /// The keys that were being read, if known.
         keys: Option<Box<KeySpan>>,
     },
-    /// Stored bytes are not those that were written. Never retried, never "not found": ask a replica.
+    /// The stored data is corrupt. Do not retry or treat the key as missing; read it from another replica.
     #[error("corruption in {file} at offset {offset}: {what}")]
     Corruption {
         /// The damaged file.
         file: PathBuf,
-        /// Where in it.
+        /// The offset of the corruption in the file.
         offset: u64,
-        /// What was expected.
+        /// A description of the corruption.
         what: String,
-        /// The keys whose state is hidden, where that is known.
+        /// The keys that are unreadable as a result, if known.
         keys: Option<Box<KeySpan>>,
     },
     /// An earlier sync or log write failed, so what is durable is unknown. Stop the process and recover.
@@ -54,15 +53,15 @@ pub enum Error {
         /// The failure that poisoned it.
         cause: String,
     },
-    /// The disk is full. What was acknowledged is safe; try again when there is room.
+    /// The disk is full. Acknowledged writes are safe. Retry after freeing disk space.
     #[error("no space left for {file}{}", needed(*.needed_bytes))]
     NoSpace {
         /// The file that could not grow.
         file: PathBuf,
-        /// What must be free besides, where that is known.
+        /// How many more bytes must be freed, if known.
         needed_bytes: Option<u64>,
     },
-    /// More bytes wait for the log than [`Options::queue_bytes_max`](crate::Options) allows. Slow down, retry.
+    /// The write queue exceeds [`Options::queue_bytes_max`](crate::Options). Back off and retry.
     #[error("too many bytes are waiting to be written")]
     Overloaded,
     /// The file was written by a newer program.
@@ -72,7 +71,7 @@ pub enum Error {
         file: PathBuf,
         /// Its version.
         found: u32,
-        /// The newest version known here.
+        /// The newest version that this program supports.
         supported: u32,
     },
     /// Bytes that pass their checksum do not decode, so a program with another format wrote them. This is not damage.
@@ -83,18 +82,18 @@ pub enum Error {
         /// What could not be read.
         what: String,
     },
-    /// A key, head, body or write is beyond what the formats hold. The caller's mistake.
+    /// A key, head, body or write exceeds the limits of the file formats. This is a bug in the caller.
     #[error("{what} of {len} bytes is larger than {max}")]
     TooLarge {
-        /// Which part.
+        /// The part that is too large.
         what: &'static str,
         /// Its length.
         len: u64,
-        /// The longest allowed.
+        /// The maximum length.
         max: u64,
     },
-    /// The caller's own [`Fold`](crate::Fold) could not join the fragments of a key. They are all kept;
-    /// [`Db::get_fragments`](crate::Db::get_fragments) shows them.
+    /// The caller's [`Fold`](crate::Fold) failed on a key's fragments. They are all kept, and
+    /// [`Db::get_fragments`](crate::Db::get_fragments) returns them.
     #[error("the fragments of a key could not be folded: {cause}")]
     Fold {
         /// The key.
@@ -110,9 +109,9 @@ fn needed(bytes: Option<u64>) -> String {
 }
 
 impl Error {
-    /// The keys that could not be read; what is beside them can be. `None` when nothing can be said, and for
-    /// errors that stop everything.
-    pub fn hidden_keys(&self) -> Option<KeySpan> {
+    /// Returns the keys that this error makes unreadable; other keys are unaffected. Returns `None` if the
+    /// keys are unknown or the error affects the whole database.
+    pub fn unreadable_keys(&self) -> Option<KeySpan> {
         match self {
             Error::Corruption { keys, .. } | Error::Io { keys, .. } => keys.as_deref().cloned(),
             Error::Fold { key, .. } => Some(KeySpan::of_key(key)),
@@ -120,17 +119,17 @@ impl Error {
         }
     }
 
-    /// Says which keys an error hides, in place of what it said.
-    pub(crate) fn hiding(mut self, span: KeySpan) -> Error {
+    /// Sets the keys that this error makes unreadable.
+    pub(crate) fn with_keys(mut self, span: KeySpan) -> Error {
         if let Error::Corruption { keys, .. } | Error::Io { keys, .. } = &mut self {
             *keys = Some(Box::new(span));
         }
         self
     }
 
-    /// Wraps a failure of the file system, telling a full disk apart.
+    /// Wraps an I/O error. A full disk becomes `NoSpace`.
     pub(crate) fn io(op: &'static str, file: &Path, source: io::Error) -> Error {
-        // A limit of the process (`ulimit -f`) is as full as a disk.
+        // Treat a file size limit (`ulimit -f`) like a full disk.
         let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded, io::ErrorKind::FileTooLarge];
         if full.contains(&source.kind()) {
             return Error::NoSpace { file: file.to_owned(), needed_bytes: None };
@@ -138,22 +137,23 @@ impl Error {
         Error::Io { op, file: file.to_owned(), source: Arc::new(source), keys: None }
     }
 
-    /// A failed sync: what is durable is unknown from here on.
+    /// Returns the error for a failed sync, after which it is unknown what is durable.
     pub(crate) fn failed_sync(file: &Path, source: io::Error) -> Error {
         Error::Poisoned { cause: format!("failed to sync {}: {source}", file.display()) }
     }
 
-    /// A failed write of something whose effect must be known: the same.
+    /// Returns the error for a failed write whose effect must be known. Like a failed sync, it poisons the
+    /// database.
     pub(crate) fn failed_write(file: &Path, source: &io::Error) -> Error {
         Error::Poisoned { cause: format!("failed to write {}: {source}", file.display()) }
     }
 
-    /// Names what passes its checksum at a place and does not decode.
+    /// Returns the error for data that passes its checksum but does not decode.
     pub(crate) fn unknown_format(file: &Path, offset: u64, what: &str) -> Error {
         Error::UnknownFormat { path: file.to_owned(), what: format!("{what} at offset {offset}") }
     }
 
-    /// Names damage at a place.
+    /// Returns the error for corruption at `offset` of `file`.
     pub(crate) fn corruption(file: &Path, offset: u64, what: impl Into<String>) -> Error {
         Error::Corruption { file: file.to_owned(), offset, what: what.into(), keys: None }
     }

@@ -1,7 +1,7 @@
-//! One piece of a key's state as the engine holds it, and how pieces reduce to fewer.
+//! Fragments, and their reduction.
 //!
-//! In: fragments of one key, newest first. Out: the fewest fragments that mean the same. Deliberately absent:
-//! where fragments come from (memtable, table) and where reduced ones go.
+//! A fragment is one stored put, merge operand or remove (tombstone) of a key. `reduce` turns a key's
+//! fragments into the fewest equivalent ones, for memtables, flushes, compactions and exports.
 
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ use crate::limits::{BODY_BYTES_MAX, HEAD_BYTES_MAX};
 use crate::record::{Fold, Record, Winner};
 use crate::table::{Table, ValueFrame};
 
-/// What a fragment does to the older ones. The numbers are on disk: do not change.
+/// How a fragment affects older fragments. The numbers are stored on disk and must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
-    /// Complete: hides everything older.
+    /// A complete state, which shadows all older fragments.
     Put = 1,
-    /// Folds with what is older.
+    /// A merge operand, which is folded with older fragments.
     Merge = 2,
-    /// Hides everything older and is no state itself.
+    /// A tombstone, which shadows all older fragments and has no state.
     Remove = 3,
 }
 
@@ -38,7 +38,7 @@ impl Kind {
     }
 }
 
-/// Body bytes as they are stored: compressed at most once, at ingest.
+/// A body in its stored form. It is compressed at most once, when it is written.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Body {
     pub(crate) stored: Bytes,
@@ -51,7 +51,7 @@ impl Body {
         Body { raw_len: bytes.len() as u32, stored: bytes, zstd: false }
     }
 
-    /// The caller's bytes again. `None` when the compressed bytes do not hold them.
+    /// Returns the uncompressed body, or `None` if decompression fails.
     pub(crate) fn load(&self) -> Option<Bytes> {
         if !self.zstd {
             return Some(self.stored.clone());
@@ -74,7 +74,7 @@ pub(crate) struct Fragment {
     pub(crate) value: Value,
 }
 
-/// The fragments of one key, newest first. Nearly every key has one, which allocates nothing.
+/// The fragments of one key, newest first. Nearly every key has only one, which needs no allocation.
 pub(crate) type Fragments = SmallVec<[Fragment; 1]>;
 
 impl Fragment {
@@ -86,7 +86,7 @@ impl Fragment {
         self.kind != Kind::Merge
     }
 
-    /// Head and body; as [`Fragment::load_body`].
+    /// Converts the fragment to a record, loading its body like [`Fragment::load_body`].
     #[inline]
     pub(crate) fn into_record(self, key: &[u8]) -> Result<Record, Error> {
         let body = match self.value {
@@ -107,7 +107,7 @@ impl Fragment {
     }
 }
 
-/// Memory does not fail silently often; when a body held in memory cannot be decoded, say so plainly.
+/// Returns the error for an in-memory body that fails to decompress.
 fn damaged_in_memory(key: &[u8]) -> Error {
     Error::Corruption {
         file: "(memory)".into(),
@@ -117,15 +117,16 @@ fn damaged_in_memory(key: &[u8]) -> Error {
     }
 }
 
-/// How the reduction of a key ended up.
+/// The result of reducing a key's fragments.
 pub(crate) struct Reduced {
     /// Newest first.
     pub(crate) fragments: Fragments,
-    /// Whether the caller's fold refused, so that fragments stay apart.
+    /// Whether the fold failed, so that the fragments were kept separate.
     pub(crate) fold_failed: bool,
 }
 
-/// The one of some fragments (newest first, all of them state) that alone is the state of all, if their heads tell.
+/// Returns the fragment that supersedes all others, if [`Fold::wins`] can determine it from their heads.
+/// `fragments` must be newest first and contain no remove.
 pub(crate) fn winner<'a>(
     key: &[u8],
     mut fragments: impl Iterator<Item = &'a Fragment>,
@@ -140,10 +141,10 @@ pub(crate) fn winner<'a>(
     })
 }
 
-/// Makes the fewest fragments that mean the same as `fragments` (newest first).
+/// Reduces `fragments`, given newest first, to the fewest equivalent fragments.
 ///
-/// `bottom` says that nothing older of this key can exist: removes vanish, and a lone fragment is complete.
-/// `pack` turns a folded body into a stored one.
+/// `bottom` means that no older data of this key exists, so removes are dropped and a single merge becomes a
+/// put. `pack` converts a folded body to its stored form.
 pub(crate) fn reduce(
     key: &[u8],
     mut fragments: Fragments,
@@ -168,7 +169,7 @@ pub(crate) fn reduce(
         return Ok(Reduced { fragments, fold_failed: false });
     }
     if let Some(winner) = winner(key, fragments[..parts].iter(), fold) {
-        // Its body goes on as it is stored.
+        // Keep the winner's body in its stored form.
         let whole = Fragment { kind: whole_kind, ..winner.clone() };
         return Ok(Reduced { fragments: smallvec![whole], fold_failed: false });
     }
@@ -176,13 +177,14 @@ pub(crate) fn reduce(
     for part in &fragments[..parts] {
         match (part.load_body(key), &part.value) {
             (Ok(body), _) => records.push(Record { head: part.head.clone(), body }),
-            // No block to set aside: the parts stay apart, and the reader of the key is told.
+            // There is no block to mark as damaged. Keep the fragments separate, so that a read of the key
+            // reports the error.
             (Err(_), Value::Held(_)) => return Ok(unfolded(fragments, parts, bottom)),
             (Err(error), Value::At(..)) => return Err(error),
         }
     }
     match fold.fold(key, &records) {
-        // What is longer than the formats hold could be written but never read again.
+        // A record beyond the format's limits could be written, but never read again.
         Ok(Record { head, body }) if head.len() <= HEAD_BYTES_MAX && body.len() <= BODY_BYTES_MAX => {
             let folded = Fragment { kind: whole_kind, head, value: Value::Held(pack(body)) };
             Ok(Reduced { fragments: smallvec![folded], fold_failed: false })
@@ -191,7 +193,8 @@ pub(crate) fn reduce(
     }
 }
 
-/// The parts stay apart; what is known about "nothing older" stays too.
+/// Keeps the fragments separate after a failed fold. A trailing remove is kept too, unless this is the
+/// bottom.
 fn unfolded(mut fragments: Fragments, parts: usize, bottom: bool) -> Reduced {
     if bottom {
         fragments.truncate(parts);
@@ -204,7 +207,7 @@ mod tests {
     use super::*;
     use crate::record::FoldError;
 
-    /// Concatenates heads, oldest first; refuses when one is `!`, grows beyond all limits when one is `*`.
+    /// Concatenates heads, oldest first. Fails if a head is `!`, and exceeds the body limit if one is `*`.
     struct Concat;
 
     impl Fold for Concat {

@@ -1,7 +1,6 @@
-//! Half-open pieces of the ordered keys, as damage, exports and removals name them.
+//! Half-open key spans, which describe damage, exports and removals, and set operations on them.
 //!
-//! In: keys and spans. Out: whether one is in the other, and what is left of one without others. Deliberately
-//! absent: the bounds of a walk (`KeyRange`), which may be open at either end.
+//! Unlike a `KeyRange`, a span is always bounded at both ends.
 
 use std::ops::Bound;
 
@@ -10,45 +9,45 @@ use bytes::Bytes;
 /// The keys from `from` (included) to `to` (excluded).
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeySpan {
-    /// The first key inside.
+    /// The start of the span, inclusive.
     pub from: Bytes,
-    /// The first key behind.
+    /// The end of the span, exclusive.
     pub to: Bytes,
 }
 
 impl KeySpan {
-    /// One key alone.
+    /// Returns the span that contains only `key`.
     pub fn of_key(key: &[u8]) -> KeySpan {
         KeySpan { from: Bytes::copy_from_slice(key), to: successor(key) }
     }
 
-    /// Whether a key is inside.
+    /// Returns whether the span contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         self.from <= key && key < self.to.as_ref()
     }
 
-    /// What both hold; `None` if that is nothing.
+    /// Returns the intersection of two spans, or `None` if it is empty.
     pub fn intersection(&self, other: &KeySpan) -> Option<KeySpan> {
         let (from, to) = ((&self.from).max(&other.from).clone(), (&self.to).min(&other.to).clone());
         (from < to).then_some(KeySpan { from, to })
     }
 
-    /// The part that a walk with these bounds comes to.
+    /// Returns the part of the span within the given bounds.
     pub(crate) fn within(self, from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> Option<KeySpan> {
         let first = match from {
             Bound::Included(key) => Bytes::copy_from_slice(key),
             Bound::Excluded(key) => successor(key),
             Bound::Unbounded => Bytes::new(),
         };
-        let behind = match to {
+        let end = match to {
             Bound::Included(key) => successor(key),
             Bound::Excluded(key) => Bytes::copy_from_slice(key),
             Bound::Unbounded => self.to.clone(),
         };
-        self.intersection(&KeySpan { from: first, to: behind })
+        self.intersection(&KeySpan { from: first, to: end })
     }
 
-    /// What is left without `others`, which are in order and apart.
+    /// Returns the parts of the span outside `others`, which must be sorted and disjoint.
     pub(crate) fn without(&self, others: &[KeySpan]) -> Vec<KeySpan> {
         let mut left = Vec::new();
         let mut from = self.from.clone();
@@ -66,7 +65,7 @@ impl KeySpan {
     }
 }
 
-/// The next key after one.
+/// Returns the smallest key that is greater than `key`.
 pub(crate) fn successor(key: &[u8]) -> Bytes {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);
@@ -74,21 +73,21 @@ pub(crate) fn successor(key: &[u8]) -> Bytes {
     next.into()
 }
 
-/// Whether one of `spans`, which are in order and apart, holds a key.
+/// Returns whether any of `spans`, which must be sorted and disjoint, contains `key`.
 pub(crate) fn any_contains(spans: &[KeySpan], key: &[u8]) -> bool {
     let after = spans.partition_point(|span| span.from <= key);
     after.checked_sub(1).is_some_and(|at| spans[at].contains(key))
 }
 
-/// Adds a span to `spans`, which stay in order and apart: those that touch become one.
+/// Adds a span to a sorted, disjoint list, coalescing spans that overlap or touch.
 pub(crate) fn add(spans: &mut Vec<KeySpan>, mut span: KeySpan) {
     let first = spans.partition_point(|held| held.to < span.from);
-    let behind = spans.partition_point(|held| held.from <= span.to);
-    if first < behind {
+    let end = spans.partition_point(|held| held.from <= span.to);
+    if first < end {
         span.from = span.from.min(spans[first].from.clone());
-        span.to = span.to.max(spans[behind - 1].to.clone());
+        span.to = span.to.max(spans[end - 1].to.clone());
     }
-    spans.splice(first..behind.max(first), [span]);
+    spans.splice(first..end.max(first), [span]);
 }
 
 #[cfg(test)]

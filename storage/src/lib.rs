@@ -1,11 +1,12 @@
-//! Merganser's storage engine: an ordered, durable map of bytes, shaped for replicated state.
+//! Merganser's storage engine: a log-structured merge tree (LSM) with size-tiered compaction. Start with
+//! [`Db`].
 //!
-//! In: keys, and records of a *head* (clock and metadata) and a *body* (value), both opaque. Out: the same
-//! after any crash, folded where a key was written in fragments. Everything the operating system does goes
-//! through one seam, [`fs::Fs`], with a real and a simulated side.
+//! It maps byte keys to records. A [`Record`] has a *head* (causal metadata) and a *body* (the value). Both
+//! are opaque, so the engine knows nothing about rings, clocks or siblings. A key can be written in several
+//! *fragments*, which the caller's merge operator ([`Fold`]) combines during reads, flushes and compactions.
 //!
-//! Deliberately absent: rings, clocks and siblings (the crate does not know what a record means), networks,
-//! async code, and retries of failed syncs.
+//! All I/O is synchronous and goes through [`fs::Fs`], which has a real and a simulated implementation. A
+//! failed sync is never retried, because it leaves unknown what is durable.
 
 mod cache;
 mod compaction;

@@ -1,20 +1,19 @@
-//! How long things may be, checked at the door and again when decoding.
-//!
-//! In: operations. Out: `Error::TooLarge`. Deliberately absent: the product's own, tighter limits.
+//! The size limits of the file formats, which are checked when a write is submitted and again when it is
+//! decoded. The product's own limits are tighter.
 
 use crate::error::Error;
 use crate::record::Op;
 
-/// Longest key.
+/// Maximum size of a key.
 pub const KEY_BYTES_MAX: usize = 32 << 10;
-/// Longest head.
+/// Maximum size of a head.
 pub const HEAD_BYTES_MAX: usize = 16 << 20;
-/// Longest body.
+/// Maximum size of a body.
 pub const BODY_BYTES_MAX: usize = 64 << 20;
-/// Most bytes in one atomic write.
+/// Maximum size of one atomic write.
 pub const WRITE_BYTES_MAX: usize = 128 << 20;
 
-/// Refuses what the formats do not hold.
+/// Checks a write against the limits, and returns its size.
 pub(crate) fn check(ops: &[Op]) -> Result<usize, Error> {
     let within = |what, len: usize, max: usize| {
         if len > max { Err(Error::TooLarge { what, len: len as u64, max: max as u64 }) } else { Ok(()) }

@@ -1,66 +1,66 @@
-//! Keys as an ordered map in memory holds them: with their first bytes beside the pointer.
+//! Memtable keys that store a prefix inline, next to the pointer to the full key.
 //!
-//! A walk down a tree compares some twenty keys. When each is only a pointer, each comparison waits for memory; most
-//! are decided by the first bytes. In: keys. Out: the same order as that of their bytes. Deliberately absent: the map.
+//! A tree lookup compares about twenty keys, and each comparison through a pointer can miss the CPU cache.
+//! The inline prefix decides most comparisons, and the order is the same as that of the full keys.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// So many bytes of a key lie beside its pointer.
-pub(crate) const FIRST_BYTES: usize = 16;
+/// Length of the inline prefix.
+pub(crate) const PREFIX_BYTES: usize = 16;
 
-/// Anything that has its place in the order of keys.
-pub(crate) trait Placed {
-    /// The first bytes, as a number that is larger for larger keys.
-    fn first(&self) -> u128;
-    /// All of them.
+/// A key with a precomputed prefix. It lets borrowed and owned keys be compared.
+pub(crate) trait PrefixedKey {
+    /// Returns the prefix as a number that preserves key order.
+    fn prefix(&self) -> u128;
+    /// Returns the full key.
     fn bytes(&self) -> &[u8];
 }
 
-impl Ord for dyn Placed + '_ {
+impl Ord for dyn PrefixedKey + '_ {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.first().cmp(&other.first()).then_with(|| self.bytes().cmp(other.bytes()))
+        self.prefix().cmp(&other.prefix()).then_with(|| self.bytes().cmp(other.bytes()))
     }
 }
 
-impl PartialOrd for dyn Placed + '_ {
+impl PartialOrd for dyn PrefixedKey + '_ {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for dyn Placed + '_ {
+impl PartialEq for dyn PrefixedKey + '_ {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for dyn Placed + '_ {}
+impl Eq for dyn PrefixedKey + '_ {}
 
-/// A key in a map.
+/// An owned key in a map.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MapKey {
-    // Compared first, as the order of fields says.
-    first: u128,
+    // The derived ordering compares this field first.
+    prefix: u128,
     bytes: Bytes,
 }
 
 impl MapKey {
     pub(crate) fn new(bytes: Bytes) -> MapKey {
-        MapKey { first: first(&bytes), bytes }
+        MapKey { prefix: prefix(&bytes), bytes }
     }
 
-    /// The key itself, which shares its bytes.
+    /// Returns the full key.
     pub(crate) fn key(&self) -> &Bytes {
         &self.bytes
     }
 }
 
-impl Placed for MapKey {
-    fn first(&self) -> u128 {
-        self.first
+impl PrefixedKey for MapKey {
+    fn prefix(&self) -> u128 {
+        self.prefix
     }
 
     fn bytes(&self) -> &[u8] {
@@ -68,27 +68,27 @@ impl Placed for MapKey {
     }
 }
 
-impl<'a> Borrow<dyn Placed + 'a> for MapKey {
-    fn borrow(&self) -> &(dyn Placed + 'a) {
+impl<'a> Borrow<dyn PrefixedKey + 'a> for MapKey {
+    fn borrow(&self) -> &(dyn PrefixedKey + 'a) {
         self
     }
 }
 
-/// A key that is looked for.
-pub(crate) struct Sought<'a> {
-    first: u128,
+/// A borrowed key for lookups.
+pub(crate) struct LookupKey<'a> {
+    prefix: u128,
     bytes: &'a [u8],
 }
 
-impl<'a> Sought<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Sought<'a> {
-        Sought { first: first(bytes), bytes }
+impl<'a> LookupKey<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> LookupKey<'a> {
+        LookupKey { prefix: prefix(bytes), bytes }
     }
 }
 
-impl Placed for Sought<'_> {
-    fn first(&self) -> u128 {
-        self.first
+impl PrefixedKey for LookupKey<'_> {
+    fn prefix(&self) -> u128 {
+        self.prefix
     }
 
     fn bytes(&self) -> &[u8] {
@@ -96,10 +96,10 @@ impl Placed for Sought<'_> {
     }
 }
 
-/// Shorter keys are filled up with zeros; whole keys decide between those that look the same then.
-fn first(bytes: &[u8]) -> u128 {
-    let mut padded = [0; FIRST_BYTES];
-    let len = bytes.len().min(FIRST_BYTES);
+/// Returns a key's prefix, padded with zeros. Ties are broken by comparing the full keys.
+fn prefix(bytes: &[u8]) -> u128 {
+    let mut padded = [0; PREFIX_BYTES];
+    let len = bytes.len().min(PREFIX_BYTES);
     padded[..len].copy_from_slice(&bytes[..len]);
     u128::from_be_bytes(padded)
 }
@@ -119,9 +119,9 @@ mod tests {
         keys.extend((14..20).map(|len| [&long[..len], b"\0"].concat()));
         for a in &keys {
             for b in &keys {
-                let (held, sought) = (MapKey::new(a.clone().into()), Sought::new(b));
+                let (held, sought) = (MapKey::new(a.clone().into()), LookupKey::new(b));
                 assert_eq!(held.cmp(&MapKey::new(b.clone().into())), a.cmp(b), "{a:?} {b:?}");
-                let (held, sought): (&dyn Placed, &dyn Placed) = (&held, &sought);
+                let (held, sought): (&dyn PrefixedKey, &dyn PrefixedKey) = (&held, &sought);
                 assert_eq!(held.cmp(sought), a.cmp(b), "{a:?} {b:?}");
             }
         }

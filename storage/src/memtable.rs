@@ -1,9 +1,8 @@
-//! The newest part of the data, in memory and ordered.
+//! The memtable: the newest writes, sorted in memory.
 //!
-//! In: operations as the log has them, in log order, from one writer. Out: fragments of a key, newest first,
-//! and ordered walks. Keys and small values are slices of the log frame they were written with, so an insert
-//! allocates nothing of its own. Deliberately absent: durability (the log) and snapshots of single keys in
-//! time: one record per key, newer operations replace or stack.
+//! One writer inserts operations in log order. Keys and small values are slices of their WAL frame, so an
+//! insert does not copy them. Each key has one entry: a put or remove replaces it, and a merge is stacked on
+//! it. No old versions are kept, so there are no snapshots.
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
@@ -16,22 +15,23 @@ use parking_lot::{RwLock, RwLockReadGuard};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fragment::{Body, Fragment, Fragments, Kind, Value, reduce};
-use crate::map_key::{FIRST_BYTES, MapKey, Placed, Sought};
+use crate::map_key::{LookupKey, MapKey, PREFIX_BYTES, PrefixedKey};
 use crate::record::{Fold, Winner};
 
 const SHARDS: usize = 16;
-/// What a map entry costs beside the frame bytes, as measured: nodes of a tree to which keys come in no order are two thirds
-/// full, and the allocator rounds up.
+/// Measured memory overhead of an entry. With random inserts, B-tree nodes are two thirds full, and the
+/// allocator rounds up.
 const ENTRY_OVERHEAD_BYTES: usize = size_of::<(MapKey, Entry)>() * 2;
-/// Stacks of this height are folded while inserting, so that a hot key's reads stay cheap.
+/// A key's merge stack is folded on insert when it reaches this height, so that reads of a hot key stay
+/// cheap.
 const STACK_MAX: usize = 32;
-/// See [`touch`].
-const TOUCHED_AT_ONCE: usize = 16;
+/// Number of entries that [`prefetch`] loads at once.
+const PREFETCH_ENTRIES: usize = 16;
 
-/// Heads up to this length are offered to be folded at once.
+/// Heads up to this length are offered to [`Fold::fold_eagerly`].
 const SMALL_HEAD_BYTES_MAX: usize = 64;
 
-/// One key's stack. `older` is empty for nearly all keys and then allocates nothing.
+/// One key's stack of fragments. `older` is empty for nearly all keys, and then needs no allocation.
 struct Entry {
     newest: Fragment,
     /// Oldest first, so that a push is cheap.
@@ -50,13 +50,13 @@ impl Entry {
 
 pub(crate) type Group = (Bytes, Fragments);
 
-/// An ordered map in shards, so that readers rarely meet the writer.
+/// A sorted map, sharded so that readers rarely contend with the writer.
 pub(crate) struct Memtable {
     shards: [RwLock<BTreeMap<MapKey, Entry>>; SHARDS],
     bytes: AtomicUsize,
-    /// The log whose operations are in here.
+    /// The number of the log that holds this memtable's operations.
     pub(crate) log_number: u64,
-    /// Sequence of the first write that may be in here.
+    /// The sequence number of the first write that this memtable may hold.
     pub(crate) sequence_first: u64,
 }
 
@@ -70,12 +70,14 @@ impl Memtable {
         }
     }
 
-    /// Keys that begin alike share a shard. A walk over them merges nothing, where each comparison would have to follow two pointers.
+    /// Returns the key's shard. Keys with the same prefix share a shard, so scanning them needs no merge, in
+    /// which each comparison would follow two pointers.
     fn shard(&self, key: &[u8]) -> &RwLock<BTreeMap<MapKey, Entry>> {
-        &self.shards[xxh3_64(&key[..key.len().min(FIRST_BYTES)]) as usize % SHARDS]
+        &self.shards[xxh3_64(&key[..key.len().min(PREFIX_BYTES)]) as usize % SHARDS]
     }
 
-    /// Memory held, estimated from above: frames stay while any of their entries does.
+    /// Returns an upper estimate of the memory used. A WAL frame stays in memory while any entry points into
+    /// it.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
@@ -88,12 +90,12 @@ impl Memtable {
         self.shards.iter().all(|shard| shard.read().is_empty())
     }
 
-    /// Charges a log frame that entries point into.
+    /// Adds to the memory usage, for example for a WAL frame that entries point into.
     pub(crate) fn charge(&self, frame_bytes: usize) {
         self.bytes.fetch_add(frame_bytes, Ordering::Relaxed);
     }
 
-    /// `pack` turns a folded body into a stored one.
+    /// Inserts a fragment. `pack` converts a folded body to its stored form.
     pub(crate) fn insert(
         &self,
         key: Bytes,
@@ -115,9 +117,9 @@ impl Memtable {
             return;
         }
         if let (Some(newer), Some(older)) = (small_head(&fragment), small_head(&entry.newest))
-            && let Some(head) = fold.fold_at_once(&key, newer, older)
+            && let Some(head) = fold.fold_eagerly(&key, newer, older)
         {
-            // The older one's kind stays: what a put and a merge make is complete.
+            // Keep the older fragment's kind, because a put folded with a merge is still complete.
             entry.newest.head = head;
             return;
         }
@@ -134,26 +136,27 @@ impl Memtable {
         let previous = std::mem::replace(&mut entry.newest, fragment);
         entry.older.push(previous);
         if entry.older.len() % STACK_MAX == 0 {
-            self.charge(shrink(&key, entry, fold, pack));
+            self.charge(fold_stack(&key, entry, fold, pack));
         }
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Fragments {
         let shard = self.shard(key).read();
-        shard.get(&Sought::new(key) as &dyn Placed).map(Entry::fragments).unwrap_or_default()
+        shard.get(&LookupKey::new(key) as &dyn PrefixedKey).map(Entry::fragments).unwrap_or_default()
     }
 
-    /// The key before `to` that `n` keys from `from` on lie behind, itself counted; `None` if there are fewer. Writers wait, so `n` is small.
+    /// Returns the `n`-th last key in `from..to`, or `None` if there are fewer keys. Blocks the writer, so
+    /// `n` should be small.
     pub(crate) fn nth_before(&self, from: &[u8], to: &[u8], n: usize) -> Option<Bytes> {
         if from >= to {
             return None;
         }
         let shards: Vec<RwLockReadGuard<'_, BTreeMap<MapKey, Entry>>> =
             self.shards.iter().map(|shard| shard.read()).collect();
-        let (from, to) = (Bound::Included(Sought::new(from)), Bound::Excluded(Sought::new(to)));
-        let bounds = (placed(&from), placed(&to));
+        let (from, to) = (Bound::Included(LookupKey::new(from)), Bound::Excluded(LookupKey::new(to)));
+        let bounds = (as_dyn_bound(&from), as_dyn_bound(&to));
         let mut walks: Vec<Backwards<'_>> =
-            shards.iter().map(|shard| shard.range::<dyn Placed, _>(bounds).rev().peekable()).collect();
+            shards.iter().map(|shard| shard.range::<dyn PrefixedKey, _>(bounds).rev().peekable()).collect();
         let mut nth = None;
         for _ in 0..n {
             let last =
@@ -163,10 +166,11 @@ impl Memtable {
         nth.map(|(key, _)| key.key().clone())
     }
 
-    /// Up to `max` keys after `from`, in order. Writers wait meanwhile, so `max` is small; it is not 0.
+    /// Returns up to `max` keys of a range, in order. Blocks the writer, so `max` should be small. It must
+    /// not be 0.
     pub(crate) fn page(&self, from: Bound<&[u8]>, to: Bound<&[u8]>, max: usize) -> Vec<Group> {
         let mut page = Vec::new();
-        self.walk(from, to, |key, entry| {
+        self.visit_range(from, to, |key, entry| {
             page.reserve_exact(max - page.len());
             page.push((key.clone(), entry.fragments()));
             page.len() < max
@@ -174,38 +178,39 @@ impl Memtable {
         page
     }
 
-    /// Offers the keys after `from`, until one has several fragments or is not taken; the last one taken. Writers wait meanwhile.
+    /// Passes the keys of a range to `takes` until it returns false or a key has several fragments. Returns
+    /// the last accepted key. Blocks the writer.
     pub(crate) fn lend(
         &self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
         mut takes: impl FnMut(&[u8], &Fragment) -> bool,
     ) -> Option<Bytes> {
-        self.walk(from, to, |key, entry| entry.older.is_empty() && takes(key, &entry.newest))
+        self.visit_range(from, to, |key, entry| entry.older.is_empty() && takes(key, &entry.newest))
     }
 
-    /// Visits a range in order while `goes_on` says so; the last key of which it did.
-    fn walk(
+    /// Visits a range in order until `visit` returns false. Returns the last key for which it returned true.
+    fn visit_range(
         &self,
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
-        mut goes_on: impl FnMut(&Bytes, &Entry) -> bool,
+        mut visit: impl FnMut(&Bytes, &Entry) -> bool,
     ) -> Option<Bytes> {
         if range_is_empty(from, to) {
             return None;
         }
-        let beginning = first_bytes(from).filter(|first| first_bytes(to) == Some(first));
-        let (from, to) = (from.map(Sought::new), to.map(Sought::new));
-        let bounds = (placed(&from), placed(&to));
+        let beginning = shard_prefix(from).filter(|first| shard_prefix(to) == Some(first));
+        let (from, to) = (from.map(LookupKey::new), to.map(LookupKey::new));
+        let bounds = (as_dyn_bound(&from), as_dyn_bound(&to));
         if let Some(beginning) = beginning {
             let shard = self.shard(beginning).read();
-            let (mut entries, mut last) = (shard.range::<dyn Placed, _>(bounds), None);
+            let (mut entries, mut last) = (shard.range::<dyn PrefixedKey, _>(bounds), None);
             loop {
-                let batch: [_; TOUCHED_AT_ONCE] = std::array::from_fn(|_| entries.next());
-                touch(&batch);
+                let batch: [_; PREFETCH_ENTRIES] = std::array::from_fn(|_| entries.next());
+                prefetch(&batch);
                 for next in batch {
                     match next {
-                        Some((key, entry)) if goes_on(key.key(), entry) => last = Some(key.key()),
+                        Some((key, entry)) if visit(key.key(), entry) => last = Some(key.key()),
                         _ => return last.cloned(),
                     }
                 }
@@ -213,16 +218,18 @@ impl Memtable {
         }
         let shards: Vec<RwLockReadGuard<'_, BTreeMap<MapKey, Entry>>> =
             self.shards.iter().map(|shard| shard.read()).collect();
-        let mut walks: Vec<_> = shards.iter().map(|shard| shard.range::<dyn Placed, _>(bounds)).collect();
-        // Keys lie in the shards in no order: a heap finds the next one with fewer comparisons than a look at all.
+        let mut walks: Vec<_> =
+            shards.iter().map(|shard| shard.range::<dyn PrefixedKey, _>(bounds)).collect();
+        // Keys are spread over the shards by hash. A heap finds the next one with fewer comparisons than a
+        // linear search.
         let mut ahead = BinaryHeap::with_capacity(walks.len());
         for (shard, walk) in walks.iter_mut().enumerate() {
-            ahead.extend(walk.next().map(|first| Reverse((Ahead(first), shard))));
+            ahead.extend(walk.next().map(|first| Reverse((HeapEntry(first), shard))));
         }
         let mut last = None;
         while let Some(mut least) = ahead.peek_mut() {
-            let Reverse((Ahead((key, entry)), shard)) = &mut *least;
-            if !goes_on(key.key(), entry) {
+            let Reverse((HeapEntry((key, entry)), shard)) = &mut *least;
+            if !visit(key.key(), entry) {
                 break;
             }
             last = Some(key.key());
@@ -235,9 +242,10 @@ impl Memtable {
     }
 }
 
-/// Keys and heads lie all over the log's frames. A walk that reads a few bytes of many waits for memory once, and not once for each.
+/// Prefetches keys and heads, which are scattered over WAL frames, by reading a few bytes of each. The CPU
+/// cache misses then overlap.
 #[inline]
-fn touch(entries: &[Option<(&MapKey, &Entry)>]) {
+fn prefetch(entries: &[Option<(&MapKey, &Entry)>]) {
     let bytes = entries.iter().flatten().flat_map(|(key, entry)| {
         let head = &entry.newest.head;
         [key.key().first(), head.get(head.len() / 2), head.last()]
@@ -245,52 +253,54 @@ fn touch(entries: &[Option<(&MapKey, &Entry)>]) {
     std::hint::black_box(bytes.flatten().fold(0, |sum, byte| sum ^ byte));
 }
 
-/// The bytes of a bound that choose a shard, if it has so many. All keys between two bounds that agree in them lie in that shard.
-fn first_bytes(bound: Bound<&[u8]>) -> Option<&[u8]> {
+/// Returns the prefix of a bound, if the key is long enough. All keys between two bounds with the same prefix
+/// are in one shard.
+fn shard_prefix(bound: Bound<&[u8]>) -> Option<&[u8]> {
     match bound {
-        Bound::Included(key) | Bound::Excluded(key) => key.get(..FIRST_BYTES),
+        Bound::Included(key) | Bound::Excluded(key) => key.get(..PREFIX_BYTES),
         Bound::Unbounded => None,
     }
 }
 
-/// An entry by its key.
-struct Ahead<'a>((&'a MapKey, &'a Entry));
+/// A heap entry, ordered by its key.
+struct HeapEntry<'a>((&'a MapKey, &'a Entry));
 
-impl Ord for Ahead<'_> {
+impl Ord for HeapEntry<'_> {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         self.0.0.cmp(other.0.0)
     }
 }
 
-impl PartialOrd for Ahead<'_> {
+impl PartialOrd for HeapEntry<'_> {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Ahead<'_> {
+impl PartialEq for HeapEntry<'_> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Ahead<'_> {}
+impl Eq for HeapEntry<'_> {}
 
-/// The same keys in reverse.
+/// A reverse iterator over a shard.
 type Backwards<'a> = std::iter::Peekable<std::iter::Rev<map::Range<'a, MapKey, Entry>>>;
 
-fn placed<'a>(bound: &'a Bound<Sought<'_>>) -> Bound<&'a (dyn Placed + 'a)> {
-    bound.as_ref().map(|key| key as &dyn Placed)
+fn as_dyn_bound<'a>(bound: &'a Bound<LookupKey<'_>>) -> Bound<&'a (dyn PrefixedKey + 'a)> {
+    bound.as_ref().map(|key| key as &dyn PrefixedKey)
 }
 
-/// The head of a fragment that is small, has no body and is state.
+/// Returns the fragment's head if it is small, there is no body, and the fragment is not a remove.
 fn small_head(fragment: &Fragment) -> Option<&Bytes> {
     let Value::Held(body) = &fragment.value else { return None };
     let small = body.raw_len == 0 && fragment.head.len() <= SMALL_HEAD_BYTES_MAX;
     (small && fragment.kind != Kind::Remove).then_some(&fragment.head)
 }
 
-/// `BTreeMap::range` panics on ranges that end before they start; bounds come from callers.
+/// Returns whether a range is empty. `BTreeMap::range` panics if a range ends before it starts, and the
+/// bounds come from callers.
 fn range_is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     match (from, to) {
         (Bound::Included(a), Bound::Included(b)) => a > b,
@@ -299,9 +309,9 @@ fn range_is_empty(from: Bound<&[u8]>, to: Bound<&[u8]>) -> bool {
     }
 }
 
-/// Folds a stack; how many bytes that takes beside the frames, which stay.
-fn shrink(key: &Bytes, entry: &mut Entry, fold: &dyn Fold, pack: &mut dyn FnMut(Bytes) -> Body) -> usize {
-    // A refusal leaves the stack as it is; it is tried again when the stack has grown as much again.
+/// Folds a key's stack. Returns the additional memory used, since the WAL frames stay allocated.
+fn fold_stack(key: &Bytes, entry: &mut Entry, fold: &dyn Fold, pack: &mut dyn FnMut(Bytes) -> Body) -> usize {
+    // If the fold fails, keep the stack, and retry after another `STACK_MAX` merges.
     let Ok(reduced) = reduce(key, entry.fragments(), false, fold, pack) else { return 0 };
     if reduced.fold_failed {
         return 0;
@@ -353,15 +363,15 @@ mod tests {
         assert!(table.get(b"k").len() <= STACK_MAX + 1);
     }
 
-    /// Strings heads together at once, but none of the key `apart`.
-    struct AtOnce;
+    /// Concatenates heads eagerly, except for the key `apart`.
+    struct EagerConcat;
 
-    impl Fold for AtOnce {
+    impl Fold for EagerConcat {
         fn fold(&self, _key: &[u8], _newest_first: &[Record]) -> Result<Record, FoldError> {
             Err(FoldError("not needed".into()))
         }
 
-        fn fold_at_once(&self, key: &[u8], newer: &Bytes, older: &Bytes) -> Option<Bytes> {
+        fn fold_eagerly(&self, key: &[u8], newer: &Bytes, older: &Bytes) -> Option<Bytes> {
             (key != b"apart").then(|| [&older[..], newer].concat().into())
         }
     }
@@ -369,8 +379,9 @@ mod tests {
     #[test]
     fn small_fragments_without_a_body_are_folded_at_once_where_the_caller_can() {
         let table = Memtable::new(1, 1);
-        let insert =
-            |key: &'static str, fragment| table.insert(Bytes::from(key), fragment, &AtOnce, &mut Body::raw);
+        let insert = |key: &'static str, fragment| {
+            table.insert(Bytes::from(key), fragment, &EagerConcat, &mut Body::raw)
+        };
         for head in ["a", "b", "c"] {
             insert("counter", fragment(Kind::Merge, head));
             insert("apart", fragment(Kind::Merge, head));
@@ -381,7 +392,7 @@ mod tests {
         insert("put", fragment(Kind::Put, "a"));
         insert("put", fragment(Kind::Merge, "b"));
         assert_eq!((heads(&table.get(b"put")), table.get(b"put")[0].kind), (vec!["ab".into()], Kind::Put));
-        // A remove is no state, a body is not small.
+        // Neither a remove nor a fragment with a body is folded eagerly.
         insert("put", Fragment::remove());
         insert("put", fragment(Kind::Merge, "c"));
         assert_eq!(heads(&table.get(b"put")), ["c", ""]);

@@ -1,9 +1,8 @@
-//! Many sorted sources as one.
+//! The merging iterator, which combines sorted sources (memtables and runs, newest first) into one.
 //!
-//! In: sources of key groups, newest source first. Out: each key once, its fragments newest first; and the gaps
-//! that a source could not read. In a gap only those keys are given whose state does not depend on what was not
-//! read, as reads of single keys do, unless the caller asks for what lies above damage. Deliberately absent: folding and
-//! the bounds of a range; sources know their own.
+//! It yields each key once, with its unfolded fragments newest first, and a *gap* for each span that a source
+//! could not read. Within a gap it yields only keys whose state does not depend on the unreadable data, as
+//! point lookups do, unless `above_damage` is set. Each source applies the range bounds itself.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -17,99 +16,103 @@ use crate::key_span::KeySpan;
 use crate::loan::{Loan, precedes};
 use crate::memtable::{Group, Memtable};
 
-/// Keys of a source that could not be read.
+/// A span of keys that a source could not read.
 pub(crate) struct Gap {
     pub(crate) keys: KeySpan,
     pub(crate) error: Error,
 }
 
-/// What a walk comes to next.
-pub(crate) enum Found {
+/// An item of a source: a key with its fragments, or a gap.
+pub(crate) enum SourceItem {
     Group(Group),
     Gap(Gap),
 }
 
-impl Found {
+impl SourceItem {
     fn position(&self) -> &Bytes {
         match self {
-            Found::Group((key, _)) => key,
-            Found::Gap(gap) => &gap.keys.from,
+            SourceItem::Group((key, _)) => key,
+            SourceItem::Gap(gap) => &gap.keys.from,
         }
     }
 
     fn is_gap(&self) -> bool {
-        matches!(self, Found::Gap(_))
+        matches!(self, SourceItem::Gap(_))
     }
 }
 
-/// Keys in strictly increasing order, each with its fragments newest first; no key inside a gap.
+/// A sorted input. It yields keys in strictly increasing order, each with its fragments newest first, and no
+/// key inside a gap.
 pub(crate) trait Source: Send {
-    fn next(&mut self) -> Result<Option<Found>, Error>;
+    fn next(&mut self) -> Result<Option<SourceItem>, Error>;
 
-    /// Lends what `next` would give before `limit`, and goes past that. The source may stop at any key.
+    /// Lends the records before `limit` that `next` would return, and advances past them. May stop at any
+    /// key.
     fn lend(&mut self, _limit: Option<&[u8]>, _loan: &mut Loan) -> Result<(), Error> {
         Ok(())
     }
 
-    /// Whether `gave_up` is false of every key.
-    fn is_whole(&self) -> bool {
+    /// Returns true if `is_excised` is false for every key.
+    fn is_intact(&self) -> bool {
         true
     }
 
-    /// Whether what this source held of a key was given up, so that nothing older of it counts either.
-    fn gave_up(&self, _key: &[u8]) -> bool {
+    /// Returns whether this source's data for a key was excised, which also shadows all older data.
+    fn is_excised(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// Whether the source may hold a key that lies in one of its gaps.
+    /// Returns whether the source may hold a key that lies in one of its gaps.
     fn may_hold(&self, _key: &[u8]) -> bool {
         true
     }
 }
 
-struct Lane {
+struct Input {
     source: Box<dyn Source>,
-    next: Option<Found>,
-    /// The gap that was told last.
+    next: Option<SourceItem>,
+    /// The most recently reported gap.
     gap: Option<KeySpan>,
 }
 
-/// The merge of sources.
-pub(crate) struct Merged {
-    lanes: Vec<Lane>,
+/// An iterator that merges several sources.
+pub(crate) struct MergingIterator {
+    inputs: Vec<Input>,
     started: bool,
-    /// No source has given anything up, or has told of a gap.
-    is_whole: bool,
-    /// What a gap hides counts as given up: the keys that come are those that [`crate::Db::excise`] leaves.
+    /// True while no source has an excised span or has reported a gap.
+    is_intact: bool,
+    /// Whether to treat gaps as excised, which yields the keys as [`crate::Db::excise`] will leave them.
     pub(crate) above_damage: bool,
 }
 
-impl Merged {
-    /// `sources` are ordered from newest to oldest.
-    pub(crate) fn new(sources: Vec<Box<dyn Source>>) -> Merged {
-        let is_whole = sources.iter().all(|source| source.is_whole());
-        let lanes = sources.into_iter().map(|source| Lane { source, next: None, gap: None }).collect();
-        Merged { lanes, started: false, is_whole, above_damage: false }
+impl MergingIterator {
+    /// Creates an iterator over `sources`, which must be ordered newest first.
+    pub(crate) fn new(sources: Vec<Box<dyn Source>>) -> MergingIterator {
+        let is_intact = sources.iter().all(|source| source.is_intact());
+        let inputs = sources.into_iter().map(|source| Input { source, next: None, gap: None }).collect();
+        MergingIterator { inputs, started: false, is_intact, above_damage: false }
     }
 
-    pub(crate) fn next(&mut self) -> Result<Option<Found>, Error> {
+    pub(crate) fn next(&mut self) -> Result<Option<SourceItem>, Error> {
         if !self.started {
-            for lane in &mut self.lanes {
-                lane.next = lane.source.next()?;
+            for input in &mut self.inputs {
+                input.next = input.source.next()?;
             }
             self.started = true;
         }
         loop {
-            // Runs are few, so a walk over them beats a heap's bookkeeping. A gap comes before a key.
+            // There are few runs, so a linear search is faster than a heap. A gap sorts before a key.
             let ahead =
-                self.lanes.iter().enumerate().filter_map(|(at, lane)| Some((lane.next.as_ref()?, at)));
+                self.inputs.iter().enumerate().filter_map(|(at, input)| Some((input.next.as_ref()?, at)));
             let first = ahead.min_by_key(|(found, _)| (&found.position()[..], !found.is_gap()));
             let Some((_, at)) = first else { return Ok(None) };
-            let mut found = self.lanes[at].advance()?.expect("it was looked at");
+            let mut found = self.inputs[at].advance()?.expect("the input has a peeked item");
             match &mut found {
-                Found::Gap(gap) => (self.lanes[at].gap, self.is_whole) = (Some(gap.keys.clone()), false),
-                Found::Group((key, fragments)) => {
-                    if !self.complete(key, at, fragments)? {
+                SourceItem::Gap(gap) => {
+                    (self.inputs[at].gap, self.is_intact) = (Some(gap.keys.clone()), false)
+                }
+                SourceItem::Group((key, fragments)) => {
+                    if !self.collect_fragments(key, at, fragments)? {
                         continue;
                     }
                 }
@@ -118,19 +121,20 @@ impl Merged {
         }
     }
 
-    /// Lends the keys ahead for as long as each is in one source alone. What follows is for [`Merged::next`].
+    /// Lends the next keys for as long as each is in only one source. Use [`MergingIterator::next`] for the
+    /// key after them.
     pub(crate) fn lend(&mut self, loan: &mut Loan) -> Result<(), Error> {
-        while self.is_whole {
-            let mut ahead = self.lanes.iter_mut().filter(|lane| lane.next.is_some());
+        while self.is_intact {
+            let mut ahead = self.inputs.iter_mut().filter(|input| input.next.is_some());
             let Some(mut first) = ahead.next() else { break };
             let mut limit = None;
             for mut other in ahead {
                 if other.position() < first.position() {
                     std::mem::swap(&mut first, &mut other);
                 }
-                limit = Lane::position(other).filter(|position| precedes(position, limit)).or(limit);
+                limit = Input::position(other).filter(|position| precedes(position, limit)).or(limit);
             }
-            let Some(Found::Group((key, fragments))) = &first.next else { break };
+            let Some(SourceItem::Group((key, fragments))) = &first.next else { break };
             if !(precedes(key, limit) && loan.lend_fragments(key, fragments)) {
                 break;
             }
@@ -140,26 +144,34 @@ impl Merged {
         Ok(())
     }
 
-    /// Makes `fragments`, which the lane `first` had of a key, all that counts of the key; every source goes past it. False: that cannot be told.
+    /// Adds the key's older fragments to `fragments`, which came from input `first`, and advances every
+    /// source past the key. Returns false if the key's state depends on a gap.
     #[inline]
-    fn complete(&mut self, key: &[u8], first: usize, fragments: &mut Fragments) -> Result<bool, Error> {
+    fn collect_fragments(
+        &mut self,
+        key: &[u8],
+        first: usize,
+        fragments: &mut Fragments,
+    ) -> Result<bool, Error> {
         let (mut is_complete, mut is_known) = (false, true);
-        for (at, lane) in self.lanes.iter_mut().enumerate() {
-            let has_key = at > first && matches!(&lane.next, Some(Found::Group((next, _))) if next == key);
-            let older = if has_key { lane.advance()? } else { None };
+        for (at, input) in self.inputs.iter_mut().enumerate() {
+            let has_key =
+                at > first && matches!(&input.next, Some(SourceItem::Group((next, _))) if next == key);
+            let older = if has_key { input.advance()? } else { None };
             if is_complete || !is_known {
                 continue;
             }
-            let is_in_gap = lane.gap.as_ref().is_some_and(|gap| gap.contains(key));
-            if lane.source.gave_up(key) || (is_in_gap && self.above_damage && lane.source.may_hold(key)) {
+            let is_in_gap = input.gap.as_ref().is_some_and(|gap| gap.contains(key));
+            if input.source.is_excised(key) || (is_in_gap && self.above_damage && input.source.may_hold(key))
+            {
                 if at <= first {
                     fragments.clear();
                 }
                 fragments.push(Fragment::remove());
             } else if is_in_gap {
-                is_known = !lane.source.may_hold(key);
+                is_known = !input.source.may_hold(key);
                 continue;
-            } else if let Some(Found::Group((_, older))) = older {
+            } else if let Some(SourceItem::Group((_, older))) = older {
                 fragments.extend(older);
             } else if at < first {
                 continue;
@@ -170,18 +182,18 @@ impl Merged {
     }
 }
 
-impl Lane {
+impl Input {
     fn position(&self) -> Option<&[u8]> {
         self.next.as_ref().map(|found| &found.position()[..])
     }
 
-    /// Gives what lies ahead, and looks at what follows.
+    /// Returns the peeked item and peeks the next one.
     #[inline]
-    fn advance(&mut self) -> Result<Option<Found>, Error> {
+    fn advance(&mut self) -> Result<Option<SourceItem>, Error> {
         let following = self.source.next()?;
         debug_assert!(
             match (&self.next, &following) {
-                (Some(Found::Group((key, _))), Some(following)) => following.position() > key,
+                (Some(SourceItem::Group((key, _))), Some(following)) => following.position() > key,
                 _ => true,
             },
             "sources are sorted"
@@ -190,7 +202,7 @@ impl Lane {
     }
 }
 
-/// A memtable as a source, read in pages so that its writer waits only briefly.
+/// A memtable as a source. It is read in batches, so that the writer is blocked only briefly.
 pub(crate) struct MemtableSource {
     memtable: Arc<Memtable>,
     from: Bound<Vec<u8>>,
@@ -201,7 +213,7 @@ pub(crate) struct MemtableSource {
 
 const PAGE_KEYS_MIN: usize = 16;
 const PAGE_KEYS_MAX: usize = 512;
-/// So much is lent at once; the writer waits meanwhile.
+/// Maximum bytes lent per lock acquisition, since the writer is blocked meanwhile.
 const LOAN_BYTES_MAX: usize = 128 << 10;
 
 impl MemtableSource {
@@ -209,7 +221,7 @@ impl MemtableSource {
         MemtableSource { memtable, from, to, page: VecDeque::new(), page_keys: PAGE_KEYS_MIN }
     }
 
-    fn turn_page(&mut self) {
+    fn next_page(&mut self) {
         let from = self.from.as_ref().map(Vec::as_slice);
         let to = self.to.as_ref().map(Vec::as_slice);
         self.page = self.memtable.page(from, to, self.page_keys).into();
@@ -221,11 +233,11 @@ impl MemtableSource {
 }
 
 impl Source for MemtableSource {
-    fn next(&mut self) -> Result<Option<Found>, Error> {
+    fn next(&mut self) -> Result<Option<SourceItem>, Error> {
         if self.page.is_empty() {
-            self.turn_page();
+            self.next_page();
         }
-        Ok(self.page.pop_front().map(Found::Group))
+        Ok(self.page.pop_front().map(SourceItem::Group))
     }
 
     fn lend(&mut self, limit: Option<&[u8]>, loan: &mut Loan) -> Result<(), Error> {
@@ -237,22 +249,22 @@ impl Source for MemtableSource {
         }
         loop {
             let (from, to) = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));
-            let pause_at = loan.room.bytes.saturating_sub(LOAN_BYTES_MAX);
+            let pause_at = loan.budget.bytes.saturating_sub(LOAN_BYTES_MAX);
             let last = self.memtable.lend(from, to, |key, alone| {
-                loan.room.bytes > pause_at
+                loan.budget.bytes > pause_at
                     && precedes(key, limit)
                     && loan.lend_fragments(key, std::slice::from_ref(alone))
             });
             let Some(last) = last else { return Ok(()) };
             self.from = Bound::Excluded(last.to_vec());
-            if loan.room.bytes > pause_at {
+            if loan.budget.bytes > pause_at {
                 return Ok(());
             }
         }
     }
 }
 
-/// Whether a key is not yet in a range that starts at `from`.
+/// Returns whether a key is before a range that starts at `from`.
 pub(crate) fn is_before(key: &[u8], from: &Bound<Vec<u8>>) -> bool {
     match from {
         Bound::Included(first) => key < first.as_slice(),
@@ -261,7 +273,7 @@ pub(crate) fn is_before(key: &[u8], from: &Bound<Vec<u8>>) -> bool {
     }
 }
 
-/// Whether a key is beyond a range that ends at `to`.
+/// Returns whether a key is after a range that ends at `to`.
 pub(crate) fn is_after(key: &[u8], to: &Bound<Vec<u8>>) -> bool {
     match to {
         Bound::Included(last) => key > last.as_slice(),
@@ -275,10 +287,10 @@ mod tests {
     use super::*;
     use crate::fragment::{Body, Kind, Value};
 
-    struct Listed(VecDeque<Found>);
+    struct Listed(VecDeque<SourceItem>);
 
     impl Source for Listed {
-        fn next(&mut self) -> Result<Option<Found>, Error> {
+        fn next(&mut self) -> Result<Option<SourceItem>, Error> {
             Ok(self.0.pop_front())
         }
 
@@ -292,23 +304,25 @@ mod tests {
         let found = |row: &'static str| {
             if let Some((from, to)) = row.split_once('-') {
                 let keys = KeySpan { from: Bytes::from(from), to: Bytes::from(to) };
-                return Found::Gap(Gap { keys, error: Error::Overloaded });
+                return SourceItem::Gap(Gap { keys, error: Error::Overloaded });
             }
             let (kind, dividing) = if row.contains(':') { (Kind::Put, ':') } else { (Kind::Merge, '=') };
             let (key, head) = row.split_once(dividing).expect("a key and a head");
             let value = Value::Held(Body::default());
-            Found::Group((Bytes::from(key), [Fragment { kind, head: Bytes::from(head), value }].into()))
+            SourceItem::Group((Bytes::from(key), [Fragment { kind, head: Bytes::from(head), value }].into()))
         };
         Box::new(Listed(rows.split_whitespace().map(found).collect()))
     }
 
     fn check(sources: &[&'static str], expected: &str) {
-        let mut merged = Merged::new(sources.iter().map(|rows| listed(rows)).collect());
+        let mut merged = MergingIterator::new(sources.iter().map(|rows| listed(rows)).collect());
         let mut seen = Vec::new();
         while let Some(found) = merged.next().expect("no source fails") {
             seen.push(match found {
-                Found::Gap(gap) => format!("{:?}-{:?}", gap.keys.from, gap.keys.to).replace(['b', '"'], ""),
-                Found::Group((key, fragments)) => {
+                SourceItem::Gap(gap) => {
+                    format!("{:?}-{:?}", gap.keys.from, gap.keys.to).replace(['b', '"'], "")
+                }
+                SourceItem::Group((key, fragments)) => {
                     let heads: Vec<_> =
                         fragments.iter().map(|part| String::from_utf8_lossy(&part.head)).collect();
                     format!("{}={}", String::from_utf8_lossy(&key), heads.join(","))
@@ -325,8 +339,9 @@ mod tests {
     }
 
     #[test]
-    fn in_a_gap_only_what_does_not_depend_on_it_is_told() {
-        // Complete above the gap, a fragment above it, below it, below it but surely not in it, and behind.
+    fn a_gap_yields_only_keys_that_do_not_depend_on_it() {
+        // The keys: a put above the gap, a merge above it, a key below it, one below it that the filter
+        // excludes, and one after it.
         check(&["k:new l=new", "c-p", "m:old nx:old p:old"], "c-p k=new nx=old p=old");
         check(&["c-d d-e e=1", "c:old d:old"], "c-d d-e e=1");
     }

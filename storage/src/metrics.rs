@@ -1,23 +1,22 @@
-//! What the engine counts.
+//! The engine's counters, which the log thread, flushes, compactions and reads update.
 //!
-//! In: increments from the log thread, flushes, compactions and reads. Out: a plain snapshot. Deliberately
-//! absent: names and formats of any monitoring system.
+//! `Db::metrics` returns a snapshot, which the caller exports to its monitoring system.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Syncs of the log are counted by how long they took: up to each of these, in microseconds, and beyond.
+/// Upper bounds of the WAL sync latency histogram's buckets, in microseconds.
 pub const SYNC_BOUNDS_MICROS: [u64; 14] = [
     100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000,
     5_000_000,
 ];
 
-/// How long syncs of the log took, each with the write before it.
+/// A histogram of WAL sync latency, including the write before each sync.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SyncTimes {
-    /// For each of [`SYNC_BOUNDS_MICROS`] those that took no longer, nor as little as the bound before; last, the others.
+    /// The non-cumulative count for each bucket of [`SYNC_BOUNDS_MICROS`], followed by the overflow bucket.
     pub counts: [u64; SYNC_BOUNDS_MICROS.len() + 1],
-    /// All together, in microseconds.
+    /// The sum of all latencies, in microseconds.
     pub micros: u64,
 }
 
@@ -35,29 +34,29 @@ macro_rules! counters {
         #[non_exhaustive]
         pub struct Metrics {
             $($(#[$doc])* pub $name: u64,)*
-            /// How long syncs of the log took.
+            /// WAL sync latency.
             pub sync_times: SyncTimes,
             /// Bytes in the active memtable.
             pub memtable_bytes: u64,
-            /// Frozen memtables that wait for their flush.
+            /// Frozen (immutable) memtables that are waiting to be flushed.
             pub memtables_frozen: u64,
-            /// Sorted runs: in so many places a read may have to look.
+            /// Sorted runs. A lookup may have to check one table in each.
             pub runs: u64,
-            /// Tables of which they consist.
+            /// Live tables.
             pub tables: u64,
-            /// Their bytes on disk.
+            /// Total size of the live tables.
             pub table_bytes: u64,
-            /// Keys in them; one that is in several runs counts several times.
+            /// Keys in all tables. A key counts once for each run that holds it.
             pub table_keys: u64,
-            /// 1 while the disk is full and no values are taken.
+            /// 1 while the disk is full and writes with values are rejected, otherwise 0.
             pub full: u64,
-            /// Bytes waiting for the log.
+            /// Bytes in the write queue.
             pub queue_bytes: u64,
             /// Bytes held by the block and value cache.
             pub cache_bytes: u64,
-            /// Blocks and values that are known to be damaged, and neither given up nor written anew.
+            /// Damaged spans (blocks and values) that have been neither excised nor rewritten.
             pub damaged_pieces: u64,
-            /// The last failure of background work that did not poison the database, empty if none.
+            /// The last background error that did not poison the database, or empty if there was none.
             pub background_error: String,
         }
 
@@ -78,7 +77,7 @@ counters! {
     commit_groups,
     /// Writes committed.
     writes,
-    /// Operations in them.
+    /// Operations committed.
     ops,
     /// Bytes that callers submitted.
     ingested_bytes,
@@ -86,7 +85,7 @@ counters! {
     log_bytes,
     /// Syncs of the log.
     log_syncs,
-    /// Writes refused because too much was waiting.
+    /// Writes rejected because the write queue was full.
     overloaded,
     /// Flushes of a memtable.
     flushes,
@@ -96,23 +95,23 @@ counters! {
     compactions,
     /// Bytes that compactions wrote.
     compacted_bytes,
-    /// Keys that flushes and compactions have gone through, those under way included.
+    /// Keys that flushes and compactions have processed, including running ones.
     merged_keys,
-    /// Keys whose fragments the caller's fold refused to join in the background.
+    /// Keys whose fragments failed to fold during a flush or compaction.
     folds_refused,
-    /// Reads that asked tables.
+    /// Table lookups that passed the key range and Bloom filter checks.
     table_lookups,
-    /// Table lookups that a filter answered.
+    /// Table lookups that the key range or the Bloom filter avoided.
     filter_skips,
     /// Blocks and values found in the cache.
     cache_hits,
-    /// Blocks and values that were not, and had to be read from files.
+    /// Blocks and values that missed the cache and were read from files.
     file_reads,
     /// Bytes that the verifier has read.
     verified_bytes,
-    /// Times that the verifier came to the end of all tables.
+    /// Completed verification passes over all tables.
     verify_passes,
-    /// Damaged pieces that were given up after their repair.
+    /// Damaged spans that were excised after their repair.
     excised_pieces,
 }
 
@@ -121,7 +120,7 @@ impl Counters {
         counter.fetch_add(amount, Ordering::Relaxed);
     }
 
-    /// A sync of the log that took so long.
+    /// Records a WAL sync and its latency.
     pub(crate) fn synced(&self, took: Duration) {
         let micros = took.as_micros() as u64;
         let place = SYNC_BOUNDS_MICROS.partition_point(|bound| *bound < micros);

@@ -1,7 +1,6 @@
-//! The names of the files in a database directory.
+//! The file names in a database directory.
 //!
-//! In: numbers. Out: paths, and numbers again from names found on disk. All files share one sequence of
-//! numbers, so no name is used twice. Deliberately absent: what is in the files.
+//! All files share one sequence of numbers, so no name is used twice.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +9,7 @@ pub(crate) const CURRENT: &str = "CURRENT";
 pub(crate) const CURRENT_TEMPORARY: &str = "CURRENT.tmp";
 const BALLAST: &str = "BALLAST";
 
-/// What a name says a file is.
+/// A file's type and number, parsed from its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FileKind {
     /// A write-ahead log.
@@ -21,12 +20,12 @@ pub(crate) enum FileKind {
     Table(u64),
     /// A manifest.
     Manifest(u64),
-    /// The pointer to the manifest in use.
+    /// The `CURRENT` file, which names the manifest in use.
     Current,
 }
 
 impl FileKind {
-    /// The number in the name, 0 for the one file without.
+    /// Returns the file number, or 0 for `CURRENT`.
     pub(crate) fn number(&self) -> u64 {
         match self {
             FileKind::Log(n) | FileKind::LogTemporary(n) | FileKind::Table(n) | FileKind::Manifest(n) => *n,
@@ -35,7 +34,7 @@ impl FileKind {
     }
 }
 
-/// Reads a name; `None` for files that are not ours to touch.
+/// Parses a file name. Returns `None` for other files, which recovery must not touch.
 pub(crate) fn file_kind(name: &str) -> Option<FileKind> {
     if name == CURRENT {
         return Some(FileKind::Current);
@@ -58,8 +57,8 @@ pub(crate) fn file_kind(name: &str) -> Option<FileKind> {
     number(stem).map(kind)
 }
 
-/// Whether a name in a database directory is one that a database gives its files; the lock apart, which is the
-/// directory's.
+/// Returns whether a file name belongs to a database. The lock file does not count, because it belongs to the
+/// directory.
 pub fn is_database_file(name: &str) -> bool {
     name == CURRENT_TEMPORARY || name == BALLAST || file_kind(name).is_some()
 }

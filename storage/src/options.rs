@@ -1,18 +1,18 @@
-//! What may be chosen when a database is opened.
+//! The options for opening a database.
 //!
-//! In: the caller's wishes. Out: `Options`, whose `Default` is what a server should use. Deliberately
-//! absent: anything per keyspace (durability travels with each write).
+//! `Options::default` suits a server. There are no per-keyspace options: each write specifies its own
+//! durability.
 
 use std::time::Duration;
 
 use crate::db::FormatCheck;
 
-/// Who does the background work.
+/// How background work is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Background {
     /// One log thread, one flush thread, and this many threads for compaction.
     Threads {
-        /// Compactions that may run at once; at least 1.
+        /// Number of compaction threads, at least 1.
         compaction: usize,
     },
     /// No threads: [`Db::step`](crate::Db::step) does one unit of work at a time, for simulation.
@@ -22,29 +22,30 @@ pub enum Background {
 /// Settings of a database. Sizes are targets, not exact bounds.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Who does the background work.
+    /// How background work is run.
     pub background: Background,
-    /// What a thread for compactions does first, such as lowering its priority. Those of log and flushes, for which
-    /// writers wait, do not.
-    pub begin_thread: fn(),
-    /// A memtable is frozen and flushed once it holds so many bytes.
+    /// Called at the start of each compaction thread, for example to lower its priority. It is not called for
+    /// the log and flush threads, because writers wait for those.
+    pub on_compaction_thread_start: fn(),
+    /// Size at which a memtable is frozen and flushed.
     pub memtable_bytes: usize,
-    /// Frozen memtables that may wait for their flush before commits wait.
+    /// Number of frozen (immutable) memtables at which writes stall.
     pub memtables_frozen_max: usize,
     /// Log files are pre-allocated to this size.
     pub log_file_bytes: u64,
-    /// Log files that are kept for reuse instead of being deleted.
+    /// Maximum number of obsolete log files that are kept for recycling.
     pub log_files_recycled_max: usize,
-    /// Room kept back for when the disk is full, so that a flush, an open or removes find some: a file of this size. While
-    /// it is gone, writes that hold values complete with `Error::NoSpace`. Twice a memtable is enough; 0 keeps none.
+    /// Size of the ballast file, which reserves space for flushes, opens and removes on a full disk. While
+    /// the ballast is released, writes with values fail with `Error::NoSpace`. Twice the memtable size is
+    /// enough. 0 disables it.
     pub ballast_bytes: u64,
-    /// Writes with `Durability::Interval` are synced at latest after this.
+    /// Maximum time until a write with `Durability::Interval` is synced.
     pub sync_interval: Duration,
-    /// Bytes that may wait for the log; beyond that writes complete with `Error::Overloaded`.
+    /// Maximum size of the write queue. Beyond it, writes fail with `Error::Overloaded`.
     pub queue_bytes_max: usize,
-    /// A group commit takes at most about this many bytes.
+    /// Approximate maximum size of a group commit.
     pub group_bytes_max: usize,
-    /// One budget for cached blocks and values; indexes and filters are charged to it.
+    /// Size of the cache for blocks and values. Indexes and filters are charged to it too.
     pub cache_bytes: u64,
     /// Target size of an uncompressed data block.
     pub block_bytes: usize,
@@ -52,34 +53,38 @@ pub struct Options {
     pub large_value_bytes: usize,
     /// zstd level for large values (negative levels are the fast ones).
     pub value_zstd_level: i32,
-    /// zstd level for data blocks of young tables.
+    /// zstd level for the data blocks of flushes and non-bottommost compactions.
     pub block_zstd_level: i32,
-    /// zstd level for data blocks of the oldest table, which are rewritten least.
+    /// zstd level for the data blocks of the bottommost run, which is rewritten least often.
     pub bottom_zstd_level: i32,
-    /// Filter bits per key; 10 gives about 1 % false positives. 0 writes no filters.
+    /// Bloom filter bits per key. 10 gives about 1 % false positives, and 0 disables filters.
     pub bloom_bits: usize,
-    /// Seed of filters and of the salts of logs. Kept in the manifest: only the first open's choice counts. The default is for
-    /// simulations: a server draws one, and tells nobody.
+    /// Seed of the Bloom filters and checksum salts. It is stored in the manifest, so only the first open's
+    /// value is used. The default is for simulations; a server should use a secret random value.
     pub hash_seed: u64,
-    /// Keys of a table at most: a merge of more writes several tables. It remembers eight bytes for each key of one.
+    /// Maximum number of keys per table. Larger compactions write several tables. Building a table takes
+    /// eight bytes of memory per key.
     pub table_keys_max: u64,
-    /// About how long a table gets at most.
+    /// Approximate maximum size of a table.
     pub table_bytes_max: u64,
-    /// A table is synced each time that so many bytes of it have been written, so that a sync of the log never waits for more.
+    /// Bytes between syncs while a table is written, which bounds the data that a WAL sync can queue behind.
     pub table_sync_bytes: u64,
-    /// Runs of similar size that are merged into one (the T of size-tiered T4).
+    /// Number of runs of similar size that size-tiered compaction merges into one.
     pub tier_fanout: usize,
-    /// Part of the tables, in percent, that must be overwritten or removed before they are merged for the sake of space.
+    /// Percentage of table data that must be overwritten or removed to trigger a compaction that reclaims
+    /// space.
     pub garbage_percent: u64,
-    /// The same while little is written: then a merge takes nothing from anybody.
+    /// Replaces `garbage_percent` while the database is idle, when compactions do not compete with writes.
     pub garbage_percent_idle: u64,
-    /// How often in a row the compaction finds nothing to do, about once a second, before little is written.
-    pub idle_looks: u32,
-    /// A manifest that has grown beyond this, and beyond a few times what it says, is written anew.
+    /// Number of consecutive background polls (about one per second) with no work and few writes, after which
+    /// the database is idle.
+    pub idle_polls: u32,
+    /// Size above which the manifest is rewritten, provided that it is also several times the size of its
+    /// snapshot.
     pub manifest_bytes_max: u64,
-    /// Sorted runs at which writers are slowed as far as they ever are.
+    /// Number of sorted runs at which write throttling reaches its maximum.
     pub runs_max: usize,
-    /// Lets the caller refuse the database before the open changes any file.
+    /// A check that lets the caller reject the database before the open changes any file.
     pub format_check: Option<FormatCheck>,
 }
 
@@ -87,7 +92,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             background: Background::Threads { compaction: 1 },
-            begin_thread: || (),
+            on_compaction_thread_start: || (),
             memtable_bytes: 64 << 20,
             memtables_frozen_max: 4,
             log_file_bytes: 64 << 20,
@@ -112,14 +117,14 @@ impl Default for Options {
             format_check: None,
             garbage_percent: 60,
             garbage_percent_idle: 20,
-            idle_looks: 30,
+            idle_polls: 30,
             manifest_bytes_max: 4 << 20,
         }
     }
 }
 
 impl Options {
-    /// Small sizes and no threads: what a simulated node should use.
+    /// Returns options with small sizes and no threads, for simulated nodes.
     pub fn stepped() -> Options {
         Options {
             background: Background::Stepped,
@@ -127,7 +132,7 @@ impl Options {
             log_file_bytes: 64 << 10,
             ballast_bytes: 0,
             cache_bytes: 1 << 20,
-            idle_looks: 1_000,
+            idle_polls: 1_000,
             ..Options::default()
         }
     }

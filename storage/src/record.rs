@@ -1,7 +1,7 @@
-//! What is stored under a key, what may be done to it, and how fragments of it join.
+//! The engine's public data types: records, operations, writes, and the traits that callers implement.
 //!
-//! In and out: the public vocabulary of the engine. Heads and bodies are opaque bytes: what a clock or a
-//! value is, only the caller knows. Deliberately absent: any notion of causality or of conflict.
+//! Heads and bodies are opaque bytes. The engine has no notion of causality or conflicts; the caller's
+//! [`Fold`] supplies that.
 
 use bytes::Bytes;
 
@@ -10,28 +10,28 @@ use bytes::Bytes;
 pub struct Record {
     /// Causal clock and metadata; can be read without the body.
     pub head: Bytes,
-    /// The value's bytes; may live apart from the head on disk.
+    /// The value. A large body is stored separately from its head.
     pub body: Bytes,
 }
 
 /// One change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Op {
-    /// The complete state: hides everything older of this key.
+    /// Sets the complete state, which shadows all older data of the key.
     Put {
         /// The key.
         key: Bytes,
-        /// Its whole state.
+        /// The key's complete state.
         record: Record,
     },
-    /// A fragment: folds with the older ones on read, flush and compaction.
+    /// Adds a merge operand, which is folded with older fragments during reads, flushes and compactions.
     Merge {
         /// The key.
         key: Bytes,
         /// The fragment.
         record: Record,
     },
-    /// Hides everything older; dropped once nothing older can exist.
+    /// Writes a tombstone, which shadows all older data. It is dropped once no older data can exist.
     Remove {
         /// The key.
         key: Bytes,
@@ -39,14 +39,14 @@ pub enum Op {
 }
 
 impl Op {
-    /// The key that this changes.
+    /// Returns the key that the operation changes.
     pub fn key(&self) -> &Bytes {
         match self {
             Op::Put { key, .. } | Op::Merge { key, .. } | Op::Remove { key } => key,
         }
     }
 
-    /// Bytes of key, head and body together.
+    /// Returns the total size of the key, head and body.
     pub fn size_bytes(&self) -> usize {
         match self {
             Op::Put { key, record } | Op::Merge { key, record } => {
@@ -57,81 +57,82 @@ impl Op {
     }
 }
 
-/// When a write counts as done.
+/// How durable a write must be before it completes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Durability {
     /// Synced to the device before completion.
     #[default]
     Sync,
-    /// Handed to the operating system now, synced at latest after `Options::sync_interval`.
+    /// Written to the operating system before completion, and synced within `Options::sync_interval`.
     Interval,
-    /// Handed to the operating system; synced whenever something else is.
+    /// Written to the operating system before completion, and synced only along with other writes.
     None,
 }
 
-/// Changes that are applied all or none, also across a crash.
+/// A write batch: operations that are applied atomically, even across a crash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
-    /// Chosen by the caller; comes back through [`CommitSink::committed`].
+    /// An id that the caller chooses, and that is passed to [`CommitSink::committed`].
     pub ticket: u64,
     /// The changes, applied in order.
     pub ops: Vec<Op>,
-    /// When it counts as done.
+    /// How durable the write must be before it completes.
     pub durability: Durability,
 }
 
-/// Why fragments could not be joined. They are kept as they are.
+/// The reason why fragments could not be folded. The fragments are kept unchanged.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{0}")]
 pub struct FoldError(pub String);
 
-/// The one of two fragments that alone is the state of both.
+/// Which of two fragments supersedes the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Winner {
-    /// That written later.
+    /// The fragment that was written later.
     Newer,
-    /// That written earlier.
+    /// The fragment that was written earlier.
     Older,
 }
 
-/// That a fragment can do without its body from some time on.
+/// The expiry of a fragment's body.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expiry {
-    /// From when on, by the clock that [`Db::set_clock`](crate::Db::set_clock) is told.
+    /// When the body expires, on the clock passed to [`Db::set_clock`](crate::Db::set_clock).
     pub at_ms: u64,
     /// The fragment's head once the body is gone.
     pub head: Bytes,
 }
 
-/// How the fragments of a key become one record. Supplied by the caller.
+/// The merge operator, which the caller supplies to combine a key's fragments into one record.
 ///
-/// Must be a pure function and associative over adjacent fragments: `fold([a, b, c])` equals
-/// `fold([a, fold([b, c])])`, because flushes and compactions fold whatever part of a history they see.
+/// It must be a pure function, and associative over adjacent fragments: `fold([a, b, c])` equals `fold([a,
+/// fold([b, c])])`. Flushes and compactions fold whichever part of a key's history they see.
 pub trait Fold: Send + Sync {
-    /// Joins two or more fragments, given newest first.
+    /// Folds two or more fragments, given newest first.
     fn fold(&self, key: &[u8], fragments_newest_first: &[Record]) -> Result<Record, FoldError>;
 
-    /// Joins only the heads, where that can be done without bodies; `None` means that bodies are needed.
+    /// Folds only the heads. Returns `None` if the bodies are needed.
     fn fold_heads(&self, _key: &[u8], _heads_newest_first: &[Bytes]) -> Option<Bytes> {
         None
     }
 
-    /// Which of two fragments alone is the state that both make, where their heads tell: then no other body is read,
-    /// and nothing is folded. `None`: neither, or the heads do not tell.
+    /// Returns the fragment that equals the fold of both, if their heads determine it. The engine then skips
+    /// the fold and does not read the other body. Returns `None` otherwise.
     fn wins(&self, _key: &[u8], _newer_head: &Bytes, _older_head: &Bytes) -> Option<Winner> {
         None
     }
 
-    /// Whether a fragment's body expires, as its head tells. Flushes and merges let go of such bodies, and those tables are
-    /// merged first of which much has expired. Asked of each body that is worth it, so it must be quick to decline.
+    /// Returns when a fragment's body expires, based on its head. Flushes and compactions drop expired
+    /// bodies, and tables with much expired data are compacted for that reason. Called for all but the
+    /// smallest bodies, so returning `None` must be cheap.
     fn expiry(&self, _key: &[u8], _head: &Bytes) -> Option<Expiry> {
         None
     }
 
-    /// Joins two small fragments that have no body, at once while the newer one is written: for counters and the
-    /// like, where a fold costs less than keeping both. `None` keeps both for later. On the path of every small
-    /// merge, so it must be quick to decline.
-    fn fold_at_once(&self, _key: &[u8], _newer_head: &Bytes, _older_head: &Bytes) -> Option<Bytes> {
+    /// Folds two small fragments without bodies when the newer one is written. This suits counters, for which
+    /// folding is cheaper than keeping both. Returning `None` defers the fold, and must be cheap because this
+    /// is called for every small merge.
+    fn fold_eagerly(&self, _key: &[u8], _newer_head: &Bytes, _older_head: &Bytes) -> Option<Bytes> {
         None
     }
 }
@@ -150,11 +151,13 @@ impl Fold for NewestWins {
     }
 }
 
-/// Hears of completed writes.
+/// Receives the results of submitted writes.
 pub trait CommitSink: Send + Sync {
-    /// Called once per group commit, from the log thread (or from `step()`), with the tickets in the order
-    /// of submission. Writes that are refused at the door (`Overloaded`, `TooLarge`) may complete earlier. On an error none of these writes is visible; whether it survives a crash is unknown
-    /// only for [`Error::Poisoned`](crate::Error::Poisoned).
+    /// Called once per group commit, from the log thread or `step()`, with the tickets in submission order.
+    /// Writes that are rejected on submission (`Overloaded`, `TooLarge`) may complete earlier.
+    ///
+    /// On an error, none of the writes is visible. Only after [`Error::Poisoned`](crate::Error::Poisoned) is
+    /// it unknown whether they survive a crash.
     fn committed(&self, tickets: &[u64], result: Result<(), crate::Error>);
 }
 
@@ -166,13 +169,13 @@ impl CommitSink for NoSink {
     fn committed(&self, _tickets: &[u64], _result: Result<(), crate::Error>) {}
 }
 
-/// What a read that never waits for the disk found.
+/// The result of a non-blocking read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Lookup<T = Record> {
     /// The folded state, or its head.
     Found(T),
     /// The key has no state.
     Missing,
-    /// The disk would have to be asked; use [`Db::get`](crate::Db::get) from a thread that may block.
+    /// The read needs disk I/O. Use [`Db::get`](crate::Db::get) from a thread that may block.
     WouldBlock,
 }

@@ -1,8 +1,8 @@
-//! Which pages of clients' scans go through the cache: those that are read again soon.
+//! The cache admission policy for client scans: only pages that are read repeatedly use the block cache.
 //!
-//! The newest messages of a mailbox are as hot as any key, and an export is not. So a page goes through the cache only if a page began at the
-//! same key before, and scans have read little since. A scan that passes once, or goes round a larger range, neither adds to the cache nor
-//! makes anything in it look hot. In: where pages begin, and what they read. Out: the way of each page. Deliberately absent: eviction (`cache`).
+//! The newest messages of a mailbox are as hot as any key, but an export is not. A page therefore uses the
+//! cache only if an earlier page began at the same key and scans have read little since. A one-off scan, or a
+//! repeated scan of a larger range, neither fills the cache nor makes its entries look hot.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -15,15 +15,16 @@ use crate::cache::{Cache, Cached};
 use crate::error::Error;
 use crate::metrics::Counters;
 use crate::table::block::Block;
-use crate::table::{Patience, Table, ValueFrame};
+use crate::table::{ReadMode, Table, ValueFrame};
 
-/// A page is read again soon if scans have read less than this share of the cache's budget in between.
+/// A page counts as hot if scans have read less than `1 / BUDGET_SHARE` of the cache size since its last
+/// read.
 const BUDGET_SHARE: u64 = 4;
-/// A page is remembered in one of so many places, and takes the oldest of them.
+/// Associativity of the table of recent pages. A new page replaces the oldest entry in its set.
 const WAYS: usize = 4;
-/// There is a place for each page of this size within the share,
+/// The assumed page size, which determines the size of the table of recent pages.
 const PAGE_BYTES: u64 = 4 << 10;
-/// within these numbers of sets of places.
+/// Bounds on the number of sets in that table.
 const SETS_MIN: u64 = 64;
 const SETS_MAX: u64 = 1 << 16;
 
@@ -31,16 +32,16 @@ const SETS_MAX: u64 = 1 << 16;
 struct Visit {
     /// The hash of the key at which the page began.
     page: u64,
-    /// The page counts as recent until scans have read so much.
+    /// The page counts as recent until `read_bytes` reaches this value.
     until_bytes: u64,
 }
 
-/// The pages that were read lately.
+/// Tracks recently read pages.
 pub(crate) struct Rereads {
     cache: Arc<Cache>,
     counters: Arc<Counters>,
     visits: Mutex<Vec<[Visit; WAYS]>>,
-    /// What all pages have taken of tables, unpacked, from the disk or the cache.
+    /// Total uncompressed table bytes that pages have read, from the disk or the cache.
     read_bytes: AtomicU64,
     distance_bytes_max: u64,
 }
@@ -53,19 +54,19 @@ impl Rereads {
         Rereads { cache, counters, visits, read_bytes: AtomicU64::new(0), distance_bytes_max }
     }
 
-    /// Notes a page that begins at this key.
+    /// Records a page that begins at `key`, and decides whether it uses the cache.
     pub(crate) fn begin(self: &Arc<Self>, key: &[u8]) -> PageReads {
         let (page, read_bytes) = (xxh3_64(key), self.read_bytes.load(Relaxed));
         let mut visits = self.visits.lock();
         let set = (page % visits.len() as u64) as usize;
         let place = visits[set].iter_mut().min_by_key(|visit| (visit.page != page, visit.until_bytes));
         let visit = Visit { page, until_bytes: read_bytes + self.distance_bytes_max };
-        let before = std::mem::replace(place.expect("a set has places"), visit);
+        let before = std::mem::replace(place.expect("a set is not empty"), visit);
         PageReads { all: self.clone(), is_hot: before.page == page && read_bytes < before.until_bytes }
     }
 }
 
-/// How one page reads tables.
+/// Reads tables for one page, through the cache if the page is hot.
 #[derive(Clone)]
 pub(crate) struct PageReads {
     all: Arc<Rereads>,
@@ -73,7 +74,7 @@ pub(crate) struct PageReads {
 }
 
 impl PageReads {
-    /// A block of a table; `read` fetches the block from the disk.
+    /// Returns a block of a table. `read` fetches the block from the disk.
     pub(crate) fn block(
         &self,
         table: &Table,
@@ -94,16 +95,18 @@ impl PageReads {
         let (number, offset) = (table.meta().number, table.index().handle(at).offset);
         if let Some(block) = self.all.cache.block(number, offset) {
             Counters::add(&self.all.counters.cache_hits, 1);
-            block.touch();
+            block.prefetch();
             return Ok(block);
         }
-        // A block that was read ahead would keep its neighbours in memory, beyond the budget.
+        // Copy the block, because a slice of the readahead buffer would keep its neighbours in memory beyond
+        // the budget.
         let block = read()?.copied();
         self.all.cache.insert(number, offset, Cached::Block(block.clone()));
         Ok(block)
     }
 
-    /// A large body by way of the cache. `None`: this page goes past the cache, and the caller reads the body.
+    /// Reads a large body through the cache. Returns `None` if this page bypasses the cache, in which case
+    /// the caller reads the body.
     pub(crate) fn value(
         &self,
         table: &Table,
@@ -114,6 +117,6 @@ impl PageReads {
         if !self.is_hot {
             return Ok(None);
         }
-        table.cached_value(key, frame, &self.all.cache, &self.all.counters, Patience::Waits)
+        table.cached_value(key, frame, &self.all.cache, &self.all.counters, ReadMode::Blocking)
     }
 }

@@ -1,4 +1,4 @@
-//! The promises of the handle, in small: what is acknowledged is visible, folded, and survives.
+//! Basic guarantees of `Db`: acknowledged writes are visible, are folded, and survive a crash.
 
 use std::ops::Bound;
 use std::path::Path;
@@ -11,19 +11,19 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-fn stepped(fs: &SimFs) -> (Db, Arc<Heard>, Recovery) {
-    let heard = Arc::new(Heard::default());
+fn stepped(fs: &SimFs) -> (Db, Arc<RecordingSink>, Recovery) {
+    let sink = Arc::new(RecordingSink::default());
     let fs = Arc::new(fs.clone());
     let (db, recovery) =
-        Db::open(fs, Path::new(DIR), tiny_options(), Arc::new(Concat), heard.clone()).unwrap();
-    (db, heard, recovery)
+        Db::open(fs, Path::new(DIR), tiny_options(), Arc::new(Concat), sink.clone()).unwrap();
+    (db, sink, recovery)
 }
 
-fn threaded(dir: &Path, fold: Arc<dyn Fold>) -> (Db, Arc<Heard>) {
-    let heard = Arc::new(Heard::default());
+fn threaded(dir: &Path, fold: Arc<dyn Fold>) -> (Db, Arc<RecordingSink>) {
+    let sink = Arc::new(RecordingSink::default());
     let options = Options { background: Background::Threads { compaction: 1 }, ..tiny_options() };
-    let (db, _) = Db::open(Arc::new(OsFs), dir, options, fold, heard.clone()).unwrap();
-    (db, heard)
+    let (db, _) = Db::open(Arc::new(OsFs), dir, options, fold, sink.clone()).unwrap();
+    (db, sink)
 }
 
 fn write(ticket: u64, op: Op) -> Write {
@@ -40,14 +40,14 @@ fn merge(key: &str, body: &str) -> Op {
 #[test]
 fn several_submits_share_one_sync_and_become_visible_together() {
     let fs = SimFs::new();
-    let (db, heard, _) = stepped(&fs);
+    let (db, sink, _) = stepped(&fs);
     let before = fs.syncs();
     db.submit(vec![write(1, put("a", "1")), write(2, put("b", "2"))]);
     db.submit(vec![write(3, put("a", "3"))]);
     assert_eq!(db.try_get(b"a").unwrap(), Lookup::Missing);
     assert_eq!(db.step(), Step::Committed { n: 3 });
     assert_eq!(fs.syncs() - before, 1);
-    assert_eq!(*heard.0.lock().unwrap(), [(vec![1, 2, 3], Ok(()))]);
+    assert_eq!(*sink.0.lock().unwrap(), [(vec![1, 2, 3], Ok(()))]);
     assert_eq!(db.get(b"a").unwrap().unwrap().body, "3");
     assert_eq!(db.get_head(b"b").unwrap().unwrap(), "h-2");
     assert_eq!(db.step(), Step::Idle);
@@ -101,13 +101,13 @@ fn a_real_directory_is_locked_too_and_free_once_the_last_handle_is_dropped() {
 #[test]
 fn threads_commit_in_order_on_a_real_disk_and_a_reopen_finds_it() {
     let dir = tempfile::tempdir().unwrap();
-    let (db, heard) = threaded(dir.path(), Arc::new(Concat));
+    let (db, sink) = threaded(dir.path(), Arc::new(Concat));
     for batch in 0..10 {
         let one = |n: u64| write(n, put(&format!("k{n}"), &"v".repeat(n as usize * 100)));
         db.submit((batch * 10..batch * 10 + 10).map(one).collect());
     }
     db.write(vec![put("last", "1")], Durability::None).unwrap();
-    let completions = heard.0.lock().unwrap().clone();
+    let completions = sink.0.lock().unwrap().clone();
     let tickets: Vec<u64> = completions.iter().flat_map(|(tickets, _)| tickets.clone()).collect();
     assert_eq!(tickets, (0..100).collect::<Vec<_>>());
     assert!(completions.len() <= 10, "at most one group per submit");
@@ -122,14 +122,14 @@ fn threads_commit_in_order_on_a_real_disk_and_a_reopen_finds_it() {
 #[test]
 fn what_is_submitted_after_a_close_is_refused_and_what_was_before_is_committed() {
     let dir = tempfile::tempdir().unwrap();
-    let (db, heard) = threaded(dir.path(), Arc::new(Concat));
+    let (db, sink) = threaded(dir.path(), Arc::new(Concat));
     let other = db.clone();
     db.submit(vec![write(1, put("a", "1"))]);
     db.close().unwrap();
     other.submit(vec![write(2, put("b", "2"))]);
-    let told = heard.0.lock().unwrap().clone();
-    assert_eq!(told[0], (vec![1], Ok(())));
-    assert!(told[1].0 == [2] && told[1].1.is_err());
+    let completions = sink.0.lock().unwrap().clone();
+    assert_eq!(completions[0], (vec![1], Ok(())));
+    assert!(completions[1].0 == [2] && completions[1].1.is_err());
     assert!(matches!(other.write(vec![], Durability::Sync), Err(Error::NotOpen)));
 }
 
@@ -145,12 +145,12 @@ fn pressure_rises_with_what_waits_to_be_flushed_and_writers_are_never_stopped() 
         highest = highest.max(db.pressure());
     }
     assert!((0.8..=1.0).contains(&highest), "{highest}");
-    rest(&db);
+    run_until_idle(&db);
     assert!(db.pressure() < 0.2);
     assert_eq!(contents(&db).unwrap().0.len(), 400);
 }
 
-/// Several readers against a writer, flushes and compactions: a key's number only ever grows.
+/// Runs several readers against a writer, flushes and compactions. A key's number must never decrease.
 #[test]
 fn readers_never_see_a_key_vanish_or_go_back_while_tables_change_under_them() {
     let dir = tempfile::tempdir().unwrap();
@@ -205,11 +205,11 @@ fn numbered(n: u64) -> Record {
 #[test]
 fn an_interval_write_is_acknowledged_at_once_and_synced_by_a_later_step() {
     let fs = SimFs::new();
-    let (db, heard, _) = stepped(&fs);
+    let (db, sink, _) = stepped(&fs);
     let before = fs.syncs();
     db.submit(vec![Write { ticket: 1, ops: vec![put("a", "1")], durability: Durability::Interval }]);
     assert_eq!(db.step(), Step::Committed { n: 1 });
-    assert_eq!((heard.0.lock().unwrap().len(), fs.syncs() - before), (1, 0));
+    assert_eq!((sink.0.lock().unwrap().len(), fs.syncs() - before), (1, 0));
     assert_eq!(db.get(b"a").unwrap().unwrap().body, "1");
     assert_eq!(db.step(), Step::Synced);
     assert_eq!(fs.syncs() - before, 1);
@@ -235,7 +235,7 @@ fn a_scan_goes_on_over_what_it_began_with_while_tables_come_and_go() {
     db.compact_all().unwrap();
     assert_eq!(contents(&db).unwrap(), Model::default());
     assert_eq!(files_named(&fs, ".sst").len(), 0);
-    // Removes that were in the memtable then may show or not; what shows is what was written.
+    // The scan may or may not see the later removes, but every record that it yields is one that was written.
     assert!(scan.map(|item| item.unwrap()).all(|(_, record)| record.body == "old"));
 }
 
@@ -249,7 +249,7 @@ fn log_files_are_recycled_and_their_old_frames_never_come_back() {
         let op = vec![merge(&format!("k{}", n % 7), &format!("[{n}]"))];
         db.write(op.clone(), Durability::Sync).unwrap();
         model.apply(&op);
-        rest(&db);
+        run_until_idle(&db);
         most_logs = most_logs.max(files_named(&fs, ".wal").len());
         if n % 37 == 0 {
             assert_eq!(contents(&stepped(&fs.crash_image(n)).0).unwrap(), model);
@@ -271,9 +271,9 @@ impl Fold for Panics {
 #[test]
 fn a_panic_in_the_fold_poisons_and_leaves_nobody_waiting() {
     let dir = tempfile::tempdir().unwrap();
-    let heard = Arc::new(Heard::default());
+    let sink = Arc::new(RecordingSink::default());
     let options = Options { log_file_bytes: 64 << 10, ..Options::default() };
-    let db = Db::open(Arc::new(OsFs), dir.path(), options, Arc::new(Panics), heard.clone()).unwrap().0;
+    let db = Db::open(Arc::new(OsFs), dir.path(), options, Arc::new(Panics), sink.clone()).unwrap().0;
     // The memtable folds a stack once it is tall, on the log thread.
     let mut last = Ok(());
     for n in 0..40 {
@@ -283,7 +283,7 @@ fn a_panic_in_the_fold_poisons_and_leaves_nobody_waiting() {
     assert!(matches!(last, Err(Error::Poisoned { .. })), "{last:?}");
     assert!(matches!(db.get(b"other"), Err(Error::Poisoned { .. })));
     drop(db);
-    let tickets: Vec<u64> = heard.0.lock().unwrap().iter().flat_map(|(tickets, _)| tickets.clone()).collect();
+    let tickets: Vec<u64> = sink.0.lock().unwrap().iter().flat_map(|(tickets, _)| tickets.clone()).collect();
     assert_eq!(tickets, (0..40).collect::<Vec<_>>());
 }
 
@@ -298,12 +298,13 @@ fn a_database_without_its_pointer_is_not_taken_for_a_new_one() {
     assert!(matches!(open(&image), Err(Error::Corruption { .. })));
 }
 
-/// Keys of ours are registers: the larger head wins, whenever it was written. Bodies are never asked for.
+/// Treats keys as registers: the larger head wins, regardless of write order. Fails if it is asked to fold
+/// bodies.
 struct LargerHead;
 
 impl Fold for LargerHead {
     fn fold(&self, _key: &[u8], _newest_first: &[Record]) -> Result<Record, FoldError> {
-        Err(FoldError("heads tell".into()))
+        Err(FoldError("the heads decide".into()))
     }
 
     fn wins(&self, _key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Winner> {
@@ -330,14 +331,14 @@ fn where_heads_tell_which_fragment_wins_one_body_is_read_and_nothing_is_folded()
         assert_eq!(db.get_head(b"k").unwrap().unwrap(), head);
         assert_eq!(db.scan(everything()).next().unwrap().unwrap().1, record);
     };
-    // In the memtable, late and early; a stack never gets high.
+    // In the memtable, with heads out of order. The stack never grows.
     for head in ["3", "5", "4"] {
         write(head);
     }
     won("5");
     assert_eq!(db.get_fragments(b"k").unwrap().len(), 1);
     db.flush().unwrap();
-    // Over tables.
+    // Across tables.
     for head in ["2", "7", "6"] {
         write(head);
         db.flush().unwrap();
@@ -353,9 +354,9 @@ fn where_heads_tell_which_fragment_wins_one_body_is_read_and_nothing_is_folded()
     won("7");
 }
 
-/// F40: what was removed, or overwritten, gives its room back though hardly anything is written after it.
+/// The space of removed or overwritten data is reclaimed, even if hardly anything is written afterwards.
 #[test]
-fn space_comes_back_when_little_is_written() {
+fn space_is_reclaimed_when_the_database_is_idle() {
     for remove in [true, false] {
         let fs = SimFs::new();
         let (db, _) = open_with(&fs, Options { tier_fanout: 4, ..tiny_options() }).unwrap();
@@ -365,10 +366,10 @@ fn space_comes_back_when_little_is_written() {
         for n in 0..100 {
             let record = Record { head: "h".into(), body: noise(n).into() };
             db.write(vec![Op::Put { key: format!("k{n:03}").into(), record }], Durability::Sync).unwrap();
-            rest(&db);
+            run_until_idle(&db);
         }
         db.flush().unwrap();
-        rest(&db);
+        run_until_idle(&db);
         let full = db.metrics().table_bytes;
         assert!(full > 80_000, "{full}");
         for n in 0..100 {
@@ -378,7 +379,7 @@ fn space_comes_back_when_little_is_written() {
         }
         // Idle: nothing is written any more.
         for _ in 0..20 {
-            rest(&db);
+            run_until_idle(&db);
         }
         let left = db.metrics().table_bytes;
         assert!(left < full / 5, "remove {remove}: {left} of {full} bytes are left");
@@ -392,7 +393,7 @@ fn the_manifest_stays_short_while_the_database_is_open() {
     for n in 0..300 {
         db.write(vec![put(&format!("k{}", n % 7), "v")], Durability::Sync).unwrap();
         db.flush().unwrap();
-        rest(&db);
+        run_until_idle(&db);
         let manifests: Vec<u64> = fs
             .files()
             .into_iter()
@@ -407,9 +408,9 @@ fn the_manifest_stays_short_while_the_database_is_open() {
     assert_eq!(contents(&open(&image).unwrap().0).unwrap(), found);
 }
 
-/// S3: a merge that cannot fit is not begun, and takes no room from the writers.
+/// A compaction that does not fit on the disk is not started, so it takes no space from the writers.
 #[test]
-fn a_merge_without_room_is_left_until_there_is_some() {
+fn a_compaction_waits_until_there_is_disk_space() {
     let fs = SimFs::new();
     let (db, _) = open_with(&fs, Options { tier_fanout: 4, ..tiny_options() }).unwrap();
     for n in 0..3 {
@@ -421,9 +422,9 @@ fn a_merge_without_room_is_left_until_there_is_some() {
     db.write(vec![put("k3", &"v".repeat(3_000))], Durability::Sync).unwrap();
     db.flush().unwrap();
     fs.set_capacity_bytes(Some(fs.files().iter().map(|(_, len)| len).sum::<u64>() + 1_000));
-    rest(&db);
+    run_until_idle(&db);
     assert_eq!((db.metrics().compactions, db.metrics().background_error.as_str()), (0, ""));
     fs.set_capacity_bytes(None);
-    rest(&db);
+    run_until_idle(&db);
     assert_eq!(db.metrics().compactions, 1);
 }

@@ -1,4 +1,5 @@
-//! Exports, ingests and the removal of spans: against the model, beside merges, and at every power loss.
+//! Tests exports, ingestion and span removal against the model, during compactions, and with a power loss at
+//! every I/O.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ fn is_within(spans: &[KeySpan], key: &[u8]) -> bool {
     spans.iter().any(|span| span.contains(key))
 }
 
-/// Some of 100 keys, in order and apart.
+/// Returns random sorted, disjoint spans over 100 keys.
 fn some_spans(history: &mut History) -> Vec<KeySpan> {
     let mut bounds: Vec<u32> = (0..6).map(|_| history.below(101)).collect();
     bounds.sort_unstable();
@@ -24,27 +25,27 @@ fn some_spans(history: &mut History) -> Vec<KeySpan> {
     bounds.chunks_exact(2).map(|pair| span(pair[0], pair[1])).collect()
 }
 
-/// Goes on with a history that neither closes the database nor fails.
-fn live(db: &Db, model: &mut Model, history: &mut History, acts: usize) {
-    for _ in 0..acts {
-        match history.act() {
-            Act::Write(ops, durability) => {
+/// Runs more actions of a history, without closing the database or injecting faults.
+fn run_history(db: &Db, model: &mut Model, history: &mut History, actions: usize) {
+    for _ in 0..actions {
+        match history.next_action() {
+            Action::Write(ops, durability) => {
                 model.apply(&ops);
                 db.write(ops, durability).unwrap();
             }
-            Act::Flush | Act::Reopen => db.flush().unwrap(),
-            Act::Step | Act::CompactAll => drop(db.step()),
+            Action::Flush | Action::Reopen => db.flush().unwrap(),
+            Action::Step | Action::CompactAll => drop(db.step()),
         }
     }
 }
 
 fn filled(fs: &SimFs, seed: u64) -> (Db, Model) {
     let (db, mut model) = (open(fs).unwrap().0, Model::default());
-    live(&db, &mut model, &mut History::new(seed, 100), 300);
+    run_history(&db, &mut model, &mut History::new(seed, 100), 300);
     (db, model)
 }
 
-/// Says where the next chunk begins.
+/// Copies one chunk, and returns the first key of the next.
 fn copy_chunk(from: &Db, to: &Db, spans: Vec<KeySpan>, keys_max: u64) -> Result<Option<Bytes>, Error> {
     let (mut export, mut table) = (from.export(spans, keys_max, u64::MAX), to.stage()?);
     while let Some(piece) = export.next_piece()? {
@@ -72,7 +73,7 @@ fn spans_arrive_whole_and_alone_and_their_chunks_make_one_run() {
         model.0.retain(|key, _| is_within(&spans, key));
         assert_eq!(contents(&to).unwrap(), model);
         assert!(to.metrics().runs <= 1 && to.metrics().log_bytes == 0, "{:?}", to.metrics());
-        live(&to, &mut model, &mut History::new(seed, 100), 100);
+        run_history(&to, &mut model, &mut History::new(seed, 100), 100);
         to.close().unwrap();
         assert_eq!(contents(&open(&fs).unwrap().0).unwrap(), model);
     }
@@ -82,10 +83,10 @@ fn spans_arrive_whole_and_alone_and_their_chunks_make_one_run() {
 fn runs_of_several_donors_are_merged_only_when_no_more_chunks_come() {
     let ((from, _), (to, _)) = (filled(&SimFs::new(), 1), open(&SimFs::new()).unwrap());
     (0..4).for_each(|_| copy(&from, &to, vec![span(0, 100)], 100));
-    rest(&to);
+    run_until_idle(&to);
     assert_eq!((to.metrics().runs, to.metrics().compactions), (4, 0));
     to.set_clock(30_000);
-    rest(&to);
+    run_until_idle(&to);
     assert_eq!(to.metrics().runs, 1);
 }
 
@@ -110,7 +111,7 @@ fn an_ingest_hides_nothing_and_changes_no_other_key() {
 }
 
 #[test]
-fn bytes_that_are_no_next_piece_are_refused_and_a_table_that_is_dropped_leaves_no_file() {
+fn invalid_pieces_are_rejected_and_a_dropped_table_leaves_no_file() {
     let (from, _) = filled(&SimFs::new(), 1);
     let piece = from.export(vec![span(0, 100)], 3, u64::MAX).next_piece().unwrap().unwrap();
     let fs = SimFs::new();
@@ -131,7 +132,7 @@ fn removed_spans_stay_away_and_what_is_written_there_later_stays() {
         let (fs, mut history, mut model) = (SimFs::new(), History::new(seed, 100), Model::default());
         let mut db = open(&fs).unwrap().0;
         for round in 0..8 {
-            live(&db, &mut model, &mut history, 60);
+            run_history(&db, &mut model, &mut history, 60);
             let spans = some_spans(&mut history);
             db.remove_spans(&spans).unwrap();
             model.0.retain(|key, _| !is_within(&spans, key));
@@ -154,7 +155,7 @@ fn manifest_version(fs: &SimFs) -> u8 {
 }
 
 #[test]
-fn the_room_of_removed_spans_comes_back_by_itself() {
+fn the_space_of_removed_spans_is_reclaimed_automatically() {
     let fs = SimFs::new();
     let (db, _) = filled(&fs, 1);
     db.compact_all().unwrap();
@@ -164,19 +165,19 @@ fn the_room_of_removed_spans_comes_back_by_itself() {
     assert_eq!(
         (version_before, manifest_version(&fs)),
         (3, 4),
-        "an earlier release is told that it is too old"
+        "the version rises, so that an earlier release rejects the manifest"
     );
-    rest(&db);
+    run_until_idle(&db);
     assert!(db.metrics().table_bytes < before.table_bytes * 2 / 3, "{before:?} {:?}", db.metrics());
     db.remove_spans(&[span(0, 100)]).unwrap();
-    rest(&db);
+    run_until_idle(&db);
     assert_eq!(db.metrics().table_bytes, 0);
 }
 
-/// Folds as [`Concat`], and removes a span in the middle of the merge that asks for that.
-struct Meddling(std::sync::Mutex<Option<Db>>);
+/// Folds like [`Concat`], and removes a span in the middle of the compaction that calls it.
+struct RemovesDuringFold(std::sync::Mutex<Option<Db>>);
 
-impl Fold for Meddling {
+impl Fold for RemovesDuringFold {
     fn fold(&self, key: &[u8], newest_first: &[Record]) -> Result<Record, FoldError> {
         self.0.lock().unwrap().take().into_iter().for_each(|db| db.remove_spans(&[span(0, 2)]).unwrap());
         Concat.fold(key, newest_first)
@@ -185,7 +186,7 @@ impl Fold for Meddling {
 
 #[test]
 fn a_merge_under_way_brings_no_removed_key_back() {
-    let (fs, fold) = (SimFs::new(), Arc::new(Meddling(None.into())));
+    let (fs, fold) = (SimFs::new(), Arc::new(RemovesDuringFold(None.into())));
     let (db, _) =
         Db::open(Arc::new(fs.clone()), DIR.as_ref(), unmerged(), fold.clone(), Arc::new(NoSink)).unwrap();
     for _ in 0..2 {

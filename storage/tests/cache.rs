@@ -1,4 +1,4 @@
-//! What walks do to the cache: only a page that is lent again soon goes through it.
+//! Tests the cache admission policy of scans: only a page that is lent again soon uses the block cache.
 
 use bytes::Bytes;
 use merganser_storage::fs::sim::SimFs;
@@ -7,11 +7,11 @@ use merganser_storage::*;
 use crate::harness::*;
 
 const CACHE_BYTES: usize = 256 << 10;
-/// Of a value that lies in its block, and of one that lies apart.
+/// The sizes of an inline value and of a separately stored value.
 const SMALL: usize = 100;
 const LARGE: usize = 900;
 
-/// Tables with values of one size, about `total_bytes` of them.
+/// Returns a database whose tables hold about `total_bytes` of values of one size.
 fn filled(value_bytes: usize, total_bytes: usize) -> Db {
     let options = Options {
         cache_bytes: CACHE_BYTES as u64,
@@ -27,7 +27,7 @@ fn filled(value_bytes: usize, total_bytes: usize) -> Db {
     db
 }
 
-/// Everything, in pages of three records: so each block serves several pages.
+/// Reads everything in pages of three records, so that each block serves several pages.
 fn lend_all(db: &Db, backwards: bool, heads_only: bool) -> Vec<Vec<u8>> {
     let (from, to, records_max, bytes_max) = (Bytes::from("k"), Bytes::from("l"), 3, usize::MAX);
     let mut request =
@@ -95,5 +95,5 @@ fn no_page_of_repair_pushes_anything_into_the_cache() {
         );
     }
     db.get(b"small").unwrap();
-    assert!(db.metrics().cache_bytes > 0, "a get does");
+    assert!(db.metrics().cache_bytes > 0, "a get fills the cache");
 }

@@ -1,8 +1,8 @@
-//! Files that older programs wrote must open for ever.
+//! Checks that files written by older versions still open.
 //!
-//! `fixtures/v1` was written once by `every_kind_of_thing`, at format version 1. A new version adds a directory
-//! and never changes an old one. To make the directory of a new version:
-//! `MERGANSER_WRITE_FIXTURE=v2 cargo test -p merganser-storage compatibility::`.
+//! `fixtures/v1` was written once by `fixture_history`, at format version 1. A new version adds a directory
+//! and never changes an old one. To create the directory of a new version, run `MERGANSER_WRITE_FIXTURE=v2
+//! cargo test -p merganser-storage compatibility::`.
 
 use std::path::{Path, PathBuf};
 
@@ -19,15 +19,16 @@ fn record(head: &str, body: Vec<u8>) -> Record {
     Record { head: head.to_owned().into(), body: body.into() }
 }
 
-/// Bytes that do not compress.
+/// Returns incompressible bytes.
 fn noise(len: usize) -> Vec<u8> {
     (0..len as u64)
         .map(|at| (at.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_mul(at | 1) >> 37) as u8)
         .collect()
 }
 
-/// A history that leaves something of everything in the files. Frozen: the fixtures were made with it.
-fn every_kind_of_thing() -> Vec<Vec<Op>> {
+/// Returns writes that leave every kind of record in the files. Do not change them: the fixtures were made
+/// from them.
+fn fixture_history() -> Vec<Vec<Op>> {
     let put =
         |key: &str, head: &str, body| Op::Put { key: key.to_owned().into(), record: record(head, body) };
     let merge =
@@ -60,7 +61,7 @@ fn write_fixture(dir: &Path) {
     let fs = SimFs::new();
     let options = Options { memtable_bytes: 1 << 20, table_keys_max: 1 << 20, ..tiny_options() };
     let (db, _) = open_with(&fs, options).unwrap();
-    let writes = every_kind_of_thing();
+    let writes = fixture_history();
     for (at, ops) in writes.iter().enumerate() {
         db.write(ops.clone(), Durability::Sync).unwrap();
         if at == 25 || at == 47 {
@@ -84,7 +85,7 @@ fn check_fixture(dir: &Path) {
     assert_eq!((recovery.tables, recovery.dropped_tail_bytes), (2, 0), "{recovery:?}");
     assert!(recovery.replayed_records >= 4, "{recovery:?}");
     let mut model = Model::default();
-    every_kind_of_thing().iter().for_each(|ops| model.apply(ops));
+    fixture_history().iter().for_each(|ops| model.apply(ops));
     let check = |db: &Db| {
         for (key, expected) in &model.0 {
             if key.ends_with(b"!") {

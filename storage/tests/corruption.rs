@@ -1,8 +1,9 @@
-//! One flipped bit anywhere in a database's files.
+//! Flips one bit anywhere in a database's files.
 //!
-//! Invariant: an error that says where, or the right answer; from the unsealed end of a log also a state that
-//! an earlier prefix of the writes had. Never other data, never "missing". Files that are cut, stretched or
-//! overwritten in larger pieces are held to the same, short of how much an open log's end may lose.
+//! The result must be the right answer or an error that locates the corruption, and never wrong data or a
+//! missing key. Corruption at the unsealed end of a log may also yield the state after a prefix of the
+//! writes. Files that are truncated, extended or overwritten in larger pieces must meet the same rule, except
+//! that no limit is set on how much an unsealed log's tail loses.
 
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
@@ -11,17 +12,17 @@ use rand::{Rng, SeedableRng};
 
 use crate::harness::*;
 
-fn is_honest(error: &Error) -> bool {
+fn is_corruption_error(error: &Error) -> bool {
     matches!(error, Error::Corruption { .. } | Error::UnsupportedVersion { .. })
 }
 
-/// Writes a history; the models after each write come back.
+/// Writes a history, and returns the model after each write.
 fn build(fs: &SimFs, close: bool) -> Vec<Model> {
     let (db, _) = open(fs).unwrap();
     let mut history = History::new(5, 30);
     let mut models = vec![Model::default()];
     while models.len() < 60 {
-        if let Act::Write(ops, _) = history.act() {
+        if let Action::Write(ops, _) = history.next_action() {
             let mut model = models.last().unwrap().clone();
             model.apply(&ops);
             models.push(model);
@@ -37,12 +38,13 @@ fn build(fs: &SimFs, close: bool) -> Vec<Model> {
     models
 }
 
-/// Opens a damaged disk and reads all keys; the number of writes that are there, if there was no error.
+/// Opens a damaged disk and reads all keys. Returns the number of surviving writes, or `None` if corruption
+/// was reported.
 fn examine(fs: &SimFs, models: &[Model], context: &str) -> Option<usize> {
     let db = match open(fs) {
         Ok((db, _)) => db,
         Err(error) => {
-            assert!(is_honest(&error), "{context}: {error}");
+            assert!(is_corruption_error(&error), "{context}: {error}");
             return None;
         }
     };
@@ -50,12 +52,12 @@ fn examine(fs: &SimFs, models: &[Model], context: &str) -> Option<usize> {
     let found = match contents(&db) {
         Ok(found) => found,
         Err(error) => {
-            assert!(is_honest(&error), "{context}: {error}");
-            // Each single key is right or an error.
+            assert!(is_corruption_error(&error), "{context}: {error}");
+            // Each lookup must return the right record or an error.
             for (key, record) in &whole.0 {
                 match db.get(key) {
                     Ok(found) => assert_eq!(found.as_ref(), Some(record), "{context}"),
-                    Err(error) => assert!(is_honest(&error), "{context}: {error}"),
+                    Err(error) => assert!(is_corruption_error(&error), "{context}: {error}"),
                 }
             }
             return None;
@@ -85,7 +87,7 @@ fn flip_everywhere(
     }
 }
 
-/// A disk on which everything is durable, so that later crashes change nothing.
+/// Returns a disk on which everything is durable, so that later crashes change nothing.
 fn settled(close: bool) -> (SimFs, Vec<Model>) {
     let fs = SimFs::new();
     let models = build(&fs, close);
@@ -135,7 +137,7 @@ fn a_flipped_bit_in_an_open_log_loses_at_most_its_last_group() {
         cell.set(cell.get() + u64::from(found == Some(all - 1)));
     });
     last_group_lost += cell.get();
-    assert!(last_group_lost > 0, "the tail of an open log cannot prove itself; was it tried?");
+    assert!(last_group_lost > 0, "no flip lost the last group, although an unsealed tail cannot be verified");
 }
 
 #[test]
@@ -150,7 +152,7 @@ fn missing_files_are_noticed() {
         fs::Fs::unlink(&image, &path).unwrap();
         fs::Fs::sync_dir(&image, std::path::Path::new(DIR)).unwrap();
         if let Some(found) = examine(&image, &models, &name) {
-            // A spare log or an old manifest may go.
+            // A recycled log or an old manifest may be missing without harm.
             assert_eq!(found, models.len() - 1, "{name}");
         }
     }
@@ -189,7 +191,7 @@ fn mangled_files_never_panic_and_never_show_what_nobody_wrote() {
         image.install(path, &bytes);
         let context = format!("round {round}, {}", path.display());
         refused += u64::from(examine(&image, &models, &context).is_none());
-        // The tools that look at damage must bear it too.
+        // The inspection tools must not panic either.
         let dir = std::path::Path::new(DIR);
         for file in inspect::files(&image, dir).unwrap() {
             let path = dir.join(&file.name);

@@ -1,25 +1,25 @@
-//! Power loss at every I/O of many short histories.
+//! Simulates a power loss at every I/O of many short histories.
 //!
-//! Strategy: run a history once to count its I/Os. Then, for every index, run it again, let the process die
-//! there, lose power in a seeded way, and open what is left. Invariant: the state is the model's after some
-//! prefix of the writes that ends at or after the last durable acknowledgement; no write is there in part.
+//! Each history runs once to count its I/Os. For every index, it then runs again, is killed at that I/O,
+//! loses power in a seeded way, and is reopened. The recovered state must equal the model after some prefix
+//! of the writes that includes the last durable acknowledgement. No write may be partly applied.
 //!
-//! The long run: `MERGANSER_CRASH_HISTORIES=1000 cargo test -p merganser-storage --release crash::`, of recoveries with
-//! `MERGANSER_CRASH_STRIDE=1` besides.
+//! For a long run, use `MERGANSER_CRASH_HISTORIES=1000 cargo test -p merganser-storage --release crash::`.
+//! Add `MERGANSER_CRASH_STRIDE=1` to test every crash point during recovery too.
 
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::*;
 
 use crate::harness::*;
 
-/// The model after each write, and how many of them are surely durable.
+/// The model after each write, and how many writes are known to be durable.
 #[derive(Default)]
-struct Witness {
+struct Oracle {
     after: Vec<Model>,
     durable: usize,
 }
 
-impl Witness {
+impl Oracle {
     fn check(&self, db: &Db, context: &str) {
         let found = contents(db).unwrap_or_else(|error| panic!("{context}: {error}"));
         let written = self.after.iter().rposition(|model| *model == found);
@@ -32,68 +32,68 @@ impl Witness {
     }
 }
 
-/// Runs until the end or until the process dies.
-fn run(fs: &SimFs, seed: u64, acts: usize) -> Witness {
+/// Runs a history until it ends or the simulated process is killed.
+fn run(fs: &SimFs, seed: u64, actions: usize) -> Oracle {
     fs.set_padded_appends(seed % 2 == 1);
     let mut history = History::new(seed, 12);
-    let mut witness = Witness { after: vec![Model::default()], durable: 0 };
+    let mut oracle = Oracle { after: vec![Model::default()], durable: 0 };
     let mut opened = open(fs);
-    for _ in 0..acts {
-        let Ok((db, _)) = &opened else { return witness };
-        match history.act() {
-            Act::Write(ops, durability) => {
-                let mut model = witness.after.last().expect("never empty").clone();
+    for _ in 0..actions {
+        let Ok((db, _)) = &opened else { return oracle };
+        match history.next_action() {
+            Action::Write(ops, durability) => {
+                let mut model = oracle.after.last().expect("never empty").clone();
                 model.apply(&ops);
-                witness.after.push(model);
+                oracle.after.push(model);
                 if db.write(ops, durability).is_err() {
-                    return witness;
+                    return oracle;
                 }
                 if durability == Durability::Sync {
-                    witness.durable = witness.after.len() - 1;
+                    oracle.durable = oracle.after.len() - 1;
                 }
             }
-            Act::Step => {
+            Action::Step => {
                 if db.step() == Step::Synced {
-                    witness.durable = witness.after.len() - 1;
+                    oracle.durable = oracle.after.len() - 1;
                 }
             }
-            Act::Flush => {
+            Action::Flush => {
                 if db.flush().is_err() {
-                    return witness;
+                    return oracle;
                 }
-                witness.durable = witness.after.len() - 1;
+                oracle.durable = oracle.after.len() - 1;
             }
-            Act::CompactAll => {
+            Action::CompactAll => {
                 if db.compact_all().is_err() {
-                    return witness;
+                    return oracle;
                 }
-                witness.durable = witness.after.len() - 1;
+                oracle.durable = oracle.after.len() - 1;
             }
-            Act::Reopen => {
+            Action::Reopen => {
                 if opened.expect("checked above").0.close().is_err() {
-                    return witness;
+                    return oracle;
                 }
-                witness.durable = witness.after.len() - 1;
+                oracle.durable = oracle.after.len() - 1;
                 opened = open(fs);
             }
         }
     }
-    witness
+    oracle
 }
 
-fn every_crash_point(seed: u64, acts: usize, images: u64) -> u64 {
+fn every_crash_point(seed: u64, actions: usize, images: u64) -> u64 {
     let whole = SimFs::new();
-    run(&whole, seed, acts);
+    run(&whole, seed, actions);
     let mut points = 0;
     for at in 0..whole.ops() {
         let fs = SimFs::new();
         fs.kill_at(at);
-        let witness = run(&fs, seed, acts);
+        let oracle = run(&fs, seed, actions);
         for image_seed in 0..images {
             let context = format!("history {seed}, I/O {at}, image {image_seed}");
             let image = fs.crash_image(at * 31 + image_seed);
             let (db, _) = open(&image).unwrap_or_else(|error| panic!("{context}: {error}"));
-            witness.check(&db, &context);
+            oracle.check(&db, &context);
             points += 1;
         }
     }
@@ -108,16 +108,17 @@ fn acknowledged_writes_survive_a_crash_at_every_io() {
     assert!(points > 400 * histories, "{points} crash points are too few to mean anything");
 }
 
-/// Each crash point of a history, and on what it leaves each crash point of the recovery: one in `stride` of those pairs,
-/// another one for each crash point, and all after the whole history. How many pairs that were.
-fn every_crash_within_recovery(seed: u64, acts: usize, stride: u64) -> u64 {
+/// Crashes a history at every I/O, and then crashes the recovery at its I/Os. Tests one in `stride` of these
+/// pairs, offset differently for each crash point, and all of them after the complete history. Returns the
+/// number of pairs tested.
+fn every_crash_within_recovery(seed: u64, actions: usize, stride: u64) -> u64 {
     let whole = SimFs::new();
-    run(&whole, seed, acts);
+    run(&whole, seed, actions);
     let mut points = 0;
     for at in 0..=whole.ops() {
         let fs = SimFs::new();
         fs.kill_at(at);
-        let witness = run(&fs, seed, acts);
+        let oracle = run(&fs, seed, actions);
         let stride = if at == whole.ops() { 1 } else { stride };
         let image = fs.crash_image(at * 31 + seed);
         let counting = image.crash_image(0);
@@ -129,8 +130,8 @@ fn every_crash_within_recovery(seed: u64, acts: usize, stride: u64) -> u64 {
             drop(open(&again));
             again.crash(at * 17 + recovery_at);
             let (db, _) = open(&again).unwrap_or_else(|error| panic!("{context}: {error}"));
-            witness.check(&db, &context);
-            // What was recovered can be built upon.
+            oracle.check(&db, &context);
+            // The recovered database accepts new durable writes.
             db.write(vec![put("after", "1")], Durability::Sync).unwrap();
             again.crash(recovery_at);
             let (db, _) = open(&again).unwrap_or_else(|error| panic!("{context}, then again: {error}"));

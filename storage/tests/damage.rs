@@ -1,9 +1,11 @@
-//! Damage in tables, and life with it: what is not damaged stays readable, and what is can be repaired.
+//! Tests damaged tables: undamaged data stays readable, and damaged data can be repaired.
 //!
-//! Goal: after any flipped bit in any table, the database opens; a scan gives every record that a read of its key
-//! gives, tells which keys the others could be among, and goes on behind them; nothing is "missing" that is not.
-//! Repair is what the cluster does: write every key of a damaged span anew from another copy (here: the model),
-//! then excise the span. After that all is as the model says, for good.
+//! After any bit flip in any table, the database must open. A scan must return every record that a point
+//! lookup returns, report spans that cover the others, and continue past them. No existing key may be
+//! reported as missing.
+//!
+//! Repair works as in the cluster: rewrite every key of a damaged span from another copy (here, the model),
+//! and then excise the span. After that, the database must match the model permanently.
 
 use std::collections::BTreeMap;
 
@@ -12,14 +14,14 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-/// Several tables with puts, merges and removes in all of them.
-fn damaged_ground(seed: u64) -> (SimFs, Model) {
+/// Returns a disk with several tables, each with puts, merges and removes, and its model.
+fn several_tables(seed: u64) -> (SimFs, Model) {
     let fs = SimFs::new();
     let options = unmerged();
     let (db, _) = open_with(&fs, options).unwrap();
     let (mut history, mut model) = (History::new(seed, 60), Model::default());
     for n in 0..160 {
-        if let Act::Write(ops, _) = history.act() {
+        if let Action::Write(ops, _) = history.next_action() {
             model.apply(&ops);
             db.write(ops, Durability::Sync).unwrap();
         }
@@ -32,25 +34,25 @@ fn damaged_ground(seed: u64) -> (SimFs, Model) {
     (fs.crash_image(seed), model)
 }
 
-fn open_apart(fs: &SimFs) -> Db {
-    // Tables stay as they are unless a test says otherwise.
+fn open_without_compaction(fs: &SimFs) -> Db {
+    // Tables are not compacted unless a test asks for it.
     open_with(fs, unmerged()).unwrap().0
 }
 
-/// What a scan gives, and the keys that it says it could not read.
+/// Returns the records of a full scan, and the spans that it reports as unreadable.
 fn scanned(db: &Db) -> (Model, Vec<KeySpan>) {
     let (mut found, mut gaps) = (Model::default(), Vec::new());
     for item in db.scan(everything()) {
         match item {
             Ok((key, record)) => assert_eq!(found.0.insert(key, record), None),
-            Err(error) => gaps.push(error.hidden_keys().unwrap_or_else(|| panic!("{error}"))),
+            Err(error) => gaps.push(error.unreadable_keys().unwrap_or_else(|| panic!("{error}"))),
         }
     }
     (found, gaps)
 }
 
-/// Reads, heads and scans agree with each other and with the model, as far as they can be read. Says how many of
-/// the model's keys cannot.
+/// Checks that lookups, head lookups and scans agree with each other and with the model wherever they
+/// succeed. Returns how many of the model's keys are unreadable.
 fn check_readable(db: &Db, model: &Model, context: &str) -> usize {
     let (found, gaps) = scanned(db);
     check_loans(db, "", "z");
@@ -66,8 +68,8 @@ fn check_readable(db: &Db, model: &Model, context: &str) -> usize {
                 assert_eq!(db.get_head(key.as_bytes()).unwrap(), record.map(|record| record.head));
             }
             Err(error) => {
-                let told = error.hidden_keys().unwrap_or_else(|| panic!("{context}: {error}"));
-                assert!(told.contains(key.as_bytes()), "{context}: {key} is not in {told:?}");
+                let span = error.unreadable_keys().unwrap_or_else(|| panic!("{context}: {error}"));
+                assert!(span.contains(key.as_bytes()), "{context}: {key} is not in {span:?}");
                 assert!(inside(key.as_bytes()), "{context}: a scan is silent about {key}");
                 assert_eq!(found.0.get(key.as_bytes()), None, "{context}: {key} in a scan");
                 hidden += usize::from(expected.is_some());
@@ -78,7 +80,7 @@ fn check_readable(db: &Db, model: &Model, context: &str) -> usize {
     hidden
 }
 
-/// One whole pass in small steps.
+/// Runs a complete verification pass in small steps.
 fn verify(db: &Db) -> (VerifyProgress, usize) {
     let (mut whole, mut steps) = (VerifyProgress::default(), 0);
     let mut cursor = Some(VerifyCursor::default());
@@ -93,14 +95,15 @@ fn verify(db: &Db) -> (VerifyProgress, usize) {
     (whole, steps)
 }
 
-/// What the cluster does once it knows of damage.
+/// Repairs all known damage as the cluster does, and returns the number of excised spans.
 fn repair(db: &Db, model: &Model) -> usize {
     let seen = db.damage_seen();
     let spans: Vec<KeySpan> = db.damaged().into_iter().map(|damage| damage.keys).collect();
     for span in &spans {
         let held = model.0.iter().filter(|(key, _)| span.contains(key));
-        let anew = held.map(|(key, record)| Op::Put { key: key.clone(), record: record.clone() }).collect();
-        db.write(anew, Durability::Sync).unwrap();
+        let rewritten =
+            held.map(|(key, record)| Op::Put { key: key.clone(), record: record.clone() }).collect();
+        db.write(rewritten, Durability::Sync).unwrap();
     }
     spans.iter().map(|span| db.excise(span, seen).unwrap()).sum()
 }
@@ -119,20 +122,22 @@ fn flips(fs: &SimFs, stride: usize) -> impl Iterator<Item = (SimFs, String)> {
     })
 }
 
-/// Such a ground with a flipped bit that hides some of the keys.
-fn with_hidden_keys(seed: u64) -> (SimFs, Model) {
-    let (fs, model) = damaged_ground(seed);
-    let hides = |(image, context): &(SimFs, String)| check_readable(&open_apart(image), &model, context) > 2;
+/// Like `several_tables`, with a flipped bit that makes some keys unreadable.
+fn with_unreadable_keys(seed: u64) -> (SimFs, Model) {
+    let (fs, model) = several_tables(seed);
+    let hides = |(image, context): &(SimFs, String)| {
+        check_readable(&open_without_compaction(image), &model, context) > 2
+    };
     let (image, _) = flips(&fs, 13).find(hides).expect("some places matter");
     (image, model)
 }
 
 #[test]
 fn beside_a_flipped_bit_everything_else_is_read_and_nothing_is_missing() {
-    let (fs, model) = damaged_ground(1);
+    let (fs, model) = several_tables(1);
     let (mut all, mut some, mut tried) = (0, 0, 0);
     for (image, context) in flips(&fs, 11) {
-        let db = open_apart(&image);
+        let db = open_without_compaction(&image);
         let hidden = check_readable(&db, &model, &context);
         tried += 1;
         all += usize::from(hidden == 0);
@@ -143,21 +148,21 @@ fn beside_a_flipped_bit_everything_else_is_read_and_nothing_is_missing() {
 
 #[test]
 fn the_verifier_finds_what_reads_would_and_repair_ends_it_for_good() {
-    let (fs, model) = damaged_ground(2);
-    let (mut found, mut given_up) = (0, 0);
+    let (fs, model) = several_tables(2);
+    let (mut found, mut excised) = (0, 0);
     for (image, context) in flips(&fs, 23) {
-        let db = open_apart(&image);
+        let db = open_without_compaction(&image);
         let (pass, steps) = verify(&db);
         assert!(steps > 5 && pass.bytes > 0 && pass.blocks > 0, "{context}: {pass:?}");
         found += db.damaged().len();
         let was_damaged = !db.damaged().is_empty();
-        given_up += repair(&db, &model);
+        excised += repair(&db, &model);
         assert_eq!(db.damaged(), [], "{context}");
         assert_eq!(contents(&db).unwrap_or_else(|error| panic!("{context}: {error}")), model);
         assert_eq!(check_readable(&db, &model, &context), 0);
         drop(db);
-        // What was given up stays so after a crash, and a compaction leaves nothing of it.
-        let db = open_apart(&image.crash_image(3));
+        // Excised spans survive a crash, and a compaction removes them.
+        let db = open_without_compaction(&image.crash_image(3));
         assert_eq!(contents(&db).unwrap_or_else(|error| panic!("{context}: {error}")), model);
         assert_eq!(db.damaged(), [], "{context}");
         db.compact_all().unwrap_or_else(|error| panic!("{context}: {error}"));
@@ -167,16 +172,16 @@ fn the_verifier_finds_what_reads_would_and_repair_ends_it_for_good() {
         if was_damaged {
             let manifest = inspect::current_manifest(&image, DIR.as_ref()).unwrap().unwrap();
             let edits = inspect::manifest(&image, &manifest).unwrap().edits;
-            assert!(edits.iter().flat_map(|edit| &edit.changes).any(|change| change.contains("given up")));
+            assert!(edits.iter().flat_map(|edit| &edit.changes).any(|change| change.contains("excised")));
         }
     }
-    assert!(found > 100 && given_up >= found, "{found} found, {given_up} given up");
+    assert!(found > 100 && excised >= found, "{found} found, {excised} excised");
 }
 
 #[test]
 fn a_removed_key_does_not_come_back_when_the_remove_is_lost() {
     let fs = SimFs::new();
-    let db = open_apart(&fs);
+    let db = open_without_compaction(&fs);
     let row = |n: u32| put(&format!("k{n:02}"), &"x".repeat(100));
     db.write((0..20).map(row).collect(), Durability::Sync).unwrap();
     db.flush().unwrap();
@@ -200,7 +205,7 @@ fn a_removed_key_does_not_come_back_when_the_remove_is_lost() {
 }
 
 #[test]
-fn a_damaged_table_is_set_aside_and_the_others_go_on_compacting() {
+fn a_damaged_table_is_excluded_and_the_others_are_still_compacted() {
     let fs = SimFs::new();
     let (db, _) = open_with(&fs, unmerged()).unwrap();
     let mut model = Model::default();
@@ -215,10 +220,10 @@ fn a_damaged_table_is_set_aside_and_the_others_go_on_compacting() {
     db.close().unwrap();
     fs.flip_bit(&files_named(&fs, ".sst")[1], 20, 0).unwrap();
     let (db, _) = open(&fs).unwrap();
-    // The first choice comes upon the damage; later ones go around it.
+    // The first compaction finds the damage, and later ones skip that table.
     (3..12).for_each(|table| {
         write_table(&mut model, table, &db);
-        rest(&db);
+        run_until_idle(&db);
     });
     assert_eq!(db.damaged().len(), 1, "{:?}", db.damaged());
     assert!(db.metrics().tables <= 5, "{:?}", db.metrics());
@@ -232,9 +237,9 @@ fn a_damaged_table_is_set_aside_and_the_others_go_on_compacting() {
 }
 
 #[test]
-fn damage_that_was_found_after_the_rewrite_began_is_not_given_up() {
+fn damage_found_after_the_rewrite_began_is_not_excised() {
     let fs = SimFs::new();
-    let db = open_apart(&fs);
+    let db = open_without_compaction(&fs);
     db.write(vec![put("a", "old"), put("b", "old")], Durability::Sync).unwrap();
     db.flush().unwrap();
     let first = files_named(&fs, ".sst").pop().unwrap();
@@ -242,7 +247,7 @@ fn damage_that_was_found_after_the_rewrite_began_is_not_given_up() {
     assert!(db.get(b"a").is_err());
     let seen = db.damage_seen();
     db.write(vec![put("a", "old"), put("b", "old")], Durability::Sync).unwrap();
-    // A client writes meanwhile, and that table rots too.
+    // A client writes meanwhile, and that table is corrupted too.
     db.write(vec![put("a", "new")], Durability::Sync).unwrap();
     db.flush().unwrap();
     let second = files_named(&fs, ".sst").pop().unwrap();
@@ -255,7 +260,7 @@ fn damage_that_was_found_after_the_rewrite_began_is_not_given_up() {
 }
 
 #[test]
-fn a_span_is_given_up_in_pieces_as_slots_are_repaired() {
+fn a_span_is_excised_in_pieces_as_slots_are_repaired() {
     let fs = SimFs::new();
     let (db, _) = open_with(&fs, Options { block_bytes: 1 << 20, ..unmerged() }).unwrap();
     let rows: Vec<Op> = (0..10).map(|n| put(&format!("k{n}"), "v")).collect();
@@ -277,8 +282,8 @@ fn a_span_is_given_up_in_pieces_as_slots_are_repaired() {
 }
 
 #[test]
-fn a_crash_at_any_io_of_giving_up_leaves_the_range_damaged_or_given_up() {
-    let (ground, model) = with_hidden_keys(4);
+fn a_crash_during_excision_leaves_the_range_damaged_or_excised() {
+    let (base, model) = with_unreadable_keys(4);
     let run = |fs: &SimFs| -> Result<(), Error> {
         let db = open_with(fs, unmerged())?.0;
         let mut cursor = Some(VerifyCursor::default());
@@ -288,17 +293,17 @@ fn a_crash_at_any_io_of_giving_up_leaves_the_range_damaged_or_given_up() {
         let (seen, damaged) = (db.damage_seen(), db.damaged());
         for span in damaged.iter().map(|damage| &damage.keys) {
             let held = model.0.iter().filter(|(key, _)| span.contains(key));
-            let anew = held.map(|(key, record)| Op::Put { key: key.clone(), record: record.clone() });
-            db.write(anew.collect(), Durability::Sync)?;
+            let rewritten = held.map(|(key, record)| Op::Put { key: key.clone(), record: record.clone() });
+            db.write(rewritten.collect(), Durability::Sync)?;
             db.excise(span, seen)?;
         }
         db.compact_all()
     };
-    let whole = ground.crash_image(0);
+    let whole = base.crash_image(0);
     run(&whole).unwrap();
-    let (mut given_up, mut damaged) = (0, 0);
+    let (mut excised, mut damaged) = (0, 0);
     for at in 0..whole.ops() {
-        let fs = ground.crash_image(0);
+        let fs = base.crash_image(0);
         fs.kill_at(at);
         let _ = run(&fs);
         for image_seed in 0..3 {
@@ -309,32 +314,32 @@ fn a_crash_at_any_io_of_giving_up_leaves_the_range_damaged_or_given_up() {
             match contents(&db) {
                 Ok(found) => {
                     assert_eq!(found, model, "{context}");
-                    given_up += 1;
+                    excised += 1;
                 }
                 Err(_) => damaged += 1,
             }
         }
     }
-    assert!(given_up > 10 && damaged > 10, "{given_up} given up, {damaged} still damaged");
+    assert!(excised > 10 && damaged > 10, "{excised} excised, {damaged} still damaged");
 }
 
 #[test]
 fn what_the_disk_refuses_twice_is_damage_until_it_reads_again() {
-    let (fs, model) = damaged_ground(5);
-    let db = open_apart(&fs);
+    let (fs, model) = several_tables(5);
+    let db = open_without_compaction(&fs);
     let refuse = |times| {
         let path_contains = Some(".sst".into());
         fs.inject(Fault { kind: OpKind::Read, path_contains, skip: 6, times, effect: FaultEffect::Io });
     };
-    // Once is a bad moment, and no reader of other keys notices anything.
+    // A single failure is transient, and is not recorded as damage.
     refuse(1);
     assert_eq!(verify(&db).0.damage, []);
     refuse(2);
     let found = verify(&db).0.damage;
     assert_eq!(found.len(), 1, "{found:?}");
-    assert!(found[0].what.contains("cannot be read"), "{found:?}");
+    assert!(found[0].what.contains("read failed"), "{found:?}");
     assert_eq!(contents(&db).unwrap(), model, "a read is an error only when it fails itself");
-    // In the next pass it reads, so nothing is wrong any more.
+    // The next pass reads it successfully, which clears the damage.
     assert_eq!((verify(&db).0.damage, db.damaged()), (vec![], vec![]));
     refuse(2);
     let (found, gaps) = scanned(&db);
@@ -345,47 +350,47 @@ fn what_the_disk_refuses_twice_is_damage_until_it_reads_again() {
 
 #[test]
 fn a_damaged_filter_or_index_is_written_anew_from_memory_before_it_matters() {
-    let (fs, model) = damaged_ground(6);
-    let db = open_apart(&fs);
+    let (fs, model) = several_tables(6);
+    let db = open_without_compaction(&fs);
     let before = files_named(&fs, ".sst");
     let len = fs.files().into_iter().find(|(path, _)| *path == before[1]).unwrap().1;
     // In the footer, which is only read when a table is opened.
     fs.flip_bit(&before[1], len - 40, 1).unwrap();
     assert_eq!(verify(&db).0.damage, []);
-    rest(&db);
+    run_until_idle(&db);
     let after = files_named(&fs, ".sst");
     assert!(!after.contains(&before[1]) && after.len() == before.len(), "{before:?} {after:?}");
     drop(db);
-    let db = open_apart(&fs.crash_image(1));
+    let db = open_without_compaction(&fs.crash_image(1));
     assert_eq!((contents(&db).unwrap(), db.damaged()), (model, vec![]));
 }
 
-/// D6: as one that cannot be read, and not a database that does not open.
+/// A missing table is treated like an unreadable one, and does not prevent the open.
 #[test]
 fn a_missing_table_is_damage_and_repaired_as_such() {
     for missing in 0..4 {
-        let (fs, model) = damaged_ground(8);
+        let (fs, model) = several_tables(8);
         let tables = files_named(&fs, ".sst");
-        // In no manifest: while one is missing, it may be what came after it.
+        // An unlisted table is kept while a listed one is missing, because it may be its successor.
         let unnamed = std::path::Path::new(DIR).join("00009999.sst");
         fs.install(&unnamed, &fs.contents(&tables[missing]).unwrap());
         fs::Fs::unlink(&fs, &tables[missing]).unwrap();
         fs::Fs::sync_dir(&fs, std::path::Path::new(DIR)).unwrap();
-        let db = open_apart(&fs);
+        let db = open_without_compaction(&fs);
         let hidden = check_readable(&db, &model, "a missing table");
         assert!(hidden > 0 && db.damaged()[0].what.contains("missing"), "{hidden} {:?}", db.damaged());
         assert_eq!(verify(&db).0.damage, [], "nothing new");
         drop(db);
         assert!(files_named(&fs, ".sst").contains(&unnamed));
-        let db = open_apart(&fs);
+        let db = open_without_compaction(&fs);
         repair(&db, &model);
         assert_eq!(contents(&db).unwrap(), model);
         drop(db);
-        let db = open_apart(&fs);
+        let db = open_without_compaction(&fs);
         db.compact_all().unwrap();
         assert_eq!((contents(&db).unwrap(), db.damaged()), (model, vec![]));
         drop(db);
-        drop(open_apart(&fs));
+        drop(open_without_compaction(&fs));
         assert!(!files_named(&fs, ".sst").contains(&unnamed));
     }
 }
@@ -409,9 +414,9 @@ fn the_number_of_a_missing_table_is_not_given_to_another() {
 }
 
 #[test]
-fn a_page_tells_what_is_damaged_and_what_lies_behind() {
-    let (fs, model) = with_hidden_keys(7);
-    let db = open_apart(&fs);
+fn a_page_reports_damage_and_continues_past_it() {
+    let (fs, model) = with_unreadable_keys(7);
+    let db = open_without_compaction(&fs);
     let (mut found, mut damaged) = (Model::default(), Vec::new());
     let mut from = Some(bytes::Bytes::new());
     let mut pages = 0;
@@ -438,15 +443,15 @@ fn a_page_tells_what_is_damaged_and_what_lies_behind() {
     for gap in &gaps {
         assert!(damaged.iter().any(|(from, to)| *from <= gap.from && gap.from < *to), "{gap:?}");
     }
-    let told = |key: &bytes::Bytes| damaged.iter().any(|(from, to)| from <= key && key < to);
-    assert!(model.0.keys().all(|key| found.0.contains_key(key) || told(key)));
+    let is_reported = |key: &bytes::Bytes| damaged.iter().any(|(from, to)| from <= key && key < to);
+    assert!(model.0.keys().all(|key| found.0.contains_key(key) || is_reported(key)));
 }
 
 #[test]
-fn a_page_that_damage_alone_fills_still_leads_on() {
-    let (fs, model) = with_hidden_keys(9);
-    let db = open_apart(&fs);
-    // Written anew, every key is told beside the damage in which it lies.
+fn a_page_filled_by_damage_alone_still_makes_progress() {
+    let (fs, model) = with_unreadable_keys(9);
+    let db = open_without_compaction(&fs);
+    // Once rewritten, each key is returned along with the damaged range that contains it.
     for (key, record) in model.0.clone() {
         db.write(vec![Op::Put { key, record }], Durability::Sync).unwrap();
     }
@@ -470,8 +475,8 @@ fn a_page_that_damage_alone_fills_still_leads_on() {
 
 #[test]
 fn a_page_above_damage_names_the_keys_that_an_excision_leaves() {
-    let (fs, model) = with_hidden_keys(7);
-    let db = open_apart(&fs);
+    let (fs, model) = with_unreadable_keys(7);
+    let db = open_without_compaction(&fs);
     for (key, record) in model.0.clone() {
         db.write(vec![Op::Merge { key, record }], Durability::Sync).unwrap();
     }

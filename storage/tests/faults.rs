@@ -1,4 +1,4 @@
-//! A disk that refuses: failed syncs poison, a full disk keeps what was acknowledged.
+//! Tests I/O errors: a failed sync poisons the database, and a full disk keeps all acknowledged writes.
 
 use std::sync::Arc;
 
@@ -10,18 +10,21 @@ use crate::harness::*;
 #[test]
 fn a_failed_sync_poisons_and_what_was_acknowledged_survives() {
     let fs = SimFs::new();
-    let heard = Arc::new(Heard::default());
-    let db = Db::open(Arc::new(fs.clone()), DIR.as_ref(), tiny_options(), Arc::new(Concat), heard.clone())
+    let sink = Arc::new(RecordingSink::default());
+    let db = Db::open(Arc::new(fs.clone()), DIR.as_ref(), tiny_options(), Arc::new(Concat), sink.clone())
         .unwrap()
         .0;
     db.write(vec![put("a", "1")], Durability::Sync).unwrap();
     fs.inject(Fault::next(OpKind::Sync, FaultEffect::Io));
     db.submit(vec![Write { ticket: 9, ops: vec![put("b", "2")], durability: Durability::Sync }]);
     db.step();
-    let told = heard.0.lock().unwrap().clone();
-    assert_eq!(told.len(), 1);
-    assert_eq!(told[0].0, [9]);
-    assert!(told[0].1.as_ref().is_err_and(|text| text.contains("stopped after a failure")), "{told:?}");
+    let completions = sink.0.lock().unwrap().clone();
+    assert_eq!(completions.len(), 1);
+    assert_eq!(completions[0].0, [9]);
+    assert!(
+        completions[0].1.as_ref().is_err_and(|text| text.contains("stopped after a failure")),
+        "{completions:?}"
+    );
     for error in [
         db.get(b"a").err(),
         db.try_get(b"a").err(),
@@ -34,7 +37,7 @@ fn a_failed_sync_poisons_and_what_was_acknowledged_survives() {
     }
     db.submit(vec![Write { ticket: 10, ops: vec![put("d", "4")], durability: Durability::None }]);
     db.step();
-    let last = heard.0.lock().unwrap().last().unwrap().clone();
+    let last = sink.0.lock().unwrap().last().unwrap().clone();
     assert!(last.0 == [10] && last.1.is_err(), "{last:?}");
     drop(db);
     // The page cache still shows "b"; a power loss shows that it never reached the disk.
@@ -78,7 +81,7 @@ fn failed_syncs_anywhere_poison_or_are_reported_and_lose_nothing() {
                     Err(_) => refused.apply(&op),
                 }
                 if n % 5 == 0 {
-                    rest(&db);
+                    run_until_idle(&db);
                 }
             }
             let _ = db.compact_all();
@@ -97,7 +100,7 @@ fn failed_syncs_anywhere_poison_or_are_reported_and_lose_nothing() {
 }
 
 #[test]
-fn a_full_disk_refuses_writes_keeps_what_was_acknowledged_and_goes_on_when_there_is_room() {
+fn a_full_disk_rejects_writes_keeps_acknowledged_ones_and_recovers_when_space_is_freed() {
     for capacity in [40_000, 60_000, 90_000] {
         let fs = SimFs::new();
         let (db, _) = open(&fs).unwrap();
@@ -105,7 +108,7 @@ fn a_full_disk_refuses_writes_keeps_what_was_acknowledged_and_goes_on_when_there
         let mut model = Model::default();
         let mut refused = 0;
         for n in 0..200 {
-            // Noise, so that compression does not save us.
+            // Use incompressible values, so that the disk fills up.
             let noise: Vec<u8> =
                 (0..700u32).map(|at| (at.wrapping_mul(2_654_435_761 + n) >> 13) as u8).collect();
             let record = Record { head: "h".into(), body: noise.into() };
@@ -116,12 +119,12 @@ fn a_full_disk_refuses_writes_keeps_what_was_acknowledged_and_goes_on_when_there
                 Err(other) => panic!("{other}"),
             }
             if n % 10 == 0 {
-                rest(&db);
+                run_until_idle(&db);
             }
         }
         assert!(refused > 0, "capacity {capacity} was never reached");
         assert_eq!(contents(&db).unwrap(), model);
-        // Opening copies the log's tail, so it needs some room.
+        // Opening copies the log's tail, so it needs some free space.
         let image = fs.crash_image(capacity);
         image.set_capacity_bytes(None);
         let (reopened, _) = open(&image).unwrap();
@@ -149,27 +152,28 @@ fn an_unreadable_sector_is_an_error_and_not_a_missing_key() {
         effect: FaultEffect::Io,
     });
     assert!(matches!(db.get(b"a"), Err(Error::Io { op: "read", .. })));
-    // Whoever repairs damage hears of it at once, and not when the verifier comes by.
+    // The damage is recorded immediately, without waiting for the verifier.
     assert_eq!(db.damaged().len(), 1);
-    // The disk may be better at the second attempt; reads may be tried again.
+    // A failed read may be retried, and may then succeed.
     assert_eq!(db.get(b"a").unwrap().unwrap().body, "1");
 }
 
 #[test]
 fn too_much_waiting_is_refused_and_too_large_is_refused_alone() {
     let fs = SimFs::new();
-    let heard = Arc::new(Heard::default());
+    let completions = Arc::new(RecordingSink::default());
     let options = Options { queue_bytes_max: 2_000, ..tiny_options() };
-    let db = Db::open(Arc::new(fs), DIR.as_ref(), options, Arc::new(Concat), heard.clone()).unwrap().0;
+    let db = Db::open(Arc::new(fs), DIR.as_ref(), options, Arc::new(Concat), completions.clone()).unwrap().0;
     let write = |ticket, op| Write { ticket, ops: vec![op], durability: Durability::Sync };
     db.submit((0..4).map(|n| write(n, put(&format!("k{n}"), &"x".repeat(200)))).collect());
     assert!(db.pressure() > 0.8);
     db.submit(vec![write(4, put("k4", &"x".repeat(800)))]);
     db.submit(vec![write(5, put(&"k".repeat(limits::KEY_BYTES_MAX + 1), ""))]);
     assert_eq!(db.pending_commit(), 6);
-    rest(&db);
-    let heard = heard.0.lock().unwrap().clone();
-    let result = |ticket| heard.iter().find(|(tickets, _)| tickets.contains(&ticket)).unwrap().1.clone();
+    run_until_idle(&db);
+    let completions = completions.0.lock().unwrap().clone();
+    let result =
+        |ticket| completions.iter().find(|(tickets, _)| tickets.contains(&ticket)).unwrap().1.clone();
     assert!((0..4).all(|ticket| result(ticket).is_ok()));
     assert!(result(4).unwrap_err().contains("too many bytes"));
     assert!(result(5).unwrap_err().contains("larger than"));
@@ -259,7 +263,7 @@ fn a_log_that_cannot_be_started_is_not_tried_again_with_each_write() {
         effect: FaultEffect::NoSpace,
     });
     let mut model = Model::default();
-    // Some memtables' worth in the one that there is.
+    // Write several memtables' worth of data into the one that cannot be rotated.
     let mut taken = 0;
     for n in 0..1_000 {
         let op = vec![put(&format!("k{n}"), &"x".repeat(20))];
@@ -269,7 +273,7 @@ fn a_log_that_cannot_be_started_is_not_tried_again_with_each_write() {
             Err(other) => panic!("{other}"),
         }
         taken += 1;
-        rest(&db);
+        run_until_idle(&db);
     }
     assert_eq!(newest(), before);
     fs.heal();
@@ -280,8 +284,8 @@ fn a_log_that_cannot_be_started_is_not_tried_again_with_each_write() {
     assert_eq!(contents(&open(&fs.crash_image(1)).unwrap().0).unwrap(), model);
 }
 
-/// Variant A of a log that was never started: a rotation gets a name for the next log and no handle, which is what a
-/// process without file descriptors sees.
+/// A rotation may name the next log but fail to open it, as in a process that has run out of file
+/// descriptors. That leaves a log without a header.
 #[test]
 fn a_rotation_without_file_descriptors_never_makes_the_next_open_fail() {
     for fault in [OpKind::Open, OpKind::Name, OpKind::Write] {
@@ -291,7 +295,7 @@ fn a_rotation_without_file_descriptors_never_makes_the_next_open_fail() {
             let mut model = Model::default();
             let context = format!("{fault:?}, {skip} spared, {times} hit");
             for n in 0..60 {
-                // The second rotation finds a spare file.
+                // The second rotation recycles a file.
                 if n == 24 {
                     let path_contains = Some(".wal".to_owned());
                     fs.inject(Fault { kind: fault, path_contains, skip, times, effect: FaultEffect::Io });
@@ -299,14 +303,14 @@ fn a_rotation_without_file_descriptors_never_makes_the_next_open_fail() {
                 let op = vec![put(&format!("k{n}"), &"v".repeat(400))];
                 match db.write(op.clone(), Durability::Sync) {
                     Ok(()) => model.apply(&op),
-                    // A write that fails poisons; an open or a name does not.
+                    // A failed write poisons the database, but a failed open or rename does not.
                     Err(Error::Poisoned { .. }) if fault == OpKind::Write => break,
                     Err(error) => panic!("{context}: {error}"),
                 }
                 if n % 6 == 0 {
-                    rest(&db);
+                    run_until_idle(&db);
                 }
-                // Any restart, before or after the flush that raises the floor.
+                // Restart at every point, before and after the flush that raises the log floor.
                 let image = fs.crash_image(n);
                 let (reopened, _) = open(&image).unwrap_or_else(|error| panic!("{context}, {n}: {error}"));
                 assert_eq!(contents(&reopened).unwrap(), model, "{context}, {n}");

@@ -1,4 +1,5 @@
-//! A disk without room: reads and removes go on, an open needs no help, and room that comes back is used.
+//! Tests a full disk: reads and removes still work, an open needs no intervention, and freed space is used
+//! again.
 
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-/// Noise, so that compression does not save us.
+/// Returns a put with an incompressible value.
 fn value(n: u32) -> Op {
     let noise: Vec<u8> = (0..700u32).map(|at| (at.wrapping_mul(2_654_435_761 + n) >> 13) as u8).collect();
     Op::Put { key: key(n), record: Record { head: "h".into(), body: noise.into() } }
@@ -17,7 +18,7 @@ fn key(n: u32) -> bytes::Bytes {
     format!("k{n:04}").into()
 }
 
-/// Puts values, from a number on, until the disk takes no more; what was acknowledged.
+/// Puts values, starting at key `from`, until the disk is full. Returns the acknowledged writes.
 fn fill(db: &Db, from: u32) -> Model {
     let mut model = Model::default();
     for n in from..from + 2_000 {
@@ -30,14 +31,14 @@ fn fill(db: &Db, from: u32) -> Model {
             Err(other) => panic!("{other}"),
         }
         if n % 10 == 0 {
-            rest(db);
+            run_until_idle(db);
         }
     }
     panic!("the disk never got full");
 }
 
 #[test]
-fn what_was_removed_from_a_full_disk_makes_room_for_values_again() {
+fn removes_on_a_full_disk_free_space_for_values() {
     for capacity in [60_000, 90_000, 150_000] {
         let fs = SimFs::new();
         fs.set_capacity_bytes(Some(capacity));
@@ -50,7 +51,7 @@ fn what_was_removed_from_a_full_disk_makes_room_for_values_again() {
                 .unwrap_or_else(|error| panic!("capacity {capacity}: {error}"));
         }
         for _ in 0..20 {
-            rest(&db);
+            run_until_idle(&db);
             db.step();
         }
         assert_eq!(contents(&db).unwrap(), Model::default());
@@ -76,14 +77,14 @@ fn a_database_on_a_full_disk_opens_again_and_again_for_reads_and_removes() {
             db.write(gone.to_vec(), Durability::Sync)
                 .unwrap_or_else(|error| panic!("capacity {capacity}, {round}: {error}"));
             model.apply(&gone);
-            // Whatever room the open found is filled again.
+            // Fill any space that the open freed.
             model.0.append(&mut fill(&db, 2_000 * (round as u32 + 1)).0);
         }
     }
 }
 
 #[test]
-fn opens_that_fail_for_want_of_room_leave_nothing_behind_and_say_how_much_they_need() {
+fn an_open_on_a_full_disk_leaves_no_files_and_reports_the_space_needed() {
     let fs = SimFs::new();
     let options = Options { ballast_bytes: 0, memtable_bytes: 1 << 20, ..tiny_options() };
     let (db, _) = open_with(&fs, options.clone()).unwrap();
@@ -96,18 +97,18 @@ fn opens_that_fail_for_want_of_room_leave_nothing_behind_and_say_how_much_they_n
     fs.crash(1);
     let before = fs.files();
     let used: u64 = before.iter().map(|(_, bytes)| bytes).sum();
-    // In steps, as somebody who frees a little and starts again.
+    // Free space in steps, like an operator who frees a little and restarts.
     let mut needed = 0;
-    for room in [0, 1_000, 5_000, 20_000, 50_000] {
-        fs.set_capacity_bytes(Some(used + room));
+    for free_bytes in [0, 1_000, 5_000, 20_000, 50_000] {
+        fs.set_capacity_bytes(Some(used + free_bytes));
         match open_with(&fs, options.clone()).err() {
             Some(error @ Error::NoSpace { needed_bytes: Some(bytes), .. }) => {
                 assert!(error.to_string().ends_with("MB more must be free on its file system"), "{error}");
-                needed = room + bytes;
+                needed = free_bytes + bytes;
             }
             other => panic!("{other:?}"),
         }
-        assert_eq!(fs.files(), before, "with {room} bytes of room");
+        assert_eq!(fs.files(), before, "with {free_bytes} bytes free");
     }
     fs.set_capacity_bytes(Some(used + needed));
     let (db, _) = open_with(&fs, options).unwrap();
@@ -131,9 +132,9 @@ fn what_an_open_that_failed_took_of_the_ballast_is_put_back() {
 #[test]
 fn on_a_full_disk_writes_without_values_are_taken_out_of_the_same_group() {
     let fs = SimFs::new();
-    let heard = Arc::new(Heard::default());
+    let completions = Arc::new(RecordingSink::default());
     fs.set_capacity_bytes(Some(60_000));
-    let opened = Db::open(Arc::new(fs), DIR.as_ref(), tiny_options(), Arc::new(Concat), heard.clone());
+    let opened = Db::open(Arc::new(fs), DIR.as_ref(), tiny_options(), Arc::new(Concat), completions.clone());
     let db = opened.unwrap().0;
     fill(&db, 0);
     let head = Record { head: "tombstone".into(), body: bytes::Bytes::new() };
@@ -144,9 +145,10 @@ fn on_a_full_disk_writes_without_values_are_taken_out_of_the_same_group() {
         write(3, vec![Op::Merge { key: key(3), record: head }, value(3)]),
         write(4, vec![Op::Remove { key: key(4) }]),
     ]);
-    rest(&db);
-    let heard = heard.0.lock().unwrap();
-    let result = |ticket| heard.iter().find(|(tickets, _)| tickets.contains(&ticket)).unwrap().1.clone();
+    run_until_idle(&db);
+    let completions = completions.0.lock().unwrap();
+    let result =
+        |ticket| completions.iter().find(|(tickets, _)| tickets.contains(&ticket)).unwrap().1.clone();
     assert!(result(2).is_ok() && result(4).is_ok());
     assert!(result(1).is_err() && result(3).is_err());
 }

@@ -1,5 +1,5 @@
-//! What the other modules share: a fold that notices order, loss and repetition; a model of the engine; and
-//! random histories.
+//! Shared test helpers: a fold that exposes reordered, lost and duplicated fragments, a model of the engine,
+//! and random histories.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -16,18 +16,18 @@ pub(crate) const DIR: &str = "/db";
 
 pub(crate) type Completion = (Vec<u64>, Result<(), String>);
 
-/// A sink that remembers what it was told.
+/// A sink that records its completions.
 #[derive(Default)]
-pub(crate) struct Heard(pub(crate) Mutex<Vec<Completion>>);
+pub(crate) struct RecordingSink(pub(crate) Mutex<Vec<Completion>>);
 
-impl CommitSink for Heard {
+impl CommitSink for RecordingSink {
     fn committed(&self, tickets: &[u64], result: Result<(), Error>) {
         self.0.lock().unwrap().push((tickets.to_vec(), result.map_err(|error| error.to_string())));
     }
 }
 
-/// Concatenates fragments, oldest first: wrong order, loss and repetition all show. Keys that end in `!`
-/// refuse to fold.
+/// Concatenates fragments, oldest first, so that reordering, loss and duplication are all visible. Fails for
+/// keys that end in `!`.
 pub(crate) struct Concat;
 
 impl Fold for Concat {
@@ -43,13 +43,13 @@ impl Fold for Concat {
     }
 
     fn fold_heads(&self, key: &[u8], newest_first: &[Bytes]) -> Option<Bytes> {
-        // Half of the keys take the way through bodies.
+        // Half of the keys need their bodies to fold.
         let by_heads = key.last().is_some_and(|last| last % 2 == 0);
         by_heads.then(|| newest_first.iter().rev().flat_map(|head| head.to_vec()).collect::<Vec<u8>>().into())
     }
 }
 
-/// What the engine should hold.
+/// The expected contents of the database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Model(pub(crate) BTreeMap<Bytes, Record>);
 
@@ -77,12 +77,12 @@ pub(crate) fn everything() -> KeyRange {
     (Bound::Unbounded, Bound::Unbounded)
 }
 
-/// All that a scan shows.
+/// Returns the result of a full scan.
 pub(crate) fn contents(db: &Db) -> Result<Model, Error> {
     Ok(Model(db.scan(everything()).collect::<Result<_, _>>()?))
 }
 
-/// Pages of any shape are lent as they are given.
+/// Checks that `lend_page` and `page` return the same records for various page requests.
 pub(crate) fn check_loans(db: &Db, from: &str, to: &str) {
     for (records_max, bytes_max, heads_only, backwards) in [
         (usize::MAX, usize::MAX, false, false),
@@ -105,7 +105,7 @@ pub(crate) fn check_loans(db: &Db, from: &str, to: &str) {
     }
 }
 
-/// Small sizes, so that short histories flush, compact and recycle.
+/// Returns options with small sizes, so that short histories flush, compact and recycle logs.
 pub(crate) fn tiny_options() -> Options {
     Options {
         memtable_bytes: 8 << 10,
@@ -116,13 +116,13 @@ pub(crate) fn tiny_options() -> Options {
         cache_bytes: 16 << 10,
         table_keys_max: 24,
         tier_fanout: 2,
-        idle_looks: 3,
+        idle_polls: 3,
         manifest_bytes_max: 1 << 10,
         ..Options::stepped()
     }
 }
 
-/// As those, and tables stay as they were flushed.
+/// Like `tiny_options`, but flushed tables are not compacted.
 pub(crate) fn unmerged() -> Options {
     Options { tier_fanout: 64, garbage_percent: 1_000, garbage_percent_idle: 1_000, ..tiny_options() }
 }
@@ -140,7 +140,7 @@ pub(crate) fn put(key: &str, body: &str) -> Op {
     Op::Put { key: Bytes::from(key.to_owned()), record }
 }
 
-pub(crate) fn rest(db: &Db) {
+pub(crate) fn run_until_idle(db: &Db) {
     while db.step() != Step::Idle {}
 }
 
@@ -149,9 +149,9 @@ pub(crate) fn files_named(fs: &SimFs, ending: &str) -> Vec<PathBuf> {
     fs.files().into_iter().map(|(path, _)| path).filter(named).collect()
 }
 
-/// What a history does next.
+/// The next action of a random history.
 #[derive(Debug, Clone)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     Write(Vec<Op>, Durability),
     Step,
     Flush,
@@ -173,7 +173,7 @@ impl History {
         self.random.random_range(0..bound)
     }
 
-    pub(crate) fn act(&mut self) -> Act {
+    pub(crate) fn next_action(&mut self) -> Action {
         match self.below(100) {
             0..=79 => {
                 let ops = (0..=self.below(3)).map(|_| self.op()).collect();
@@ -182,12 +182,12 @@ impl History {
                     1 => Durability::Interval,
                     _ => Durability::Sync,
                 };
-                Act::Write(ops, durability)
+                Action::Write(ops, durability)
             }
-            80..=92 => Act::Step,
-            93..=95 => Act::Flush,
-            96 => Act::CompactAll,
-            _ => Act::Reopen,
+            80..=92 => Action::Step,
+            93..=95 => Action::Flush,
+            96 => Action::CompactAll,
+            _ => Action::Reopen,
         }
     }
 

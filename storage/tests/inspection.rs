@@ -1,4 +1,4 @@
-//! `inspect` shows what is there, beside damage too.
+//! Tests that `inspect` reports the contents of files, even around corruption.
 
 use std::path::Path;
 
@@ -26,10 +26,10 @@ fn a_key_is_seen_in_log_and_table_with_its_heads() {
     let fs = some_files();
     let report = inspect::key(&fs, Path::new(DIR), b"k05").unwrap();
     let heads: Vec<_> =
-        report.sightings.iter().map(|seen| String::from_utf8(seen.entry.head.clone()).unwrap()).collect();
+        report.occurrences.iter().map(|seen| String::from_utf8(seen.entry.head.clone()).unwrap()).collect();
     assert!(heads.contains(&"clock5".to_owned()) && heads.contains(&"clock25".to_owned()), "{heads:?}");
     assert_eq!(report.damage, []);
-    assert!(report.sightings.iter().all(|seen| seen.entry.kind == "merge" || seen.entry.kind == "put"));
+    assert!(report.occurrences.iter().all(|seen| seen.entry.kind == "merge" || seen.entry.kind == "put"));
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn a_table_is_read_on_after_a_damaged_block_and_its_digest_tells() {
     assert_ne!(after.digest, before.digest);
     assert_eq!(after.damage.len(), 1);
     assert_eq!(after.entries, before.entries);
-    // Without its footer a table tells nothing, but that is told too.
+    // Without its footer a table cannot be read, which is reported as damage.
     fs.flip_bit(&path, before.file_bytes - 1, 0).unwrap();
     assert_eq!(inspect::table(&fs, &path, true).unwrap().damage.len(), 1);
 }

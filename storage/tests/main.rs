@@ -1,4 +1,4 @@
-//! The engine's tests as one binary: each module is one concern.
+//! The engine's integration tests, built as one binary with one module per topic.
 
 mod basics;
 mod bulk;

@@ -1,6 +1,7 @@
-//! The engine against a `BTreeMap`, over random histories with flushes, compactions, reopens and cold pages.
+//! Compares the engine with a `BTreeMap`, over random histories with flushes, compactions, reopens and page
+//! cache misses.
 //!
-//! Goal: whatever the engine did in the background, every way of reading shows the model's state.
+//! Whatever background work has run, every way of reading must return the model's state.
 
 use std::ops::Bound;
 
@@ -88,28 +89,28 @@ fn check_range(db: &Db, model: &Model, history: &mut History) {
     }
 }
 
-fn run(seed: u64, acts: usize, options: Options) {
+fn run(seed: u64, actions: usize, options: Options) {
     let fs = SimFs::new();
     fs.set_cold_reads(seed % 4);
     let mut history = History::new(seed, 40 + seed as u32 % 100);
     let mut model = Model::default();
     let (mut db, _) = open_with(&fs, options.clone()).unwrap();
-    for _ in 0..acts {
-        match history.act() {
-            Act::Write(ops, durability) => {
+    for _ in 0..actions {
+        match history.next_action() {
+            Action::Write(ops, durability) => {
                 db.write(ops.clone(), durability).unwrap();
                 model.apply(&ops);
             }
-            Act::Step => {
+            Action::Step => {
                 db.step();
             }
-            Act::Flush => db.flush().unwrap(),
-            Act::CompactAll => {
+            Action::Flush => db.flush().unwrap(),
+            Action::CompactAll => {
                 db.compact_all().unwrap();
                 assert!(db.metrics().runs <= 1);
             }
-            Act::Reopen => {
-                rest(&db);
+            Action::Reopen => {
+                run_until_idle(&db);
                 db.close().unwrap();
                 db = open_with(&fs, options.clone()).unwrap().0;
                 check_all(&db, &model);
@@ -133,7 +134,7 @@ fn random_histories_read_as_the_model_does() {
 }
 
 #[test]
-fn long_stretches_of_one_source_are_lent_up_to_each_key_of_another() {
+fn consecutive_keys_of_one_source_are_lent_up_to_each_key_of_another() {
     for prefix in ["short", "a prefix that fills what chooses a shard"] {
         let options = Options { memtable_bytes: 8 << 20, log_file_bytes: 8 << 20, ..tiny_options() };
         let (db, key) = (open_with(&SimFs::new(), options).unwrap().0, |n: usize| format!("{prefix}{n:04}"));
@@ -185,7 +186,7 @@ fn threads_read_as_the_model_does_while_they_flush_and_compact() {
     let mut history = History::new(7, 200);
     for round in 0..3 {
         for _ in 0..400 {
-            if let Act::Write(ops, _) = history.act() {
+            if let Action::Write(ops, _) = history.next_action() {
                 db.write(ops.clone(), Durability::None).unwrap();
                 model.apply(&ops);
             }
@@ -225,13 +226,13 @@ fn fragments_that_refuse_to_fold_are_kept_through_everything() {
     let heads: Vec<_> = parts.iter().map(|part| part.head.clone()).collect();
     assert_eq!(heads, ["h3", "h2", "h1", "h0"]);
     assert_eq!(parts[0].body.len(), 900);
-    // A complete state ends the trouble.
+    // A put replaces the fragments that fail to fold.
     db.write(vec![put("stubborn!", "whole")], Durability::Sync).unwrap();
     assert_eq!(db.get(b"stubborn!").unwrap().unwrap().body, "whole");
 }
 
 #[test]
-fn heads_are_read_without_touching_bodies_that_lie_apart() {
+fn heads_are_read_without_touching_separate_bodies() {
     let fs = SimFs::new();
     let (db, _) = open(&fs).unwrap();
     let record = Record { head: "clock".into(), body: vec![7; 100_000].into() };
@@ -259,13 +260,14 @@ fn large_bodies_are_compressed_once_and_shrink_log_and_tables() {
     assert_eq!(db.get(b"k").unwrap().unwrap(), record);
 }
 
-/// S10: what a stack of merges is folded to in memory went to the tables as it was, and stayed so through all merges.
+/// A body that the memtable folds must be compressed there, because flushes and compactions copy it
+/// unchanged.
 #[test]
 fn what_is_folded_in_memory_is_compressed_like_what_is_written() {
     let fs = SimFs::new();
     let options = Options { memtable_bytes: 1 << 20, log_file_bytes: 1 << 20, ..tiny_options() };
     let (db, _) = open_with(&fs, options).unwrap();
-    // So many are one once the last has come: the flush has nothing to fold.
+    // The last merge folds the stack into one fragment, so the flush has nothing to fold.
     const MERGES: usize = 33;
     for _ in 0..MERGES {
         let record = Record { head: "h".into(), body: b"compressible ".repeat(100).into() };

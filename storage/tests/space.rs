@@ -1,7 +1,7 @@
-//! What the engine takes on disk and in memory, and what it gives back.
+//! Tests disk and memory usage: tables stay bounded however much is compacted, and the space of expired data
+//! is reclaimed.
 //!
-//! Goal: tables of bounded size however much is merged, and room again for what has expired. What was removed or overwritten
-//! is in `basics`, a full disk in `full_disk`.
+//! `basics` covers removed and overwritten data, and `full_disk` covers a full disk.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use merganser_storage::*;
 
 use crate::harness::*;
 
-/// Bytes that do not compress.
+/// Returns incompressible bytes.
 fn noise(seed: u32, len: u32) -> Vec<u8> {
     (0..len)
         .map(|at| {
@@ -20,8 +20,8 @@ fn noise(seed: u32, len: u32) -> Vec<u8> {
         .collect()
 }
 
-/// S2: with ten million times these limits, filter and index of one table would not fit into their blocks, and the merge
-/// would fail, or panic, again and again.
+/// Without a bound on table size, the filter and index of a huge table would not fit into their blocks, and
+/// its compaction would fail or panic on every attempt.
 #[test]
 fn a_merge_of_any_size_writes_tables_of_bounded_size() {
     let fs = SimFs::new();
@@ -34,7 +34,7 @@ fn a_merge_of_any_size_writes_tables_of_bounded_size() {
             let op = vec![Op::Put { key: format!("key-{:04}", n * 7 % 1_000).into(), record }];
             model.apply(&op);
             db.write(op, Durability::None).unwrap();
-            rest(&db);
+            run_until_idle(&db);
         }
         db.compact_all().unwrap();
         let metrics = db.metrics();
@@ -45,7 +45,7 @@ fn a_merge_of_any_size_writes_tables_of_bounded_size() {
         }
         assert_eq!(contents(&db).unwrap(), model);
         assert!(model.0.iter().all(|(key, record)| db.get(key).unwrap().as_ref() == Some(record)));
-        // One piece of it rots: the others are read.
+        // If one table is corrupted, the others stay readable.
         db.close().unwrap();
         let image = fs.crash_image(1);
         image.flip_bit(&files_named(&image, ".sst").pop().unwrap(), 20, 1).unwrap();
@@ -55,7 +55,7 @@ fn a_merge_of_any_size_writes_tables_of_bounded_size() {
     }
 }
 
-/// S10: a table was synced once, at its end, and the log's syncs waited for all of it.
+/// If a table were synced only once at its end, WAL syncs would wait for all of it.
 #[test]
 fn a_table_is_synced_in_pieces() {
     let syncs = [256 << 10, 8 << 20].map(|sync_bytes| {
@@ -75,7 +75,7 @@ fn a_table_is_synced_in_pieces() {
     assert!(syncs[0] >= syncs[1] + 4, "{syncs:?}");
 }
 
-/// Heads are the time at which the body expires; without it they are `gone`.
+/// A fold whose heads hold the body's expiry time. After expiry, the head is `gone`.
 struct Expires;
 
 impl Fold for Expires {
@@ -89,9 +89,9 @@ impl Fold for Expires {
     }
 }
 
-/// The other half of F40, where nobody removes what has expired.
+/// The space of expired data is reclaimed even though nothing removes it.
 #[test]
-fn what_has_expired_gives_its_room_back_though_nothing_is_written() {
+fn expired_data_is_reclaimed_without_writes() {
     let fs = SimFs::new();
     let options = Options { tier_fanout: 4, ..tiny_options() };
     let open =
@@ -101,34 +101,34 @@ fn what_has_expired_gives_its_room_back_though_nothing_is_written() {
     let write = |n: u32, head: String| {
         let record = Record { head: head.into(), body: noise(n, 3_000).into() };
         db.write(vec![Op::Put { key: format!("k{n:03}").into(), record }], Durability::Sync).unwrap();
-        rest(&db);
+        run_until_idle(&db);
     };
     (0..100).for_each(|n| write(n, (2_000 + n * 10).to_string()));
     (100..110).for_each(|n| write(n, "stays".into()));
     db.flush().unwrap();
-    rest(&db);
+    run_until_idle(&db);
     let full = db.metrics().table_bytes;
     assert!(full > 300_000, "{full}");
-    // Half of it has expired, then all; and the times are remembered over a restart.
+    // Half of the data expires, and then all of it. The expiry times survive a restart.
     db.set_clock(2_500);
-    rest(&db);
+    run_until_idle(&db);
     let half = db.metrics().table_bytes;
     assert!(half < full * 8 / 10, "{half} of {full}");
     db.close().unwrap();
     let (db, _) = open().unwrap();
-    rest(&db);
+    run_until_idle(&db);
     assert_eq!(db.metrics().compactions, 0, "before the time is known nothing has expired");
     db.set_clock(3_000);
-    rest(&db);
+    run_until_idle(&db);
     let left = db.metrics().table_bytes;
     assert!(left < full / 5, "{left} of {full}");
     let heads: Vec<Bytes> = db.scan_heads(everything()).map(|item| item.unwrap().1).collect();
     assert_eq!(heads.iter().filter(|head| *head == "stays").count(), 10);
     assert_eq!(heads.len(), 110, "keys stay, only bodies go");
     assert_eq!(db.get(b"k105").unwrap().unwrap().body, noise(105, 3_000));
-    let idle = || (0..20).for_each(|_| rest(&db));
+    let idle = || (0..20).for_each(|_| run_until_idle(&db));
     idle();
     let merges = db.metrics().compactions;
     idle();
-    assert_eq!(db.metrics().compactions, merges, "and that is all");
+    assert_eq!(db.metrics().compactions, merges, "no further compactions run");
 }

@@ -1,7 +1,7 @@
-//! Members that move to another address or lose their directory, driven by the commands of an operator.
+//! Tests of members that move to another address or lose their data directory, using an operator's commands.
 
 use crate::eventually;
-use crate::members::{Operator, free};
+use crate::members::{Operator, free_address};
 use anyhow::ensure;
 use merganser_client::{Client, Quorum};
 use merganser_examples::ensure_keyspace;
@@ -19,14 +19,15 @@ async fn ready(operator: &Operator<'_>, flags: &str) -> Child {
     node
 }
 
-/// All that a command prints, which must fail.
+/// Runs a command that must fail, and returns all its output.
 async fn failure(operator: &Operator<'_>, words: &str) -> anyhow::Result<String> {
     let output = operator.command(words).output().await?;
     ensure!(!output.status.success(), "{words}: {output:?}");
     Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
 }
 
-/// Waits until each of these nodes is linked with all the others, and tells operators and clients these addresses.
+/// Waits until each of these nodes is connected to all the others, and reports these addresses to operators
+/// and clients.
 async fn all_agree(operator: &Operator<'_>, nodes: &[(&str, &String)]) {
     for (asked, at) in nodes {
         eventually(&format!("{asked} follows"), async || {
@@ -43,7 +44,7 @@ async fn all_agree(operator: &Operator<'_>, nodes: &[(&str, &String)]) {
     operator.run(&format!("cluster status --node {}", nodes[0].1)).await;
 }
 
-/// A founder a and the invited nodes b and c, with one key that all three hold.
+/// Starts the founder a and the invited nodes b and c, and writes one key to all three.
 async fn three_nodes(operator: &Operator<'_>, [b, c]: [&String; 2]) -> [Child; 3] {
     let a = ready(operator, &format!("--address {}", operator.node)).await;
     let join = async |name: &str, address: &String| {
@@ -51,7 +52,7 @@ async fn three_nodes(operator: &Operator<'_>, [b, c]: [&String; 2]) -> [Child; 3
         ready(operator, &format!("--join {}", token.trim())).await
     };
     let nodes = [a, join("b", b).await, join("c", c).await];
-    // A node that has said `ready` is a candidate.
+    // A node that has printed `ready` is a candidate, and no longer merely invited.
     let status = operator.run(&format!("cluster status --json --node {c}")).await;
     assert_eq!(
         serde_json::from_str::<Value>(&status).unwrap()["members"]["invited"],
@@ -79,11 +80,11 @@ async fn read_from_all(address: &str) {
 #[tokio::test]
 async fn members_and_later_joiners_follow_a_founder_and_an_invited_node_that_move() {
     let dir = tempfile::tempdir().unwrap();
-    let operator = Operator { dir: dir.path(), node: free() };
-    let [old_b, c, a, b, d] = [(); 5].map(|()| free());
+    let operator = Operator { dir: dir.path(), node: free_address() };
+    let [old_b, c, a, b, d] = [(); 5].map(|()| free_address());
     let [mut node_a, mut node_b, mut node_c] = three_nodes(&operator, [&old_b, &c]).await;
 
-    // A start that fails moves nothing.
+    // A failed start does not change the address.
     let config = || std::fs::read_to_string(dir.path().join("merganser-b/node.toml")).unwrap();
     let before = config();
     failure(&operator, &format!("serve --name b --address {b}")).await.unwrap();
@@ -121,8 +122,8 @@ async fn members_and_later_joiners_follow_a_founder_and_an_invited_node_that_mov
 #[tokio::test]
 async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can_be_invited_again() {
     let dir = tempfile::tempdir().unwrap();
-    let operator = Operator { dir: dir.path(), node: free() };
-    let [b, c, new_a] = [(); 3].map(|()| free());
+    let operator = Operator { dir: dir.path(), node: free_address() };
+    let [b, c, new_a] = [(); 3].map(|()| free_address());
     let [mut node_a, mut node_b, _node_c] = three_nodes(&operator, [&b, &c]).await;
     let running = failure(&operator, "cluster invite b --again").await.unwrap();
     assert!(running.contains("stop it"), "{running}");
@@ -162,7 +163,7 @@ async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can
     all_agree(&operator, &[("a", &operator.node), ("b", &b), ("c", &c)]).await;
     read_from_all(&b).await;
 
-    // So can the founder, and at another address.
+    // The founder can return too, even at another address.
     lose(&mut node_a, "a").await;
     let _node_a = return_as(format!("cluster invite a --again --address {new_a} --node {c}")).await;
     all_agree(&operator, &[("a", &new_a), ("b", &b), ("c", &c)]).await;
@@ -172,7 +173,7 @@ async fn a_member_that_lost_its_directory_is_noticed_as_a_second_cluster_and_can
 #[tokio::test]
 async fn a_node_with_its_own_configuration_joins_and_returns_with_one_command_line() {
     let dir = tempfile::tempdir().unwrap();
-    let (operator, b) = (Operator { dir: dir.path(), node: free() }, free());
+    let (operator, b) = (Operator { dir: dir.path(), node: free_address() }, free_address());
     let _founder = ready(&operator, &format!("--address {}", operator.node)).await;
     let flags = format!(
         "--config merganser-a/node.toml --join --address {b} --set node.name=b --set storage.dir=../b \

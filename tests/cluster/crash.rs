@@ -1,5 +1,5 @@
-//! Acknowledged writes outlive kill -9, of one node after the other and of all at once, a frozen
-//! node, and a stop as an operator would do it.
+//! Tests that acknowledged writes survive `kill -9` (of one node at a time, and of all at once), a frozen
+//! node, and a graceful stop.
 
 use crate::{eventually, executable};
 use anyhow::{Context as _, ensure};
@@ -23,29 +23,29 @@ async fn what_was_acknowledged_outlives_kill_9() {
     let mut acknowledged = Acknowledged::new();
 
     for name in &names {
-        // One falls while writes are under way; two of three are enough to go on.
+        // Kill one node during the writes. Two of three nodes are enough to continue.
         let (written, killed) = tokio::join!(write(&kept, name), kill_while_written(&mut cluster, name));
         killed.unwrap();
         acknowledged.extend(written);
         acknowledged.extend(write(&kept, &format!("{name}-down")).await);
-        cluster.say(&format!("restart {name}")).await.unwrap();
+        cluster.console(&format!("restart {name}")).await.unwrap();
     }
     assert!(acknowledged.len() >= KEYS * 5, "only {} writes were acknowledged", acknowledged.len());
     check(&kept, &acknowledged).await;
 
     for name in &names {
-        cluster.say(&format!("kill {name}")).await.unwrap();
+        cluster.console(&format!("kill {name}")).await.unwrap();
     }
     for name in &names {
-        cluster.say(&format!("restart {name}")).await.unwrap();
+        cluster.console(&format!("restart {name}")).await.unwrap();
     }
     check(&kept, &acknowledged).await;
 
-    // Frozen, a node holds its connections and says nothing.
-    cluster.say("pause b").await.unwrap();
+    // A frozen node keeps its connections open, but does not respond.
+    cluster.console("pause b").await.unwrap();
     acknowledged.extend(write(&kept, "b-frozen").await);
     check(&kept, &acknowledged).await;
-    cluster.say("resume b").await.unwrap();
+    cluster.console("resume b").await.unwrap();
 
     cluster.stop().await.unwrap();
     let cluster = LocalCluster::start_in(executable(), directory.path(), 3).await.unwrap();
@@ -54,8 +54,8 @@ async fn what_was_acknowledged_outlives_kill_9() {
     cluster.stop().await.unwrap();
 }
 
-/// Calls that were given up while a node stood still are many at once when the node goes on. They cost the calls of
-/// others on the same connection nothing.
+/// Calls that were cancelled while a node was frozen arrive all at once when it resumes. This must not affect
+/// other calls on the same connection.
 #[tokio::test]
 async fn calls_given_up_on_a_frozen_node_do_not_close_the_connection_that_others_share() {
     let directory = tempfile::tempdir().unwrap();
@@ -63,13 +63,13 @@ async fn calls_given_up_on_a_frozen_node_do_not_close_the_connection_that_others
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     ensure_keyspace(&client.admin(), "shared", "siblings").await.unwrap();
     let address = cluster.nodes()[0].client.clone();
-    // One connection, and no second attempt that would hide what became of the first.
+    // Use one connection, and no retry that would hide the outcome of the first attempt.
     let once = cluster.client().unwrap().follow_topology(false);
     let once = once.timeout(Duration::from_secs(30)).attempts_max(1);
     let shared = once.connect([address]).await.unwrap().keyspace("shared");
     eventually("the node knows the keyspace", async || Ok(shared.get("k").await?)).await;
 
-    cluster.say("pause a").await.unwrap();
+    cluster.console("pause a").await.unwrap();
     let puts = (0..20).map(|number| {
         let shared = shared.clone();
         tokio::spawn(async move { shared.put_blind(format!("put/{number}"), "kept").await })
@@ -81,14 +81,14 @@ async fn calls_given_up_on_a_frozen_node_do_not_close_the_connection_that_others
     });
     let given_up = futures::future::join_all(given_up).await;
     assert!(given_up.iter().all(Result::is_err), "a frozen node answered");
-    cluster.say("resume a").await.unwrap();
+    cluster.console("resume a").await.unwrap();
     for put in puts {
         put.await.unwrap().unwrap();
     }
     cluster.stop().await.unwrap();
 }
 
-/// Writes one key after the other; those that were acknowledged.
+/// Writes keys one at a time, and returns those that were acknowledged.
 async fn write(kept: &Keyspace, prefix: &str) -> Acknowledged {
     let mut acknowledged = Acknowledged::new();
     for number in 0..KEYS {
@@ -100,7 +100,7 @@ async fn write(kept: &Keyspace, prefix: &str) -> Acknowledged {
     acknowledged
 }
 
-/// Kills the node once the writer has got somewhere.
+/// Kills the node once the writer has made some progress.
 async fn kill_while_written(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()> {
     let client = cluster.client().unwrap().connect(cluster.addresses()).await?;
     let half = format!("{name}/{}", KEYS / 3);
@@ -109,7 +109,7 @@ async fn kill_while_written(cluster: &mut LocalCluster, name: &str) -> anyhow::R
         entry.value()?.context("not yet").map(|_| ())
     })
     .await;
-    cluster.say(&format!("kill {name}")).await.map(|_| ())
+    cluster.console(&format!("kill {name}")).await.map(|_| ())
 }
 
 async fn check(kept: &Keyspace, acknowledged: &Acknowledged) {

@@ -1,8 +1,9 @@
-//! JSON Lines carry all that a key holds; a file tree says what it cannot carry.
+//! Tests that a JSON Lines export preserves everything that a key holds, and that a file tree export reports
+//! what it loses.
 
 use crate::{
     direct, eventually, executable,
-    pipes::{assert_ends, closed, command, run_into},
+    pipes::{assert_exits, closed, command, run_into},
     text,
 };
 use merganser_client::{Client, Expiry, key, proto::KeyspaceSettings};
@@ -21,21 +22,21 @@ async fn run(cluster: &LocalCluster, arguments: &[&str]) -> Output {
     run_into(cluster, arguments, Stdio::piped()).await
 }
 
-/// The summary of an import, which must end with this code.
+/// Runs an import that must exit with `code`, and returns its JSON summary.
 async fn import(cluster: &LocalCluster, file: &str, into: &[&str], code: i32) -> Value {
     let imported = run(cluster, &[&["--json", "import", file, "--keyspace"], into].concat()).await;
     assert_eq!(imported.status.code(), Some(code), "{imported:?}");
     serde_json::from_slice(&imported.stdout).unwrap()
 }
 
-/// `export - | import -`
+/// Runs `export - | import -`, and returns the import's output.
 async fn copy(cluster: &LocalCluster, from: &str, to: &str) -> String {
     let (reader, writer) = std::io::pipe().unwrap();
     let mut import = command(cluster, &["import", "-", "--keyspace", to]);
     let export = ["export", "-", "--keyspace", from];
     let (exported, imported) =
         tokio::join!(run_into(cluster, &export, writer.into()), import.stdin(reader).output());
-    assert_ends(&exported, 0, "keys written");
+    assert_exits(&exported, 0, "keys written");
     text(&imported.unwrap())
 }
 
@@ -84,7 +85,7 @@ async fn keys_come_back_whole(cluster: &LocalCluster, client: &Client, directory
         }
     }
 
-    // A later write survives another import, unless that is told to overwrite.
+    // A later write survives another import, unless that uses --overwrite.
     to.get("both").await.unwrap().put("one").await.unwrap();
     assert_eq!(import(cluster, file, &["to"], 1).await["failed"][0]["code"], "key_exists");
     assert_eq!(to.get("both").await.unwrap().siblings().len(), 1);
@@ -97,8 +98,8 @@ async fn keys_come_back_whole(cluster: &LocalCluster, client: &Client, directory
 
     let whole = fs::read_to_string(file).unwrap();
     fs::write(file, whole.trim_end().rsplit_once('\n').unwrap().0).unwrap();
-    assert_ends(&run(cluster, &["import", file, "--keyspace", "to"]).await, 1, "truncated");
-    assert_ends(&run_into(cluster, &["export", "-", "--keyspace", "from"], closed()).await, 1, "incomplete");
+    assert_exits(&run(cluster, &["import", file, "--keyspace", "to"]).await, 1, "truncated");
+    assert_exits(&run_into(cluster, &["export", "-", "--keyspace", "from"], closed()).await, 1, "incomplete");
 }
 
 async fn a_tree_reports_what_it_cannot_carry(cluster: &LocalCluster, client: &Client, directory: &Path) {

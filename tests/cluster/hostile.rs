@@ -1,5 +1,5 @@
-//! Strangers at the door: bytes that are no protocol, connections that say nothing, a node that
-//! does not hold the secret. The nodes refuse them, count them, and go on.
+//! Tests hostile connections: bytes that follow no protocol, idle unauthenticated connections, and a node
+//! without the cluster secret. The nodes must reject and count them, and keep serving.
 
 use crate::{direct, eventually, executable};
 use anyhow::ensure;
@@ -8,13 +8,13 @@ use merganser_examples::{ensure_keyspace, local::LocalCluster};
 use std::process::Stdio;
 use tokio::{io::AsyncWriteExt as _, net::TcpStream, process::Command};
 
-/// Silent connections to each port of a node.
+/// The number of idle connections to each port of a node.
 const SILENT: usize = 2_000;
-/// What a node may grow by meanwhile.
+/// How much the node's resident memory may grow during the test.
 const GROWTH_KIB_MAX: u64 = 64 << 10;
 
 #[tokio::test]
-async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
+async fn thousands_of_idle_connections_cost_little_and_block_no_client() {
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     // macOS has no hard limit, and may refuse a soft one above this.
     let raised = rustix::process::Rlimit { current: limit.maximum.or(Some(10_240)), ..limit };
@@ -22,8 +22,8 @@ async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let client = direct(&cluster, &cluster.addresses()[0]).await;
     ensure_keyspace(&client.admin(), "kept", "siblings").await.unwrap();
-    let [a, ..] = cluster.nodes() else { panic!("there are three") };
-    let (a, pid) = (a.clone(), std::fs::read_to_string(a.home.join("pid")).unwrap());
+    let [a, ..] = cluster.nodes() else { panic!("the cluster has three nodes") };
+    let (a, pid) = (a.clone(), std::fs::read_to_string(a.dir.join("pid")).unwrap());
     let resident_kib = || -> u64 {
         if !cfg!(target_os = "linux") {
             let ps =
@@ -42,8 +42,8 @@ async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
     }
-    // `restart` is done when b sees the others.
-    cluster.say("restart b").await.unwrap();
+    // `restart` returns once b is connected to the others.
+    cluster.console("restart b").await.unwrap();
     let newcomer = direct(&cluster, &a.client).await;
     newcomer.keyspace("kept").with_write(Quorum::All).put_blind("key", "value").await.unwrap();
     let grown = resident_kib().saturating_sub(before);
@@ -56,7 +56,7 @@ async fn thousands_who_say_nothing_cost_little_and_keep_nobody_out() {
 }
 
 #[tokio::test]
-async fn strangers_are_refused_and_the_nodes_go_on() {
+async fn unauthenticated_connections_are_refused_and_the_nodes_keep_serving() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     ensure_keyspace(&client.admin(), "kept", "siblings").await.unwrap();
@@ -71,20 +71,20 @@ async fn strangers_are_refused_and_the_nodes_go_on() {
         for bytes in
             [&b"GET / HTTP/1.1\r\n\r\n"[..], &noise, &frame_of_16_mib, &[preface, &noise[..]].concat()]
         {
-            let mut stranger = TcpStream::connect(address).await.unwrap();
-            // It may be refused before it has said all.
-            let _ = stranger.write_all(bytes).await;
+            let mut stream = TcpStream::connect(address).await.unwrap();
+            // The node may close the connection before all bytes are written.
+            let _ = stream.write_all(bytes).await;
         }
     }
 
     let mut impostors = Vec::new();
     let directory = tempfile::tempdir().unwrap();
     for node in cluster.nodes() {
-        // The node's own configuration, with everything that is its own moved elsewhere.
-        let home = directory.path().join(&node.name);
-        let told = std::fs::read_to_string(node.home.join("node.toml")).unwrap();
-        let mut config: toml::Table = told.parse().unwrap();
-        config["storage"]["dir"] = home.to_string_lossy().into_owned().into();
+        // Copy the node's configuration, with a different directory, secret and ports.
+        let data_dir = directory.path().join(&node.name);
+        let original = std::fs::read_to_string(node.dir.join("node.toml")).unwrap();
+        let mut config: toml::Table = original.parse().unwrap();
+        config["storage"]["dir"] = data_dir.to_string_lossy().into_owned().into();
         config["cluster"]["secret"] = "a secret that is not the secret".into();
         for port in ["client", "peer", "admin"] {
             let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();

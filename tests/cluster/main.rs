@@ -1,17 +1,19 @@
-//! Promises of the program, kept by real processes: `merganser dev` with three nodes, killed,
-//! frozen, cut apart and lied to. Few and slow; what a decision does is tested beside it, and what
-//! a cluster does under all kinds of faults in the simulation.
+//! End-to-end tests with real processes, mostly a three-node `merganser dev` cluster that is killed, frozen,
+//! partitioned and sent hostile input.
 //!
-//! Nothing here waits for a time to pass: [`eventually`] asks again until a condition holds, and
-//! fails when it does not within a bound that a loaded machine keeps.
+//! These tests are few and slow. Individual decisions are covered by unit tests, and cluster behaviour under
+//! all kinds of faults by the simulator.
+//!
+//! No test waits for a fixed time. [`eventually`] polls until a condition holds, with a timeout that is long
+//! enough for a loaded machine.
 
 mod addresses;
 mod certificates;
 mod crash;
-mod cut;
 mod export;
 mod hostile;
 mod members;
+mod network_partition;
 mod operator;
 mod operators;
 mod pipes;
@@ -36,15 +38,16 @@ use merganser_examples::local::LocalCluster;
 use std::{path::Path, process::Output, time::Duration};
 use tokio::process::Command;
 
-/// The program under test, built by cargo for this test.
+/// Returns the path of the program under test, which cargo has built for this test.
 fn executable() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_merganser"))
 }
 
-/// A client that asks this node and no other, for long enough that a node compiles a plugin meanwhile.
+/// Connects a client that contacts only this node, with a timeout that is long enough for the node to compile
+/// a plugin.
 async fn direct(cluster: &LocalCluster, address: &str) -> Client {
-    let patient = cluster.client().unwrap().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
-    patient.follow_topology(false).connect([address]).await.unwrap()
+    let builder = cluster.client().unwrap().timeout(Duration::from_secs(60)).attempts_max(u32::MAX);
+    builder.follow_topology(false).connect([address]).await.unwrap()
 }
 
 /// Runs a command of the program against these nodes.
@@ -54,14 +57,14 @@ async fn merganser(cluster: &LocalCluster, nodes: &[String], arguments: &[&str])
     command.args(arguments).output().await.unwrap()
 }
 
-/// What a successful command wrote to standard output.
+/// Asserts that a command succeeded, and returns its standard output.
 fn text(output: &Output) -> String {
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{} {error}", output.status);
     String::from_utf8(output.stdout.clone()).unwrap()
 }
 
-/// Asks until it holds.
+/// Retries `attempt` until it succeeds, and panics after 90 seconds.
 async fn eventually<T>(what: &str, attempt: impl AsyncFn() -> anyhow::Result<T>) -> T {
     let mut ticks = tokio::time::interval(Duration::from_millis(50));
     let deadline = tokio::time::Instant::now() + Duration::from_secs(90);

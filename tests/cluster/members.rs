@@ -1,4 +1,4 @@
-//! Members come and go while a client writes: by the commands of a newcomer, and in `merganser dev`.
+//! Tests membership changes while a client writes, both with an operator's commands and with `merganser dev`.
 
 use crate::{direct, eventually, executable, text};
 use anyhow::ensure;
@@ -12,8 +12,8 @@ use std::path::Path;
 use std::process::Stdio;
 use tokio::process::{Child, Command};
 
-/// Writes one key after the other until `work` has ended, and answers how many. No write may fail.
-async fn written_beside(keys: &Keyspace, work: impl Future<Output = ()>) -> usize {
+/// Writes keys one at a time until `work` has finished, and returns how many. No write may fail.
+async fn write_during(keys: &Keyspace, work: impl Future<Output = ()>) -> usize {
     let is_over = Cell::new(false);
     let writes = async {
         let mut count = 0;
@@ -38,7 +38,7 @@ async fn check(keys: &Keyspace, count: usize) {
     }
 }
 
-/// Somebody at a terminal in a directory, whose commands go to one node.
+/// Runs commands in one working directory, against one node.
 pub(crate) struct Operator<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) node: String,
@@ -64,8 +64,13 @@ impl Operator<'_> {
     }
 
     async fn join(&self, name: &str) -> Child {
-        let token =
-            self.run(&format!("cluster invite {name} --address {} --peer-address {}", free(), free())).await;
+        let token = self
+            .run(&format!(
+                "cluster invite {name} --address {} --peer-address {}",
+                free_address(),
+                free_address()
+            ))
+            .await;
         let node = self.serve(&format!("--join {}", token.trim()));
         eventually("the node joins", async || {
             let status: Value =
@@ -79,30 +84,40 @@ impl Operator<'_> {
         .await;
         let again =
             self.command(&format!("serve --dir thief --join {}", token.trim())).output().await.unwrap();
-        assert!(String::from_utf8_lossy(&again.stderr).contains("the token was used"), "{again:?}");
+        assert!(
+            String::from_utf8_lossy(&again.stderr).contains("the invitation token was already used"),
+            "{again:?}"
+        );
         node
     }
 
-    /// The command that the preview prints, without the program's name.
+    /// Runs `cluster preview`, and returns the commit command that it prints, without the program's name.
     pub(crate) async fn preview(&self, flags: &str) -> String {
         let preview = eventually("there is a preview", async || {
             let output = self.command(format!("cluster preview {flags}").trim()).output().await?;
             ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             Ok(text(&output))
         });
-        preview.await.rsplit_once("next: merganser ").expect("it says what comes next").1.trim().to_owned()
+        preview
+            .await
+            .rsplit_once("next: merganser ")
+            .expect("the preview prints the next command")
+            .1
+            .trim()
+            .to_owned()
     }
 }
 
-/// An address that is free, as is that 100 ports above; below the ports that systems give to outgoing connections.
-pub(crate) fn free() -> String {
+/// Returns an address whose port is free, as is the port 100 above it. Both are below the ephemeral range.
+pub(crate) fn free_address() -> String {
     let is_free = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
     let mut ports = std::iter::repeat_with(|| rand::random_range(10_000..30_000u16));
     format!("127.0.0.1:{}", ports.find(|port| is_free(*port) && is_free(port + 100)).unwrap())
 }
 
-/// Node a is lost and leaves, as soon as the members take it to be down. Returns when that change has ended.
-async fn give_founder_up(admin: &Admin) {
+/// Declares node a lost and removes it, as soon as the members consider it down. Returns when that change has
+/// finished.
+async fn remove_lost_founder(admin: &Admin) {
     let edits = [Change::Lose(Plain {}), Change::Leave(Plain {})]
         .map(|change| Edit { node: "a".into(), change: Some(change) });
     let plan =
@@ -118,7 +133,7 @@ async fn give_founder_up(admin: &Admin) {
 #[tokio::test]
 async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_editing_a_file() {
     let dir = tempfile::tempdir().unwrap();
-    let operator = Operator { dir: dir.path(), node: free() };
+    let operator = Operator { dir: dir.path(), node: free_address() };
     let mut founder = operator.serve(&format!("--address {}", operator.node));
     let client = eventually("the founder serves", async || {
         let client = Client::builder().connect([&operator.node]).await?;
@@ -127,7 +142,7 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     });
     let client = client.await;
     let (kept, mut nodes) = (client.keyspace("kept"), Vec::new());
-    let count = written_beside(&kept, async {
+    let count = write_during(&kept, async {
         nodes.extend([operator.join("b").await, operator.join("c").await]);
         operator.run(&operator.preview("").await).await;
         // The second change waits for the first one, unless that has ended by now.
@@ -146,30 +161,30 @@ async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_edit
     })
     .await;
 
-    // The replaced node comes back, hears that it is no member, and ends.
+    // The replaced node returns, learns that it is no longer a member, and exits.
     let returned = operator.command("serve --name b").output().await.unwrap();
     assert!(returned.status.success(), "{}", String::from_utf8_lossy(&returned.stderr));
-    // From then on its directory says so, and no member is needed for that.
+    // From then on its directory records that, so it refuses to start without contacting a member.
     let again = operator.command("serve --name b").output().await.unwrap();
     assert!(
         !again.status.success() && String::from_utf8_lossy(&again.stderr).contains("has left"),
         "{again:?}"
     );
-    // Two nodes that the founder's configuration has never named have everything.
+    // Two nodes that the founder's configuration never listed hold all the data.
     founder.kill().await.unwrap();
     check(&kept, count).await;
 
-    // The founder is given up. Nobody dials it, and still it hears of that.
-    give_founder_up(&client.admin()).await;
+    // Remove the founder. No member dials it, but it must still learn that it was removed.
+    remove_lost_founder(&client.admin()).await;
     let ended =
         tokio::time::timeout(std::time::Duration::from_secs(60), operator.serve("--name a").wait()).await;
     assert!(ended.expect("it ends by itself").unwrap().success());
 }
 
 #[tokio::test]
-async fn keys_move_arc_by_arc_as_sorted_runs_and_past_the_log_of_who_gains_them() {
+async fn keys_move_arc_by_arc_as_sorted_runs_and_bypass_the_receivers_log() {
     let dir = tempfile::tempdir().unwrap();
-    let operator = Operator { dir: dir.path(), node: free() };
+    let operator = Operator { dir: dir.path(), node: free_address() };
     let _founder = operator.serve(&format!("--address {} --set repair.arc_mb=1", operator.node));
     let client = eventually("the founder serves", async || {
         let client = Client::builder().connect([&operator.node]).await?;
@@ -184,10 +199,10 @@ async fn keys_move_arc_by_arc_as_sorted_runs_and_past_the_log_of_who_gains_them(
     }
     let _joiner = operator.join("b").await;
     let commit = format!("{} --wait", operator.preview("--add b --weight a=0").await);
-    let told = operator.command(&commit).output().await.unwrap();
+    let output = operator.command(&commit).output().await.unwrap();
     assert!(
-        told.status.success() && String::from_utf8_lossy(&told.stderr).contains("in an arc of 1/4"),
-        "{told:?}"
+        output.status.success() && String::from_utf8_lossy(&output.stderr).contains("in an arc of 1/4"),
+        "{output:?}"
     );
 
     let nodes = client.admin().status_of(&operator.node).await.unwrap().nodes;
@@ -207,7 +222,7 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     let cluster = LocalCluster::start_in(executable(), dir.path(), 2).await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     ensure_keyspace(&client.admin(), "kept", "siblings").await.unwrap();
-    let count = written_beside(&client.keyspace("kept"), async {
+    let count = write_during(&client.keyspace("kept"), async {
         let operator = Operator { dir: dir.path(), node: String::new() };
         for words in ["grow 5", "restart d"] {
             operator.run(&format!("dev --dir . {words}")).await;
@@ -220,12 +235,12 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
     cluster.stop().await.unwrap();
 
     let mut cluster = LocalCluster::start_in(executable(), dir.path(), 3).await.unwrap();
-    cluster.say("kill a").await.unwrap();
+    cluster.console("kill a").await.unwrap();
     let client = cluster.client().unwrap().connect(cluster.addresses()).await.unwrap();
     check(&client.keyspace("kept"), count).await;
 
-    // A node that leaves by an operator's command has not died.
-    cluster.say("restart a").await.unwrap();
+    // A node that leaves through an operator's command is not reported as crashed.
+    cluster.console("restart a").await.unwrap();
     let (admin, leave) =
         (client.admin(), vec![Edit { node: "c".into(), change: Some(Change::Leave(Plain {})) }]);
     admin.commit(leave.clone(), admin.preview(leave).await.unwrap().plan).await.unwrap();
@@ -234,25 +249,25 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
         Ok(())
     })
     .await;
-    assert_eq!(cluster.say("status").await.unwrap()["nodes"].as_array().map(Vec::len), Some(2));
+    assert_eq!(cluster.console("status").await.unwrap()["nodes"].as_array().map(Vec::len), Some(2));
     cluster.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_founder_that_was_given_up_behind_a_cut_hears_of_it_once_the_cut_is_healed() {
+async fn a_founder_that_was_removed_during_a_network_partition_learns_of_it_after_healing() {
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start_in(executable(), dir.path(), 1).await.unwrap();
-    cluster.say("grow 3").await.unwrap();
-    let status = cluster.say("status").await.unwrap();
+    cluster.console("grow 3").await.unwrap();
+    let status = cluster.console("status").await.unwrap();
     let admin = direct(&cluster, status["nodes"][1]["client"].as_str().unwrap()).await.admin();
 
-    cluster.say("cut a | b c").await.unwrap();
-    give_founder_up(&admin).await;
-    // That nothing happens takes time to see: by then the founder has dialled the later members.
+    cluster.console("cut a | b c").await.unwrap();
+    remove_lost_founder(&admin).await;
+    // Showing that nothing happens needs a fixed wait. By its end, the founder has dialled the later members.
     tokio::time::sleep(std::time::Duration::from_secs(12)).await;
-    assert!(dir.path().join("a").exists(), "it has got around the cut");
+    assert!(dir.path().join("a").exists(), "the founder bypassed the network partition");
 
-    cluster.say("heal").await.unwrap();
+    cluster.console("heal").await.unwrap();
     eventually("its files go", async || {
         ensure!(!dir.path().join("a").exists());
         Ok(())

@@ -1,6 +1,7 @@
-//! A cluster as an operator makes it: certificates by `merganser cert`, each node by `merganser serve`.
+//! A test cluster that is set up as an operator would: certificates with `merganser cert`, and each node with
+//! `merganser serve`.
 //!
-//! In: what he types. Out: processes, and what they said. Absent: `merganser dev`, which most tests use.
+//! Most tests use `merganser dev` instead.
 
 use crate::{executable, text};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ pub(crate) const NODES: [&str; 3] = ["a", "b", "c"];
 /// Certificates, configurations and data of one cluster.
 pub(crate) struct Operator {
     pub(crate) dir: tempfile::TempDir,
-    /// Two of each node: for clients, for peers.
+    /// Two ports for each node: one for clients, and one for peers.
     ports: Vec<u16>,
 }
 
@@ -43,7 +44,8 @@ impl Operator {
         format!("127.0.0.1:{}", self.ports[2 * node + 1])
     }
 
-    /// Starts a node as `examples/three-nodes` says, at ports of its own, with these certificates, or `none`, and settings.
+    /// Starts a node with its configuration from `examples/three-nodes`, but on this cluster's ports. `tls`
+    /// is a directory of certificates, or `none`.
     pub(crate) fn serve(&self, node: usize, tls: &Path, settings: &[&str]) -> Child {
         let name = NODES[node];
         let example = format!("{}/../examples/three-nodes/{name}.toml", env!("CARGO_MANIFEST_DIR"));
@@ -78,7 +80,7 @@ impl Operator {
         self.dir.path().join(format!("{}.log", NODES[node]))
     }
 
-    /// What the node has said since it was started.
+    /// Returns the node's log since it was last started.
     pub(crate) fn log(&self, node: usize) -> String {
         std::fs::read_to_string(self.log_file(node)).unwrap()
     }
@@ -89,8 +91,8 @@ impl Operator {
         command.args(arguments).output().await.unwrap()
     }
 
-    /// A figure of node a.
-    pub(crate) async fn figure(&self, name: &str) -> anyhow::Result<f64> {
+    /// Returns a metric of node a.
+    pub(crate) async fn metric(&self, name: &str) -> anyhow::Result<f64> {
         let status = self.ask(&self.certs("clients/ada"), &["--json", "cluster", "status"]).await;
         let status: serde_json::Value = serde_json::from_slice(&status.stdout)?;
         let nodes = status["nodes"].as_array().into_iter().flatten();
@@ -100,7 +102,7 @@ impl Operator {
     }
 }
 
-/// Free ones, below those that the system gives to outgoing connections; others for each cluster of this process.
+/// Returns free ports below the ephemeral range. Each cluster of this process gets different ones.
 fn ports() -> Vec<u16> {
     static CLUSTERS: AtomicU16 = AtomicU16::new(0);
     let first =

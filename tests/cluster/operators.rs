@@ -1,4 +1,5 @@
-//! What operators change through several nodes at the same instant: a success holds, and two never exclude each other.
+//! Tests concurrent metadata changes through different nodes: every acknowledged change takes effect, and two
+//! conflicting changes never both succeed.
 
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
@@ -20,11 +21,11 @@ fn change(settings: KeyspaceSettings) -> KeyspaceUpdate {
 async fn changes_at_one_instant_through_two_nodes_are_ordered() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
-    // Whoever is named answers: `--node` was a hint, and another node spoke.
+    // The node given by `--node` must be the one that responds.
     for node in cluster.nodes() {
-        let told = merganser(&cluster, std::slice::from_ref(&node.client), &["cluster", "status"]).await;
-        let told = String::from_utf8_lossy(&told.stdout).into_owned();
-        assert!(told.contains(&format!("as {} sees them", node.name)), "{told}");
+        let created = merganser(&cluster, std::slice::from_ref(&node.client), &["cluster", "status"]).await;
+        let created = String::from_utf8_lossy(&created.stdout).into_owned();
+        assert!(created.contains(&format!("as {} sees them", node.name)), "{created}");
     }
     let [a, b, c] = [0, 1, 2].map(|node| addresses[node].clone());
     let [a, b, c] = [
@@ -33,19 +34,19 @@ async fn changes_at_one_instant_through_two_nodes_are_ordered() {
         direct(&cluster, &c).await.admin(),
     ];
 
-    // F17: 50 of 60 pairs were both told that their keyspace was made.
+    // Of two concurrent creations of one keyspace, exactly one succeeds.
     for round in 0..CREATIONS {
         let name = format!("x{round}");
         let (first, second) = tokio::join!(
             a.create_keyspace(&name, policy("siblings")),
             c.create_keyspace(&name, policy("lww")),
         );
-        let told: Vec<String> = [&first, &second]
+        let created: Vec<String> = [&first, &second]
             .into_iter()
             .filter_map(|reply| reply.as_ref().ok())
             .map(|keyspace| keyspace.settings.clone().unwrap_or_default().policy)
             .collect();
-        assert_eq!(told.len(), 1, "round {round}: {first:?} {second:?}");
+        assert_eq!(created.len(), 1, "round {round}: {first:?} {second:?}");
         assert!(
             matches!(first.as_ref().err().or(second.as_ref().err()), Some(Error::AlreadyExists { .. })),
             "round {round}: {first:?} {second:?}"
@@ -53,14 +54,14 @@ async fn changes_at_one_instant_through_two_nodes_are_ordered() {
         for admin in [&a, &b, &c] {
             eventually("all know the one that was made", async || {
                 let known = admin.keyspace(&name).await?.settings.unwrap_or_default().policy;
-                ensure!(known == told[0], "{known} and not {}", told[0]);
+                ensure!(known == created[0], "{known} and not {}", created[0]);
                 Ok(())
             })
             .await;
         }
     }
 
-    // F18: 47 of 50 rounds lost one of two changes that had both been acknowledged.
+    // Of two concurrent updates, none that is acknowledged may be lost.
     for round in 1..=UPDATES {
         let ttl_ms = round as u64 * 3_600_000;
         let most = 10 + round as u32;
@@ -85,13 +86,13 @@ async fn changes_at_one_instant_through_two_nodes_are_ordered() {
 }
 
 #[tokio::test]
-async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_chain_on_it() {
+async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_metadata_on_it() {
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let last = [cluster.addresses()[2].clone()];
     let run = async |cluster: &LocalCluster, line: &str| {
         merganser(cluster, &last, &line.split(' ').collect::<Vec<_>>()).await
     };
-    let says = async |cluster: &LocalCluster, line: &str, words: &str| {
+    let expect_output = async |cluster: &LocalCluster, line: &str, words: &str| {
         eventually(line, async || {
             let output = run(cluster, line).await;
             let said = String::from_utf8([output.stdout, output.stderr].concat())?;
@@ -102,28 +103,29 @@ async fn the_last_of_three_nodes_serves_its_keys_and_an_operator_recovers_the_ch
     };
     text(&run(&cluster, "keyspace create before").await);
     text(&run(&cluster, "put before key value --blind --write all").await);
-    says(&cluster, "cluster recover --lost a --yes", "a is not lost").await;
+    expect_output(&cluster, "cluster recover --lost a --yes", "a is not lost").await;
 
-    cluster.say("kill a").await.unwrap();
-    cluster.say("kill b").await.unwrap();
-    says(&cluster, "keyspace create after", "cluster recover --help").await;
-    says(&cluster, "get before key --read one", "value").await;
-    says(&cluster, "cluster recover --lost a,b", "add --yes").await;
-    says(&cluster, "cluster recover --lost a,b --yes", "of generation 2; voters: c").await;
+    cluster.console("kill a").await.unwrap();
+    cluster.console("kill b").await.unwrap();
+    expect_output(&cluster, "keyspace create after", "cluster recover --help").await;
+    expect_output(&cluster, "get before key --read one", "value").await;
+    expect_output(&cluster, "cluster recover --lost a,b", "add --yes").await;
+    expect_output(&cluster, "cluster recover --lost a,b --yes", "of generation 2; voters: c").await;
     text(&run(&cluster, "keyspace create after").await);
-    says(&cluster, &format!("cluster outcome 2-{:032}", 0), "never will be").await;
-    says(&cluster, "cluster outcome nonsense", "names no change").await;
+    expect_output(&cluster, &format!("cluster outcome 2-{:032}", 0), "never will be").await;
+    expect_output(&cluster, "cluster outcome nonsense", "is not a valid change id").await;
 
-    // One comes back empty; the other one comes back with the disk that was given up, and sets that aside.
-    cluster.say("wipe a").await.unwrap();
-    cluster.say("restart b").await.unwrap();
-    says(&cluster, "cluster status", "voters: a, b, c").await;
-    says(&cluster, "get before key --read all", "value").await;
+    // One node returns empty. The other returns with the disk that was declared lost, and must not use its
+    // data.
+    cluster.console("wipe a").await.unwrap();
+    cluster.console("restart b").await.unwrap();
+    expect_output(&cluster, "cluster status", "voters: a, b, c").await;
+    expect_output(&cluster, "get before key --read all", "value").await;
 
     // Most voters lose their disks at once.
     for line in ["kill b", "wipe a", "wipe b"] {
-        cluster.say(line).await.unwrap();
+        cluster.console(line).await.unwrap();
     }
-    says(&cluster, "doctor", "no setting can change").await;
-    says(&cluster, "cluster status", "until `merganser cluster recover` is run").await;
+    expect_output(&cluster, "doctor", "the cluster metadata cannot be changed").await;
+    expect_output(&cluster, "cluster status", "until `merganser cluster recover` is run").await;
 }

@@ -1,4 +1,5 @@
-//! No command reports a false success: not when its reader leaves, its output is full, its input is idle or a node is down.
+//! Tests that no command reports a false success when its reader exits, its output device is full, its input
+//! is idle, or a node is down.
 
 use crate::{direct, executable, merganser, text};
 use merganser_examples::{ensure_keyspace, local::LocalCluster};
@@ -21,7 +22,7 @@ pub(crate) fn command(cluster: &LocalCluster, arguments: &[&str]) -> Command {
     command
 }
 
-/// A pipe whose reader has left.
+/// Returns a pipe whose read end is closed.
 pub(crate) fn closed() -> Stdio {
     std::io::pipe().unwrap().1.into()
 }
@@ -31,7 +32,7 @@ pub(crate) async fn run_into(cluster: &LocalCluster, arguments: &[&str], stdout:
 }
 
 #[track_caller]
-pub(crate) fn assert_ends(output: &Output, code: i32, said: &str) {
+pub(crate) fn assert_exits(output: &Output, code: i32, said: &str) {
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && stderr.contains(said), "{}: {stderr}", output.status);
 }
@@ -45,12 +46,16 @@ async fn no_command_reports_a_false_success() {
     batch_outlives_its_reader_and_bad_lines(&cluster).await;
 
     // A closed pipe changes no exit code, unless it swallows the only copy of a token.
-    assert_ends(&run_into(&cluster, &["scan", "k"], closed()).await, 0, "");
-    assert_ends(&run_into(&cluster, &["keyspace", "list", "--watch"], closed()).await, 0, "");
-    assert_ends(&run_into(&cluster, &["--json", "get", "k", "absent"], closed()).await, 3, "");
-    assert_ends(&run_into(&cluster, &["--json", "get", "none", "a"], closed()).await, 1, "no keyspace");
+    assert_exits(&run_into(&cluster, &["scan", "k"], closed()).await, 0, "");
+    assert_exits(&run_into(&cluster, &["keyspace", "list", "--watch"], closed()).await, 0, "");
+    assert_exits(&run_into(&cluster, &["--json", "get", "k", "absent"], closed()).await, 3, "");
+    assert_exits(
+        &run_into(&cluster, &["--json", "get", "none", "a"], closed()).await,
+        1,
+        "keyspace `none` does not exist",
+    );
 
-    cluster.say("kill b").await.unwrap();
+    cluster.console("kill b").await.unwrap();
     let set = ["--json", "config", "set", "repair.mb_per_s=7", "--all"];
     let set = merganser(&cluster, &cluster.addresses()[..1], &set).await;
     let answer: Value = serde_json::from_slice(&set.stdout).unwrap();
@@ -59,10 +64,10 @@ async fn no_command_reports_a_false_success() {
     assert_eq!((set.status.code(), &answer["error"]["code"]), (Some(1), &json!("unavailable")));
     let at_c = admin.config_of(&cluster.addresses()[2]).await.unwrap();
     assert!(at_c.iter().any(|it| it.key == "repair.mb_per_s" && it.value == "7"), "{at_c:?}");
-    assert_ends(&run_into(&cluster, &["cluster", "hints"], closed()).await, 1, "");
+    assert_exits(&run_into(&cluster, &["cluster", "hints"], closed()).await, 1, "");
 
     let added = run_into(&cluster, &["user", "add", "ada", "read:k"], closed()).await;
-    assert_ends(&added, 1, "merganser user renew ada");
+    assert_exits(&added, 1, "merganser user renew ada");
 }
 
 async fn batch_answers_while_its_input_is_idle(cluster: &LocalCluster) {
@@ -79,7 +84,7 @@ async fn batch_answers_while_its_input_is_idle(cluster: &LocalCluster) {
     ask(json!({ "op": "put", "key": "idle", "value": { "a": 1 }, "context": context })).await;
     assert_eq!(ask(json!({ "op": "get", "key": "idle" })).await["value"]["data"], r#"{"a":1}"#);
     drop(input);
-    assert_ends(&batch.wait_with_output().await.unwrap(), 0, "3 lines carried out, 0 failed");
+    assert_exits(&batch.wait_with_output().await.unwrap(), 0, "3 lines succeeded, 0 failed");
 }
 
 async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
@@ -90,12 +95,12 @@ async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
         format!("{}\n", json!({ "op": "put", "key": "p", "sort": format!("{number}"), "value": "v" }))
     };
     fs::write(&path, (0..1_200).map(put).collect::<String>()).unwrap();
-    assert_ends(&run_into(cluster, &batch, closed()).await, 0, "1200 lines carried out");
+    assert_exits(&run_into(cluster, &batch, closed()).await, 0, "1200 lines succeeded");
     let keys = text(&run_into(cluster, &["keys", "k", "p"], Stdio::piped()).await);
     assert_eq!(keys.lines().count(), 1_200);
     if cfg!(target_os = "linux") {
         let full = fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
-        assert_ends(&run_into(cluster, &batch, full.into()).await, 1, "stopped after line");
+        assert_exits(&run_into(cluster, &batch, full.into()).await, 1, "stopped after line");
     }
 
     let lines: [&[u8]; 4] = [
@@ -106,7 +111,7 @@ async fn batch_outlives_its_reader_and_bad_lines(cluster: &LocalCluster) {
     ];
     fs::write(&path, lines.join(&b"\r\n"[..])).unwrap();
     let mixed = run_into(cluster, &batch, Stdio::piped()).await;
-    assert_ends(&mixed, 1, "2 lines carried out, 1 failed; the first failure is line 3");
+    assert_exits(&mixed, 1, "2 lines succeeded, 1 failed; the first failure is line 3");
     let outcomes = serde_json::Deserializer::from_slice(&mixed.stdout).into_iter::<Value>();
     let outcomes: Vec<Value> = outcomes.map(Result::unwrap).collect();
     assert_eq!((&outcomes[1]["line"], &outcomes[2]["value"]["data"]), (&json!(3), &json!("1")));

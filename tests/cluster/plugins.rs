@@ -1,4 +1,5 @@
-//! The life of a plugin's bytes on real nodes: they come to all, go from all, and never from under a keyspace.
+//! Tests the life cycle of plugin modules on real nodes: they reach all nodes, are removed from all, and are
+//! never removed while a keyspace uses them.
 
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 const REMOVED: usize = 12;
 const RACES: u32 = 12;
 
-/// A plugin of its own for each number: the section changes the hash and nothing else.
+/// Returns a distinct plugin for each number. The appended custom section changes only the hash.
 fn variant(number: u32) -> Vec<u8> {
     let mut module = include_bytes!("../../plugins/artifacts/lww.wasm").to_vec();
     module.extend_from_slice(b"\0\x06\x01v");
@@ -17,9 +18,9 @@ fn variant(number: u32) -> Vec<u8> {
     module
 }
 
-/// Files of native code that a node keeps.
+/// Counts the files of compiled native code that a node keeps.
 fn native_files(node: &Node) -> usize {
-    let files = std::fs::read_dir(node.home.join("data/plugins-native")).into_iter().flatten().flatten();
+    let files = std::fs::read_dir(node.dir.join("data/plugins-native")).into_iter().flatten().flatten();
     files.filter(|file| file.path().extension().is_some_and(|extension| extension == "native")).count()
 }
 
@@ -37,11 +38,11 @@ async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
     assert!(cluster.nodes().iter().all(|node| kept(node) == REMOVED));
 
     let away = cluster.nodes()[2].clone();
-    cluster.say(&format!("kill {}", away.name)).await.unwrap();
+    cluster.console(&format!("kill {}", away.name)).await.unwrap();
     for _ in 0..REMOVED {
         admin.remove_plugin("old").await.unwrap();
     }
-    cluster.say(&format!("restart {}", away.name)).await.unwrap();
+    cluster.console(&format!("restart {}", away.name)).await.unwrap();
     for node in cluster.nodes() {
         eventually("what was removed is no more kept", async || {
             let left = kept(node);
@@ -51,7 +52,8 @@ async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
         .await;
     }
 
-    // A name means its newest; the beginning of a hash goes back to the one before; the same bytes rename nothing.
+    // A name refers to its newest module, and a hash prefix selects an older one. Uploading the same bytes
+    // under another name renames nothing.
     let nodes = cluster.addresses();
     let [old, new] = [100, 101].map(|number| blake3::hash(&variant(number)).to_hex());
     for number in [100, 101] {
@@ -73,12 +75,12 @@ async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
 }
 
 #[tokio::test]
-async fn of_a_keyspace_on_a_plugin_and_its_removal_at_one_instant_one_comes_about() {
+async fn concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
     let [a, b] = [0, 1].map(|node| addresses[node].clone());
     let [a, b] = [direct(&cluster, &a).await.admin(), direct(&cluster, &b).await.admin()];
-    // Part 3, 2.4: both were told that it was done in 36 of 40 rounds.
+    // Creating a keyspace with a plugin races with removing the plugin. Both must never succeed.
     for round in 0..RACES {
         let name = format!("race{round}");
         a.upload_plugin(&name, variant(round), |_| {}).await.unwrap();
@@ -88,24 +90,24 @@ async fn of_a_keyspace_on_a_plugin_and_its_removal_at_one_instant_one_comes_abou
         match (created, removed) {
             (Ok(_), Err(error)) => assert!(matches!(error, Error::Refused { .. }), "{error}"),
             (Err(error), _) => assert!(matches!(error, Error::NotFound { .. }), "{error}"),
-            (Ok(_), Ok(_)) => unreachable!("one of them came about"),
+            (Ok(_), Ok(_)) => unreachable!("exactly one of them succeeded"),
         }
     }
     cluster.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn a_lattice_that_breaks_a_law_is_not_uploaded_unless_that_is_said_aloud() {
+async fn a_lattice_that_violates_a_law_is_uploaded_only_with_unchecked() {
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let nodes = cluster.addresses();
-    // It keeps the first state that it is shown.
+    // This lattice keeps the first state that it is given, so its merge is not commutative.
     let unlawful = concat!(env!("CARGO_MANIFEST_DIR"), "/../fuzz/corpus/admission/lattice");
     let refused = merganser(&cluster, &nodes, &["plugin", "push", unlawful, "--name", "first"]).await;
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && said.contains("merge(a, b) = merge(b, a)"), "{said}");
     assert!(
         said.contains("state 1:") && said.contains("--unchecked"),
-        "the example, and the way round it: {said}"
+        "expected the counterexample and the override flag: {said}"
     );
     assert!(!text(&merganser(&cluster, &nodes, &["plugin", "list"]).await).contains("first"));
     text(&merganser(&cluster, &nodes, &["plugin", "push", unlawful, "--name", "first", "--unchecked"]).await);

@@ -1,4 +1,4 @@
-//! What a newcomer runs: the examples, the story, and `merganser dev` itself where it must refuse.
+//! Tests what a new user runs: the examples, the demo, and the error handling of `merganser dev`.
 
 use crate::{direct, executable, merganser, text};
 use merganser_examples::{local::LocalCluster, quickstart, shopping_cart, siblings};
@@ -12,26 +12,26 @@ async fn the_examples_do_what_they_say() {
     assert_eq!(siblings::run(&client).await.unwrap(), "ada, ben, cleo");
     let carts = shopping_cart::run(&client).await.unwrap();
     assert_eq!(carts.set, r#"["eggs","tea"]"#);
-    assert_eq!(carts.settled, r#"{"milk":2,"tea":2}"#);
-    // A second time, on what the first one left.
+    assert_eq!(carts.resolved, r#"{"milk":2,"tea":2}"#);
+    // Run them again, on the data of the first run.
     quickstart::run(&client).await.unwrap();
     assert_eq!(siblings::run(&client).await.unwrap(), "ada, ben, cleo");
     cluster.stop().await.unwrap();
 }
 
 #[tokio::test]
-async fn the_story_is_told_to_its_end_and_can_be_told_again() {
+async fn the_demo_runs_to_its_end_and_can_be_run_again() {
     let directory = tempfile::tempdir().unwrap();
-    for telling in 1..=2 {
+    for run in 1..=2 {
         let mut command = Command::new(executable());
         command.args(["dev", "--demo", "--exit", "--base-port", "0", "--dir"]).arg(directory.path());
-        if telling == 2 {
+        if run == 2 {
             // A machine without a toolchain.
             command.env("PATH", "");
         }
-        let told = command.output().await.unwrap();
-        let (out, err) = (String::from_utf8_lossy(&told.stdout), String::from_utf8_lossy(&told.stderr));
-        assert!(told.status.success(), "telling {telling} broke off\n{out}\n{err}");
+        let output = command.output().await.unwrap();
+        let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        assert!(output.status.success(), "run {run} failed\n{out}\n{err}");
         for part in [
             "A cluster of 3 nodes is up",
             "Our trip to the lakes",
@@ -39,15 +39,15 @@ async fn the_story_is_told_to_its_end_and_can_be_told_again() {
             "5. Every node gives the same answers",
             "All nodes have stopped.",
         ] {
-            assert!(out.contains(part), "telling {telling} lacks {part:?}\n{out}");
+            assert!(out.contains(part), "run {run} lacks {part:?}\n{out}");
         }
         assert!(!out.contains('\u{1b}'), "colours are for terminals");
-        assert!(telling == 1 || out.contains("It could not be built on this machine."), "{out}");
+        assert!(run == 1 || out.contains("The plugin could not be built on this machine."), "{out}");
     }
 }
 
 #[tokio::test]
-async fn a_second_supervisor_is_refused_and_bad_words_change_nothing() {
+async fn a_second_supervisor_is_refused_and_invalid_commands_change_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start_in(executable(), directory.path(), 3).await.unwrap();
     let second =
@@ -57,26 +57,26 @@ async fn a_second_supervisor_is_refused_and_bad_words_change_nothing() {
     assert!(said.contains("another `merganser dev`") && said.contains("--dir"), "{said}");
 
     for word in ["cut", "cut a | a", "kill z", "explode", "heal now", "resume"] {
-        cluster.say(word).await.unwrap_err();
+        cluster.console(word).await.unwrap_err();
     }
-    let status = cluster.say("status").await.unwrap();
+    let status = cluster.console("status").await.unwrap();
     let up = |node: &serde_json::Value| node["sees"]["up"].as_array().map(Vec::len);
     let seen: Vec<_> = status["nodes"].as_array().unwrap().iter().map(up).collect();
     assert_eq!(seen, [Some(2), Some(2), Some(2)], "{status}");
 
-    a_shell_takes_a_key_that_nobody_has(&cluster).await;
+    conditional_writes_set_the_exit_code(&cluster).await;
 
-    cluster.say("stop c").await.unwrap();
-    let refused = cluster.say("pause c").await.unwrap_err().to_string();
+    cluster.console("stop c").await.unwrap();
+    let refused = cluster.console("pause c").await.unwrap_err().to_string();
     assert!(refused.contains("`restart c` starts it"), "{refused}");
-    cluster.say("restart c").await.unwrap();
+    cluster.console("restart c").await.unwrap();
     let shown = text(&merganser(&cluster, &cluster.addresses(), &["cluster", "status"]).await);
     assert!(cluster.addresses().iter().all(|address| shown.contains(address.as_str())), "{shown}");
     cluster.stop().await.unwrap();
 }
 
-/// Conditions as they are typed, and what a script sees of them: the exit code.
-async fn a_shell_takes_a_key_that_nobody_has(cluster: &LocalCluster) {
+/// Checks the flags of conditional writes, and the exit codes that a script sees.
+async fn conditional_writes_set_the_exit_code(cluster: &LocalCluster) {
     let directory = tempfile::tempdir().unwrap();
     let context = directory.path().join("context").to_string_lossy().into_owned();
     let rows: [(&[&str], i32); 10] = [
@@ -92,9 +92,9 @@ async fn a_shell_takes_a_key_that_nobody_has(cluster: &LocalCluster) {
         (&["del", "leases", "printer", "--read-first", "--if-unchanged"], 0),
     ];
     for (arguments, exit) in rows {
-        let told = merganser(cluster, &cluster.addresses(), arguments).await;
-        let said = String::from_utf8_lossy(&told.stderr);
-        assert_eq!(told.status.code(), Some(exit), "{arguments:?}: {said}");
-        assert!(exit != 6 || said.contains("nothing was done"), "{said}");
+        let output = merganser(cluster, &cluster.addresses(), arguments).await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(exit), "{arguments:?}: {said}");
+        assert!(exit != 6 || said.contains("nothing was changed"), "{said}");
     }
 }

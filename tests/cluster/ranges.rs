@@ -1,4 +1,5 @@
-//! Keys that stand together are read in their order, either way, in pages, while a node is away; and what is counted is what is there.
+//! Tests that a partition is scanned in order, in both directions and in pages, while a node is down, and
+//! that counts match the data.
 
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
@@ -36,7 +37,7 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let outcomes = text(&merganser(&cluster, &nodes, &["batch", "orders", "--file", file]).await);
     assert_eq!(outcomes.lines().filter(|line| line.contains("\"dot\"")).count(), ORDERS);
 
-    cluster.say("kill c").await.unwrap();
+    cluster.console("kill c").await.unwrap();
     let orders = client.keyspace("orders").with_read(Quorum::Majority);
     let (all, backwards) = eventually("two of three answer", async || {
         let all: Vec<Entry> = orders.scan_partition("ada").entries().try_collect().await?;
@@ -56,13 +57,13 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     let shown: Vec<&str> = some.lines().map(|line| line.split('\t').next().unwrap()).collect();
     assert_eq!(shown, ["ada --sort 00012", "ada --sort 00011", "ada --sort 00010"]);
 
-    // What a scan gave is ready to be written, and a second version is a conflict.
+    // An entry from a scan can be written with its context, and a second version counts as a conflict.
     let mut first = all.into_iter().next().unwrap();
     let changed = first.put("changed").await.unwrap();
     assert_eq!(changed.durability, Some(merganser_client::proto::Durability::Sync));
     let dot = changed.dot.unwrap().to_string();
     let outcome = ["outcome", "orders", "ada", "--sort", "00000", "--of", &dot];
-    assert!(text(&merganser(&cluster, &nodes[..2], &outcome).await).contains("still there"));
+    assert!(text(&merganser(&cluster, &nodes[..2], &outcome).await).contains("still current"));
     let listed = text(&merganser(&cluster, &nodes[..2], &["keys", "orders", "--parallel", "7"]).await);
     assert_eq!(listed.lines().count(), ORDERS);
     orders.put_blind(key("ada", sort(1)).unwrap(), "beside").await.unwrap();
@@ -85,7 +86,7 @@ async fn a_partition_is_read_in_order_while_a_node_is_away() {
     }
     assert_eq!(orders.get(key("ada", sort(0)).unwrap()).await.unwrap().value().unwrap().unwrap(), "changed");
 
-    cluster.say("restart c").await.unwrap();
+    cluster.console("restart c").await.unwrap();
     let own = direct(&cluster, &nodes[2]).await.keyspace("orders").with_read(Quorum::One);
     eventually("the node that was away shows the same", async || {
         let all: Vec<Entry> = own.scan_partition("ada").entries().try_collect().await?;

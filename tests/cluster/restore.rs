@@ -29,9 +29,9 @@ async fn five_nodes_restored_from_rolling_copies_serve_every_key() {
     }
     let data = |name: &str| dev.path().join(name).join("data");
     for name in &names {
-        cluster.say(&format!("stop {name}")).await.unwrap();
+        cluster.console(&format!("stop {name}")).await.unwrap();
         copy(&data(name), &backup.path().join(name)).await;
-        cluster.say(&format!("restart {name}")).await.unwrap();
+        cluster.console(&format!("restart {name}")).await.unwrap();
     }
     cluster.stop().await.unwrap();
 

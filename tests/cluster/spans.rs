@@ -1,4 +1,4 @@
-//! A request is followed from its client through all nodes and the plugin, by a collector that speaks OTLP.
+//! Tests that an OTLP collector receives a request's trace from the client through all nodes and the plugin.
 
 use crate::eventually;
 use crate::operator::{NODES, Operator};
@@ -19,16 +19,16 @@ use tonic::{Request, Response, Status};
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const SPAN: &str = "b7ad6b7169203331";
 
-/// A span, and the node that told it.
+/// A span, and the node that exported it.
 #[derive(Clone, Debug)]
-struct Told {
+struct NodeSpan {
     node: String,
     span: opentelemetry_proto::tonic::trace::v1::Span,
 }
 
-/// What a collector has heard.
+/// An OTLP collector that keeps all spans that it receives.
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Told>>>);
+struct Collector(Arc<Mutex<Vec<NodeSpan>>>);
 
 #[tonic::async_trait]
 impl TraceService for Collector {
@@ -39,7 +39,7 @@ impl TraceService for Collector {
         for of_node in request.into_inner().resource_spans {
             let node = attribute(&of_node.resource.unwrap_or_default().attributes, "service.instance.id");
             let spans = of_node.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            self.0.lock().unwrap().extend(spans.map(|span| Told { node: node.clone(), span }));
+            self.0.lock().unwrap().extend(spans.map(|span| NodeSpan { node: node.clone(), span }));
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }
@@ -69,7 +69,7 @@ impl Collector {
         (collector, endpoint)
     }
 
-    fn of(&self, trace: &str) -> Vec<Told> {
+    fn of(&self, trace: &str) -> Vec<NodeSpan> {
         let all = self.0.lock().unwrap();
         all.iter().filter(|told| hex(&told.span.trace_id) == trace).cloned().collect()
     }
@@ -100,7 +100,7 @@ async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it(
     let unrecorded = format!("00-{}-{SPAN}-00", TRACE.replace('0', "1"));
     count(client.within_trace(&unrecorded).keyspace("counts")).await.unwrap();
     count(client.within_trace(&own).keyspace("counts")).await.unwrap();
-    let spans = eventually("all have told their part", async || {
+    let spans = eventually("all nodes have exported their spans", async || {
         let spans = collector.of(TRACE);
         let nodes: BTreeSet<_> = spans.iter().map(|told| told.node.as_str()).collect();
         ensure!(nodes.len() == NODES.len(), "{spans:#?}");
@@ -111,7 +111,7 @@ async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it(
     let known: BTreeSet<String> = spans.iter().map(|told| hex(&told.span.span_id)).collect();
     let roots: Vec<_> =
         spans.iter().filter(|told| !known.contains(&hex(&told.span.parent_span_id))).collect();
-    let [root] = roots[..] else { panic!("the client's span has one below it: {roots:#?}") };
+    let [root] = roots[..] else { panic!("the client's span must have exactly one child: {roots:#?}") };
     assert_eq!((hex(&root.span.parent_span_id).as_str(), root.span.name.as_str()), (SPAN, "apply"));
     assert_eq!(attribute(&root.span.attributes, "db.namespace"), "counts");
     let names: BTreeSet<_> = spans.iter().map(|told| told.span.name.as_str()).collect();
@@ -119,13 +119,17 @@ async fn a_trace_shows_a_request_in_every_node_and_plugin_that_had_a_part_in_it(
         assert!(names.contains(name), "no {name:?}: {spans:#?}");
     }
     let all = format!("{:?}", collector.0.lock().unwrap());
-    assert!(!all.contains("secret-key"), "keys are nobody's affair");
-    assert!(collector.of(&TRACE.replace('0', "1")).is_empty(), "a client that records nothing is left alone");
+    assert!(!all.contains("secret-key"), "spans must not contain keys");
+    assert!(
+        collector.of(&TRACE.replace('0', "1")).is_empty(),
+        "a trace that the client does not sample must not be recorded"
+    );
 
     let certificates = operator.certs("clients/ada");
     let said = operator.ask(&certificates, &["--trace", "query", "counts", "secret-key"]).await;
     let said = String::from_utf8(said.stderr).unwrap();
-    let trace = said.lines().find_map(|line| line.strip_prefix("trace ")).expect("it says which trace");
+    let trace =
+        said.lines().find_map(|line| line.strip_prefix("trace ")).expect("the command prints its trace id");
     eventually("the command's trace has come", async || {
         ensure!(!collector.of(trace).is_empty(), "nothing of {trace}");
         Ok(())

@@ -1,4 +1,4 @@
-//! Generated gRPC stubs, which send no `until`, against a node whose process is stopped and continued.
+//! Tests generated gRPC stubs, which send no `until`, against a node whose process is paused and resumed.
 
 use crate::{direct, eventually, executable};
 use merganser_client::proto::kv_client::KvClient;
@@ -47,7 +47,7 @@ async fn writes_that_waited_at_a_paused_node_do_not_overwrite_later_ones() {
     let (requests, queue) = tokio::sync::mpsc::channel(1);
     let mut replies = paused.pipeline(ReceiverStream::new(queue)).await.unwrap().into_inner();
 
-    cluster.say("pause a").await.unwrap();
+    cluster.console("pause a").await.unwrap();
     // The node gets no cancellation for these three.
     let (mut unary, mut batch) = (paused.clone(), paused.clone());
     let unary = tokio::spawn(async move { unary.put(old("unary", 500)).await });
@@ -75,7 +75,7 @@ async fn writes_that_waited_at_a_paused_node_do_not_overwrite_later_ones() {
     for name in names {
         keys.put_blind(name, "new").await.unwrap();
     }
-    cluster.say("resume a").await.unwrap();
+    cluster.console("resume a").await.unwrap();
     assert_eq!(trailer(&unary.await.unwrap().unwrap_err(), "merganser-problem"), "late");
     let is_late = |problem: &proto::Problem| matches!(problem.detail, Some(Detail::Late(_)));
     let batched = batch.await.unwrap().unwrap().into_inner().items.remove(0).outcome;

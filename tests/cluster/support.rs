@@ -1,4 +1,4 @@
-//! What an operator sends to somebody who is to help: whole where nodes are away, and without what is nobody's affair.
+//! Tests the support bundle: it is written even when nodes are down, and contains no keys, values or secrets.
 
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
@@ -60,12 +60,13 @@ async fn the_archive_holds_every_view_and_no_key_value_or_secret() {
         "{files:#?}"
     );
     let all = format!("{files:?}");
-    assert!(!all.contains("a-private"), "a key or a value is told");
+    assert!(!all.contains("a-private"), "the bundle contains a key or a value");
     assert_eq!(std::fs::metadata(&archive).unwrap().permissions().mode() & 0o777, 0o600);
 
-    cluster.say("kill c").await.unwrap();
-    let told = text(&merganser(&cluster, &addresses[..1], &["--timeout", "2s", "support", "--to", to]).await);
-    assert!(told.contains("not whole") && told.contains("the configuration of c"), "{told}");
+    cluster.console("kill c").await.unwrap();
+    let stdout =
+        text(&merganser(&cluster, &addresses[..1], &["--timeout", "2s", "support", "--to", to]).await);
+    assert!(stdout.contains("incomplete") && stdout.contains("the configuration of c"), "{stdout}");
     eventually("the view says who is away", async || {
         let files = read(&archive);
         ensure!(files["status.json"].contains("\"error\""), "{}", files["status.json"]);

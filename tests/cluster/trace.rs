@@ -1,18 +1,17 @@
-//! Real concurrent edits: two people typing into one text, each through a node of their own, while
-//! the cluster is cut for parts of it. Afterwards every node must answer with exactly the text
-//! that the trace says it ends with.
+//! Replays real concurrent edits: two people type into one text, each through a different node, while the
+//! network is partitioned part of the time. Afterwards every node must return exactly the trace's final text.
 //!
-//! Method: the trace names for each keystroke what its author had seen. Both people are kept as
-//! Automerge documents that see exactly that; what they change is put in batches of raw changes,
-//! deltas that may wait for others, as an editor would save it. `cargo test` plays a part of the
-//! trace; all of it with
+//! The trace records for each keystroke what its author had seen. Each person is an Automerge document that
+//! has seen exactly that. Their edits are put as batches of raw changes, as an editor would save them; a
+//! batch may depend on changes that have not arrived yet. `cargo test` replays a part of the trace. To replay
+//! all of it:
 //!
 //! ```text
 //!   MERGANSER_TRACE=whole cargo test -p merganser --test cluster trace -- --nocapture
 //! ```
 //!
-//! The expected text of a part is what Automerge alone makes of it, of the whole it is the trace's
-//! own `endContent`.
+//! For a part, the expected text is what Automerge computes without the store. For the whole trace, it is the
+//! trace's own `endContent`.
 
 use crate::{direct, eventually, executable};
 use automerge::{
@@ -30,9 +29,9 @@ use std::{
 };
 
 const TRACE: &[u8] = include_bytes!("../data/friendsforever.json.gz");
-/// Changes in one put: some 140 keystrokes.
+/// The number of changes in one put: about 140 keystrokes.
 const BATCH: usize = 20;
-/// Keystrokes that `cargo test` plays.
+/// The number of keystrokes that `cargo test` replays.
 const PART: usize = 3_000;
 
 #[derive(Deserialize)]
@@ -49,10 +48,10 @@ struct Txn {
     patches: Vec<(usize, isize, String)>,
 }
 
-/// One of the two: the document as this person sees it.
+/// One of the two authors, and the document as that person sees it.
 struct Person {
     document: AutoCommit,
-    /// Of the other's changes, how many this one has seen.
+    /// How many of the other person's changes this one has seen.
     seen: usize,
 }
 
@@ -65,8 +64,9 @@ fn trace() -> Trace {
     trace
 }
 
-/// Which transactions end a change: keystrokes that one person makes in a row, with nothing new
-/// seen and nobody looking in between, are one change, as an editor would commit them.
+/// Returns for each transaction whether it ends a change. Consecutive keystrokes of one person form one
+/// change, as an editor would commit them, unless that person sees something new or the other person sees one
+/// of them.
 fn ends(txns: &[Txn]) -> Vec<bool> {
     let mut ends = vec![false; txns.len()];
     let mut latest = [None, None];
@@ -84,8 +84,8 @@ fn ends(txns: &[Txn]) -> Vec<bool> {
     ends
 }
 
-/// Types the transactions into two documents that see what their authors saw. The changes, and
-/// the text in the end.
+/// Applies the transactions to two documents, each of which sees what its author saw. Returns the changes and
+/// the final text.
 fn typed(txns: &[Txn]) -> (Changes, String) {
     let mut template = AutoCommit::new().with_actor(ActorId::from(*b"template"));
     let text = template.put_object(ROOT, "text", ObjType::Text).unwrap();
@@ -131,7 +131,7 @@ fn typed(txns: &[Txn]) -> (Changes, String) {
     (changes, text)
 }
 
-/// What a person saves: raw changes, `BATCH` at a time.
+/// Groups a person's raw changes into batches of `BATCH`.
 fn batches(changes: &[(usize, Change)]) -> Vec<Vec<u8>> {
     let raw = |batch: &[(usize, Change)]| {
         batch.iter().flat_map(|(_, change)| change.raw_bytes().to_vec()).collect()
@@ -142,7 +142,7 @@ fn batches(changes: &[(usize, Change)]) -> Vec<Vec<u8>> {
 #[tokio::test]
 async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text() {
     let trace = trace();
-    let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|wish| wish == "whole");
+    let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|value| value == "whole");
     let keystrokes = if whole { trace.txns.len() } else { PART };
     let (changes, text) = typed(&trace.txns[..keystrokes]);
     assert!(!whole || text == trace.end_content, "Automerge alone ends as the trace says");
@@ -152,7 +152,7 @@ async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text()
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
     let [a, b] = [direct(&cluster, &addresses[0]).await, direct(&cluster, &addresses[1]).await];
-    // One replica is enough, so that both sides of a cut go on.
+    // Quorums of one let both sides of a network partition keep writing.
     let settings = KeyspaceSettings { policy: "lattice:automerge".into(), r: 1, w: 1, ..Default::default() };
     a.admin().create_keyspace("docs", settings).await.unwrap();
     let through = [a.keyspace("docs"), b.keyspace("docs")];
@@ -169,11 +169,11 @@ async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text()
         .iter()
         .find(|(at, _)| *at == round)
         {
-            cluster.say(word).await.unwrap();
+            cluster.console(word).await.unwrap();
         }
         tokio::join!(save(&through[0], ada.get(round)), save(&through[1], ben.get(round)));
     }
-    cluster.say("heal").await.unwrap();
+    cluster.console("heal").await.unwrap();
     let typed_in = began.elapsed();
 
     // A read of all replicas brings the sides together, and repairs those that lag.
@@ -183,7 +183,8 @@ async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text()
         let own = direct(&cluster, address).await.keyspace("docs").with_read(Quorum::One);
         eventually(&format!("{address} answers with the text"), async || read(&own, &text).await).await;
     }
-    report(&cluster, &a, Told { keystrokes, puts: ada.len() + ben.len(), put_bytes, typed_in, began }).await;
+    report(&cluster, &a, RunStats { keystrokes, puts: ada.len() + ben.len(), put_bytes, typed_in, began })
+        .await;
     cluster.stop().await.unwrap();
 }
 
@@ -199,7 +200,7 @@ async fn read(docs: &Keyspace, expected: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Told {
+struct RunStats {
     keystrokes: usize,
     puts: usize,
     put_bytes: usize,
@@ -207,9 +208,9 @@ struct Told {
     began: Instant,
 }
 
-/// Figures, for those who run it with `--nocapture`.
-async fn report(cluster: &LocalCluster, client: &Client, told: Told) {
-    let Told { keystrokes, puts, put_bytes, typed_in, began } = told;
+/// Prints statistics, which are visible with `--nocapture`.
+async fn report(cluster: &LocalCluster, client: &Client, stats: RunStats) {
+    let RunStats { keystrokes, puts, put_bytes, typed_in, began } = stats;
     let entry = client.keyspace("docs").get("episode").await.unwrap();
     let state = entry.value().unwrap().map_or(0, |value| value.len());
     let mut calls = 0.0;
@@ -222,7 +223,7 @@ async fn report(cluster: &LocalCluster, client: &Client, told: Told) {
             .filter(|metric| metric.name == "plugin_calls")
             .map(|m| m.value)
             .sum::<f64>();
-        stored += size(&node.home.join("data"));
+        stored += size(&node.dir.join("data"));
     }
     println!(
         "{keystrokes} keystrokes in {puts} puts of {put_bytes} bytes: typed in {:.1} s, equal everywhere after {:.1} s; \
@@ -235,7 +236,7 @@ async fn report(cluster: &LocalCluster, client: &Client, told: Told) {
 fn size(path: &Path) -> u64 {
     match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| size(&entry.path())).sum(),
-        // Of what is allocated: logs are laid out ahead.
+        // Count allocated blocks, because logs are sized in advance.
         Err(_) => std::fs::metadata(path).map_or(0, |file| file.blocks() * 512),
     }
 }

@@ -1,5 +1,5 @@
-//! A real tree of thousands of files goes in at W=2 while a node is killed half-way and comes
-//! back; every file that was acknowledged comes out again, byte for byte.
+//! Imports a real tree of thousands of files at W=2, while a node is killed half-way and restarted. Every
+//! acknowledged file must be exported again, byte for byte.
 
 use crate::{direct, eventually, executable, merganser, text};
 use anyhow::ensure;
@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 async fn every_acknowledged_file_comes_back_byte_for_byte() {
     let directory = tempfile::tempdir().unwrap();
     let (tree, back) = (directory.path().join("tree"), directory.path().join("back"));
-    plant(&tree);
+    populate(&tree);
     let before = hashes(&tree);
     assert!(before.len() >= 2_000, "only {} files were found", before.len());
 
@@ -52,8 +52,8 @@ async fn every_acknowledged_file_comes_back_byte_for_byte() {
         Ok(())
     })
     .await;
-    cluster.say("kill b").await.unwrap();
-    cluster.say("restart b").await.unwrap();
+    cluster.console("kill b").await.unwrap();
+    cluster.console("restart b").await.unwrap();
     let imported = import.wait_with_output().await.unwrap();
     println!("{}", text(&imported).trim());
 
@@ -67,7 +67,7 @@ async fn every_acknowledged_file_comes_back_byte_for_byte() {
         assert_eq!(after.get(path), Some(hash), "{}", path.display());
     }
 
-    // Without a list of what went in, the cluster says what there is.
+    // Without a manifest, the export lists the keys from the cluster.
     let all = directory.path().join("all");
     let exported =
         merganser(&cluster, &nodes, &["export", "--keyspace", "files", &all.to_string_lossy()]).await;
@@ -76,7 +76,7 @@ async fn every_acknowledged_file_comes_back_byte_for_byte() {
     let listed = text(&merganser(&cluster, &nodes, &["keys", "files"]).await);
     assert_eq!(listed.lines().count(), before.len());
     each_directory_is_listed_in_order(&cluster, &before).await;
-    gives_its_room_back(&cluster).await;
+    dropping_reclaims_disk_space(&cluster).await;
     cluster.stop().await.unwrap();
 }
 
@@ -97,15 +97,18 @@ async fn each_directory_is_listed_in_order(cluster: &LocalCluster, files: &BTree
     }
 }
 
-/// Once the keyspace is dropped, its keys leave the disk of every node.
-async fn gives_its_room_back(cluster: &LocalCluster) {
+/// Checks that a dropped keyspace's keys are deleted from every node's disk.
+async fn dropping_reclaims_disk_space(cluster: &LocalCluster) {
     let nodes = cluster.addresses();
     let mistaken =
         merganser(cluster, &nodes, &["keyspace", "drop", "files", "--yes", "file", "--keep", "0"]).await;
     assert_eq!(mistaken.status.code(), Some(2), "the name is typed twice");
     text(&merganser(cluster, &nodes, &["keyspace", "drop", "files", "--yes", "files", "--keep", "0"]).await);
     let refused = merganser(cluster, &nodes, &["keys", "files"]).await;
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("no keyspace"), "{refused:?}");
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("keyspace `files` does not exist"),
+        "{refused:?}"
+    );
     eventually("all keys have left all disks", async || {
         for address in &nodes {
             let status = direct(cluster, address).await.admin().status_of(address).await?;
@@ -118,8 +121,9 @@ async fn gives_its_room_back(cluster: &LocalCluster) {
     .await;
 }
 
-/// Copies real files: sources of crates, as many as are wanted, else this repository's own.
-fn plant(tree: &Path) {
+/// Fills `tree` with `FILES` real files: sources of crates from cargo's registry, then files of this
+/// repository if more are needed.
+fn populate(tree: &Path) {
     let cargo = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".cargo"));
     let crates = cargo.into_iter().chain(home).map(|cargo| cargo.join("registry/src"));
@@ -149,7 +153,7 @@ fn copy(from: &Path, to: &Path, planted: &mut usize) {
     }
 }
 
-/// Every file below `root`, by its path from there.
+/// Hashes every file below `root`, keyed by its relative path.
 fn hashes(root: &Path) -> BTreeMap<PathBuf, blake3::Hash> {
     let (mut hashes, mut open) = (BTreeMap::new(), vec![root.to_owned()]);
     while let Some(directory) = open.pop() {

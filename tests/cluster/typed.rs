@@ -1,4 +1,5 @@
-//! The program takes what people type and what their editors save, in any environment, and its advice works when followed.
+//! Tests that the program accepts what people type and what their editors save, in any environment, and that
+//! the commands it suggests work.
 
 use crate::{eventually, executable, text};
 use anyhow::ensure;
@@ -8,7 +9,8 @@ use tokio::process::Command;
 
 const LATIN1: &[u8] = b"caf\xe9";
 
-/// The program in `dir`, in an environment without HOME and with variables that are not text or make no sense.
+/// Returns a command that runs in `dir`, without HOME and with environment variables that are invalid or not
+/// UTF-8.
 fn program(dir: &Path, line: &str) -> Command {
     let mut command = Command::new(executable());
     command.current_dir(dir).env_clear().args(line.split_whitespace());
@@ -41,9 +43,9 @@ fn save_as_on_windows(dir: &Path) {
 }
 
 #[tokio::test]
-async fn commands_work_as_people_type_them_and_refusals_lead_on() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path();
+async fn commands_work_as_people_type_them_and_errors_suggest_a_fix() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
     let cluster = LocalCluster::start_in(executable(), &dir.join("merganser-data"), 1).await.unwrap();
     let node = cluster.addresses()[0].replace("127.0.0.1", "localhost");
     let ask = async |line: &str| run(dir, &format!("--timeout 1m30s --node {node} {line}")).await;
@@ -53,13 +55,13 @@ async fn commands_work_as_people_type_them_and_refusals_lead_on() {
     let shown = text(&run(dir, &format!("--node https://{node}/ keyspace show notes --json")).await);
     assert!(shown.contains(r#""ttl_ms":5400000"#) && shown.contains(r#""policy":"lww""#), "{shown}");
     let plain = run(dir, &format!("--node https://{node} --tls none keyspace list")).await;
-    assert!(refusal(&plain).contains("asks for TLS"));
+    assert!(refusal(&plain).contains("requires TLS"));
     let mut put = program(dir, &format!("--node {node} put notes a --blind"));
     text(&put.arg(OsStr::from_bytes(LATIN1)).output().await.unwrap());
     assert_eq!(ask("get notes a").await.stdout, LATIN1);
     assert_eq!(text(&ask("scan notes a --from m --prefix b").await), "");
 
-    assert!(refusal(&ask("keyspace create tags --policy or-set").await).contains("say lattice:or-set"));
+    assert!(refusal(&ask("keyspace create tags --policy or-set").await).contains("use lattice:or-set"));
     text(&ask("keyspace create tags --policy lattice:or-set").await);
     fs::write(dir.join("operation"), "\u{feff}{\"add\":\"x\"}").unwrap();
     assert!(refusal(&ask("apply tags t --file operation").await).contains("byte order mark"));
@@ -77,7 +79,7 @@ async fn commands_work_as_people_type_them_and_refusals_lead_on() {
     text(&ask(suggested).await);
     text(&ask("keyspace create notes").await);
 
-    // The right `ca.crt` beside a certificate from another authority of the same name.
+    // Use the right `ca.crt` with a certificate from another authority of the same name.
     text(&run(dir, "cert ca dev").await);
     text(&run(dir, "cert client eve").await);
     fs::copy(cluster.certificates().join("ca.crt"), dir.join("certs/clients/eve/ca.crt")).unwrap();
@@ -95,14 +97,14 @@ async fn commands_work_as_people_type_them_and_refusals_lead_on() {
     }
     fs::write(dir.join("certs/clients/eve/ca.crt"), b"\x30\x82\x01").unwrap();
     let said = refusal(&ask("--tls certs/clients/eve get notes a").await);
-    assert!(said.contains("eve/ca.crt: it holds no certificate in PEM form"), "{said}");
+    assert!(said.contains("eve/ca.crt: no certificate in PEM format found"), "{said}");
     cluster.stop().await.unwrap();
 }
 
 #[tokio::test]
 async fn check_config_reads_the_certificates() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path();
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
     text(&run(dir, "cert ca c").await);
     text(&run(dir, "cert node a").await);
     let config = r#"
@@ -115,15 +117,15 @@ async fn check_config_reads_the_certificates() {
     fs::write(dir.join("node.toml"), config).unwrap();
     let check = async || run(dir, "serve --config node.toml --check-config").await;
     save_as_on_windows(&dir.join("certs/nodes/a"));
-    assert_eq!(text(&check().await), "the configuration is right\n");
+    assert_eq!(text(&check().await), "the configuration is valid\n");
     fs::write(dir.join("certs/nodes/a/ca.crt"), "").unwrap();
-    assert!(refusal(&check().await).contains("ca.crt: there is no certificate in it"));
+    assert!(refusal(&check().await).contains("ca.crt: the file contains no certificate"));
 }
 
 #[tokio::test]
 async fn arguments_that_are_not_text_and_empty_variables_cause_no_panic() {
-    let home = tempfile::tempdir().unwrap();
-    let dir = home.path();
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
     let with_latin1 = async |line| program(dir, line).arg(OsStr::from_bytes(LATIN1)).output().await.unwrap();
     assert_eq!(with_latin1("").await.status.code(), Some(2));
     // Other file systems refuse such names.

@@ -1,4 +1,5 @@
-//! Nobody has to read what a node prints, a hang-up is a clean stop, and signals without a meaning do nothing.
+//! Tests that a node keeps serving when its output cannot be written, that SIGHUP stops it cleanly, and that
+//! it ignores signals that have no meaning for it.
 
 use crate::{eventually, executable};
 use merganser_client::Client;
@@ -14,7 +15,7 @@ fn port() -> u16 {
 }
 
 #[tokio::test]
-async fn a_node_serves_on_where_nobody_takes_its_output_and_a_hang_up_stops_it_in_order() {
+async fn a_node_keeps_serving_when_its_output_fails_and_stops_cleanly_on_sighup() {
     let directory = tempfile::tempdir().unwrap();
     let (client, peer) = (format!("127.0.0.1:{}", port()), format!("127.0.0.1:{}", port()));
     let config = directory.path().join("a.toml");
@@ -24,8 +25,8 @@ async fn a_node_serves_on_where_nobody_takes_its_output_and_a_hang_up_stops_it_i
          [storage]\ndir = \"data\"\n"
     );
     std::fs::write(&config, text).unwrap();
-    // Not a byte can be written there: a disk of logs that is full, on both streams.
-    // Only Linux has such a device; elsewhere a pipe without a reader fails every write.
+    // Every write to either stream fails, as with a full log disk. Only Linux has `/dev/full`; elsewhere, a
+    // pipe without a reader has the same effect.
     let full = || match OpenOptions::new().write(true).open("/dev/full") {
         Ok(device) => Stdio::from(device),
         Err(_) => Stdio::from(std::io::pipe().unwrap().1),
@@ -47,10 +48,10 @@ async fn a_node_serves_on_where_nobody_takes_its_output_and_a_hang_up_stops_it_i
     use rustix::process::Signal;
     let pid = rustix::process::Pid::from_raw(node.id().unwrap().try_into().unwrap()).unwrap();
     let send = |signal| rustix::process::kill_process(pid, signal).unwrap();
-    // A file beyond `ulimit -f`, and two that mean nothing to a node: each of them ended it.
+    // SIGXFSZ (a file exceeds `ulimit -f`), SIGUSR1 and SIGUSR2 would each terminate the process by default.
     [Signal::XFSZ, Signal::USR1, Signal::USR2].into_iter().for_each(send);
-    let told = Client::connect([&client]).await.unwrap().keyspace("kept").get("key").await.unwrap();
-    assert!(told.value().unwrap().is_some_and(|value| value == "value"), "{told:?}");
+    let entry = Client::connect([&client]).await.unwrap().keyspace("kept").get("key").await.unwrap();
+    assert!(entry.value().unwrap().is_some_and(|value| value == "value"), "{entry:?}");
     send(Signal::HUP);
     let ended = node.wait().await.unwrap();
     assert_eq!(ended.code(), Some(0), "{ended}");

@@ -1,6 +1,7 @@
-//! A cluster is upgraded node by node while clients write, taken back, and upgraded again; and its secrets change while it runs.
+//! Tests a rolling upgrade, a rollback and a second upgrade while clients write, and the rotation of secrets
+//! on a running cluster.
 //!
-//! The earlier release is this one, held to the earlier protocol (`node.protocol_max`).
+//! The earlier release is simulated by this one, limited to the earlier protocol (`node.protocol_max`).
 
 use crate::operator::{NODES, Operator};
 use crate::{eventually, text};
@@ -33,12 +34,12 @@ impl Cluster {
         })
         .await;
         let cluster = Cluster { operator, nodes, client };
-        cluster.is_whole().await;
+        cluster.wait_until_connected().await;
         cluster
     }
 
-    /// All nodes serve, and see one another.
-    async fn is_whole(&self) {
+    /// Waits until all nodes serve and are connected to one another.
+    async fn wait_until_connected(&self) {
         for (node, name) in NODES.iter().enumerate() {
             eventually("all nodes are linked", async || {
                 let status = self.client.admin().status_of(&self.operator.client(node)).await?;
@@ -50,25 +51,25 @@ impl Cluster {
         }
     }
 
-    /// Stops a node in order, and starts it as another release.
+    /// Stops a node gracefully, and restarts it with the settings of another release.
     async fn restart(&mut self, node: usize, settings: &[&str]) {
         let process = self.nodes[node].id().unwrap().to_string();
         text(&Command::new("kill").args(["-TERM", &process]).output().await.unwrap());
         assert!(self.nodes[node].wait().await.unwrap().success(), "{}", self.operator.log(node));
         let tls = self.operator.certs("nodes").join(NODES[node]);
         self.nodes[node] = self.operator.serve(node, &tls, settings);
-        self.is_whole().await;
+        self.wait_until_connected().await;
     }
 
-    /// What the command says, whatever becomes of it.
-    async fn said(&self, arguments: &[&str]) -> String {
+    /// Runs a command, and returns its output whether or not it succeeds.
+    async fn output_of(&self, arguments: &[&str]) -> String {
         let output = self.operator.ask(&self.operator.certs("clients/ada"), arguments).await;
         let streams = [output.stdout, output.stderr];
         streams.map(|stream| String::from_utf8_lossy(&stream).into_owned()).concat()
     }
 }
 
-/// Puts one key after the other until it is told to stop; how many were acknowledged, all of them.
+/// Puts keys one at a time until `is_over` is set, and returns how many. Every put must be acknowledged.
 async fn write(kept: Keyspace, is_over: Arc<AtomicBool>) -> usize {
     let mut count = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -89,10 +90,10 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     let writer = tokio::spawn(write(kept.clone(), Arc::clone(&is_over)));
 
     cluster.restart(0, LATER).await;
-    assert!(cluster.said(&["cluster", "status"]).await.contains("to be upgraded: b, c"));
-    let refused = cluster.said(&["cluster", "finalize"]).await;
+    assert!(cluster.output_of(&["cluster", "status"]).await.contains("to be upgraded: b, c"));
+    let refused = cluster.output_of(&["cluster", "finalize"]).await;
     assert!(refused.contains("upgrade b, c first"), "{refused}");
-    let refused = cluster.said(&["user", "add", "ada", "operator"]).await;
+    let refused = cluster.output_of(&["user", "add", "ada", "operator"]).await;
     assert!(refused.contains("merganser cluster finalize"), "{refused}");
     for (node, settings) in [(1, LATER), (2, LATER), (0, EARLIER), (2, EARLIER), (0, LATER), (2, LATER)] {
         cluster.restart(node, settings).await;
@@ -105,9 +106,9 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
         assert_eq!(entry.value().unwrap().unwrap(), format!("value {number}").as_bytes());
     }
 
-    let finalized = cluster.said(&["cluster", "finalize"]).await;
+    let finalized = cluster.output_of(&["cluster", "finalize"]).await;
     assert!(finalized.contains("finalized for protocol 4"), "{finalized}");
-    // What a client was told before is good for a write after.
+    // A context that a client read before the upgrade is valid for a write after it.
     kept.put("held", "after", held.context()).await.unwrap();
     assert_eq!(kept.get("held").await.unwrap().value().unwrap().unwrap(), "after");
     cluster.nodes[2].kill().await.unwrap();
@@ -115,7 +116,7 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
     cluster.nodes[2] = cluster.operator.serve(2, &tls, EARLIER);
     assert!(!cluster.nodes[2].wait().await.unwrap().success());
     let said = cluster.operator.log(2);
-    assert!(said.contains("finalized for protocol 4, and this node speaks none later than 3"), "{said}");
+    assert!(said.contains("finalized for protocol 4, but this node supports at most 3"), "{said}");
 }
 
 #[tokio::test]
@@ -138,8 +139,11 @@ async fn the_secrets_of_a_cluster_change_while_it_runs_and_contexts_stay_good() 
             })
             .await;
         }
-        let renewed = cluster.said(&["cluster", "renew-context-key"]).await;
-        assert!(renewed.contains("Those that the two former ones sealed are taken, too."), "{renewed}");
+        let renewed = cluster.output_of(&["cluster", "renew-context-key"]).await;
+        assert!(
+            renewed.contains("Contexts signed with the two previous keys are still accepted."),
+            "{renewed}"
+        );
         kept.put("held", format!("{}", step + 1), held.context()).await.unwrap();
         let entry = kept.get("held").await.unwrap();
         assert_eq!(entry.value().unwrap().unwrap(), format!("{}", step + 1).as_bytes());
@@ -149,8 +153,8 @@ async fn the_secrets_of_a_cluster_change_while_it_runs_and_contexts_stay_good() 
     }
 
     let held = kept.get("held").await.unwrap();
-    let renewed = cluster.said(&["cluster", "renew-context-key", "--forget-former"]).await;
-    assert!(renewed.contains("Those that the former one sealed are refused."), "{renewed}");
+    let renewed = cluster.output_of(&["cluster", "renew-context-key", "--forget-former"]).await;
+    assert!(renewed.contains("Contexts signed with the previous key are rejected."), "{renewed}");
     let refused = kept.put("held", "stale", held.context()).await.unwrap_err().to_string();
     assert!(refused.contains("context"), "{refused}");
     kept.put("held", "3", kept.get("held").await.unwrap().context()).await.unwrap();

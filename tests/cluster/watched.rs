@@ -1,7 +1,8 @@
-//! A real Prometheus watches a real cluster, and the alarms of `ops/` rise when they should and not otherwise.
+//! Tests with a real Prometheus and a real cluster that the alerts in `ops/` fire when they should, and not
+//! otherwise.
 //!
-//! Both tests need Debian's package `prometheus`. Where it is missing they say so on standard error and test nothing, unless
-//! `MERGANSER_PROMETHEUS=required`, as in CI.
+//! Both tests need Debian's `prometheus` package. If it is missing, they print a note on standard error and
+//! test nothing, unless `MERGANSER_PROMETHEUS=required` is set, as in CI.
 
 use crate::{eventually, executable};
 use anyhow::{Context as _, ensure};
@@ -16,23 +17,23 @@ use tokio::{
 
 const OPS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../ops");
 
-/// Whether the package is there.
+/// Returns whether the program is installed.
 async fn has(program: &str) -> bool {
     let asked = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     if asked.await.is_ok_and(|status| status.success()) {
         return true;
     }
     let said = format!(
-        "no `{program}`: the alarms are not tested; apt-get install --no-install-recommends prometheus"
+        "no `{program}`: the alerts are not tested; apt-get install --no-install-recommends prometheus"
     );
     assert!(std::env::var_os("MERGANSER_PROMETHEUS").is_none(), "{said}");
-    // Tests' own output is shown for failures alone.
+    // Write to stderr directly, because captured output is shown only for failed tests.
     let _ = writeln!(std::io::stderr(), "{said}");
     false
 }
 
 #[tokio::test]
-async fn recorded_outages_raise_their_alarm_and_no_other() {
+async fn recorded_outages_raise_their_alert_and_no_other() {
     if !has("promtool").await {
         return;
     }
@@ -44,7 +45,7 @@ async fn recorded_outages_raise_their_alarm_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_killed_node_is_told_by_prometheus_and_nothing_else_is() {
+async fn a_killed_node_raises_its_alert_and_no_other() {
     if !has("prometheus").await {
         return;
     }
@@ -55,36 +56,36 @@ async fn a_killed_node_is_told_by_prometheus_and_nothing_else_is() {
 
     let query = "/api/v1/query?query=count(merganser_ready==1)";
     eventually("all nodes are read", async || {
-        let told = ask(&address, query).await?;
-        let count = told["data"]["result"][0]["value"][1].as_str().map(str::to_owned);
-        ensure!(count.as_deref() == Some("3"), "{told}");
+        let reply = ask(&address, query).await?;
+        let count = reply["data"]["result"][0]["value"][1].as_str().map(str::to_owned);
+        ensure!(count.as_deref() == Some("3"), "{reply}");
         // Until the first scrape has been evaluated, the alert for a cluster without nodes is pending.
-        ensure!(alarms(&address).await?.iter().all(|(name, _)| name != "MerganserClusterDown"));
+        ensure!(alerts(&address).await?.iter().all(|(name, _)| name != "MerganserClusterDown"));
         Ok(())
     })
     .await;
-    assert_eq!(alarms(&address).await.unwrap(), BTreeSet::new());
+    assert_eq!(alerts(&address).await.unwrap(), BTreeSet::new());
 
     let name = cluster.nodes()[2].name.clone();
-    cluster.say(&format!("kill {name}")).await.unwrap();
-    eventually("the alarm rises", async || {
-        let alarms = alarms(&address).await?;
-        ensure!(!alarms.is_empty(), "none yet");
-        assert_eq!(alarms, BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]));
+    cluster.console(&format!("kill {name}")).await.unwrap();
+    eventually("the alert fires", async || {
+        let alerts = alerts(&address).await?;
+        ensure!(!alerts.is_empty(), "none yet");
+        assert_eq!(alerts, BTreeSet::from([("MerganserNodeDown".to_owned(), name.clone())]));
         Ok(())
     })
     .await;
-    cluster.say(&format!("restart {name}")).await.unwrap();
-    eventually("the alarm ends", async || {
-        let alarms = alarms(&address).await?;
-        ensure!(alarms.is_empty(), "{alarms:?}");
+    cluster.console(&format!("restart {name}")).await.unwrap();
+    eventually("the alert resolves", async || {
+        let alerts = alerts(&address).await?;
+        ensure!(alerts.is_empty(), "{alerts:?}");
         Ok(())
     })
     .await;
     cluster.stop().await.unwrap();
 }
 
-/// Its address; it ends with the handle.
+/// Starts Prometheus, and returns its address and its process, which is killed on drop.
 async fn prometheus(directory: &Path, targets: &[&str]) -> (String, Child) {
     let config = serde_json::json!({
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -106,14 +107,14 @@ async fn prometheus(directory: &Path, targets: &[&str]) -> (String, Child) {
     (free, child)
 }
 
-/// Those that are pending or fire: name, and the member they are about.
-async fn alarms(address: &str) -> anyhow::Result<BTreeSet<(String, String)>> {
-    let told = ask(address, "/api/v1/alerts").await?;
-    let alarms = told["data"]["alerts"].as_array().context("a list of alarms")?;
-    let label = |alarm: &Value, name: &str| alarm["labels"][name].as_str().unwrap_or_default().to_owned();
-    // How full the disk is that the tests run on is not their affair.
-    let of_cluster = alarms.iter().filter(|alarm| alarm["labels"]["alertname"] != "MerganserDiskFilling");
-    Ok(of_cluster.map(|alarm| (label(alarm, "alertname"), label(alarm, "member"))).collect())
+/// Returns the pending and firing alerts, each with the member that it is about.
+async fn alerts(address: &str) -> anyhow::Result<BTreeSet<(String, String)>> {
+    let reply = ask(address, "/api/v1/alerts").await?;
+    let alerts = reply["data"]["alerts"].as_array().context("the reply has no list of alerts")?;
+    let label = |alert: &Value, name: &str| alert["labels"][name].as_str().unwrap_or_default().to_owned();
+    // Ignore how full the test machine's disk is.
+    let of_cluster = alerts.iter().filter(|alert| alert["labels"]["alertname"] != "MerganserDiskFilling");
+    Ok(of_cluster.map(|alert| (label(alert, "alertname"), label(alert, "member"))).collect())
 }
 
 async fn ask(address: &str, path: &str) -> anyhow::Result<Value> {
@@ -122,6 +123,6 @@ async fn ask(address: &str, path: &str) -> anyhow::Result<Value> {
     stream.write_all(request.as_bytes()).await?;
     let mut reply = String::new();
     stream.read_to_string(&mut reply).await?;
-    let (_, body) = reply.split_once("\r\n\r\n").context("a reply has a head")?;
+    let (_, body) = reply.split_once("\r\n\r\n").context("the reply has no end of headers")?;
     serde_json::from_str(body).with_context(|| reply.clone())
 }

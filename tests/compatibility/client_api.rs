@@ -43,7 +43,7 @@ pub(crate) fn sample_program(recording: &Recording) -> String {
     program
 }
 
-/// The names in `pub use` and `pub const` items.
+/// Returns the names in `pub use` and `pub const` items.
 fn exported(lib: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for item in lib.split("\npub use ").skip(1).map(|rest| rest.split_once(';').unwrap().0) {
@@ -54,7 +54,7 @@ fn exported(lib: &str) -> BTreeSet<String> {
     names.into_iter().filter(|name| !name.is_empty()).map(String::from).collect()
 }
 
-/// A pattern that binds `name: Type,` lines, and the statements that check the types.
+/// Returns a pattern that binds the fields of `name: Type,` lines, and statements that check their types.
 fn bind<'a>(fields: impl Iterator<Item = &'a str>) -> (String, String) {
     let fields = fields.filter_map(|line| line.trim().trim_end_matches(',').split_once(": "));
     fields.map(|(name, of_type)| (format!("{name}, "), format!("let _: {of_type} = {name}; "))).unzip()
@@ -92,7 +92,7 @@ fn variants(name: &str, body: &[&str], is_open: bool) -> String {
     format!("\nconst _: fn({name}) = |value| match value {{\n{arms}{others}}};\n")
 }
 
-/// A trait with the released signatures, implemented by calling today's methods.
+/// Generates a trait with the released signatures, implemented by calling the current methods.
 fn methods(name: &str, body: &[&str], number: usize) -> String {
     let (mut declared, mut implemented) = (String::new(), String::new());
     for (at, line) in body.iter().enumerate() {

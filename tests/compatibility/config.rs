@@ -1,4 +1,4 @@
-//! Every released configuration key is still known.
+//! Checks that every released configuration key is still accepted.
 
 use crate::release::{Recording, assert_kept};
 use merganser_server::{Config, ConfigError};
@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 
 const KEYS: &str = "config-keys.txt";
 
-/// The first argument of each `key(...)` in the table of keys. Keys without a section are those of a member.
+/// Returns the first argument of each `key(...)` in the table of keys. Keys without a section belong to
+/// `cluster.members`.
 fn keys_in(source: &str) -> BTreeSet<String> {
     let names =
         source.split(" key(").filter_map(|call| call.trim_start().strip_prefix('"')?.split('"').next());

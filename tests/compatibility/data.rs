@@ -1,6 +1,6 @@
-//! The data of every release opens in this build, and reads as the release itself read it.
+//! Checks that the data of every release opens in this build, and reads as it did in that release.
 //!
-//! `record-data.sh` makes the fixtures with the released programs, and describes what they hold.
+//! `record-data.sh` creates the fixtures with the released programs, and describes their contents.
 
 use crate::release::{Release, program, releases_dir};
 use merganser_core::storage_key;
@@ -32,7 +32,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Ports are taken from `first_port` on, below those of outgoing connections.
+    /// Unpacks a release's fixture, and assigns free ports from `first_port` on, below the ephemeral range.
     fn unpack(release: &str, first_port: u16) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
         let archive = File::open(releases_dir().join(release).join("data.tar.gz")).unwrap();
@@ -148,7 +148,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Whether `answer` equals `expected`, apart from fields that it adds and those that vary.
+/// Returns whether `answer` matches `expected`, ignoring added fields and those in `VARYING`.
 fn contains(answer: &Value, expected: &Value) -> bool {
     match (answer, expected) {
         (Value::Object(answer), Value::Object(expected)) => expected
@@ -162,7 +162,7 @@ fn contains(answer: &Value, expected: &Value) -> bool {
     }
 }
 
-fn opens_whole(release: &str) {
+fn check_release_data(release: &str) {
     let mut cluster = Cluster::unpack(release, 25_000);
     cluster.start();
     cluster.expect_recorded_answers();
@@ -200,7 +200,7 @@ fn opens_whole(release: &str) {
 fn the_data_of_every_release_opens_whole() {
     for release in Release::all() {
         println!("release {}", release.name);
-        opens_whole(&release.name);
+        check_release_data(&release.name);
     }
 }
 
@@ -213,7 +213,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 fn an_unknown_format_is_named_and_nothing_is_changed() {
     let records = [
         ("identity", storage_key::identity()),
-        ("catalog", storage_key::document()),
+        ("catalog", storage_key::metadata()),
         ("journal", storage_key::journal()),
         ("members", storage_key::members()),
     ];

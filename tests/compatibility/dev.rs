@@ -36,8 +36,8 @@ impl Dev {
         nodes.iter().filter_map(|node| node[kind].as_str().map(String::from)).collect()
     }
 
-    /// Gives the supervisor a command and returns its answer.
-    pub(crate) fn say(&mut self, command: &str) -> Value {
+    /// Sends a console command to the supervisor and returns its reply.
+    pub(crate) fn send_command(&mut self, command: &str) -> Value {
         writeln!(self.supervisor.stdin.as_ref().unwrap(), "{command}").unwrap();
         self.event(&["done", "failed", "status"])
     }
@@ -45,9 +45,7 @@ impl Dev {
     fn event(&mut self, kinds: &[&str]) -> Value {
         let mut events =
             self.events.by_ref().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
-        events
-            .find(|event| kinds.iter().any(|kind| event["event"] == *kind))
-            .expect("merganser dev has ended")
+        events.find(|event| kinds.iter().any(|kind| event["event"] == *kind)).expect("merganser dev exited")
     }
 }
 

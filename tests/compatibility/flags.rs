@@ -1,14 +1,16 @@
-//! Every released command, flag, named value and environment variable of the command line is still accepted.
+//! Checks that every released command, flag, named value and environment variable of the CLI is still
+//! accepted.
 //!
-//! A record has one line for each: `plugin new`, `plugin new --world=`, `plugin new --world=lattice`, `get $VARIABLE`.
+//! A release's record has one line for each: `plugin new`, `plugin new --world=`, `plugin new
+//! --world=lattice`, `get $VARIABLE`.
 
 use crate::release::{Recording, assert_kept, program};
 use std::{collections::BTreeSet, path::Path, process::Command};
 
 const FLAGS: &str = "flags.txt";
 
-/// The lines for a command and its subcommands, from their help. `inherited` has the parent's flags, which a
-/// subcommand lists again if they are global.
+/// Adds the lines for a command and its subcommands, parsed from their help. `inherited` holds the parent's
+/// flags, which a subcommand lists again if they are global.
 fn list(program: &Path, command: &str, inherited: &BTreeSet<String>, lines: &mut BTreeSet<String>) {
     let help = Command::new(program).args(command.split_whitespace()).arg("-h").output().unwrap();
     assert!(help.status.success(), "{command} -h");
@@ -48,11 +50,11 @@ fn listed(program: &Path) -> BTreeSet<String> {
     lines
 }
 
-/// Asks the parser about something that the help does not list, as it does not list deprecated aliases.
+/// Returns whether the parser accepts something that the help does not list, such as a deprecated alias.
 fn is_accepted(line: &str) -> bool {
     let mut command = Command::new(program());
     match line.strip_suffix('=') {
-        // Without its value, a known flag is an error that says so.
+        // A known flag without its value gives a distinctive error.
         Some(flag) => {
             let output = command.args(flag.split(' ')).arg("--help").output().unwrap();
             String::from_utf8_lossy(&output.stderr).contains("a value is required")

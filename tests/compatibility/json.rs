@@ -1,7 +1,9 @@
-//! Released commands end with the same exit code and print the same JSON fields, and nodes export the same metrics.
+//! Checks that released commands return the same exit codes and JSON fields, and that nodes export the same
+//! metrics.
 //!
-//! Recording runs `commands.txt` against a cluster of the release. The record has each command that the release knows,
-//! followed by its exit code and by the path and type of each field. The check replays the recorded commands.
+//! Recording runs `commands.txt` against a cluster of the release. The record lists each command that the
+//! release supports, followed by its exit code and the path and type of each field. The check replays the
+//! recorded commands.
 
 use crate::{
     dev::Dev,
@@ -41,8 +43,8 @@ fn add_fields(path: &str, value: &Value, lines: &mut BTreeSet<String>) {
     lines.insert(format!("{path} {kind}"));
 }
 
-/// Whether a recorded line still holds. Whether a value is null or a list is empty may depend on timing, so a field
-/// that was or is either must only exist.
+/// Returns whether a recorded line still holds. Nulls and empty lists may depend on timing, so a field that
+/// was or is either only has to exist.
 fn holds(recorded: &str, today: &BTreeSet<String>) -> bool {
     let (path, kind) = recorded.rsplit_once(' ').unwrap();
     today.iter().map(|line| line.rsplit_once(' ').unwrap()).any(|(other, other_kind)| {
@@ -71,7 +73,7 @@ fn start(program: &Path, cart_plugin: &Path) -> Dev {
 fn run(program: &Path, dev: &mut Dev, line: &str) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     if let Some(command) = line.strip_prefix("console ") {
-        let event = if command == "ready" { dev.ready.clone() } else { dev.say(command) };
+        let event = if command == "ready" { dev.ready.clone() } else { dev.send_command(command) };
         add_fields("out", &event, &mut lines);
         return lines;
     }
@@ -87,7 +89,7 @@ fn run(program: &Path, dev: &mut Dev, line: &str) -> BTreeSet<String> {
     lines
 }
 
-/// The metrics of the first node, as `Cluster.Status` and `/metrics` name them.
+/// Returns the first node's metric names, from `Cluster.Status` and `/metrics`.
 fn metrics(dev: &Dev) -> BTreeSet<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let node = &dev.addresses("client")[0];

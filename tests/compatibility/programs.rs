@@ -1,5 +1,5 @@
-//! The released examples and plugin templates. That this test compiles shows that they still compile, and the
-//! templates' own unit tests run as part of it.
+//! Compiles and runs the released examples and plugin templates. They are modules of this test, so the
+//! templates' own unit tests run too.
 
 use crate::{
     client_api,

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The program under test.
+/// Returns the path of the program under test.
 pub(crate) fn program() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_merganser"))
 }
@@ -43,14 +43,15 @@ impl Release {
 /// The release that `MERGANSER_RECORD` names.
 pub(crate) struct Recording {
     pub(crate) dir: PathBuf,
-    /// Its checkout: `MERGANSER_RECORD_SOURCE`, or this one.
+    /// The release's checkout: `MERGANSER_RECORD_SOURCE`, or this one.
     pub(crate) source: PathBuf,
-    /// Its program: `MERGANSER_RECORD_PROGRAM`, or the one under test.
+    /// The release's program: `MERGANSER_RECORD_PROGRAM`, or the one under test.
     pub(crate) program: PathBuf,
 }
 
 impl Recording {
-    /// None unless a release is to be recorded and lacks `file`. An existing record is never replaced.
+    /// Returns a recording if `MERGANSER_RECORD` is set and that release lacks `file`. An existing record is
+    /// never replaced.
     pub(crate) fn of(file: &str) -> Option<Recording> {
         let dir = releases_dir().join(env::var_os("MERGANSER_RECORD").filter(|name| !name.is_empty())?);
         let source = env::var_os("MERGANSER_RECORD_SOURCE").map_or_else(repository, PathBuf::from);

@@ -1,9 +1,8 @@
-//! What anti-entropy costs: two production nodes over ten million keys that nobody stores.
+//! Measures the cost of anti-entropy between two production nodes over ten million synthetic keys.
 //!
-//! Records are worked out from a key's number when a scan asks for them, so only what repair writes takes memory. What
-//! is counted is what the nodes say (messages, their bytes), what they read (heads, states), and the time spent inside of
-//! `Node::handle`, coding of messages included. In: how many keys, how many of them differ. Out: a table.
-//! Absent: the disk's time, the network's; the simulator has those.
+//! Records are computed from a key's number when a scan reads them, so only repair writes use memory. Given
+//! the number of keys and how many differ, [`table`] reports messages and bytes sent, heads and states read,
+//! and the time spent in `Node::handle` and in message encoding. Disk and network latency are not modelled.
 
 use bytes::Bytes;
 use merganser_core::anti_entropy::leaf::{LeafRecord, Share, Sum, Total};
@@ -12,9 +11,9 @@ use merganser_core::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings
 use merganser_core::config::{Config, Member};
 use merganser_core::event::{Effect, Effects, Event, PageWanted, Record, ScanPage, WriteOp};
 use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
-use merganser_core::layout::{Document, Layout, Ledger};
+use merganser_core::layout::{Layout, Ledger, Metadata};
 use merganser_core::message::Message;
-use merganser_core::ring::{PlanVersion, RingNode, Token, TokenFunction, VNODES_DEFAULT, token};
+use merganser_core::ring::{PlanVersion, RingNode, RingToken, TokenFunction, VNODES_DEFAULT, token};
 use merganser_core::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
 use merganser_core::{Node, fold, storage_key};
 use std::collections::{BTreeMap, VecDeque};
@@ -23,24 +22,24 @@ use std::time::{Duration, Instant};
 const KEYSPACE: &str = "orders";
 const VALUE_BYTES: usize = 100;
 
-/// What happened during one part of the story.
+/// The cost of one phase of the measurement.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Cost {
-    /// Messages of exchanges, both nodes together.
+    /// Anti-entropy messages sent by both nodes.
     pub messages: u64,
-    /// Their bytes.
+    /// Total size of the anti-entropy messages.
     pub bytes: u64,
-    /// Heads read for them.
+    /// Record heads read by scans.
     pub heads: u64,
-    /// States read for them.
+    /// Full states read by scans.
     pub states: u64,
-    /// Time of both nodes.
+    /// CPU time of both nodes.
     pub cpu: Duration,
-    /// Of the nodes' clocks.
+    /// Elapsed time on the nodes' clocks.
     pub virtual_ms: u64,
 }
 
-/// The keys, in the order of their storage keys: token and number.
+/// All keys as (ring token, number), in storage key order.
 struct Keys {
     keyspace: KeyspaceId,
     all: Vec<(u64, u32)>,
@@ -54,16 +53,16 @@ impl Keys {
     }
 
     fn storage_key(&self, (place, number): (u64, u32)) -> Bytes {
-        storage_key::object_at(self.keyspace, Token(place), &number.to_be_bytes())
+        storage_key::object_at(self.keyspace, RingToken(place), &number.to_be_bytes())
     }
 
-    /// The first key whose storage key is not below `from`.
-    fn place(&self, from: &[u8]) -> usize {
+    /// Returns the index of the first key whose storage key is at least `from`.
+    fn lower_bound(&self, from: &[u8]) -> usize {
         self.all.partition_point(|key| self.storage_key(*key)[..] < *from)
     }
 }
 
-/// A key's state: all have been written once, some once more.
+/// Returns the state of a key that was written once, or twice if `again` is set.
 fn state(number: u32, again: bool) -> KeyState {
     let dot = |counter| Dot { actor: ActorId(u64::from(number % 64) + 1), counter };
     let version = |fill: u8| Version {
@@ -83,9 +82,9 @@ fn state(number: u32, again: bool) -> KeyState {
     KeyState::Causal(siblings)
 }
 
-/// A disk of which most is worked out when it is read.
+/// A disk whose records are computed on read, unless they were overwritten.
 struct Disk {
-    /// Of how many keys one has the second write; 0: none.
+    /// One key in this many has a second write; 0 means none.
     again_one_in: u32,
     written: BTreeMap<Bytes, Record>,
 }
@@ -99,7 +98,7 @@ impl Disk {
         if let Some(record) = self.written.get(storage_key) {
             return Some(record.clone());
         }
-        let found = keys.all.get(keys.place(storage_key))?;
+        let found = keys.all.get(keys.lower_bound(storage_key))?;
         let same = keys.storage_key(*found) == *storage_key;
         same.then(|| codec::record(&state(found.1, self.has_again(found.1))))
     }
@@ -107,7 +106,7 @@ impl Disk {
     fn page(&self, keys: &Keys, from: &Bytes, to: &Bytes, max: (usize, usize), heads_only: bool) -> ScanPage {
         let mut page = ScanPage::default();
         let mut bytes = 0;
-        let mut made = keys.all[keys.place(from)..].iter().copied().peekable();
+        let mut made = keys.all[keys.lower_bound(from)..].iter().copied().peekable();
         let mut written = self.written.range(from.clone()..to.clone()).peekable();
         loop {
             let next = made.peek().map(|key| keys.storage_key(*key)).filter(|key| key < to);
@@ -143,11 +142,11 @@ impl Disk {
         }
     }
 
-    /// The leaves that the write path would have left.
+    /// Adds the Merkle leaves that the write path would have stored.
     fn add_leaves(&mut self, keys: &Keys) {
         let mut leaves: BTreeMap<Bytes, LeafRecord> = BTreeMap::new();
         for (place, number) in &keys.all {
-            let key = storage_key::leaf(keys.keyspace, Token(*place).slot());
+            let key = storage_key::leaf(keys.keyspace, RingToken(*place).slot());
             let leaf = leaves.entry(key).or_default();
             let share = Share::of(&number.to_be_bytes(), &state(*number, self.has_again(*number)), 0);
             leaf.sum.join(Total::from(share).sum);
@@ -164,7 +163,7 @@ impl Disk {
     }
 }
 
-/// Two nodes that hold everything.
+/// Two nodes that both replicate every key.
 pub struct Pair {
     keys: Keys,
     nodes: Vec<Node>,
@@ -175,7 +174,7 @@ pub struct Pair {
 }
 
 impl Pair {
-    /// Over `count` keys; of `again_one_in` keys the first node has one newer.
+    /// Creates a pair with `count` keys. The first node has a newer version of one key in `again_one_in`.
     pub fn new(count: u32, again_one_in: u32) -> Pair {
         let id = KeyspaceEntry::id_of(KEYSPACE);
         let mut catalog = Catalog::default();
@@ -189,15 +188,15 @@ impl Pair {
         let members: Vec<Member> =
             names.iter().map(|name| Member { name: (*name).into(), ring: ring(name) }).collect();
         let node = |index: usize| {
-            // Collection looks at all keys once after a boot; that is not repair's cost.
+            // Tombstone GC scans all keys once after a boot, which must not count as repair cost.
             let collect_period_ms = 0;
             let new = Config::new(members[index].ring.id, members.clone(), b"secret".to_vec());
             let config = Config { collect_period_ms, ..new };
             let (identity, _) =
-                boot::begin(None, &boot::Owner::default(), 1_000 + index as u64, 2_000 + index as u64)
+                boot::begin(None, &boot::DiskOwner::default(), 1_000 + index as u64, 2_000 + index as u64)
                     .expect("there is no record yet");
             let layout = Layout::first(&config.members, TokenFunction::Nested);
-            let ledger = Ledger::new(Document::first(layout, catalog.clone()), identity.disk);
+            let ledger = Ledger::new(Metadata::first(layout, catalog.clone()), identity.disk);
             Node::new(config, identity, ledger, index as u64)
         };
         let keys = Keys::new(id, count);
@@ -222,7 +221,7 @@ impl Pair {
         pair
     }
 
-    /// Until a round has ended that found nothing to repair.
+    /// Runs until an anti-entropy round finds nothing to repair, and returns the cost.
     pub fn until_idle(&mut self) -> Cost {
         let idle =
             |pair: &Pair| -> f64 { pair.nodes.iter().map(|node| metric(node, "exchanges_idle")).sum() };
@@ -230,13 +229,13 @@ impl Pair {
         self.cost = Cost::default();
         let begun = self.now;
         while idle(self) == before {
-            self.pass();
+            self.advance();
         }
         self.cost.virtual_ms = self.now.since(begun);
         self.cost
     }
 
-    /// One key's newer state reaches the first node alone.
+    /// Delivers a newer state of one key to the first node only.
     pub fn write_one(&mut self, number: u32) {
         let key = Bytes::copy_from_slice(&number.to_be_bytes());
         let record = codec::record(&state(number, true));
@@ -251,13 +250,13 @@ impl Pair {
         self.deliver();
     }
 
-    /// Whether the two disks hold the same, as their leaves say.
+    /// Returns whether both disks have the same Merkle root.
     pub fn is_equal(&self) -> bool {
         self.disks[0].root() == self.disks[1].root()
     }
 
-    /// The next moment at which anything is due.
-    fn pass(&mut self) {
+    /// Advances the clock to the next deadline and fires the timers.
+    fn advance(&mut self) {
         let next = self.nodes.iter().filter_map(Node::next_deadline).min();
         self.now = next.map_or(self.now.after(1), |at| at.max(self.now.after(1)));
         (0..2).for_each(|node| self.queue.push_back((node, Event::TimerFired)));
@@ -334,7 +333,7 @@ fn metric(node: &Node, name: &str) -> f64 {
     node.status().metrics.iter().find(|(other, ..)| *other == name).map_or(0.0, |(_, _, value)| *value)
 }
 
-/// The table: `count` keys, an idle round, one differing key, and one in `one_in` keys.
+/// Measures an idle round over `count` keys, the repair of one key, and the repair of one key in `one_in`.
 pub fn table(count: u32, one_in: u32) -> anyhow::Result<Vec<(String, Cost)>> {
     let mut rows = Vec::new();
     let mut pair = Pair::new(count, 0);

@@ -1,14 +1,14 @@
-//! What clients asked and were told, and what the omniscient world saw of it in states.
+//! The history of a run: client requests and replies, and every write observed in a state.
 //!
 //! ```text
-//!   clients ──▶ ops: what, which key, what it had seen ──▶ answers, acknowledgements
-//!   states  ──▶ dots: of which op, with which content     (every state written or sent)
+//!   clients ──▶ ops: request, key, what it had seen ──▶ replies, acknowledgements
+//!   states  ──▶ dots: their op and content            (every state written or sent)
 //! ```
 //!
-//! In: the run, as it goes. Out: facts for the properties. What a client had *seen* is recorded
-//! from what it was shown, never decoded from the server's contexts: a context that claims too
-//! much is a bug to be found. Only deletes are taken from contexts, for nobody is shown them.
-//! Absent: judgement.
+//! The simulator records it as the run proceeds, and the properties check it. What a client has *seen* is
+//! recorded from the versions returned to it, never decoded from the server's contexts, because a context
+//! that claims too much is a bug to detect. Only deletes are taken from contexts, since they are never
+//! returned to clients.
 
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
@@ -21,207 +21,214 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Index of a key.
 pub type KeyIndex = usize;
-/// Index of a logical request of a client; its retries belong to it.
+/// Index of a logical client request, which includes its retries.
 pub type OpIndex = usize;
 
 /// A key of the run.
 #[derive(Clone, Debug)]
 pub struct Key {
-    /// Name of its keyspace.
+    /// The name of the key's keyspace.
     pub keyspace: String,
-    /// Id of its keyspace.
+    /// The id of the key's keyspace.
     pub keyspace_id: KeyspaceId,
-    /// How its conflicts are settled.
+    /// The conflict resolution policy.
     pub policy: Policy,
-    /// Who wins, a delete or a concurrent value.
+    /// Whether a delete or a concurrent value wins.
     pub deletes: DeleteSemantics,
     /// The key.
     pub key: Bytes,
-    /// Where storage keeps it.
+    /// The key in the storage engine.
     pub storage_key: Bytes,
-    /// Replicas.
+    /// The number of replicas.
     pub n: usize,
-    /// When a replica counts a write as held.
+    /// When a replica may acknowledge a write.
     pub durability: Durability,
-    /// Only one client writes it.
+    /// The only client that writes this key, if there is just one.
     pub solo: Option<usize>,
 }
 
-/// What a client asked.
+/// The kind of a client request.
 #[derive(Clone, Debug, PartialEq)]
 pub enum What {
     /// A read.
     Get,
-    /// A put of a value that holds these writes.
+    /// A put of a value, with the ids of the writes that it contains.
     Put(Bytes, Vec<u64>),
     /// A delete.
     Delete,
-    /// An operation of a shipped type.
+    /// An operation on a built-in type.
     Apply(TypeOp),
     /// A projection.
     Query,
 }
 
-/// What a client had seen of a key when it asked.
+/// What a client had seen of a key when it sent a request.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Seen {
-    /// Dots it was shown or told, and deletes.
+    /// Dots returned to the client, and deletes covered by its context.
     pub dots: Vec<Dot>,
-    /// Writes in lattice values it was shown.
+    /// Ids of the writes in the lattice values returned to the client.
     pub ids: BTreeSet<u64>,
-    /// The highest stamp.
+    /// The highest timestamp seen.
     pub stamp: Stamp,
 }
 
 /// A logical request.
 #[derive(Clone, Debug)]
 pub struct Op {
-    /// Whose.
+    /// The client that sent the request.
     pub client: usize,
-    /// Of which key.
+    /// The key of the request.
     pub key: KeyIndex,
-    /// What.
+    /// The kind of request.
     pub what: What,
-    /// What its context covers.
+    /// What the request's context covers.
     pub seen: Seen,
-    /// When it was first sent.
+    /// When the request was first sent.
     pub begun_us: u64,
-    /// How often it was sent.
+    /// How many times the request was sent.
     pub attempts: u32,
-    /// How often the answer was that nothing was stored.
+    /// How many attempts were rejected with nothing stored.
     pub refused: u32,
-    /// Dots it was told.
+    /// Dots returned in replies.
     pub dots: Vec<Dot>,
-    /// Told OK.
+    /// Whether the client received a successful reply.
     pub acknowledged: bool,
-    /// Until when somebody waited for it.
+    /// Until when a client waited for a reply.
     pub awaited_until_us: u64,
 }
 
 impl Op {
-    /// Nothing of it may ever be seen.
+    /// Returns whether every attempt was rejected, so that the write must never be visible.
     pub fn was_refused(&self) -> bool {
         self.attempts > 0 && self.refused == self.attempts
     }
 }
 
-/// A write as states show it.
+/// A write, as observed in states.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DotFact {
-    /// Of which key.
+    /// The key that was written.
     pub key: KeyIndex,
-    /// Of which client's request; None for a stored resolution.
+    /// The client request, or `None` for a stored resolution.
     pub op: Option<OpIndex>,
-    /// None: a delete.
+    /// The value, or `None` for a delete.
     pub value: Option<Bytes>,
-    /// From when on it reads as a delete.
+    /// The time from which the write reads as a delete.
     pub expires_at: Option<Millis>,
-    /// Its stamp.
+    /// The write's timestamp.
     pub stamp: Stamp,
-    /// What a resolution was made from; empty for a client's write.
+    /// The inputs of a resolution; empty for a client's write.
     pub merged_from: Vec<Dot>,
 }
 
 impl DotFact {
-    /// Whether it is a delete, or reads as one at `now`.
+    /// Returns whether the write is a delete or has expired at `now`.
     pub fn is_gone(&self, now: Millis) -> bool {
         self.value.is_none() || self.expires_at.is_some_and(|at| at <= now)
     }
 
-    /// Whether `other`, under the same dot, is the same write; bytes that have expired may be gone.
+    /// Returns whether `other`, which has the same dot, is the same write. An expiring value may have lost
+    /// its bytes.
     pub fn is_same_write(&self, other: &DotFact) -> bool {
-        let let_go = other.value.is_none() && other.expires_at.is_some();
-        let other =
-            DotFact { value: if let_go { self.value.clone() } else { other.value.clone() }, ..other.clone() };
+        let value_dropped = other.value.is_none() && other.expires_at.is_some();
+        let other = DotFact {
+            value: if value_dropped { self.value.clone() } else { other.value.clone() },
+            ..other.clone()
+        };
         *self == other
     }
 }
 
-/// When all that expires has expired.
+/// A time at which every expiring value has expired.
 pub const END: Millis = Millis(u64::MAX);
 
-/// An OK to a write.
+/// A successful reply to a write.
 #[derive(Clone, Debug)]
 pub struct Acknowledgement {
-    /// Of which request.
+    /// The acknowledged request.
     pub op: OpIndex,
-    /// The write.
+    /// The dot of the write.
     pub dot: Dot,
-    /// When.
+    /// When the write was acknowledged.
     pub at_us: u64,
-    /// W.
+    /// The write quorum W that was applied.
     pub needed: u32,
-    /// The same of N replicas, also where the cluster had fewer.
+    /// The write quorum for N replicas, even if the cluster had fewer nodes.
     pub asked: u32,
-    /// Some of those that acknowledged stood in for others.
+    /// Whether fallback replicas counted towards the quorum.
     pub sloppy: bool,
-    /// Who has acknowledged it, where that was one node alone.
+    /// The node that acknowledged the write, if it was the only one.
     pub alone: Option<NodeId>,
-    /// A decree has given that node's disk up. The write is lost with the disk (E31), also while the node has not heard of it.
-    pub is_given_up: bool,
-    /// A delete's reply said that a value is left, and its context names retired dots that no running primary has seen leave. So no grave
-    /// knew what their seal stands for, and a delete from before the seal is too weak (`docs/decisions/lattice-retirement.md`).
-    pub is_behind_seal: bool,
-    /// The context of the reply, if the write had a condition and was told that it has no sibling. None in `lww` keyspaces.
+    /// Whether a decree has declared that single node's disk lost. The write is lost with the disk, even
+    /// before the node learns of the decree.
+    pub is_disk_abandoned: bool,
+    /// Whether a delete's reply reported a surviving value, and its context names retired dots whose
+    /// retirement no running primary has seen. No GC marker then knew what their checkpoint covers, and a
+    /// delete from before the checkpoint is too weak (`docs/decisions/lattice-retirement.md`).
+    pub is_behind_checkpoint: bool,
+    /// The context of the reply, if the write was conditional and the reply reported no sibling. `None` in
+    /// `lww` keyspaces.
     pub sole_winner: Option<DotSet>,
 }
 
-/// What deletes left of a key, and was collected.
+/// What tombstone GC has removed of a key.
 #[derive(Clone, Debug)]
 pub struct Collected {
     /// The join of all states that were collected.
     pub state: KeyState,
-    /// Writes that they had seen, over "had seen".
+    /// Writes that the collected versions had seen, transitively.
     pub reached: BTreeSet<Dot>,
-    /// Writes that were known when it was.
+    /// Writes of the key that were known at the last collection.
     pub known: BTreeSet<Dot>,
 }
 
-/// All of it.
+/// The complete history of a run.
 #[derive(Debug, Default)]
 pub struct History {
     /// Keys of the run.
     pub keys: Vec<Key>,
     /// Requests.
     pub ops: Vec<Op>,
-    /// Writes that some state showed.
+    /// Writes observed in any state.
     pub dots: BTreeMap<Dot, DotFact>,
-    /// For each resolution, what was gone when it was stored and is covered by it: deletes, and what
-    /// had expired, are not in its receipt.
+    /// For each resolution, the deletes and expired values that it covered when it was stored. Its receipt
+    /// does not list them.
     passed_over: BTreeMap<Dot, Vec<Dot>>,
     /// For each write, the writes that had seen it.
     pub superseders: BTreeMap<Dot, Vec<Dot>>,
-    /// Which writes put a value with this id.
+    /// For each write id, the requests that put a value containing it.
     pub writers: BTreeMap<u64, Vec<OpIndex>>,
     /// The op of each hash of a request id.
     marked: BTreeMap<Vec<u8>, OpIndex>,
     /// Dots of lattice puts and operations, from replies.
-    pub told: BTreeMap<Dot, OpIndex>,
-    /// OKs.
+    pub replied_dots: BTreeMap<Dot, OpIndex>,
+    /// Successful replies to writes.
     pub acknowledgements: Vec<Acknowledgement>,
-    /// What left the context of a key with its dead actors, by key.
+    /// Dots of dead actors that were removed from contexts, by key.
     pub retired: BTreeMap<KeyIndex, DotSet>,
     /// What was collected, by key.
     pub collected: BTreeMap<KeyIndex, Collected>,
-    /// Deletes by key, and writes that sooner or later are, in causal keyspaces.
+    /// Deletes and expiring writes in causal keyspaces, by key.
     tombstones: BTreeMap<KeyIndex, Vec<Dot>>,
-    /// Those of them that a write's reply named as dead, without naming what had replaced them.
+    /// The `tombstones` that a write's reply reported as superseded, without covering the write that
+    /// superseded them.
     named_dead: BTreeSet<Dot>,
-    /// Of each actor, up to which dot it had issued when, in order.
+    /// For each actor, its highest counter and the time it was reached, in ascending order.
     issued: BTreeMap<ActorId, Vec<(u64, u64)>>,
-    /// What states of shipped types hold.
+    /// The contents of the states of built-in types.
     pub models: Models,
-    /// What machines lost.
+    /// Power and disk losses.
     pub losses: Losses,
 }
 
 impl History {
-    /// Of these keys, before anything was asked.
+    /// Creates an empty history for `keys`.
     pub fn of(keys: Vec<Key>) -> History {
         History { keys, ..History::default() }
     }
 
-    /// The request id of an op: it says which op it is.
+    /// Returns the request id of an op, which encodes the op's index.
     pub fn request_id(op: OpIndex) -> RequestId {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&(op as u64 + 1).to_be_bytes());
@@ -229,7 +236,7 @@ impl History {
         RequestId(id)
     }
 
-    /// The op of a request id.
+    /// Returns the op that has this request id.
     pub fn op_of(&self, id: RequestId) -> Option<OpIndex> {
         let mut first = [0; 8];
         first.copy_from_slice(&id.0[..8]);
@@ -237,17 +244,17 @@ impl History {
         (op < self.ops.len() && History::request_id(op) == id).then_some(op)
     }
 
-    /// The op that stored a version with this mark.
+    /// Returns the op that stored a version with this mark.
     pub fn op_marked(&self, mark: RequestMark) -> Option<OpIndex> {
         self.marked.get(mark.id_hash()).copied()
     }
 
-    /// The id that the op's own value would carry.
+    /// Returns the write id that the op's own value carries.
     pub fn write_id(op: OpIndex) -> u64 {
         op as u64 + 1
     }
 
-    /// A new request.
+    /// Records a new request and returns its index.
     pub fn begin(&mut self, op: Op) -> OpIndex {
         let index = self.ops.len();
         if let What::Put(_, ids) = &op.what {
@@ -258,7 +265,7 @@ impl History {
         index
     }
 
-    /// A node's last dot, after it has handled an event.
+    /// Records a node's last dot after the node has handled an event.
     pub fn issued(&mut self, last: Dot, now_us: u64) {
         let issued = self.issued.entry(last.actor).or_default();
         if issued.last().is_none_or(|(counter, _)| *counter < last.counter) {
@@ -266,14 +273,14 @@ impl History {
         }
     }
 
-    /// When a dot was issued.
+    /// Returns when a dot was issued.
     pub fn issued_us(&self, dot: Dot) -> Option<u64> {
         let issued = self.issued.get(&dot.actor)?;
         let first = issued.partition_point(|(counter, _)| *counter < dot.counter);
         issued.get(first).map(|(_, at_us)| *at_us)
     }
 
-    /// A write that a state shows for the first time.
+    /// Records a write that appears in a state for the first time.
     pub fn learn(&mut self, dot: Dot, fact: DotFact) {
         let seen = match fact.op {
             Some(op) => &self.ops[op].seen.dots,
@@ -288,7 +295,8 @@ impl History {
         self.dots.insert(dot, fact);
     }
 
-    /// The state in which a resolution is first seen.
+    /// Records the deletes and expiring values that a resolution superseded, from the first state that
+    /// contains it.
     pub fn resolved_within(&mut self, key: KeyIndex, dot: Dot, state: &KeyState) {
         let live = state.live_dots();
         let mut gone = self.deletes_within(key, &state.seen(), END);
@@ -296,15 +304,16 @@ impl History {
         self.passed_over.insert(dot, gone);
     }
 
-    /// Deletes of a key that a context covers, and what has expired by `now`.
+    /// Returns the deletes of a key, and the values expired by `now`, that `context` covers.
     pub fn deletes_within(&self, key: KeyIndex, context: &DotSet, now: Millis) -> Vec<Dot> {
         let deletes = self.tombstones.get(&key).map_or(&[][..], Vec::as_slice);
         let is_gone = |dot: &Dot| self.dots.get(dot).is_some_and(|fact| fact.is_gone(now));
         deletes.iter().copied().filter(|dot| context.contains(*dot) && is_gone(dot)).collect()
     }
 
-    /// A write's reply has this context. Its client may carry to any replica that a write is dead, and not what it died of.
-    pub fn told_after_write(&mut self, key: KeyIndex, context: &DotSet) {
+    /// Records the context of a write's reply. With it, the client can inform any replica that a write is
+    /// superseded without naming the superseding write.
+    pub fn record_write_reply(&mut self, key: KeyIndex, context: &DotSet) {
         for dot in self.tombstones.get(&key).into_iter().flatten().filter(|dot| context.contains(**dot)) {
             let later = self.superseders.get(dot).map_or(&[][..], Vec::as_slice);
             if !later.is_empty() && !later.iter().any(|later| context.contains(*later)) {
@@ -313,15 +322,19 @@ impl History {
         }
     }
 
-    /// Writes of a key that a context covers, that have not expired by `now`, and that nothing had seen which it
-    /// covers, or did until it was retired: that was known wherever the key is. Where none but stand-ins answer they may know `by_hearsay` that a write is dead, from the
-    /// context of a client, and not what it died of (`version::fill`). So may a primary, of a write that a client was told so of.
+    /// Returns the expiring writes of a key that `context` covers, that have not expired by `now`, and that
+    /// are not known to be superseded.
+    ///
+    /// A superseding write is known if `context` covers it, or if it was retired, which requires every
+    /// replica to know it. Set `is_known_indirectly` if only fallback replicas answered: they may know that a write is
+    /// superseded only from a client's context, without knowing the superseding write (`version::fill`). The
+    /// same holds for a primary if a reply gave a client such a context.
     pub fn unexpired_within(
         &self,
         key: KeyIndex,
         context: &DotSet,
         now: Millis,
-        by_hearsay: bool,
+        only_fallbacks: bool,
     ) -> Vec<Dot> {
         let expiring = self.tombstones.get(&key).map_or(&[][..], Vec::as_slice);
         let lives = |dot: &Dot| self.dots.get(dot).is_some_and(|fact| !fact.is_gone(now));
@@ -331,7 +344,7 @@ impl History {
             let is_known = |later: &Dot| {
                 context.contains(*later)
                     || retired.is_some_and(|dots| dots.contains(*later))
-                    || (by_hearsay || self.named_dead.contains(dot)) && self.dots.contains_key(later)
+                    || (only_fallbacks || self.named_dead.contains(dot)) && self.dots.contains_key(later)
             };
             later.iter().any(is_known)
         };
@@ -339,7 +352,7 @@ impl History {
         within.filter(|dot| lives(dot) && !superseded(dot)).collect()
     }
 
-    /// A node lets go of a state of which nothing is live.
+    /// Records that a node garbage-collects a state with no live value.
     pub fn collect(&mut self, key: KeyIndex, state: &KeyState) {
         let mut roots = self.deletes_within(key, &state.seen(), END);
         roots.extend(state.live_dots());
@@ -358,19 +371,20 @@ impl History {
         }
     }
 
-    /// Whether a write, and what had seen it, was collected, or a context no longer says that it was seen.
+    /// Returns whether a write was garbage-collected with its successors, or was retired from the key's
+    /// context.
     pub fn was_collected(&self, key: KeyIndex, dot: Dot, stamp: Stamp) -> bool {
         let retired = self.retired.get(&key).is_some_and(|retired| retired.contains(dot));
         retired || self.collected.get(&key).is_some_and(|collected| collected.state.covers(dot, stamp))
     }
 
-    /// Writes of a key that a context covers.
+    /// Returns the writes of a key that `context` covers.
     pub fn writes_within(&self, key: KeyIndex, context: &DotSet) -> Vec<Dot> {
         let covered = |(dot, fact): &(&Dot, &DotFact)| fact.key == key && context.contains(**dot);
         self.dots.iter().filter(covered).map(|(dot, _)| *dot).collect()
     }
 
-    /// What a write had seen.
+    /// Returns the writes that a write had seen.
     pub fn seen_by(&self, dot: Dot) -> &[Dot] {
         match self.dots.get(&dot) {
             Some(DotFact { op: Some(op), .. }) => &self.ops[*op].seen.dots,
@@ -379,7 +393,7 @@ impl History {
         }
     }
 
-    /// Everything that had seen a write, or something that had.
+    /// Returns all writes that had seen this write, directly or transitively.
     pub fn came_after(&self, dot: Dot) -> BTreeSet<Dot> {
         let had_seen = |dot: Dot| self.superseders.get(&dot).map_or(&[][..], Vec::as_slice);
         let (mut after, mut open) = (BTreeSet::new(), had_seen(dot).to_vec());
@@ -391,13 +405,13 @@ impl History {
         after
     }
 
-    /// Whether an acknowledged write may be lost.
+    /// Returns whether recorded losses permit this acknowledged write to be lost.
     pub fn is_excused(&self, ack: &Acknowledgement) -> bool {
         let op = &self.ops[ack.op];
-        ack.is_given_up || self.losses.excuse(&self.keys[op.key], op.begun_us, ack.needed)
+        ack.is_disk_abandoned || self.losses.may_lose_write(&self.keys[op.key], op.begun_us, ack.needed)
     }
 
-    /// Everything that can be reached from `roots` over "had seen".
+    /// Returns `roots` and all writes that they had seen, transitively.
     pub fn reach(&self, roots: impl Iterator<Item = Dot>) -> BTreeSet<Dot> {
         let mut reached = BTreeSet::new();
         let mut open: Vec<Dot> = roots.collect();
@@ -410,7 +424,7 @@ impl History {
         reached
     }
 
-    /// How a write is called in reports.
+    /// Describes a write for reports.
     pub fn name(&self, dot: Dot) -> String {
         match self.dots.get(&dot) {
             Some(DotFact { op: Some(op), value, .. }) => {

@@ -1,20 +1,20 @@
-//! Proves that the cluster keeps its promises: a simulator over the production core and the
-//! production storage, and the properties that it watches.
+//! A deterministic simulator that runs the production core and storage engine, and the properties that it
+//! checks.
 //!
 //! ```text
-//!   sim/       the world: nodes, network, disks, plugins, clients, faults; one clock, one seed
-//!   history    what clients asked and were told; what states showed
-//!   models     what the state of a shipped type must mean
-//!   losses     what machines lost, and what that excuses
-//!   properties what must hold, one file each
-//!   scenarios  bugs of others, each as a story
-//!   small_model/ every order of a few steps of three replicas
-//!   anti_entropy_cost what repair costs over ten million keys
-//!   bin/sim    many seeds, one seed with its trace, the known bugs
+//!   sim/               nodes, network, disks, plugins, clients and faults; one clock, one seed
+//!   history            client requests and replies, and the writes observed in states
+//!   models             reference models of the built-in types
+//!   losses             power and disk losses, and the data loss that they permit
+//!   properties         the checkers, one per file
+//!   scenarios          bugs reported in other systems, as scenario tests
+//!   small_model/       exhaustive search over a few steps of three replicas
+//!   anti_entropy_cost  the cost of repair over ten million keys
+//!   bin/sim            runs many seeds, one seed with its trace, or the mutants
 //! ```
 //!
-//! How to run and read it: `docs/internals/testing.md`. Absent: server, gRPC and Wasm, so that a run is one
-//! thread and one seed; real processes are tested apart.
+//! `docs/internals/testing.md` explains how to run it and read its output. The server, gRPC and Wasm are left
+//! out, so that a run uses one thread and depends only on its seed. Real processes are tested separately.
 #![forbid(unsafe_code)]
 
 pub mod anti_entropy_cost;
@@ -26,7 +26,7 @@ pub mod scenarios;
 pub mod sim;
 pub mod small_model;
 
-/// The allocator of the product. With glibc's a sixth of a seed's CPU is spent in it.
+/// The production allocator. With glibc's allocator, allocation takes a sixth of a run's CPU time.
 #[cfg(not(target_env = "msvc"))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -1,12 +1,11 @@
-//! What machines lost, and what that excuses.
+//! Records power and disk losses, and decides which data loss they permit.
 //!
-//! With `sync`, an acknowledged write is on W disks: any number of machines may lose power, and one disk at
-//! a time may be lost for good, the next only once all replicas were seen to be equal again. With
-//! `interval` and `none` it is in W page caches: one machine alone may lose power, but W of them can
-//! lose it together.
+//! With `sync` durability, an acknowledged write is on W disks. Any number of machines may lose power, and
+//! one disk at a time may be lost permanently; the next may be lost only after all replicas were seen to be
+//! equal again. With `interval` and `none`, the write is in W page caches: it survives a power loss on one
+//! machine, but not on W of them.
 //!
-//! In: losses as they happen. Out: whether what is missing may be missing. Absent: who causes them
-//! (`sim/faults.rs`).
+//! The losses are injected in `sim/faults.rs`.
 
 use crate::history::Key;
 use merganser_core::event::Durability;
@@ -15,21 +14,21 @@ use std::collections::BTreeSet;
 /// All losses of a run.
 #[derive(Debug, Default)]
 pub struct Losses {
-    /// When, on which machine: what was not synced is gone.
+    /// Time and machine of each power loss, which discards unsynced data.
     power: Vec<(u64, usize)>,
-    /// When, on which machine: everything is gone, or all that is newer than an old copy.
+    /// Time and machine of each disk that was wiped or restored from an old copy.
     disks: Vec<(u64, usize)>,
-    /// When a process stopped, whatever its machine lost.
+    /// The times at which a process stopped, with or without data loss.
     stops: Vec<u64>,
-    /// All replicas were equal, after the last disk that was lost.
+    /// When all replicas were seen to be equal after the last disk loss.
     repaired_at_us: Option<u64>,
-    /// The others may cease to wait for a disk, and its node gives it up then.
+    /// Whether the cluster may forget an offline disk, which its node would then abandon.
     any_at_risk: bool,
-    /// The last disk that came back as an old copy, or damaged, which its node cannot tell before it reads.
+    /// The last disk that came back stale or corrupted. Its node cannot detect that before it reads.
     aged: Option<Aged>,
 }
 
-/// Whether an aged disk may still answer.
+/// Whether a stale or corrupted disk has been repaired.
 #[derive(Debug, PartialEq, Eq)]
 enum Aged {
     Unrepaired,
@@ -37,34 +36,35 @@ enum Aged {
 }
 
 impl Losses {
-    /// A process has stopped.
+    /// Records that a process stopped.
     pub fn stopped(&mut self, at_us: u64) {
         self.stops.push(at_us);
     }
 
-    /// A machine has lost power.
+    /// Records that a machine lost power.
     pub fn power_lost(&mut self, at_us: u64, node: usize) {
         self.power.push((at_us, node));
     }
 
-    /// A disk is lost, or is as it was long ago.
+    /// Records that a disk was lost or restored from an old copy.
     pub fn disk_lost(&mut self, at_us: u64, node: usize) {
         self.disks.push((at_us, node));
         self.repaired_at_us = None;
     }
 
-    /// A lost disk is not empty: it is as it was a while ago, or damaged.
+    /// Records that a disk is stale or corrupted, but not empty.
     pub fn disk_aged(&mut self, at_us: u64, node: usize) {
         self.disk_lost(at_us, node);
         self.aged = Some(Aged::Unrepaired);
     }
 
-    /// A disk may be given up once its machine is back: until all replicas are equal no other may be lost.
+    /// Records that a disk may be abandoned when its machine returns. No other disk may be lost until all
+    /// replicas are equal.
     pub fn disk_at_risk(&mut self) {
         self.any_at_risk = true;
     }
 
-    /// All replicas of all keys are equal.
+    /// Records that all replicas of all keys are equal.
     pub fn repaired(&mut self, at_us: u64) {
         (self.repaired_at_us, self.any_at_risk) = (Some(at_us), false);
         if self.aged == Some(Aged::Unrepaired) {
@@ -72,23 +72,24 @@ impl Losses {
         }
     }
 
-    /// How many disks were lost.
+    /// Returns how many disks were lost.
     pub fn disks(&self) -> usize {
         self.disks.len()
     }
 
-    /// A copy that was counted on may be gone, and was not made up for yet.
+    /// Returns whether a disk was lost and its data is not repaired yet.
     pub fn is_short_of_a_copy(&self) -> bool {
         !self.disks.is_empty() && self.repaired_at_us.is_none()
     }
 
-    /// Whether another disk must not be lost now.
+    /// Returns whether it is unsafe to lose another disk now.
     pub fn is_at_risk(&self) -> bool {
         self.any_at_risk || self.is_short_of_a_copy()
     }
 
-    /// Whether a write that began then, acknowledged by so many, may be lost.
-    pub fn excuse(&self, key: &Key, begun_us: u64, needed: u32) -> bool {
+    /// Returns whether a write that began at `begun_us` and was acknowledged by `needed` replicas may be
+    /// lost.
+    pub fn may_lose_write(&self, key: &Key, begun_us: u64, needed: u32) -> bool {
         let since = |losses: &[(u64, usize)]| -> BTreeSet<usize> {
             losses.iter().filter(|(at, _)| *at >= begun_us).map(|(_, node)| *node).collect()
         };
@@ -100,9 +101,9 @@ impl Losses {
         gone.len() >= needed as usize
     }
 
-    /// Whether a read may miss what was acknowledged to a request that began at `written_us`: it was not synced, or its replica
-    /// answers from an aged disk that nobody has repaired yet.
-    pub fn blur(&self, key: &Key, written_us: u64, read_us: u64) -> bool {
+    /// Returns whether a read may miss an acknowledged write that began at `written_us`, because it was not
+    /// synced or a replica answers from a stale disk that is not repaired yet.
+    pub fn may_read_stale(&self, key: &Key, written_us: u64, read_us: u64) -> bool {
         let is_aged = match &self.aged {
             None => false,
             Some(Aged::Unrepaired) => true,
@@ -111,12 +112,12 @@ impl Losses {
         is_aged || key.durability != Durability::Sync && self.any_power_loss_since(written_us)
     }
 
-    /// Whether a machine has lost power since.
+    /// Returns whether a machine has lost power or its disk since `at_us`.
     pub fn any_power_loss_since(&self, at_us: u64) -> bool {
         self.power.iter().chain(&self.disks).any(|(at, _)| *at >= at_us)
     }
 
-    /// Whether a process has stopped since.
+    /// Returns whether a process has stopped since `at_us`.
     pub fn any_stop_since(&self, at_us: u64) -> bool {
         self.stops.iter().any(|at| *at >= at_us)
     }

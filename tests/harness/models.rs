@@ -1,14 +1,14 @@
-//! What a state of a shipped type must mean: which operations it holds, kept beside the bytes.
+//! Reference models of the built-in types. They track which operations each plugin state contains.
 //!
 //! ```text
 //!   Apply(state, operation) ─▶ bytes      held(bytes) = held(state) + this application
 //!   Merge(states)           ─▶ bytes      held(bytes) = all that the states hold
 //! ```
 //!
-//! A type folds its history into sums, so its bytes alone cannot say what got lost. The model forgets nothing: each
-//! application of an operation is remembered with what the state before it held. Each answer of a plugin is read and
-//! compared with the model at once (`properties/c15_*.rs`), and at the end the model says which writes are left (C1).
-//! In: calls and answers. Out: what is held, and what each reading may be. Absent: judgement.
+//! A type folds its history into sums, so its bytes alone cannot show what was lost. The model keeps every
+//! application of an operation, with the contents of the state that it was applied to. Each plugin result is
+//! compared with the model immediately (`properties/c15_*.rs`), and at the end of a run the model determines
+//! which writes survived (C1).
 
 use crate::history::OpIndex;
 use bytes::Bytes;
@@ -17,23 +17,23 @@ use merganser_core::version::DotSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 
-/// An operation of a shipped type, as a client means it.
+/// A client's operation on a built-in type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TypeOp {
     /// Counters: adds an amount.
     Count(i64),
-    /// Sets: an element is there.
+    /// Sets: adds an element.
     Add(u8),
-    /// Sets: it is not.
+    /// Sets: removes an element.
     Remove(u8),
-    /// Maps: a field has a value.
+    /// Maps: sets a field to a value.
     Set(u8, u64),
-    /// Maps: it has none.
+    /// Maps: removes a field.
     Unset(u8),
 }
 
 impl TypeOp {
-    /// In the plugin's language.
+    /// Encodes the operation for the plugin.
     pub fn bytes(&self) -> Bytes {
         match self {
             TypeOp::Count(amount) => format!("{amount:+}"),
@@ -45,7 +45,7 @@ impl TypeOp {
         .into()
     }
 
-    /// The element or field that it is about.
+    /// Returns the element or field that the operation affects.
     pub fn place(&self) -> Option<u8> {
         match self {
             TypeOp::Count(_) => None,
@@ -56,12 +56,12 @@ impl TypeOp {
     }
 }
 
-/// How elements and fields are called.
+/// Returns the name of an element or field.
 pub fn place_name(place: u8) -> String {
     format!("e{place}")
 }
 
-/// Applications, by their index.
+/// A bit set of [`Application`] indexes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Held(Vec<u64>);
 
@@ -73,7 +73,7 @@ impl Held {
         self.0[index / 64] |= 1 << (index % 64);
     }
 
-    /// Whether it is among them.
+    /// Returns whether the set contains `index`.
     pub fn contains(&self, index: usize) -> bool {
         self.0.get(index / 64).is_some_and(|word| word >> (index % 64) & 1 == 1)
     }
@@ -85,7 +85,7 @@ impl Held {
         self.0.iter_mut().zip(&other.0).for_each(|(ours, theirs)| *ours |= theirs);
     }
 
-    /// All of them, in order.
+    /// Iterates over the indexes in ascending order.
     pub fn iter(&self) -> impl Iterator<Item = usize> + '_ {
         let bits = |(word, bits): (usize, &u64)| {
             let bits = *bits;
@@ -95,48 +95,49 @@ impl Held {
     }
 }
 
-/// An operation applied to a state, once: a retry at another coordinator is another application of it.
+/// One application of an operation to a state. A retry at another coordinator is a separate application.
 #[derive(Clone, Debug)]
 pub struct Application {
     /// The client's request.
     pub op: OpIndex,
-    /// What the host gave it.
+    /// The dot that the host assigned.
     pub dot: Dot,
-    /// What it does.
+    /// The operation.
     pub what: TypeOp,
-    /// What the state before it held; where its client sent a context, what of that the context covers.
+    /// The contents of the previous state, limited to the client's context if it sent one.
     pub saw: Rc<Held>,
 }
 
-/// All states of shipped types that a plugin has made.
+/// The contents of every state of a built-in type that a plugin has produced.
 #[derive(Debug, Default)]
 pub struct Models {
     applications: Vec<Application>,
     states: HashMap<Bytes, Rc<Held>>,
-    /// Answers of resolvers, and the writes in the values that they were made from.
+    /// Resolver results, with the ids of the writes in their inputs.
     resolved: HashMap<Bytes, Vec<u64>>,
     /// Answers to queries.
     queried: HashSet<Bytes>,
 }
 
 impl Models {
-    /// What a state holds; None if no plugin made it.
+    /// Returns the contents of a state, or `None` if no plugin produced it.
     pub fn held(&self, state: &Bytes) -> Option<Rc<Held>> {
         self.states.get(state).cloned()
     }
 
-    /// An application.
+    /// Returns the application with this index.
     pub fn application(&self, index: usize) -> &Application {
         &self.applications[index]
     }
 
-    /// The requests whose operations a state holds; None if no plugin made it.
+    /// Returns the requests whose operations a state contains, or `None` if no plugin produced it.
     pub fn ops(&self, state: &Bytes) -> Option<BTreeSet<OpIndex>> {
         let held = self.states.get(state)?;
         Some(held.iter().map(|index| self.applications[index].op).collect())
     }
 
-    /// A plugin has applied an operation. Of an operation that the state holds already nothing changes.
+    /// Records that a plugin applied an operation. An operation that the state already contains has no
+    /// effect.
     pub fn applied(
         &mut self,
         before: Option<&Bytes>,
@@ -165,7 +166,7 @@ impl Models {
         Some(self.holds(after, &Rc::new(held)))
     }
 
-    /// Those of them that a context covers.
+    /// Returns the applications in `held` that `context` covers.
     fn within(&self, held: &Held, context: &DotSet) -> Held {
         let mut within = Held::default();
         let covered = held.iter().filter(|index| context.contains(self.applications[*index].dot));
@@ -173,7 +174,7 @@ impl Models {
         within
     }
 
-    /// A plugin has merged states; None if one of them was made by nobody.
+    /// Records that a plugin merged states. Returns `None` if no plugin produced one of the inputs.
     pub fn merged(&mut self, states: &[Bytes], after: &Bytes) -> Option<Rc<Held>> {
         let mut held = Held::default();
         for state in states {
@@ -182,7 +183,8 @@ impl Models {
         Some(self.holds(after, &Rc::new(held)))
     }
 
-    /// Equal bytes may come about in several ways: they hold all that any of these says, and are read accordingly.
+    /// Adds `held` to the contents of `state`. Different histories can produce equal bytes, which then
+    /// contain the union of those histories.
     fn holds(&mut self, state: &Bytes, held: &Rc<Held>) -> Rc<Held> {
         let known = self.states.entry(state.clone()).or_insert_with(|| held.clone());
         if known != held {
@@ -193,29 +195,29 @@ impl Models {
         known.clone()
     }
 
-    /// A resolver has made a value from values that hold these writes.
+    /// Records that a resolver produced `answer` from values that contain the writes `ids`.
     pub fn resolved(&mut self, answer: &Bytes, ids: Vec<u64>) {
         self.resolved.entry(answer.clone()).or_insert(ids);
     }
 
-    /// The writes in a resolver's answer; None if it is none.
+    /// Returns the ids of the writes in a resolver's result, or `None` if no resolver produced it.
     pub fn ids_of_answer(&self, answer: &Bytes) -> Option<&[u64]> {
         self.resolved.get(answer).map(Vec::as_slice)
     }
 
-    /// A plugin has answered a query.
+    /// Records a plugin's answer to a query.
     pub fn queried(&mut self, answer: &Bytes) {
         if !self.queried.contains(answer) {
             self.queried.insert(answer.clone());
         }
     }
 
-    /// Whether a plugin ever gave this answer to a query.
+    /// Returns whether a plugin ever gave this answer to a query.
     pub fn was_answered(&self, answer: &Bytes) -> bool {
         self.queried.contains(answer)
     }
 
-    /// The sum that a counter must show: each request counts once.
+    /// Returns the sum that a counter must show. Each request counts once.
     pub fn sum(&self, held: &Held) -> i128 {
         let mut counted = BTreeSet::new();
         let amounts = held.iter().filter_map(|index| {
@@ -233,7 +235,8 @@ impl Models {
         all.filter(move |(_, application)| application.what.place() == Some(place))
     }
 
-    /// The elements that a set must show, and those that it may: two copies of one addition may have met removals apart.
+    /// Returns the elements that a set must contain, and those that it may contain. They differ because a
+    /// removal may have seen only one of two applications of an addition.
     pub fn elements(&self, held: &Held, places: u8) -> (BTreeSet<u8>, BTreeSet<u8>) {
         let (mut must, mut may) = (BTreeSet::new(), BTreeSet::new());
         for place in 0..places {
@@ -256,7 +259,7 @@ impl Models {
         (must, may)
     }
 
-    /// What a map may show for a field: a write that no other one in it had seen.
+    /// Returns the values that a map may show for a field: the writes that no other write in `held` had seen.
     pub fn candidates<'a>(&'a self, held: &'a Held, place: u8) -> Vec<&'a TypeOp> {
         let writes: Vec<(usize, &Application)> = self.of_place(held, place).collect();
         let mut seen = Held::default();

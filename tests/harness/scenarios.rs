@@ -1,36 +1,36 @@
-//! Bugs that others have shipped, each as the story of its report, told to the production nodes.
+//! Scenario tests that replay bug reports from other systems against production nodes.
 //!
-//! Every story holds, and every story bites: with the matching known bug switched on it does not. In: stories.
-//! Out: both verdicts. Absent: chance, which meets the same bugs in `sim/`.
+//! Each scenario must pass, and must fail when its matching mutant is enabled. The random runs in `sim/` look
+//! for the same bugs.
 
-use crate::properties::{Check, broken};
+use crate::properties::{Check, violated};
 use crate::sim::Options;
 use crate::sim::bug::Bug;
-use crate::sim::run::caught;
+use crate::sim::run::catch_panic;
 use crate::sim::script::Script;
 use merganser_core::mutant::Mutant;
 use merganser_core::request::{Level, Outcome, Problem};
 
-/// Bits of keyspaces.
+/// Bits of the keyspace mask in `Options`.
 const SIBLINGS: u64 = 1;
 const LWW: u64 = 1 << 3;
 
-/// A report, its story, and the bug that it must notice.
+/// A bug report, the scenario that reproduces it, and the mutant that the scenario must detect.
 pub struct Scenario {
-    /// Whose report.
+    /// The project and issue number of the report.
     pub report: &'static str,
-    /// What was seen there.
+    /// The reported symptom.
     pub seen: &'static str,
     nodes: u64,
     keyspaces: u64,
-    /// 0: deletes are not collected.
+    /// The period of tombstone GC; 0 disables it.
     collect_period_ms: u64,
-    /// The bug that it must notice.
+    /// The mutant that the scenario must detect.
     pub bug: Mutant,
-    story: fn(&mut Script) -> Check,
+    scenario: fn(&mut Script) -> Check,
 }
 
-/// All of them.
+/// All scenarios.
 pub const SCENARIOS: [Scenario; 6] = [
     Scenario {
         report: "riak_kv#679",
@@ -40,7 +40,7 @@ pub const SCENARIOS: [Scenario; 6] = [
         keyspaces: SIBLINGS,
         collect_period_ms: 0,
         bug: Mutant::StableActor,
-        story: a_lost_disk_takes_no_dots_with_it,
+        scenario: lost_disk_does_not_reuse_dots,
     },
     Scenario {
         report: "scylladb#7082",
@@ -49,63 +49,63 @@ pub const SCENARIOS: [Scenario; 6] = [
         keyspaces: LWW,
         collect_period_ms: 0,
         bug: Mutant::ClockAlone,
-        story: a_slow_clock_discards_nothing,
+        scenario: a_slow_clock_discards_nothing,
     },
     Scenario {
         report: "riak_kv#847",
-        seen: "a hint that comes home long after it was kept replaces what was written since",
+        seen: "a hint that is replayed long after it was stored overwrites later writes",
         nodes: 4,
         keyspaces: SIBLINGS,
         collect_period_ms: 0,
         bug: Mutant::LateHintOverwrites,
-        story: a_late_hint_replaces_nothing,
+        scenario: a_late_hint_replaces_nothing,
     },
     Scenario {
         report: "riak_kv#1754",
-        seen: "writes acknowledged by nodes with another view of who is responsible are lost on their way home",
+        seen: "writes acknowledged by nodes with a different view of the replicas are lost during hint replay",
         nodes: 4,
         keyspaces: SIBLINGS,
         collect_period_ms: 0,
         bug: Mutant::HintDroppedBeforeAck,
-        story: two_views_of_who_is_up_lose_nothing,
+        scenario: two_views_of_who_is_up_lose_nothing,
     },
     Scenario {
         report: "pouchdb#4642",
-        seen: "devices that hold the same answer one another with new revisions for ever",
+        seen: "devices with equal data keep sending each other new revisions forever",
         nodes: 3,
         keyspaces: SIBLINGS,
         collect_period_ms: 0,
         bug: Mutant::EqualContextPingPong,
-        story: equal_replicas_fall_silent,
+        scenario: equal_replicas_fall_silent,
     },
     Scenario {
         report: "scylladb#23712",
-        seen: "a hint that comes home after the tombstone of its key was collected brings the value back",
+        seen: "a hint that is replayed after the tombstone of its key was collected brings the value back",
         nodes: 4,
         keyspaces: SIBLINGS,
         collect_period_ms: 20,
         bug: Mutant::ReapWithoutHintCheck,
-        story: a_hint_outlasts_no_collection,
+        scenario: late_hint_does_not_resurrect,
     },
 ];
 
-fn holds(condition: bool, text: &str) -> Check {
-    if condition { Ok(()) } else { broken("story", text.into()) }
+fn ensure(condition: bool, text: &str) -> Check {
+    if condition { Ok(()) } else { violated("scenario", text.into()) }
 }
 
-fn a_lost_disk_takes_no_dots_with_it(script: &mut Script) -> Check {
+fn lost_disk_does_not_reuse_dots(script: &mut Script) -> Check {
     let first = script.put(0, 0, None)?;
     let deleted = script.delete(0, 0, &first)?;
-    holds(deleted.is_written(), "the delete is acknowledged")?;
-    script.pass(200)?;
+    ensure(deleted.is_written(), "the delete is acknowledged")?;
+    script.run_for_ms(200)?;
     script.lose_disk(0);
     script.start(0)?;
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     let second = script.put(0, 0, None)?;
-    holds(second.is_written(), "the put after the loss is acknowledged")?;
+    ensure(second.is_written(), "the put after the loss is acknowledged")?;
     script.end()?;
     let shown = script.get(1, 0, Level::All)?;
-    holds(shown.values() == [second.value()], "the put after the loss is there, and nothing else")
+    ensure(shown.values() == [second.value()], "the put after the loss is there, and nothing else")
 }
 
 fn a_slow_clock_discards_nothing(script: &mut Script) -> Check {
@@ -113,122 +113,122 @@ fn a_slow_clock_discards_nothing(script: &mut Script) -> Check {
     script.set_clock(1, -50);
     let first = script.put(0, 0, None)?;
     let shown = script.get(1, 0, Level::Quorum)?;
-    holds(shown.values() == [first.value()], "the first put is read")?;
+    ensure(shown.values() == [first.value()], "the first put is read")?;
     let second = script.put(1, 0, Some(&shown))?;
-    holds(second.is_written(), "the second put is acknowledged")?;
+    ensure(second.is_written(), "the second put is acknowledged")?;
     let shown = script.get(2, 0, Level::All)?;
-    holds(shown.values() == [second.value()], "who wrote after reading has won")?;
-    // Far off is too far: said, not discarded.
-    script.pass(1_000)?;
+    ensure(shown.values() == [second.value()], "the put that followed the read wins")?;
+    // With too much skew, the write is rejected rather than silently discarded.
+    script.run_for_ms(1_000)?;
     for far_ms in [3_000, -3_000] {
         script.set_clock(0, far_ms);
         let refused = script.put(0, 0, Some(&shown))?;
         let skew = matches!(refused.outcome, Outcome::Failed(Problem::ClockSkew { .. }));
-        holds(skew, "a node whose clock is off orders nothing by it")?;
+        ensure(skew, "a node with a skewed clock rejects the put")?;
     }
     script.end()
 }
 
 fn a_late_hint_replaces_nothing(script: &mut Script) -> Check {
     let (primaries, others) = script.roles(0);
-    let ([a, b, c], stand_in) = ([primaries[0], primaries[1], primaries[2]], others[0]);
+    let ([a, b, c], fallback) = ([primaries[0], primaries[1], primaries[2]], others[0]);
     script.power_loss(c);
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     let first = script.put(a, 0, None)?;
-    script.pass(500)?;
-    // The hint waits behind a cut while its target comes back.
-    script.cut(stand_in, &[a, b, c]);
+    script.run_for_ms(500)?;
+    // A network partition holds the hint back while its target restarts.
+    script.partition(fallback, &[a, b, c]);
     script.start(c)?;
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     script.power_loss(b);
-    script.pass(2_000)?;
+    script.run_for_ms(2_000)?;
     let shown = script.get(a, 0, Level::Quorum)?;
-    holds(shown.values() == [first.value()], "the first put is read")?;
+    ensure(shown.values() == [first.value()], "the first put is read")?;
     let second = script.put(a, 0, Some(&shown))?;
-    holds(second.is_written(), "the second put is acknowledged by two")?;
-    script.mend(stand_in, &[a, b, c]);
+    ensure(second.is_written(), "the second put is acknowledged by two")?;
+    script.heal(fallback, &[a, b, c]);
     // Time enough for a hint, and too little for anti-entropy.
-    script.pass(300)?;
+    script.run_for_ms(300)?;
     script.lose_disk(a);
     script.end()?;
     let shown = script.get(b, 0, Level::All)?;
-    holds(shown.values() == [second.value()], "the second put is there, and nothing else")
+    ensure(shown.values() == [second.value()], "the second put is there, and nothing else")
 }
 
 fn two_views_of_who_is_up_lose_nothing(script: &mut Script) -> Check {
     let (primaries, others) = script.roles(0);
-    let ([a, b, c], stand_in) = ([primaries[0], primaries[1], primaries[2]], others[0]);
-    // Here a and the stand-in are up, there b and c: both sides acknowledge.
-    for node in [a, stand_in] {
-        script.cut(node, &[b, c]);
+    let ([a, b, c], fallback) = ([primaries[0], primaries[1], primaries[2]], others[0]);
+    // One side sees only `a` and the fallback replica, the other only `b` and `c`. Both sides acknowledge.
+    for node in [a, fallback] {
+        script.partition(node, &[b, c]);
     }
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     let here = script.put(a, 0, None)?;
     let there = script.put(b, 0, None)?;
-    holds(here.is_written() && there.is_written(), "both sides acknowledge")?;
-    // One copy is lost, the other is on its way home over a link that loses it, for a while.
+    ensure(here.is_written() && there.is_written(), "both sides acknowledge")?;
+    // One copy is lost. The other is a hint, replayed over a link that drops it for a while.
     script.lose_disk(a);
-    for node in [a, stand_in] {
-        script.mend(node, &[b, c]);
+    for node in [a, fallback] {
+        script.heal(node, &[b, c]);
     }
-    // Links are told up within 30 ms; two heartbeats more, and the hints would be home.
-    script.pass(31)?;
-    script.cut_silently(stand_in, &[b, c]);
-    script.pass(2_000)?;
+    // Links are reported up within 30 ms. Two heartbeats later the hints would have been replayed.
+    script.run_for_ms(31)?;
+    script.block_silently(fallback, &[b, c]);
+    script.run_for_ms(2_000)?;
     script.end()?;
     let shown = script.get(c, 0, Level::All)?;
     let mut values = shown.values();
     values.sort();
     let mut expected = [here.value(), there.value()];
     expected.sort();
-    holds(values == expected, "both puts are there, as siblings")
+    ensure(values == expected, "both puts are there, as siblings")
 }
 
 fn equal_replicas_fall_silent(script: &mut Script) -> Check {
-    // What one node sends to another is lost, and so are its hints: a third node has to pass its put on.
-    script.cut_silently(0, &[2]);
+    // Messages and hints from node 0 to node 2 are lost, so the third node has to pass the put on.
+    script.block_silently(0, &[2]);
     let first = script.put(0, 0, None)?;
     let second = script.put(2, 0, None)?;
-    holds(first.is_written() && second.is_written(), "both puts are acknowledged")?;
-    script.pass(3_000)?;
-    script.falls_silent()?;
+    ensure(first.is_written() && second.is_written(), "both puts are acknowledged")?;
+    script.run_for_ms(3_000)?;
+    script.check_quiet()?;
     script.end()?;
     let shown = script.get(2, 0, Level::One)?;
-    holds(shown.values().len() == 2, "who missed one has both")
+    ensure(shown.values().len() == 2, "the node that missed one put has both")
 }
 
-fn a_hint_outlasts_no_collection(script: &mut Script) -> Check {
+fn late_hint_does_not_resurrect(script: &mut Script) -> Check {
     let (primaries, others) = script.roles(0);
-    let ([a, b, c], stand_in) = ([primaries[0], primaries[1], primaries[2]], others[0]);
+    let ([a, b, c], fallback) = ([primaries[0], primaries[1], primaries[2]], others[0]);
     script.power_loss(c);
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     let first = script.put(a, 0, None)?;
-    holds(first.is_written(), "the put is acknowledged")?;
-    script.pass(500)?;
-    // The hint is lost on its way, again and again, and nobody takes its holder to be away.
-    script.cut_silently(stand_in, &[c]);
+    ensure(first.is_written(), "the put is acknowledged")?;
+    script.run_for_ms(500)?;
+    // Every replay of the hint is lost, but no node considers its holder down.
+    script.block_silently(fallback, &[c]);
     script.start(c)?;
-    script.pass(3_000)?;
+    script.run_for_ms(3_000)?;
     let deleted = script.delete(b, 0, &first)?;
-    holds(deleted.is_written(), "the delete is acknowledged")?;
-    script.pass(3_000)?;
-    // What only processes remember is gone when the hint comes home at last.
-    for node in [stand_in, c] {
+    ensure(deleted.is_written(), "the delete is acknowledged")?;
+    script.run_for_ms(3_000)?;
+    // Restart both nodes, so that their in-memory state is gone when the hint is finally replayed.
+    for node in [fallback, c] {
         script.power_loss(node);
         script.start(node)?;
     }
-    script.mend(stand_in, &[c]);
-    script.pass(3_000)?;
+    script.heal(fallback, &[c]);
+    script.run_for_ms(3_000)?;
     let shown = script.get(c, 0, Level::One)?;
-    holds(shown.values().is_empty(), "what was deleted stays so")?;
+    ensure(shown.values().is_empty(), "the deleted value stays deleted")?;
     script.end()?;
-    script.pass(3_000)?;
-    holds(!script.is_on_a_disk(0), "and nothing is left of it once the hint is home")
+    script.run_for_ms(3_000)?;
+    ensure(!script.is_on_a_disk(0), "the key is on no disk after hint replay")
 }
 
 impl Scenario {
-    /// Whether it holds, with a bug or without, and the trace.
-    pub fn tell(&self, bug: Option<Mutant>) -> (Check, String) {
+    /// Runs the scenario, optionally with a mutant. Returns the result and the trace.
+    pub fn run(&self, bug: Option<Mutant>) -> (Check, String) {
         let tune = |options: &mut Options| {
             options.bug = bug.map(Bug::Core);
             options.collect_period_ms = self.collect_period_ms;
@@ -236,7 +236,7 @@ impl Scenario {
             options.anti_entropy_period_ms = if self.nodes > 3 { 20_000 } else { 500 };
         };
         match Script::begin(self.nodes, self.keyspaces, tune) {
-            Ok(mut script) => (caught(|| (self.story)(&mut script)), script.trace()),
+            Ok(mut script) => (catch_panic(|| (self.scenario)(&mut script)), script.trace()),
             Err(violation) => (Err(violation), String::new()),
         }
     }

@@ -1,7 +1,8 @@
-//! The Helm chart, rendered by Helm and run as processes on loopback.
+//! Tests the Helm chart by rendering it with Helm and running its pods as processes on loopback.
 //!
-//! The test plays the kubelet: it mounts a pod's volumes below a directory, maps its addresses to free ports, and runs its command.
-//! Without `helm` it says so on standard error and tests nothing, unless `MERGANSER_HELM=required`, as in CI.
+//! The test acts as the kubelet: it mounts a pod's volumes under a directory, maps its addresses to free
+//! ports, and runs its command. Without `helm`, it prints a notice and is skipped, unless
+//! `MERGANSER_HELM=required` is set, as in CI.
 
 use crate::installed::{merganser, succeeds};
 use crate::{eventually, file};
@@ -14,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 const PODS: usize = 4;
-/// The ports for clients, peers and metrics, as the chart has them.
+/// The chart's ports for clients, peers and metrics.
 const PORTS: [u16; 3] = [7401, 7501, 7601];
 const KEYS: usize = 8;
 /// A template that prints the chart's objects as JSON.
@@ -26,10 +27,10 @@ fn has_helm() -> bool {
     if Command::new("helm").arg("version").output().is_ok_and(|output| output.status.success()) {
         return true;
     }
-    let said = "no `helm`: the chart is not tested";
-    assert!(std::env::var_os("MERGANSER_HELM").is_none(), "{said}");
+    let message = "no `helm`: the chart is not tested";
+    assert!(std::env::var_os("MERGANSER_HELM").is_none(), "{message}");
     // The test harness would hide `eprintln!`.
-    let _ = writeln!(std::io::stderr(), "{said}");
+    let _ = writeln!(std::io::stderr(), "{message}");
     false
 }
 
@@ -54,7 +55,7 @@ impl Drop for Pod {
 /// The release `shop` in the namespace `default`. A Secret is a directory in `certs/nodes`.
 struct Release {
     dir: tempfile::TempDir,
-    /// Of each pod, what stands for [`PORTS`].
+    /// For each pod, the local addresses that replace [`PORTS`].
     addresses: Vec<[String; 3]>,
     /// `config` is the ConfigMap, and `nodes` the StatefulSet.
     objects: Value,
@@ -62,7 +63,7 @@ struct Release {
 
 impl Release {
     fn new() -> Release {
-        // Below the ports that systems give to outgoing connections.
+        // Stay below the ephemeral port range.
         let start = rand::random_range(10_000..30_000_u16);
         let addresses =
             (start..).map(|client| PORTS.map(|port| format!("127.0.0.1:{}", client + (port - PORTS[0]))));
@@ -102,7 +103,7 @@ impl Release {
         &self.objects["nodes"]["spec"]["template"]["spec"]
     }
 
-    /// Replaces the paths and addresses of Kubernetes by those of this machine.
+    /// Replaces Kubernetes paths and addresses with local ones.
     fn localize(&self, pod: usize, text: &str) -> String {
         let mut text = text.to_owned();
         for dir in ["/etc/merganser", "/var/lib/merganser"] {
@@ -147,7 +148,7 @@ impl Release {
         }
     }
 
-    /// Starts a pod afresh on its disk.
+    /// Starts a pod with fresh configuration mounts and its existing data volume.
     fn start(&self, pod: usize) -> Pod {
         assert!(pod < self.objects["nodes"]["spec"]["replicas"].as_u64().unwrap() as usize);
         let _ = fs::remove_dir_all(self.path(&format!("pod-{pod}/etc")));
@@ -182,13 +183,14 @@ impl Release {
             let mut command = merganser(self.dir.path());
             command.args(["--tls", "certs/clients/operator", "--node", &self.addresses[pod][0]]);
             let output = command.args(words.split(' ')).output()?;
-            let said = String::from_utf8_lossy(&output.stdout).into_owned();
-            ensure!(output.status.success() && said.contains(expected), "{output:?}");
-            Ok(said)
+            let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+            ensure!(output.status.success() && stdout.contains(expected), "{output:?}");
+            Ok(stdout)
         })
     }
 
-    /// Previews a change of members, commits it as the preview says, and waits for its end.
+    /// Previews a membership change, commits it with the command that the preview prints, and waits for it to
+    /// finish.
     fn change(&self, edit: &str) {
         let preview = self.run(0, &format!("cluster preview {edit}"), edit);
         let commit = preview.rsplit_once("next: merganser ").unwrap().1.trim();
@@ -234,7 +236,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     release.run(0, &format!("cluster invite shop-3 --address {} --configured", release.addresses[3][0]), "");
     release.change("--add shop-3");
 
-    // A founder and the new member are replaced, as by an update.
+    // Replace a founder's pod and the new member's, as a rolling update would.
     for pod in [3, 2] {
         drop(pods.remove(pod));
         pods.insert(pod, release.start(pod));
@@ -242,7 +244,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     }
     release.check_keys(3);
 
-    // The new member loses its volume, and returns by itself.
+    // The new member loses its volume, and rejoins automatically.
     drop(pods.remove(3));
     fs::remove_dir_all(release.path("pod-3/var")).unwrap();
     pods.push(release.start(3));

@@ -1,10 +1,11 @@
-//! The rules of docs/internals/dependencies.md: a part of `cargo deny check`, which takes minutes to build.
+//! Checks the rules of docs/internals/dependencies.md. This is a subset of `cargo deny check`, which takes
+//! minutes to build.
 
 use crate::file;
 use serde_json::Value;
 use std::process::Command;
 
-/// All packages that the program, its tests and its tools are built from on this machine.
+/// Returns all packages that the program, its tests and its tools are built from on this platform.
 pub(crate) fn packages() -> Vec<Value> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args([
@@ -16,10 +17,10 @@ pub(crate) fn packages() -> Vec<Value> {
         "--filter-platform",
         "host-tuple",
     ]);
-    let told = cargo.arg("--manifest-path").arg(file("Cargo.toml")).output().unwrap();
-    assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
-    let told: Value = serde_json::from_slice(&told.stdout).unwrap();
-    told["packages"].as_array().unwrap().clone()
+    let output = cargo.arg("--manifest-path").arg(file("Cargo.toml")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let output: Value = serde_json::from_slice(&output.stdout).unwrap();
+    output["packages"].as_array().unwrap().clone()
 }
 
 fn words(table: &toml::Table, section: &str, key: &str) -> Vec<String> {

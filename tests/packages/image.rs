@@ -1,4 +1,5 @@
-//! The container image's build stage has what the build needs. No test builds the image.
+//! Checks that the container image's build stage has the tools that the build needs. No test builds the
+//! image.
 
 use crate::{dependencies::packages, file};
 use serde_json::Value;
@@ -15,10 +16,10 @@ const NATIVE_BUILDS: &[(&str, &[&str])] = &[
 ];
 /// A build dependency on one of these shows that a crate needs more than Rust.
 const BUILD_HELPERS: [&str; 6] = ["autotools", "bindgen", "cc", "cmake", "pkg-config", "protobuf-src"];
-/// What the slim Rust image brings.
+/// The required packages that the slim Rust image already has.
 const IN_BASE_IMAGE: [&str; 1] = ["gcc"];
 
-/// The instructions of the first stage.
+/// Returns the instructions of the first stage.
 fn build_stage() -> Vec<String> {
     let text = std::fs::read_to_string(file("packaging/container/Containerfile")).unwrap();
     let stage = text.split("\nFROM ").nth(1).unwrap().replace("\\\n", " ");

@@ -1,4 +1,4 @@
-//! The program as packages set it up.
+//! Tests the program with the configuration and environment that the packages provide.
 
 use crate::{eventually, file};
 use anyhow::Context as _;
@@ -42,7 +42,7 @@ fn the_configurations_of_packages_are_right() {
         let mut command = merganser(dir.path());
         command.args(["serve", "--config", "node.toml", "--check-config"]);
         command.args(settings.iter().flat_map(|setting| ["--set", setting]));
-        assert_eq!(succeeds(&mut command), "the configuration is right\n");
+        assert_eq!(succeeds(&mut command), "the configuration is valid\n");
     }
 }
 
@@ -66,20 +66,21 @@ fn every_command_has_a_man_page_and_is_completed() {
     }
 }
 
-/// As `Type=notify` has it: systemd goes on with what waits for the node once it serves, and waits for its end.
+/// With `Type=notify`, systemd starts dependent units once the node reports that it is ready, and waits for
+/// it to exit once it reports stopping.
 #[test]
-fn a_service_manager_hears_when_a_node_serves_and_when_it_stops() {
+fn a_node_notifies_the_service_manager_when_ready_and_when_stopping() {
     let dir = tempfile::tempdir().unwrap();
     let manager = UnixDatagram::bind(dir.path().join("notify")).unwrap();
     manager.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let hear = |expected: &str| loop {
+    let expect_notification = |expected: &str| loop {
         let mut datagram = [0; 4096];
         let length = manager.recv(&mut datagram).unwrap();
-        let told = String::from_utf8_lossy(&datagram[..length]).into_owned();
-        if told.lines().any(|line| line == expected) {
+        let message = String::from_utf8_lossy(&datagram[..length]).into_owned();
+        if message.lines().any(|line| line == expected) {
             return;
         }
-        assert!(told.starts_with("STATUS="), "{told}");
+        assert!(message.starts_with("STATUS="), "{message}");
     };
     std::fs::copy(file("packaging/debian/node.toml"), dir.path().join("node.toml")).unwrap();
     std::fs::write(dir.path().join("cluster.secret"), "of this test, and of nobody else").unwrap();
@@ -97,22 +98,24 @@ fn a_service_manager_hears_when_a_node_serves_and_when_it_stops() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    hear("READY=1");
+    expect_notification("READY=1");
     let id = rustix::process::Pid::from_child(&node);
     rustix::process::kill_process(id, rustix::process::Signal::TERM).unwrap();
-    hear("STOPPING=1");
+    expect_notification("STOPPING=1");
     let mut log = String::new();
     node.stderr.take().unwrap().read_to_string(&mut log).unwrap();
     assert!(node.wait().unwrap().success() && log.contains("stopped clean"), "{log}");
 }
 
-/// Process 1 of a container gets only the signals that it handles, so the node must handle this one and not die of it.
+/// PID 1 in a container receives only the signals that it handles, so the node must handle SIGTERM even
+/// during startup.
 #[test]
 fn a_node_that_is_still_starting_stops_on_sigterm() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::copy(file("packaging/debian/node.toml"), dir.path().join("node.toml")).unwrap();
     std::fs::write(dir.path().join("cluster.secret"), "of this test, and of nobody else").unwrap();
-    // The start reads this file before it recovers storage. As a pipe, it holds the start up for as long as the test likes.
+    // Startup reads this file before it recovers storage. Making it a pipe blocks startup for as long as the
+    // test needs.
     let owner = dir.path().join("data/OWNER");
     std::fs::create_dir(dir.path().join("data")).unwrap();
     succeeds(Command::new("mkfifo").arg(&owner));

@@ -1,5 +1,5 @@
-//! What people install: what it is made of, the configurations that packages bring along, its pages, and what a service
-//! manager hears of it. What the Debian package does below systemd is looked at by `packaging/check`.
+//! Tests what users install: dependencies, packaged configurations, documentation and service manager
+//! notifications. `packaging/check` tests the Debian package under systemd.
 
 mod advisories;
 mod chart;
@@ -11,12 +11,12 @@ mod manual;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// A file of the repository.
+/// Returns the path of a file in the repository.
 fn file(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
 }
 
-/// Tries again until the attempt succeeds, within a limit that a loaded machine keeps.
+/// Retries `attempt` until it succeeds, with a timeout that is long enough for a loaded machine.
 fn eventually<T>(what: &str, mut attempt: impl FnMut() -> anyhow::Result<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(180);
     loop {

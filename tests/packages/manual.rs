@@ -1,4 +1,4 @@
-//! Checks that the manual's links, anchors and file paths lead somewhere, and that code cites only pages that exist.
+//! Checks that the manual's links, anchors and file paths resolve, and that code cites only pages that exist.
 
 use crate::file;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 /// Build output, data, and frozen copies of earlier releases, which cite the manual of their time.
 const SKIPPED: [&str; 6] = [".git", "target", "merganser-data", "artifacts", "corpus", "releases"];
 
-/// All text files under a directory, with their contents.
+/// Returns all text files under a directory, with their contents.
 fn text_files(directory: &Path) -> Vec<(PathBuf, String)> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).unwrap() {
@@ -28,23 +28,23 @@ fn is_page(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "md")
 }
 
-/// The lines of a page that are outside fenced code blocks.
+/// Returns the lines of a page that are outside fenced code blocks.
 fn prose(page: &str) -> impl Iterator<Item = &str> {
     let mut in_code = false;
     page.lines().filter(move |line| {
-        let is_fence = line.trim_start().starts_with("```");
-        in_code ^= is_fence;
-        !is_fence && !in_code
+        let is_code_delimiter = line.trim_start().starts_with("```");
+        in_code ^= is_code_delimiter;
+        !is_code_delimiter && !in_code
     })
 }
 
-/// The anchor that GitHub and mdBook give a heading.
+/// Returns the anchor that GitHub and mdBook give a heading.
 fn anchor(heading: &str) -> String {
     let kept = |c: &char| c.is_alphanumeric() || ['-', '_'].contains(c);
     heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-").chars().filter(kept).collect()
 }
 
-/// Whether `target`, a path with an optional `#anchor`, exists as seen from the file `from`.
+/// Returns whether `target`, a path with an optional `#anchor`, exists relative to the file `from`.
 fn resolves(from: &Path, target: &str) -> bool {
     let (path, wanted) = target.split_once('#').unwrap_or((target, ""));
     let path = if path.is_empty() { from.to_owned() } else { from.with_file_name(path) };
@@ -63,7 +63,7 @@ fn assert_all_resolve(references: &[(&Path, &str, bool)]) {
         .filter(|(_, _, resolves)| !resolves)
         .map(|(path, target, _)| format!("{}: {target}", path.strip_prefix(file("")).unwrap().display()))
         .collect();
-    assert!(broken.is_empty(), "these lead nowhere:\n{}", broken.join("\n"));
+    assert!(broken.is_empty(), "broken references:\n{}", broken.join("\n"));
 }
 
 #[test]

@@ -1,14 +1,14 @@
-//! The algebra of states over random *reachable* histories: what replicas rely on when they join
-//! in any order, any number of times.
+//! Tests the algebraic laws of key states over random *reachable* histories. Replicas rely on these laws when
+//! they merge states in any order and any number of times.
 //!
-//! A history is a few replicas that write with contexts, some of them stale, and sync with each
-//! other or with states that were sent long ago. In: seeds. Out: laws of sync, writes that
-//! dominate what they saw, bytes that come back. Absent: quorums and time.
+//! In a history, a few replicas write with contexts, some of them stale, and sync with each other or with old
+//! states. The tests check the laws of `sync`, that a write dominates what it saw, and that encoding
+//! round-trips. Quorums and time are not modelled.
 
 use bytes::Bytes;
 use merganser_core::id::{ActorId, Dot, Millis};
 use merganser_core::version::{
-    Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp, Standing, Version, codec,
+    Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp, ValidationStatus, Version, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,9 +17,9 @@ const STEPS: u64 = 40;
 const REPLICAS: u64 = 3;
 
 /// splitmix64.
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -32,11 +32,11 @@ impl Dice {
 struct Replica {
     state: KeyState,
     actor: u64,
-    /// Counters run over all keys: they have gaps for this one.
+    /// The actor's counter. It is shared by all keys, so this key sees gaps.
     counter: u64,
 }
 
-/// Some of all states that ever were, and the values of the dots that were issued.
+/// States that occurred in a history, and the value of each issued dot.
 struct History {
     states: Vec<KeyState>,
     issued: BTreeMap<Dot, Bytes>,
@@ -45,7 +45,7 @@ struct History {
 fn version(dot: Dot, stamp: Stamp, tombstone: bool) -> Version {
     let value = Bytes::from(format!("{}", dot.counter % 5));
     let content = if tombstone { Content::Tombstone } else { Content::Value(value) };
-    // Some expire, and some replicas have let go of their bytes.
+    // Some versions expire, so that some replicas drop their bytes.
     let expires_at = (!tombstone && dot.counter.is_multiple_of(3)).then_some(Millis(dot.counter));
     Version { content, stamp, content_type: None, request: None, receipt: None, expires_at }
 }
@@ -59,24 +59,24 @@ fn union(values: impl Iterator<Item = Bytes>) -> Bytes {
 }
 
 fn history(kind: Kind, seed: u64) -> History {
-    let mut dice = Dice(seed);
+    let mut rng = SeededRng(seed);
     let new = |actor| Replica { state: KeyState::empty(kind), actor, counter: 0 };
     let mut replicas: Vec<Replica> = (0..REPLICAS).map(|index| new(index + 1)).collect();
     let mut history = History { states: vec![KeyState::empty(kind)], issued: BTreeMap::new() };
     let mut contexts: Vec<DotSet> = vec![DotSet::new()];
     let resets = seed.is_multiple_of(3);
     for step in 0..STEPS {
-        let at = dice.below(REPLICAS) as usize;
-        match dice.below(10) {
+        let at = rng.below(REPLICAS) as usize;
+        match rng.below(10) {
             0..=4 => {
                 let replica = &mut replicas[at];
-                replica.counter += 1 + dice.below(3);
+                replica.counter += 1 + rng.below(3);
                 let dot = Dot { actor: ActorId(replica.actor), counter: replica.counter };
-                // What this replica's client saw: something old, something from elsewhere, or nothing.
-                let context = contexts[dice.below(contexts.len() as u64) as usize].clone();
-                let stamp = Stamp { millis: 100 + dice.below(8), logical: 0 };
+                // The client's context may be old, from another replica, or empty.
+                let context = contexts[rng.below(contexts.len() as u64) as usize].clone();
+                let stamp = Stamp { millis: 100 + rng.below(8), logical: 0 };
                 let seen = replica.state.seen();
-                write(&mut replica.state, &context, dot, stamp, &mut dice, resets);
+                write(&mut replica.state, &context, dot, stamp, &mut rng, resets);
                 assert!(replica.state.covers(dot, stamp), "a write is in the state that it made");
                 if kind == Kind::Causal {
                     let after = replica.state.seen();
@@ -88,14 +88,14 @@ fn history(kind: Kind, seed: u64) -> History {
                 own.join(&DotSet::single(dot, seen.last(dot.actor)));
                 contexts.push(own);
             }
-            // A state that was sent, now or long ago; perhaps the second time.
+            // Receive a current or old state, possibly for the second time.
             5..=8 => {
-                let sent = history.states[dice.below(history.states.len() as u64) as usize].clone();
+                let sent = history.states[rng.below(history.states.len() as u64) as usize].clone();
                 let reused = replicas[at].state.sync(&sent);
                 assert_eq!(reused, []);
             }
-            // Bytes of what has expired are let go of.
-            9 if dice.below(2) == 0 => {
+            // Drop the bytes of expired versions.
+            9 if rng.below(2) == 0 => {
                 replicas[at].state.drop_expired(Millis(u64::MAX));
             }
             // A new incarnation, as after a crash.
@@ -111,14 +111,14 @@ fn history(kind: Kind, seed: u64) -> History {
     history
 }
 
-fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, dice: &mut Dice, resets: bool) {
+fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, rng: &mut SeededRng, resets: bool) {
     let previous = state.seen().last(dot.actor);
     match state {
         KeyState::Causal(siblings) => {
-            siblings.write(context, dot, previous, version(dot, stamp, dice.below(4) == 0))
+            siblings.write(context, dot, previous, version(dot, stamp, rng.below(4) == 0))
         }
-        KeyState::Lww(register) => register.sync(&Register::of(dot, version(dot, stamp, dice.below(4) == 0))),
-        KeyState::Lattice(fragments) => match dice.below(6) {
+        KeyState::Lww(register) => register.sync(&Register::of(dot, version(dot, stamp, rng.below(4) == 0))),
+        KeyState::Lattice(fragments) => match rng.below(6) {
             0 => fragments.delete(context, dot, previous, stamp, resets),
             put => {
                 fragments.put(
@@ -126,21 +126,30 @@ fn write(state: &mut KeyState, context: &DotSet, dot: Dot, stamp: Stamp, dice: &
                     previous,
                     stamp,
                     Bytes::copy_from_slice(&[(dot.actor.0 * 64 + dot.counter) as u8]),
-                    if dice.below(4) == 0 { Standing::UNVALIDATED } else { Standing::valid(1) },
+                    if rng.below(4) == 0 {
+                        ValidationStatus::UNVALIDATED
+                    } else {
+                        ValidationStatus::valid(1)
+                    },
                 );
                 let unjoined: Vec<DotSet> =
                     fragments.unjoined().map(|fragment| fragment.claim.clone()).collect();
                 for claim in unjoined {
-                    match dice.below(5) {
-                        0 => fragments.judge(&claim, Standing::valid(1 + dice.below(2))),
-                        1 => fragments.judge(&claim, Standing::aside(1 + dice.below(2), "poison")),
+                    match rng.below(5) {
+                        0 => {
+                            fragments.set_validation_status(&claim, ValidationStatus::valid(1 + rng.below(2)))
+                        }
+                        1 => fragments.set_validation_status(
+                            &claim,
+                            ValidationStatus::quarantined(1 + rng.below(2), "poison"),
+                        ),
                         _ => false,
                     };
                 }
                 let claims: Vec<DotSet> = fragments.valid().map(|fragment| fragment.claim.clone()).collect();
                 if put > 2 && claims.len() > 1 {
                     let joined = union(fragments.valid().map(|fragment| fragment.value.clone()));
-                    fragments.joined(&claims, joined, Standing::valid(1));
+                    fragments.joined(&claims, joined, ValidationStatus::valid(1));
                 }
             }
         },
@@ -153,8 +162,8 @@ fn synced(left: &KeyState, right: &KeyState) -> KeyState {
     joined
 }
 
-/// Fragments that were joined in another order are equal in causality and in content, not in
-/// their grouping; everything else is equal in every byte.
+/// Compares two states. Fragments that were merged in a different order need equal causality and content, but
+/// not equal grouping. All other states must be byte-equal.
 fn same(left: &KeyState, right: &KeyState) -> bool {
     match (left, right) {
         (KeyState::Lattice(a), KeyState::Lattice(b)) => {
@@ -168,14 +177,14 @@ fn same(left: &KeyState, right: &KeyState) -> bool {
 fn laws(kind: Kind) {
     for seed in 0..HISTORIES {
         let History { states, issued } = history(kind, seed);
-        let mut dice = Dice(seed ^ 0xa15e);
+        let mut rng = SeededRng(seed ^ 0xa15e);
         for _ in 0..30 {
-            let mut pick = || &states[dice.below(states.len() as u64) as usize];
+            let mut pick = || &states[rng.below(states.len() as u64) as usize];
             let (a, b, c) = (pick(), pick(), pick());
             assert_eq!(synced(a, a), *a, "sync is idempotent (seed {seed})");
             let ab = synced(a, b);
             assert!(same(&ab, &synced(b, a)), "sync commutes (seed {seed}):\n{a:?}\n{b:?}");
-            assert!(same(&synced(&ab, b), &ab), "what is in it already changes nothing (seed {seed})");
+            assert!(same(&synced(&ab, b), &ab), "syncing a contained state changes nothing (seed {seed})");
             let (left, right) = (synced(&ab, c), synced(a, &synced(b, c)));
             assert!(
                 same(&left, &right),
@@ -195,8 +204,12 @@ fn laws(kind: Kind) {
                 }
             }
             let record = codec::record(&ab);
-            assert_eq!(codec::state(&record).as_ref(), Ok(&ab), "bytes come back (seed {seed})");
-            assert_eq!(codec::record(&codec::state(&record).expect("decodes")), record, "and have one form");
+            assert_eq!(codec::state(&record).as_ref(), Ok(&ab), "encoding round-trips (seed {seed})");
+            assert_eq!(
+                codec::record(&codec::state(&record).expect("decodes")),
+                record,
+                "the encoding is canonical"
+            );
             assert_eq!(codec::digest(&ab), codec::digest(&synced(b, a)), "equal causality, equal digest");
         }
     }
@@ -221,15 +234,15 @@ fn fragments_join_in_any_order_and_any_number_of_times() {
 fn siblings_are_exactly_the_writes_that_no_other_known_write_had_seen() {
     // The model: a set of known writes, each with the set of writes that it had seen, transitively.
     for seed in 0..HISTORIES {
-        let mut dice = Dice(seed);
+        let mut rng = SeededRng(seed);
         let mut states: Vec<(Siblings, BTreeSet<Dot>)> = vec![Default::default(); REPLICAS as usize];
         let mut saw: BTreeMap<Dot, BTreeSet<Dot>> = BTreeMap::new();
         let mut sent: Vec<(Siblings, BTreeSet<Dot>)> = vec![Default::default()];
         for counter in 1..=STEPS {
-            let at = dice.below(REPLICAS) as usize;
-            if dice.below(2) == 0 {
+            let at = rng.below(REPLICAS) as usize;
+            if rng.below(2) == 0 {
                 let dot = Dot { actor: ActorId(at as u64 + 1), counter };
-                let (context, known) = sent[dice.below(sent.len() as u64) as usize].clone();
+                let (context, known) = sent[rng.below(sent.len() as u64) as usize].clone();
                 let stamp = Stamp { millis: counter, logical: 0 };
                 let previous = states[at].0.seen().last(dot.actor);
                 states[at].0.write(context.seen(), dot, previous, version(dot, stamp, false));
@@ -237,7 +250,7 @@ fn siblings_are_exactly_the_writes_that_no_other_known_write_had_seen() {
                 states[at].1.extend(known);
                 states[at].1.insert(dot);
             } else {
-                let (state, known) = sent[dice.below(sent.len() as u64) as usize].clone();
+                let (state, known) = sent[rng.below(sent.len() as u64) as usize].clone();
                 assert_eq!(states[at].0.sync(&state), []);
                 states[at].1.extend(known);
             }
@@ -259,19 +272,19 @@ fn siblings_are_exactly_the_writes_that_no_other_known_write_had_seen() {
 
 #[test]
 fn a_dot_set_is_a_set_of_dots() {
-    // Against a plain set, over dots of one key that each actor issues knowing its own earlier ones.
+    // Compares with a plain set, using dots of one key whose actors know their own earlier dots.
     for seed in 0..HISTORIES {
-        let mut dice = Dice(seed);
+        let mut rng = SeededRng(seed);
         let mut counters = [0u64; 3];
         let mut previous: BTreeMap<Dot, u64> = BTreeMap::new();
         let mut sets: Vec<(DotSet, BTreeSet<Dot>)> = vec![Default::default()];
         for _ in 0..STEPS {
-            let actor = dice.below(3) as usize;
+            let actor = rng.below(3) as usize;
             let before = counters[actor];
-            counters[actor] += 1 + dice.below(4);
+            counters[actor] += 1 + rng.below(4);
             let dot = Dot { actor: ActorId(actor as u64), counter: counters[actor] };
             previous.insert(dot, before);
-            let mut pick = || sets[dice.below(sets.len() as u64) as usize].clone();
+            let mut pick = || sets[rng.below(sets.len() as u64) as usize].clone();
             let (mut set, mut model) = pick();
             let (other, others) = pick();
             set.join(&DotSet::single(dot, before));

@@ -1,12 +1,11 @@
-//! The simulation as every submission runs it: 3,000 seeds, every known bug, replays; and the
-//! algebra of states over random reachable histories.
+//! The simulation tests that run on every submission: 3,000 seeds, every mutant, determinism checks, the
+//! exhaustive models, and the algebra of states.
 //!
-//! One binary. A longer run, one seed with its trace, and what to do with a failure: see
-//! `docs/internals/testing.md`. Absent: real processes.
+//! `docs/internals/testing.md` explains longer runs, traces, and what to do about a failure.
 
 mod algebra;
 mod balance;
-mod chain_model;
+mod metadata_log_model;
 mod pages;
 mod scenarios;
 mod scope_model;
@@ -18,32 +17,33 @@ use merganser_tests::sim::options::Profile;
 use merganser_tests::sim::seeds::{self, Summary};
 use merganser_tests::sim::{Options, Report, run};
 
-/// docs/internals/testing.md: what every submission runs.
+/// The number of seeds that every submission runs (docs/internals/testing.md).
 const SEEDS: u64 = 3_000;
 const OPS: u64 = 200;
-/// A known bug must be noticed within so many seeds.
+/// The number of seeds within which each mutant must be detected.
 const BUDGET: u64 = 500;
 const REPLAYS: u64 = 50;
-/// Of those that are replayed, run once more by another process.
+/// How many of the replayed seeds are also run in another process.
 const REPLAYS_ELSEWHERE: u64 = 10;
 
 fn threads() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn told(reports: &[Report]) -> String {
-    let tell = |report: &Report| {
+fn describe_failures(reports: &[Report]) -> String {
+    let describe = |report: &Report| {
         let (property, text) =
             report.violation.as_ref().map_or(("", ""), |violation| (violation.property, &violation.text));
         format!(
-            "{property} is broken by seed {}: {text}\n  cargo run -p merganser-tests --bin sim -- --trace --options '{}'\n",
+            "{property} violated by seed {}: {text}\n  cargo run -p merganser-tests --bin sim -- \
+                 --trace --options '{}'\n",
             report.options.seed, report.options
         )
     };
-    reports.iter().map(tell).collect()
+    reports.iter().map(describe).collect()
 }
 
-/// The seeds' faults and outcomes all occurred, so that their silence means something.
+/// Asserts that all faults and outcomes occurred, so that the absence of violations is meaningful.
 fn assert_covered(sum: &Summary) {
     let times = |what: &str| sum.coverage.get(what).copied().unwrap_or(0);
     let mut missing: Vec<String> = FaultKind::ALL.iter().map(|kind| format!("fault {kind:?}")).collect();
@@ -100,42 +100,42 @@ fn assert_covered(sum: &Summary) {
 }
 
 #[test]
-fn what_failed_once_holds_now() {
-    let kept = seeds::kept().expect("tests/seeds.txt reads");
+fn regression_seeds_pass() {
+    let kept = seeds::regressions().expect("tests/seeds.txt parses");
     let make = |index: u64| kept[index as usize].clone();
     let sum = seeds::sweep(kept.len() as u64, 1, usize::MAX, make, |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
 }
 
 #[test]
 fn all_properties_hold_under_faults() {
     let make = |index| Options::from_seed(index + 1, OPS);
     let sum = seeds::sweep(SEEDS, threads(), 3, make, |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     assert_eq!(sum.runs, SEEDS);
     assert_covered(&sum);
 }
 
 #[test]
-fn all_properties_hold_where_changes_of_members_wait_for_one_another() {
+fn all_properties_hold_with_queued_membership_changes() {
     let sum = seeds::sweep(200, threads(), 3, |index| Profile::Moves.options(index + 1, OPS), |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     assert!(sum.coverage.get("queued move began").is_some_and(|times| *times > 50), "{:?}", sum.coverage);
 }
 
 #[test]
 fn clients_notice_no_change_of_members_where_nothing_fails() {
     let sum = seeds::sweep(200, threads(), 3, |index| Profile::Calm.options(index + 1, OPS), |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     for (what, times_min) in [("calm answer in a change", 5_000), ("move aborted", 20)] {
         assert!(sum.coverage.get(what).is_some_and(|times| *times > times_min), "{what}: {:?}", sum.coverage);
     }
 }
 
 #[test]
-fn all_properties_hold_where_a_collection_asks_only_some_members() {
+fn all_properties_hold_when_tombstone_gc_involves_only_some_members() {
     let sum = seeds::sweep(300, threads(), 3, |index| Profile::Scopes.options(index + 1, OPS), |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     for what in ["a replica let go of a key", "hint kept", "a former replica dropped a key"] {
         assert!(sum.coverage.get(what).is_some_and(|times| *times > 100), "{what}: {:?}", sum.coverage);
     }
@@ -144,14 +144,14 @@ fn all_properties_hold_where_a_collection_asks_only_some_members() {
 #[test]
 fn all_properties_hold_for_clients_that_send_neither_until_nor_a_request_id() {
     let sum = seeds::sweep(200, threads(), 3, |index| Profile::Stubs.options(index + 1, OPS), |_, _| {});
-    assert!(sum.failed.is_empty(), "{}", told(&sum.failed));
+    assert!(sum.failed.is_empty(), "{}", describe_failures(&sum.failed));
     for what in ["write of a stub outlasted by a pause", "write of a stub at a drained node"] {
         assert!(sum.coverage.get(what).is_some_and(|times| *times > 20), "{what}: {:?}", sum.coverage);
     }
 }
 
 #[test]
-fn every_known_bug_is_noticed_in_a_run_that_holds_without_the_bug() {
+fn every_mutant_is_detected_in_a_run_that_passes_without_it() {
     let (mut survived, mut controls) = (Vec::new(), Vec::new());
     for bug in Bug::all() {
         match seeds::hunt(bug, 1, BUDGET, OPS, 1) {
@@ -159,9 +159,9 @@ fn every_known_bug_is_noticed_in_a_run_that_holds_without_the_bug() {
             None => survived.push(bug),
         }
     }
-    assert!(survived.is_empty(), "not noticed in {BUDGET} seeds: {survived:?}");
+    assert!(survived.is_empty(), "not detected in {BUDGET} seeds: {survived:?}");
     controls.retain(|control| control.violation.is_some());
-    assert!(controls.is_empty(), "{}", told(&controls));
+    assert!(controls.is_empty(), "{}", describe_failures(&controls));
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! Pages and comments cite guarantees, rules, laws and properties by number. Every number that is cited must be defined.
+//! Checks that every guarantee, rule, law and property that the documentation and comments cite by number is
+//! defined.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Letters of what is cited by number, and the greatest number that a citation may have.
+/// The letter of each numbered series, and its highest number.
 const SERIES: [(char, u32); 4] = [('P', 8), ('R', 19), ('L', 8), ('C', 14)];
 
 fn root() -> PathBuf {
@@ -28,7 +29,7 @@ fn files(under: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Words such as `R13`, with the number that they cite.
+/// Returns the numbers in all citations with this letter, such as `R13`.
 fn citations(text: &str, letter: char) -> BTreeSet<u32> {
     let of = |word: &str| word.strip_prefix(letter).and_then(|number| number.parse().ok());
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -61,7 +62,7 @@ fn every_rule_that_is_cited_is_in_the_repository() {
         let text = std::fs::read_to_string(&path).expect("a readable text");
         for (letter, greatest) in [SERIES[0], SERIES[1]] {
             let beyond = citations(&text, letter).into_iter().find(|number| *number > greatest);
-            assert_eq!(beyond, None, "{} cites a {letter} that nobody defines", path.display());
+            assert_eq!(beyond, None, "{} cites a {letter} that is not defined", path.display());
         }
     }
 }

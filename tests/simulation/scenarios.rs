@@ -1,19 +1,19 @@
-//! Bugs of others as stories: each holds, and each bites (`harness/scenarios.rs`).
+//! Runs the scenario tests of `harness/scenarios.rs`. Each must pass, and must fail with its mutant.
 
 use merganser_tests::scenarios::SCENARIOS;
 
 #[test]
-fn no_known_story_breaks_a_promise() {
+fn every_scenario_passes() {
     for scenario in &SCENARIOS {
-        let (check, trace) = scenario.tell(None);
+        let (check, trace) = scenario.run(None);
         assert!(check.is_ok(), "{}: {check:?}\n{trace}", scenario.report);
     }
 }
 
 #[test]
-fn every_story_bites() {
+fn every_scenario_detects_its_mutant() {
     for scenario in &SCENARIOS {
-        let (check, _) = scenario.tell(Some(scenario.bug));
-        assert!(check.is_err(), "{:?} is not noticed by {}", scenario.bug, scenario.report);
+        let (check, _) = scenario.run(Some(scenario.bug));
+        assert!(check.is_err(), "{:?} is not detected by {}", scenario.bug, scenario.report);
     }
 }

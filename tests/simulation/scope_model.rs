@@ -1,20 +1,22 @@
-//! Every order in which one delete, its collection, one change of members and its abort can meet: the value never comes back.
+//! An exhaustive model check of one delete, its garbage collection, one membership change and its abort: the
+//! deleted value never comes back.
 //!
 //! ```text
-//!              primaries   stand-in   outside
+//!              primaries   fallback   outside
 //!   before       0 1          2          3
 //!   after        3 0          1          2
 //! ```
 //!
-//! The model is of the rules in `docs/decisions/tombstone-gc.md`, not of the code: the simulator runs that (`--profile scopes`). Each
-//! node goes by its own document. Copy, Join and Switch are one phase here, since collection rests in all of them. One message may be
-//! late, and one node may crash. Absent: that no write is lost, which the phases are for; disks that are lost.
+//! It models the rules in `docs/decisions/tombstone-gc.md`; the simulator tests the code (`--profile
+//! scopes`). Each node acts on its own metadata. `Copy`, `Join` and `Switch` are one phase here, because
+//! tombstone GC is paused in all of them. One message may be late, and one node may crash. Lost writes, which
+//! the phases prevent, and lost disks are not modelled.
 
 use std::collections::HashSet;
 
 const NODES: usize = 4;
 
-/// The rules, or the rules with one of them left out.
+/// The complete rules, or the rules with one of them left out.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Rules {
     All,
@@ -24,7 +26,7 @@ enum Rules {
     EndsBeforeDrops,
 }
 
-/// A later one replaces an earlier one.
+/// A node's state of the key. A later variant replaces an earlier one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum State {
     #[default]
@@ -33,7 +35,7 @@ enum State {
     Tombstone,
 }
 
-/// The documents of the chain, in their order.
+/// The versions of the metadata, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Plan {
     #[default]
@@ -47,12 +49,12 @@ enum Plan {
 struct Node {
     plan: Plan,
     copy: State,
-    /// Of the value.
+    /// Whether the node has a hint with the value.
     has_hint: bool,
-    has_grave: bool,
+    has_gc_marker: bool,
 }
 
-/// A round under the owner's plan. The lists are bits of nodes.
+/// A GC round under its coordinator's plan. `confirmed` and `held` are bit masks of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Round {
     plan: Plan,
@@ -65,7 +67,7 @@ struct Model {
     nodes: [Node; NODES],
     chosen: Plan,
     is_aborted: bool,
-    /// The value on its way: from whom, to whom, under which plan.
+    /// A delayed message with the value: its sender, receiver and plan.
     late: Option<(usize, usize, Plan)>,
     round: Option<Round>,
     has_deleted: bool,
@@ -74,7 +76,7 @@ struct Model {
 }
 
 impl Model {
-    /// Who keeps the key as its own under a plan, the owner first; and the stand-in.
+    /// Returns the primaries of the key under a plan, the owner first, and the fallback replica.
     fn roles(&self, plan: Plan) -> (&'static [usize], usize) {
         match plan {
             Plan::Moving => (&[0, 1, 3], 2),
@@ -89,21 +91,21 @@ impl Model {
         next
     }
 
-    /// A state that was sent under `plan` arrives.
+    /// Delivers a state that was sent under `plan`.
     fn arrives(&mut self, to: usize, plan: Plan, state: State) {
-        let ((holders, stand_in), node) = (self.roles(plan), &mut self.nodes[to]);
-        if node.plan == plan && !(node.has_grave && state == State::Value) {
+        let ((holders, fallback), node) = (self.roles(plan), &mut self.nodes[to]);
+        if node.plan == plan && !(node.has_gc_marker && state == State::Value) {
             node.copy = if holders.contains(&to) { node.copy.max(state) } else { node.copy };
-            node.has_hint |= to == stand_in && state == State::Value;
+            node.has_hint |= to == fallback && state == State::Value;
         }
     }
 
-    /// Replication, repair, hints and tours; deletes, crashes and time.
+    /// Appends a node's steps: replication, repair, hints, verification scans, deletes, crashes and timeouts.
     fn steps_of_node(&self, at: usize, next: &mut Vec<Model>) {
         let node = self.nodes[at];
-        let (holders, stand_in) = self.roles(node.plan);
-        let has_value = (node.copy == State::Value || node.has_hint) && !node.has_grave;
-        for &to in holders.iter().chain([&stand_in]).filter(|to| **to != at) {
+        let (holders, fallback) = self.roles(node.plan);
+        let has_value = (node.copy == State::Value || node.has_hint) && !node.has_gc_marker;
+        for &to in holders.iter().chain([&fallback]).filter(|to| **to != at) {
             if has_value {
                 next.push(self.with(|it| it.arrives(to, node.plan, State::Value)));
                 next.extend(self.late.is_none().then(|| self.with(|it| it.late = Some((at, to, node.plan)))));
@@ -123,27 +125,27 @@ impl Model {
             next.push(self.with(|it| (it.nodes[at].copy, it.has_deleted) = (State::Tombstone, true)));
         }
         if node.plan < self.chosen {
-            let has_grave = node.has_grave && self.has_collected;
-            next.push(self.with(|it| it.nodes[at] = Node { plan: self.chosen, has_grave, ..node }));
+            let has_gc_marker = node.has_gc_marker && self.has_collected;
+            next.push(self.with(|it| it.nodes[at] = Node { plan: self.chosen, has_gc_marker, ..node }));
         }
         if !self.has_crashed {
             let late = self.late.filter(|(from, to, _)| ![*from, *to].contains(&at));
             next.push(
-                self.with(|it| (it.nodes[at].has_grave, it.late, it.has_crashed) = (false, late, true)),
+                self.with(|it| (it.nodes[at].has_gc_marker, it.late, it.has_crashed) = (false, late, true)),
             );
         }
-        // A grave outlasts every message and every round.
+        // A GC marker outlasts every message and every round.
         if self.late.is_none() && self.round.is_none() {
-            next.push(self.with(|it| it.nodes[at].has_grave = false));
+            next.push(self.with(|it| it.nodes[at].has_gc_marker = false));
         }
     }
 
-    fn steps_of_chain(&self, rules: Rules, next: &mut Vec<Model>) {
+    fn steps_of_metadata_log(&self, rules: Rules, next: &mut Vec<Model>) {
         let all_know = self.nodes.iter().all(|node| node.plan == self.chosen);
-        let (holders, stand_in) = self.roles(self.chosen);
+        let (holders, fallback) = self.roles(self.chosen);
         let is_done = |(at, node): (usize, &Node)| {
             let has_dropped = node.copy == State::Nothing || rules == Rules::EndsBeforeDrops;
-            let may_hint = !node.has_hint || at == stand_in || rules == Rules::HintOutlivesScope;
+            let may_hint = !node.has_hint || at == fallback || rules == Rules::HintOutlivesScope;
             holders.contains(&at) || (has_dropped && may_hint)
         };
         let choose = |plan, is_aborted| self.with(|it| (it.chosen, it.is_aborted) = (plan, is_aborted));
@@ -160,7 +162,7 @@ impl Model {
         }
     }
 
-    fn steps_of_fence(&self, rules: Rules, next: &mut Vec<Model>) {
+    fn steps_of_tombstone_gc(&self, rules: Rules, next: &mut Vec<Model>) {
         let Some(round) = self.round else {
             let may_collect =
                 |plan| matches!(plan, Plan::Before | Plan::Ended) || rules == Rules::CollectsWhileMoving;
@@ -171,29 +173,29 @@ impl Model {
                 plans.map(|plan| self.with(|it| it.round = Some(Round { plan, confirmed: 0, held: 0 }))),
             );
         };
-        let (holders, stand_in) = self.roles(round.plan);
-        let stand_in = (rules != Rules::StrayNotAsked).then_some(stand_in);
-        let scope = || holders.iter().copied().chain(stand_in);
+        let (holders, fallback) = self.roles(round.plan);
+        let fallback = (rules != Rules::StrayNotAsked).then_some(fallback);
+        let scope = || holders.iter().copied().chain(fallback);
         let all: u8 = scope().map(|at| 1 << at).sum();
         next.push(self.with(|it| it.round = None));
         for at in scope().filter(|at| self.nodes[*at].plan == round.plan) {
             let node = self.nodes[at];
             if round.held == all && node.copy == State::Tombstone {
-                let closed = Node { copy: State::Nothing, has_grave: true, ..node };
+                let closed = Node { copy: State::Nothing, has_gc_marker: true, ..node };
                 next.push(self.with(|it| (it.nodes[at], it.has_collected) = (closed, true)));
-            } else if round.confirmed == all && node.has_grave {
+            } else if round.confirmed == all && node.has_gc_marker {
                 next.push(self.with(|it| it.round = Some(Round { held: round.held | 1 << at, ..round })));
             } else if round.confirmed >> at & 1 == 0
                 && !node.has_hint
                 && (node.copy == State::Tombstone || !holders.contains(&at))
             {
                 let round = Some(Round { confirmed: round.confirmed | 1 << at, ..round });
-                next.push(self.with(|it| (it.round, it.nodes[at].has_grave) = (round, true)));
+                next.push(self.with(|it| (it.round, it.nodes[at].has_gc_marker) = (round, true)));
             }
         }
     }
 
-    /// Whether a node keeps the value as its own after its tombstone was let go of.
+    /// Returns whether a primary holds the value after its tombstone was collected.
     fn has_resurrected(&self) -> bool {
         let shows =
             |(at, node): (usize, &Node)| node.copy == State::Value && self.roles(node.plan).0.contains(&at);
@@ -201,7 +203,7 @@ impl Model {
     }
 }
 
-/// All states that can be reached, or one in which the value is back.
+/// Returns all reachable states. Fails with a state in which the value is back.
 fn search(rules: Rules) -> Result<HashSet<Model>, Model> {
     let first = Model::default().with(|it| it.nodes[0].copy = State::Value);
     let (mut known, mut open) = (HashSet::from([first]), vec![first]);
@@ -211,8 +213,8 @@ fn search(rules: Rules) -> Result<HashSet<Model>, Model> {
         }
         let mut next = Vec::new();
         (0..NODES).for_each(|at| model.steps_of_node(at, &mut next));
-        model.steps_of_chain(rules, &mut next);
-        model.steps_of_fence(rules, &mut next);
+        model.steps_of_metadata_log(rules, &mut next);
+        model.steps_of_tombstone_gc(rules, &mut next);
         if let Some((_, to, plan)) = model.late {
             next.extend([
                 model.with(|it| it.arrives(to, plan, State::Value)),

@@ -1,5 +1,5 @@
-//! The small model, whole: the rules hold in every order of its steps, and each known bug in them
-//! shows. Larger bounds take longer: `sim --model`, see `docs/internals/testing.md`.
+//! Searches the small model exhaustively: the rules hold in every order of steps, and each of their mutants
+//! is detected. Larger bounds take longer, and run with `sim --model` (`docs/internals/testing.md`).
 
 use merganser_tests::small_model::{Bounds, SPACES, Variant, search};
 
@@ -17,13 +17,13 @@ fn no_order_of_puts_crashes_lost_disks_and_collected_deletes_breaks_a_promise() 
 }
 
 #[test]
-fn every_known_bug_of_the_rules_shows_in_the_small_model() {
+fn every_mutant_of_the_rules_is_detected_in_the_small_model() {
     let bounds = Bounds { puts: 1, deletes: 1, losses: 1, late: 1, crashes: 0 };
     for (variant, expected) in [
         (Variant::StableActor, "C3"),
         (Variant::ReapByTime, "C4"),
         (Variant::OnePass, "C4"),
-        (Variant::NoGrave, "C4"),
+        (Variant::NoGcMarker, "C4"),
         (Variant::Overwrite, "C1"),
     ] {
         let more = if variant == Variant::Overwrite { 2 } else { 1 };

@@ -1,4 +1,4 @@
-//! Tells UTF-8 from UTF-16, and decodes one line of either.
+//! Detects UTF-8 and UTF-16, and decodes one line of either.
 
 use crate::{Cause, MARK};
 
@@ -10,7 +10,8 @@ pub(crate) enum Encoding {
 }
 
 impl Encoding {
-    /// Decides by the first two bytes: a byte order mark, or the zero half of an ASCII character in UTF-16.
+    /// Detects the encoding from the first two bytes: a byte order mark, or the zero byte of an ASCII
+    /// character in UTF-16.
     pub(crate) fn of(start: &[u8]) -> Encoding {
         match start {
             [0xFF, 0xFE, ..] | [1..=0x7F, 0, ..] => Encoding::Utf16Le,
@@ -19,7 +20,7 @@ impl Encoding {
         }
     }
 
-    /// The bytes of a line feed, which is one code unit.
+    /// Returns the bytes of a line feed, which is one code unit.
     pub(crate) fn newline(self) -> &'static [u8] {
         match self {
             Encoding::Utf8 => b"\n",

@@ -1,10 +1,12 @@
-//! The reader for Merganser's own text files: configuration, tokens, certificates, contexts, batches and manifests.
+//! The reader for Merganser's own text files: configuration, access and invitation tokens, certificates,
+//! contexts, batches and manifests.
 //!
-//! It accepts what editors and shells save: UTF-8 or UTF-16, with or without a byte order mark, with LF or CRLF line ends. Anything
-//! else is refused with the cause and the line. [`read`] and [`decode`] take a whole text; [`Lines`] takes a stream.
+//! It accepts what common editors write: UTF-8 or UTF-16, with or without a byte order mark, with LF or CRLF
+//! line endings. Anything else is rejected with the cause and the line number. [`read`] and [`decode`] handle
+//! a whole text, and [`Lines`] handles a stream.
 //!
-//! Values, operations and plugin configuration are bytes and never pass through this reader. When a plugin refuses them,
-//! [`encoding_note`] names the likely cause.
+//! Values, operations and plugin configuration are bytes and never pass through this reader. When a plugin
+//! rejects them, [`encoding_note`] names the likely cause.
 
 mod encoding;
 mod lines;
@@ -22,14 +24,14 @@ use std::{
 /// The byte order mark.
 pub const MARK: char = '\u{feff}';
 
-/// A size limit that suits a configuration, a token or a bundle of certificates.
+/// A size limit that suits a configuration file, an access token or a bundle of certificates.
 pub const SMALL_FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Why bytes cannot be read as text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NotText {
     cause: Cause,
-    /// None where the caller knows the line already.
+    /// The line number, or `None` if the caller already knows it.
     line: Option<u64>,
 }
 
@@ -87,7 +89,7 @@ pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     Ok(decode_pem(&read_bytes(path, SMALL_FILE_BYTES_MAX)?))
 }
 
-/// As [`read_pem`], for bytes in memory. Lines that are not text are left out.
+/// Like [`read_pem`], for bytes in memory. Lines that are not text are skipped.
 pub fn decode_pem(bytes: &[u8]) -> Vec<u8> {
     let lines = Lines::new(bytes, usize::MAX).flatten().filter_map(|line| line.text.ok());
     lines.flat_map(|text| format!("{}\n", text.trim()).into_bytes()).collect()
@@ -105,7 +107,8 @@ pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     Ok(text)
 }
 
-/// Describes an encoding that editors and shells add unnoticed, for the message that reports refused bytes.
+/// Describes an encoding that editors and shells apply unnoticed, for use in an error message about rejected
+/// bytes.
 pub fn encoding_note(bytes: &[u8]) -> Option<&'static str> {
     match bytes {
         [0xEF, 0xBB, 0xBF, ..] => Some("it begins with a byte order mark"),

@@ -8,7 +8,7 @@ const READ_BYTES: usize = 64 << 10;
 /// One line of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
-    /// Counted from 1, blank lines included.
+    /// The line number, counted from 1 and including blank lines.
     pub number: u64,
     /// The text without its line end, or why the line cannot be read.
     pub text: Result<String, NotText>,
@@ -30,14 +30,14 @@ impl Line {
 pub struct Lines<R> {
     reader: R,
     line_bytes_max: usize,
-    /// None until two bytes have arrived.
+    /// The encoding, or `None` until two bytes have arrived.
     encoding: Option<Encoding>,
     pub(crate) buffer: Vec<u8>,
     /// Where the current line starts in `buffer`.
     start: usize,
     /// Up to where `buffer` has been searched for the end of the current line.
     searched: usize,
-    /// Whether the beginning of the current line was discarded for its length.
+    /// Whether the start of the current line was discarded because the line is too long.
     is_too_long: bool,
     has_ended: bool,
     number: u64,
@@ -46,7 +46,8 @@ pub struct Lines<R> {
 }
 
 impl<R: Read> Lines<R> {
-    /// `line_bytes_max` limits a line as it is encoded in the stream, and with it the memory used. The reader needs no buffer.
+    /// Creates an iterator over `reader`, which need not be buffered. `line_bytes_max` limits a line's
+    /// encoded length, and thereby the memory used.
     pub fn new(reader: R, line_bytes_max: usize) -> Lines<R> {
         Lines {
             reader,
@@ -62,7 +63,7 @@ impl<R: Read> Lines<R> {
         }
     }
 
-    /// Whether the next call of `next` returns without reading from the stream. This call never reads.
+    /// Returns whether `next` can return without reading from the stream. This call never reads.
     pub fn is_ready(&mut self) -> bool {
         if self.peeked.is_none() {
             self.peeked = std::iter::from_fn(|| self.buffered_line()).find(|line| !line.is_blank());
@@ -115,7 +116,7 @@ impl<R: Read> Lines<R> {
         Some(Line { number: self.number, text, has_newline: next > end })
     }
 
-    /// Reads once, so that it waits only while the stream has nothing at all.
+    /// Reads once, so that it blocks only while the stream has no data at all.
     fn fill(&mut self) -> io::Result<()> {
         self.buffer.drain(..self.start);
         (self.start, self.searched) = (0, self.searched - self.start);
@@ -127,7 +128,7 @@ impl<R: Read> Lines<R> {
             Ok(count) => self.has_ended = count == 0,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
-                // The beginning of a line must not pass for a whole one.
+                // A partial line must not be mistaken for a complete one.
                 self.buffer.clear();
                 (self.searched, self.is_too_long, self.has_ended) = (0, false, true);
                 return Err(error);

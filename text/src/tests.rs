@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 /// U+010A and U+0A0A hold the byte of a line feed in UTF-16, and the duck needs a surrogate pair.
 const TEXT: &str = "name = \"zoë\"\n\n  \n\u{10a}\u{a0a} 🦆\nlast";
 
-/// The text in each form that must read the same.
+/// Returns the text in every encoding and line ending that must decode to the same string.
 fn saved_forms(text: &str) -> Vec<Vec<u8>> {
     let mut forms = Vec::new();
     for text in [text.to_owned(), text.replace('\n', "\r\n")] {
@@ -67,7 +67,7 @@ fn other_encodings_are_refused_with_the_line_and_the_cause() {
 }
 
 #[test]
-fn a_stream_gives_the_same_lines_however_it_is_cut() {
+fn a_stream_gives_the_same_lines_however_it_is_split() {
     let expected = [(1, "name = \"zoë\"", true), (4, "\u{10a}\u{a0a} 🦆", true), (5, "last", false)];
     for form in saved_forms(TEXT) {
         for piece_bytes in 1..=form.len() {

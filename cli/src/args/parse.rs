@@ -1,13 +1,14 @@
-//! Rules that hold for the arguments of every command: the letter case of a choice does not matter, and an argument is not empty.
+//! Parsing rules for every command: choices are case-insensitive, and empty arguments are rejected.
 //!
-//! An empty argument usually comes from an unset shell variable. Most requests would take it for an absent one, so that
-//! `del carts ada --sort "$DAY"` would delete another key, and `--if-revision "$SEEN"` would lose its condition.
+//! An empty argument usually comes from an unset shell variable. Most requests would treat it as absent, so
+//! that `del carts ada --sort "$DAY"` would delete another key, and `--if-revision "$SEEN"` would lose its
+//! condition.
 
 use super::Cli;
 use clap::{Arg, ArgMatches, Command, CommandFactory as _, error::ErrorKind, parser::ValueSource};
 use std::ffi::{OsStr, OsString};
 
-/// The arguments for which the empty text is a value with a meaning of its own.
+/// The arguments for which an empty string is a meaningful value.
 const MAY_BE_EMPTY: [&str; 6] = ["value", "path", "content_type", "prefix", "from", "zone"];
 
 /// Parses a command line, whose first word is the name of the program.

@@ -29,7 +29,8 @@ fn suggestions(source: &str) -> Vec<String> {
         .collect()
 }
 
-/// Why the program would refuse the command. A command without any argument only names itself, so it may lack the required ones.
+/// Returns the error with which the program would reject the command. A command without any argument is only
+/// a reference to that command, so it may lack required arguments.
 fn refusal(suggestion: &str) -> Option<String> {
     let words = suggestion.split_whitespace().map(|word| match word {
         "TIME" => "1h",

@@ -4,19 +4,21 @@ use crate::serve::PORT_DEFAULT;
 use merganser_core::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
 use std::{convert::Infallible, time::Duration};
 
-/// A year: far from where adding to the clock could overflow.
+/// One year: a limit far below the durations that could overflow when added to the clock.
 const YEAR_MS: u64 = 365 * DAY_MS;
 const DAY_MS: u64 = 86_400_000;
 
-/// `500ms`, `10s`, `2m`, `12h`, `30d`: for how long somebody waits.
+/// Parses a timeout or interval such as `500ms`, `10s`, `2m`, `12h` or `30d`. It must be positive and at most
+/// a year.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     match duration_up_to(text, YEAR_MS)? {
-        Duration::ZERO => Err("it must be more than 0".into()),
+        Duration::ZERO => Err("must be greater than 0".into()),
         duration => Ok(duration),
     }
 }
 
-/// When values are gone, a hundred years at most; `never` and `0` are zero, which is never everywhere.
+/// Parses a time to live of at most a hundred years. `never` and `0` give zero, which means that values do
+/// not expire.
 pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
     match text.trim().to_ascii_lowercase().as_str() {
         "never" | "0" => Ok(Duration::ZERO),
@@ -24,7 +26,7 @@ pub(crate) fn ttl(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// How long a dropped keyspace can be restored, a year at most.
+/// Parses how long a dropped keyspace stays restorable: at most a year.
 pub(crate) fn keep(text: &str) -> Result<Duration, String> {
     match text.trim() {
         "0" => Ok(Duration::ZERO),
@@ -32,22 +34,24 @@ pub(crate) fn keep(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// How long an owner waits with a resolution.
+/// Parses how long a key's owner waits before it writes back a resolution.
 pub(crate) fn write_back_delay(text: &str) -> Result<Duration, String> {
     duration_up_to(text, WRITE_BACK_DELAY_MS_MAX.into())
 }
 
 /// Parses whole numbers with units, the largest unit first, such as `90s`, `1h30m` or `1H 30min`.
 fn duration_up_to(text: &str, most_ms: u64) -> Result<Duration, String> {
-    let malformed = || "say it as 500ms, 10s, 2m, 12h or 30d, or combined as 1h30m".to_owned();
-    let too_long = || format!("it must be at most {} d", most_ms / DAY_MS);
+    let malformed = || {
+        "expected a duration such as 500ms, 10s, 2m, 12h or 30d, or a combination such as 1h30m".to_owned()
+    };
+    let too_long = || format!("must be at most {} d", most_ms / DAY_MS);
     let (mut rest, mut total_ms, mut larger_unit_ms) = (text.trim(), 0_u64, u64::MAX);
     loop {
         let (number, after) = split_while(rest, |c| c.is_ascii_digit());
         let (unit, after) = split_while(after, |c| c.is_ascii_alphabetic());
         // Read as minutes, a time to live of six months would expire almost at once.
         if unit == "M" && larger_unit_ms != 3_600_000 && after.is_empty() {
-            return Err("M could mean minutes or months; say m for minutes, or d for days".into());
+            return Err("M could mean minutes or months; use m for minutes, or d for days".into());
         }
         let unit_ms = match unit.to_ascii_lowercase().as_str() {
             "ms" => 1,
@@ -76,14 +80,15 @@ fn split_while(text: &str, is_of_kind: fn(char) -> bool) -> (&str, &str) {
     (head, rest.trim_start())
 }
 
-/// An item of a list such as `a, b`.
+/// Trims an item of a list such as `a, b`.
 pub(crate) fn list_item(text: &str) -> Result<String, Infallible> {
     Ok(text.trim().to_owned())
 }
 
-/// Completes an address to `HOST:PORT`, with its scheme if it has one.
+/// Completes an address to `HOST:PORT`, keeping its scheme if it has one.
 ///
-/// A wrong address is refused when a command connects: `MERGANSER_NODE` is also parsed for commands that never do.
+/// An invalid address is rejected only when a command connects, because `MERGANSER_NODE` is also parsed for
+/// commands that never do.
 pub(super) fn node_address(text: &str) -> Result<String, Infallible> {
     let text = text.trim();
     let (scheme, address) = match text.split_once("://") {

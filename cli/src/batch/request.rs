@@ -1,4 +1,4 @@
-//! One line of `batch`, and the request that it stands for.
+//! Parses one input line of `batch` into a request.
 
 use crate::json_fields::{decode, decode_key, invalid, invalid_json};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ struct Line {
     context: Option<String>,
 }
 
-/// What a line asks for.
+/// The request that one line describes.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) op: Op,
@@ -35,7 +35,7 @@ pub(super) struct Request {
     pub(super) call: Call,
 }
 
-/// The call of the client that carries it out.
+/// The client call that executes a request.
 #[derive(Debug)]
 pub(super) enum Call {
     Get,
@@ -54,7 +54,7 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
         "put" => Op::Put,
         "del" => Op::Del,
         "apply" => Op::Apply,
-        _ => return Err(invalid("op", "is none of get, put, del and apply")),
+        _ => return Err(invalid("op", "must be get, put, del or apply")),
     };
     let whole = decode_key((line.key, line.key_hex), (line.sort, line.sort_hex))?;
     let context = line.context.map(|digits| decode("context", (None, Some(digits)))).transpose()?;
@@ -70,7 +70,7 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
     }
     let value = || decode("value", (value, line.value_hex));
     let key = whole.clone();
-    // A get of a key that was never written answers with an empty context.
+    // A get of a key that was never written returns an empty context.
     let call = match (op, context.clone().filter(|context| !context.is_empty())) {
         (Op::Get, None) => Call::Get,
         (Op::Get, Some(context)) => Call::GetAfter(context),
@@ -87,7 +87,8 @@ pub(super) fn parse(text: &str) -> Result<Request, Error> {
     Ok(Request { op, key: whole, call })
 }
 
-/// The text of the member `value` of a JSON object. Printing the parsed value instead would round numbers and reorder members.
+/// Returns the original text of the member `value` of a JSON object. Printing the parsed value instead would
+/// round numbers and reorder members.
 fn value_as_written(object: &str) -> Option<&str> {
     fn first<'a, T: Deserialize<'a>>(text: &'a str) -> Option<(T, &'a str, &'a str)> {
         let mut values = serde_json::Deserializer::from_str(text).into_iter();

@@ -1,10 +1,10 @@
-//! The authority of a cluster: what signs the certificates of its nodes and clients.
+//! A cluster's certificate authority (CA), which signs the certificates of its nodes and clients.
 //!
-//! In: a cluster's name, or the authority's files; who a certificate is for. Out: certificates in directories as nodes and clients
-//! read them: `ca.crt`, `tls.crt`, `tls.key`. Absent: whether anybody believes them.
+//! Certificates are written to a directory in the layout that nodes and clients read: `ca.crt`, `tls.crt` and
+//! `tls.key`.
 
 use crate::failure::Failure;
-use crate::whole_file::{self, For};
+use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, Result};
 use merganser_client::proto;
 use merganser_server::{Holder, Identity};
@@ -20,21 +20,21 @@ use std::{
 };
 
 const DAY: Duration = Duration::from_secs(86_400);
-/// Certificates hold from a little before now: clocks differ.
-const EARLIER: Duration = Duration::from_secs(3_600);
+/// How far the start of a certificate's validity is backdated, to allow for clock skew.
+const BACKDATE: Duration = Duration::from_secs(3_600);
 
-/// A cluster's authority, with its key.
+/// A cluster's certificate authority, with its private key.
 pub(crate) struct Authority {
     cluster: String,
     certificate: String,
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// What a node or a client shows and believes, each in PEM.
+/// The certificate and private key of a node or client, and the CA certificate that it trusts, all in PEM.
 pub(crate) struct Certificates(pub(crate) proto::Certificates);
 
 impl Certificates {
-    /// For how long a certificate holds unless somebody says.
+    /// The default validity of a certificate, in days.
     pub(crate) const DAYS_DEFAULT: u32 = 365;
 
     pub(crate) fn read(dir: &Path) -> Result<Certificates> {
@@ -47,9 +47,9 @@ impl Certificates {
 
     pub(crate) fn write(&self, dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        whole_file::replace(&dir.join("ca.crt"), self.0.authority.as_bytes(), For::All)?;
-        whole_file::replace(&dir.join("tls.key"), self.0.key.as_bytes(), For::Owner)?;
-        whole_file::replace(&dir.join("tls.crt"), self.0.certificate.as_bytes(), For::All)
+        whole_file::replace(&dir.join("ca.crt"), self.0.authority.as_bytes(), ReadableBy::All)?;
+        whole_file::replace(&dir.join("tls.key"), self.0.key.as_bytes(), ReadableBy::Owner)?;
+        whole_file::replace(&dir.join("tls.crt"), self.0.certificate.as_bytes(), ReadableBy::All)
     }
 }
 
@@ -61,52 +61,58 @@ fn read(dir: &Path, name: &str) -> Result<String> {
 }
 
 impl Authority {
-    /// Where `cert`, `serve` and `cluster invite` keep an authority unless somebody says.
+    /// The default directory of the certificate authority for `cert`, `serve` and `cluster invite`.
     pub(crate) const DIR_DEFAULT: &str = "certs";
-    /// For how long an authority holds unless somebody says.
+    /// The default validity of the CA certificate, in days.
     pub(crate) const DAYS_DEFAULT: u32 = 3_650;
 
-    /// A new one; nothing is on disk yet.
+    /// Generates a new certificate authority in memory.
     pub(crate) fn new(cluster: &str, days: u32) -> Result<Authority> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut params = describe(cluster);
-        hold_for(&mut params, days);
+        let mut params = ca_params(cluster);
+        set_validity(&mut params, days);
         params.subject_alt_names = vec![SanType::URI(Identity::uri_of_authority(cluster).try_into()?)];
         let certificate = params.self_signed(&key)?.pem();
         Ok(Authority { cluster: cluster.into(), certificate, issuer: Issuer::new(params, key) })
     }
 
-    /// From `ca.crt` and `ca.key` in `dir`.
+    /// Loads the certificate authority from `ca.crt` and `ca.key` in `dir`.
     pub(crate) fn open(dir: &Path) -> Result<Authority> {
         let (certificate, key) = (read(dir, "ca.crt")?, read(dir, "ca.key")?);
         let cluster = Identity::cluster_of_authority(certificate.as_bytes()).ok_or_else(|| {
-            let what =
-                format!("{} is no authority that `merganser cert ca` made", dir.join("ca.crt").display());
-            Failure::new("certificate", what, "name the directory in which that command wrote")
+            let what = format!(
+                "{} is not a CA certificate that `merganser cert ca` created",
+                dir.join("ca.crt").display()
+            );
+            Failure::new("certificate", what, "pass the directory that this command wrote to")
         })?;
         let key = KeyPair::from_pem(&key).with_context(|| format!("{}", dir.join("ca.key").display()))?;
-        let issuer = Issuer::new(describe(&cluster), key);
+        let issuer = Issuer::new(ca_params(&cluster), key);
         Ok(Authority { cluster, certificate, issuer })
     }
 
     /// Writes `ca.crt` and `ca.key`.
     pub(crate) fn write(&self, dir: &Path) -> Result<()> {
         fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
-        whole_file::replace(&dir.join("ca.key"), self.issuer.key().serialize_pem().as_bytes(), For::Owner)?;
-        whole_file::replace(&dir.join("ca.crt"), self.certificate.as_bytes(), For::All)
+        whole_file::replace(
+            &dir.join("ca.key"),
+            self.issuer.key().serialize_pem().as_bytes(),
+            ReadableBy::Owner,
+        )?;
+        whole_file::replace(&dir.join("ca.crt"), self.certificate.as_bytes(), ReadableBy::All)
     }
 
-    /// Whose authority it is.
+    /// Returns the name of the authority's cluster.
     pub(crate) fn cluster(&self) -> &str {
         &self.cluster
     }
 
-    /// Makes a certificate and writes it, with its key and the authority's certificate.
+    /// Issues a certificate and writes it to `dir`, with its key and the CA certificate.
     pub(crate) fn issue(&self, holder: Holder, addresses: &[String], days: u32, dir: &Path) -> Result<()> {
         self.certify(holder, addresses, days)?.write(dir)
     }
 
-    /// The first certificate of a node that clients reach at `address`, and at the addresses of its own machine.
+    /// Issues the first certificate of a node, valid for `address` and for the loopback addresses.
     pub(crate) fn certify_node(&self, name: &str, address: &str) -> Result<Certificates> {
         let hosts = [vec![address.to_owned()], local_addresses()].concat();
         self.certify(Holder::Node(name.into()), &hosts, Certificates::DAYS_DEFAULT)
@@ -116,11 +122,11 @@ impl Authority {
         Identity { cluster: self.cluster.clone(), holder }
     }
 
-    /// Makes a certificate. A node's also holds for the addresses at which clients reach it.
+    /// Issues a certificate. A node's certificate is also valid for `addresses`, at which clients reach it.
     fn certify(&self, holder: Holder, addresses: &[String], days: u32) -> Result<Certificates> {
         let identity = self.identity(holder);
         let mut params = CertificateParams::default();
-        hold_for(&mut params, days);
+        set_validity(&mut params, days);
         params.subject_alt_names.push(SanType::URI(identity.to_string().try_into()?));
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -129,7 +135,8 @@ impl Authority {
         params.distinguished_name = named(name);
         if let Holder::Node(_) = identity.holder {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-            let names = addresses.iter().map(|address| name_of(address)).collect::<Result<Vec<_>>>()?;
+            let names =
+                addresses.iter().map(|address| subject_alt_name(address)).collect::<Result<Vec<_>>>()?;
             params.subject_alt_names.extend(names);
         }
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
@@ -139,14 +146,15 @@ impl Authority {
     }
 }
 
-/// How clients on a node's own machine reach it.
+/// Returns the loopback names and addresses, at which clients on a node's own machine reach it.
 pub(crate) fn local_addresses() -> Vec<String> {
     let addresses = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
     ["localhost".to_owned()].into_iter().chain(addresses.map(|address| address.to_string())).collect()
 }
 
-/// The authority as its certificates name it: the same each time, for they are found by that name.
-fn describe(cluster: &str) -> CertificateParams {
+/// Returns the parameters of the CA certificate. The distinguished name must be the same each time, because
+/// issued certificates identify their issuer by it.
+fn ca_params(cluster: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = named(&format!("merganser {cluster}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -160,15 +168,15 @@ fn named(name: &str) -> DistinguishedName {
     distinguished
 }
 
-fn hold_for(params: &mut CertificateParams, days: u32) {
+fn set_validity(params: &mut CertificateParams, days: u32) {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = date_time_ymd(1970, 1, 1) + since_1970;
-    params.not_before = now - EARLIER;
+    params.not_before = now - BACKDATE;
     params.not_after = now + DAY * days;
 }
 
-/// HOST or HOST:PORT, by name or by IP.
-fn name_of(address: &str) -> Result<SanType> {
+/// Converts HOST or HOST:PORT, where HOST is a name or an IP address, to a subject alternative name.
+fn subject_alt_name(address: &str) -> Result<SanType> {
     let host = match address.rsplit_once(':') {
         Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
             port.parse::<u16>().with_context(|| format!("{address:?} is not HOST:PORT"))?;
@@ -179,7 +187,9 @@ fn name_of(address: &str) -> Result<SanType> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     match host.parse::<IpAddr>() {
         Ok(address) => Ok(SanType::IpAddress(address)),
-        Err(_) => Ok(SanType::DnsName(host.try_into().with_context(|| format!("{host:?} is no host"))?)),
+        Err(_) => Ok(SanType::DnsName(
+            host.try_into().with_context(|| format!("{host:?} is not a valid host name"))?,
+        )),
     }
 }
 
@@ -199,10 +209,10 @@ mod tests {
             ("db.example", dns("db.example")),
             ("db.example:7401", dns("db.example")),
         ] {
-            assert_eq!(name_of(address).unwrap(), expected, "{address}");
+            assert_eq!(subject_alt_name(address).unwrap(), expected, "{address}");
         }
-        assert!(name_of("db.example:port").is_err());
-        assert!(name_of("é").is_err());
+        assert!(subject_alt_name("db.example:port").is_err());
+        assert!(subject_alt_name("é").is_err());
     }
 
     #[test]

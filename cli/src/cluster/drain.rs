@@ -1,7 +1,8 @@
-//! `cluster drain`: a node is made ready to be stopped, or taken back.
+//! `cluster drain`: prepares a node for shutdown, or returns it to service.
 //!
-//! In: its name. Out: that it may be stopped, and what it still keeps. Where another node is away already it is refused, as keys would
-//! be left with too few replicas. Absent: stopping the process, which is the service manager's.
+//! The command reports when the node may be stopped and which hints it still holds. It refuses if another
+//! node is already unavailable, because keys would be left with too few replicas. Stopping the process is up
+//! to the service manager.
 
 use super::age;
 use crate::{
@@ -24,12 +25,12 @@ const SPIN_EVERY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(crate) struct DrainArgs {
-    /// Its name, as `cluster status` shows it.
+    /// The node's name, as `cluster status` shows it.
     node: String,
-    /// Let it take requests again.
+    /// Undo the drain, so that the node accepts requests again.
     #[arg(long)]
     undo: bool,
-    /// Also where other nodes are away.
+    /// Drain even if other nodes are unavailable.
     #[arg(long, conflicts_with = "undo")]
     force: bool,
 }
@@ -42,7 +43,7 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     if args.undo {
         admin.resume(address).await?;
         output.result(
-            || format!("{name} takes requests again"),
+            || format!("{name} accepts requests again"),
             || json!({ "node": name, "drained": false }),
         )?;
         return Ok(Exit::Ok);
@@ -53,11 +54,13 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     let began = Instant::now();
     let spinner = output.bar(0, "{spinner} {msg}");
     spinner.enable_steady_tick(SPIN_EVERY);
-    let drained = admin.drain(address, |reply| spinner.set_message(format!("{name}: {}", how_far(reply))));
+    let drained =
+        admin.drain(address, |reply| spinner.set_message(format!("{name}: {}", progress_message(reply))));
     let drained = match global.timeout {
         Some(timeout) => tokio::time::timeout(timeout, drained).await.map_err(|_| {
-            let what = format!("{name} is not done after {}", age(timeout.as_millis() as u64));
-            let hint = "it goes on, and takes no requests: run the same again, or take it back with --undo";
+            let what = format!("{name} has not finished draining after {}", age(timeout.as_millis() as u64));
+            let hint = "the drain continues and the node accepts no requests; run the command again, or cancel \
+                 it with --undo";
             Failure::new("timeout", what, hint)
         })?,
         None => drained.await,
@@ -66,12 +69,14 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     let reply = drained?;
     let text = || {
         let took = age(began.elapsed().as_millis() as u64);
-        let mut text =
-            format!("{name} may be stopped: clients ask other nodes, its memory is on disk ({took})");
+        let mut text = format!(
+            "{name} may be stopped: clients use other nodes, and its memory is flushed to disk ({took})"
+        );
         if reply.hints > 0 {
             let (hints, whom) = (reply.hints, reply.hints_for.join(", "));
             text += &format!(
-                "\n{hints} writes for {whom} stay on its disk, as nobody could take them now: they go home after its next start"
+                "\n{hints} hints for {whom} stay on its disk because no node could accept them now; \
+                     they are replayed after its next start"
             );
         }
         text
@@ -82,12 +87,12 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     Ok(Exit::Ok)
 }
 
-fn how_far(reply: &DrainReply) -> String {
+fn progress_message(reply: &DrainReply) -> String {
     match reply {
-        DrainReply { done: true, .. } => "writing its memory to disk".into(),
-        DrainReply { requests: 1.., .. } => format!("{} requests are being answered", reply.requests),
+        DrainReply { done: true, .. } => "flushing its memory to disk".into(),
+        DrainReply { requests: 1.., .. } => format!("finishing {} requests", reply.requests),
         DrainReply { hints, hints_for, .. } => {
-            format!("handing over {hints} writes that it keeps for {}", hints_for.join(", "))
+            format!("handing off {hints} hints for {}", hints_for.join(", "))
         }
     }
 }
@@ -100,8 +105,8 @@ async fn refuse_if_others_are_away(admin: &Admin, all: &[NodeStatus], name: &str
     if away.is_empty() {
         return Ok(());
     }
-    let what = format!("{} does not serve: without {name}, too, keys may be out of reach", away.join(", "));
-    let hint = "bring it back first (see `merganser cluster status`), or say --force";
+    let what = format!("not serving: {}; draining {name} as well may make keys unavailable", away.join(", "));
+    let hint = "bring the other nodes back first (see `merganser cluster status`), or use --force";
     Err(Failure::new("others_away", what, hint).into())
 }
 

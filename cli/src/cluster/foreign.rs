@@ -1,23 +1,26 @@
-//! Finds a second cluster at a member's address, for `cluster status` and `doctor`.
+//! Detects a second cluster at a member's address, for `cluster status` and `doctor`.
 //!
-//! A member that has lost its directory and is started like a first node founds such a cluster, under the same names.
+//! A member that has lost its data directory and is started like a first node founds such a cluster, under
+//! the same names.
 
 use merganser_client::proto::{NodeStatus, StatusReply, node_status::Link};
 
-/// What is wrong, and the way out.
+/// A description of the problem, and advice on how to fix it.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Foreign {
     pub(crate) what: String,
     pub(crate) advice: String,
 }
 
-/// Whether `answer`, which came from the address of `member`, is that of some other node. `asked` is the status that lists `member`.
+/// Checks whether `answer`, which came from the address of `member`, is from some other node. `asked` is the
+/// status reply that lists `member`.
 pub(crate) fn at_address(asked: &StatusReply, member: &NodeStatus, answer: &StatusReply) -> Option<Foreign> {
     let (name, address) = (&member.name, &member.client_address);
     let own = answer.nodes.iter().find(|node| node.link() == Link::Self_);
     let has_other_disk = own.is_some_and(|own| member.disk != 0 && own.disk != member.disk && !own.joining);
-    let is_apart = !member.link_refused.is_empty() || answer.nodes.iter().all(|node| node.name != asked.node);
-    let is_namesake = member.link() == Link::Down && has_other_disk && is_apart;
+    let is_separate =
+        !member.link_refused.is_empty() || answer.nodes.iter().all(|node| node.name != asked.node);
+    let is_namesake = member.link() == Link::Down && has_other_disk && is_separate;
     let what = if answer.cluster != asked.cluster || answer.node != *name {
         format!(
             "node {:?} of cluster {:?} answers at {address}, the address of {name}",
@@ -29,20 +32,25 @@ pub(crate) fn at_address(asked: &StatusReply, member: &NodeStatus, answer: &Stat
         return None;
     };
     let advice = format!(
-        "start {name} with its own directory, at this address or at another one (`serve --address`); if that directory is lost, \
-         stop the other node, run `merganser cluster invite {name} --again`, and join with a new --dir"
+        "start {name} with its own data directory, at this address or at another one (`serve \
+             --address`); if that directory is lost, stop the other node, run `merganser cluster invite \
+             {name} --again`, and join with a new --dir"
     );
     Some(Foreign { what, advice })
 }
 
-/// Whether the node that was asked is itself the second cluster.
+/// Checks whether the queried node is itself the second cluster.
 pub(crate) fn of_asked(asked: &StatusReply) -> Option<Foreign> {
     let (name, caller) = (&asked.node, &asked.expected_by);
     (!caller.is_empty()).then(|| Foreign {
-        what: format!("{name} is a cluster of one node, and node {caller:?} of another cluster expects one of its members here"),
+        what: format!(
+            "{name} is a single-node cluster, but node {caller:?} of another cluster expects one of its \
+             members at this address"
+        ),
         advice: format!(
-            "if {name} has lost its directory, stop it, run `merganser cluster invite {name} --again` with --node set to {caller:?}'s \
-             address, and join with a new --dir; otherwise give it another --address"
+            "if {name} has lost its data directory, stop it, run `merganser cluster invite {name} \
+                 --again` with --node set to {caller:?}'s address, and join with a new --dir; otherwise \
+                 give it another --address"
         ),
     })
 }
@@ -60,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_node_is_told_from_a_member_that_is_cut_off_or_has_a_new_disk() {
+    fn a_foreign_node_is_distinguished_from_a_member_that_is_partitioned_or_has_a_new_disk() {
         let asked = status("shop", vec![node("a", Link::Self_, 1), node("b", Link::Down, 2)]);
         let (b, a) = (|disk| node("b", Link::Self_, disk), || node("a", Link::Down, 0));
         let rows = [

@@ -1,7 +1,7 @@
-//! `cluster invite`: one more member, and the token with which it starts.
+//! `cluster invite`: invites a node, and prints the invitation token for `serve --join`.
 //!
-//! In: a name, where the node will listen, and under TLS the cluster's authority or a certificate. Out: a token for `serve --join`.
-//! Absent: keys; the node holds none until a change adds it (`moves`).
+//! Under TLS, the command needs the cluster's certificate authority or an existing certificate for the node.
+//! The node holds no keys until a membership change adds it (see `moves`).
 
 use crate::args::{Global, duration};
 use crate::cert::{Authority, Certificates};
@@ -18,30 +18,34 @@ use std::time::Duration;
 
 #[derive(Debug, Args)]
 pub(super) struct InviteArgs {
-    /// Of the node: 1 to 64 of a-z 0-9 - _ .
+    /// The node's name: 1 to 64 characters from a-z 0-9 - _ .
     name: String,
-    /// The node is a member that is stopped and has lost its directory. It returns under its name, and the others refill it.
+    /// Invite a stopped member that has lost its data directory. It returns under the same name, and its data
+    /// is rebuilt from the other nodes.
     #[arg(long, conflicts_with = "zone")]
     again: bool,
-    /// The node has its own configuration, with the secret and a certificate, and runs `serve --config FILE --join`. No token is printed.
+    /// The node has its own configuration file, with the secret and a certificate, and runs `serve --config
+    /// FILE --join`. No token is printed.
     #[arg(long, conflicts_with_all = ["again", "ttl", "authority", "certificate"])]
     configured: bool,
-    /// Where clients will find it [default: the next port, if all members are on this machine; with --again, where it was].
+    /// The node's address for clients [default: the next port, if all members are on this machine; with
+    /// --again, its previous address].
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Where the other nodes will find it [default: 100 ports above].
+    /// The node's address for other nodes [default: the client port plus 100].
     #[arg(long, value_name = "HOST:PORT")]
     peer_address: Option<String>,
-    /// Nodes of one zone fail together.
+    /// The node's zone. Nodes in the same zone are assumed to fail together.
     #[arg(long, default_value = "")]
     zone: String,
-    /// For how long the token is good; 7d at most.
+    /// How long the invitation token is valid; at most 7d.
     #[arg(long, default_value = "1h", value_parser = duration)]
     ttl: Duration,
-    /// Under TLS: the authority that signs the node's certificate, as `merganser cert ca` made it.
+    /// With TLS: directory of the certificate authority that signs the node's certificate, as created by
+    /// `merganser cert ca`.
     #[arg(long, value_name = "DIR", default_value = Authority::DIR_DEFAULT)]
     authority: PathBuf,
-    /// Under TLS: take a certificate that was made beforehand, as `merganser cert node` makes it.
+    /// With TLS: use an existing node certificate, as created by `merganser cert node`.
     #[arg(long, value_name = "DIR", conflicts_with = "authority")]
     certificate: Option<PathBuf>,
 }
@@ -51,18 +55,19 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
     let status = admin.status().await?;
     let invited = status.members.map(|members| members.invited).unwrap_or_default();
     if args.address.is_none() && invited.len() > 1 && invited.contains(&args.name) {
-        let what = format!("{} and others were invited, and the next port may be another's", args.name);
-        return Err(Failure::usage(what, "say where the node will be: --address HOST:PORT").into());
+        let what =
+            format!("{} and other nodes are invited, so the next port may belong to another node", args.name);
+        return Err(Failure::usage(what, "specify the node's address with --address HOST:PORT").into());
     }
     let invited = invited.iter().filter(|name| **name != args.name).count();
-    // Without --again the name of a member is refused, and the refusal says what to do.
+    // Without --again, the cluster rejects the name of a member, with advice on what to do.
     let member = status.nodes.iter().find(|node| node.name == args.name).filter(|_| args.address.is_none());
     let default =
         || member.map(|it| it.client_address.clone()).or_else(|| next_local(&status.nodes, invited));
     let Some(address) = args.address.clone().or_else(default) else {
         return Err(Failure::usage(
             "the members are not all on this machine",
-            "say where the node will be: --address HOST",
+            "specify the node's address with --address HOST",
         )
         .into());
     };
@@ -73,17 +78,17 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
     if status.insecure && (args.certificate.is_some() || args.authority.as_os_str() != Authority::DIR_DEFAULT)
     {
         output.warn(
-            "warning: --authority and --certificate have no effect, because the cluster speaks plaintext",
+            "warning: --authority and --certificate have no effect, because the cluster uses plaintext",
         );
     }
-    // Before the cluster is changed: an invitation without a certificate is of no use.
+    // Get the certificate before changing the cluster, because an invitation without one is useless.
     let certificates =
         (!status.insecure && !args.configured).then(|| certify(args, &addresses)).transpose()?;
     let Addresses { client: client_address, peer: peer_address } = addresses;
     let (name, zone) = (args.name.clone(), args.zone.clone());
     let (ttl_ms, certificates) =
         (args.ttl.as_millis() as u64, certificates.map(|certificates| certificates.0));
-    // Nobody fetches the charter of a configured node.
+    // A configured node never fetches its join bundle, so the token can expire at once.
     let ttl_ms = if args.configured { 1 } else { ttl_ms };
     let request = InviteRequest {
         name: name.clone(),
@@ -108,7 +113,8 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
         "invite the node again",
     )?;
     output.note(format!(
-        "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token is good once, for {}, while {} runs; keep it secret until then.",
+        "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token can be used \
+             once, within {}, while {} is running; keep it secret until then.",
         super::age(ttl_ms),
         status.node
     ));
@@ -120,14 +126,17 @@ fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
         return Certificates::read(dir);
     }
     if !args.authority.join("ca.key").exists() {
-        let what = format!("the cluster speaks TLS, and {} holds no authority", args.authority.display());
-        let hint = "name the directory of `merganser cert ca` with --authority, or the node's certificate with --certificate";
+        let what =
+            format!("the cluster uses TLS, but {} holds no certificate authority", args.authority.display());
+        let hint = "pass the directory of `merganser cert ca` with --authority, or the node's certificate with \
+             --certificate";
         return Err(Failure::new("certificate", what, hint).into());
     }
     Authority::open(&args.authority)?.certify_node(&args.name, &addresses.client)
 }
 
-/// An address above those of all members, if they are all on this machine. So many others were `invited` and have not come.
+/// Returns an address with a port above those of all members, if they are all on this machine. It skips one
+/// port for each of the `invited` nodes that have not joined yet.
 fn next_local(members: &[NodeStatus], invited: usize) -> Option<String> {
     let local = |member: &NodeStatus| {
         member.client_address.parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback())

@@ -1,7 +1,8 @@
-//! `cluster preview | commit | pause | resume | abort`: members come and go, and their keys move.
+//! `cluster preview | commit | pause | resume | abort`: membership changes and the rebalancing that they
+//! cause.
 //!
-//! In: edits as flags. Out: what they would do, with the command that commits them; what has begun. Absent: how far a change is
-//! (`progress`); whether it may be, which the cluster says.
+//! The flags describe edits to the membership. `preview` prints their effect and the command that commits
+//! them. The cluster validates the change, and `progress` reports how far it is.
 
 use super::{age, progress};
 use crate::args::Global;
@@ -18,52 +19,54 @@ use merganser_client::proto::{
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// What is to change. Without any of these, all nodes that have joined are added.
+/// The membership changes to make. Without any of these options, all nodes that have joined are added.
 #[derive(Debug, Args)]
 pub(super) struct Edits {
-    /// These nodes have joined, and are to hold keys.
+    /// Add these nodes, which have joined, to the ring so that they hold keys.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     add: Vec<String>,
-    /// These give their keys away, and end.
+    /// Decommission these members: they hand off their keys and then stop.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     leave: Vec<String>,
-    /// NEW has joined, and takes exactly the keys of OLD, which leaves.
+    /// Replace OLD with NEW, which has joined: NEW takes over exactly the keys of OLD, and OLD leaves.
     #[arg(long, value_name = "OLD=NEW", value_parser = setting)]
     replace: Vec<(String, String)>,
-    /// A member's share of the keys, relative to the others; with 0 it holds none, and may still vote.
+    /// Set a member's share of the keys, relative to the others. With weight 0 it holds no keys, but may
+    /// still vote.
     #[arg(long, value_name = "NAME=WEIGHT", value_parser = weight)]
     weight: Vec<(String, f64)>,
-    /// A member stands in another zone.
+    /// Move a member to another zone.
     #[arg(long, value_name = "NAME=ZONE", value_parser = setting)]
     zone: Vec<(String, String)>,
-    /// These are stopped, and their disks never come back: nobody waits for them. What they alone held is given up.
+    /// Declare the disks of these stopped members permanently lost, so that no change waits for them. Data
+    /// that only they held is lost.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', value_parser = crate::args::list_item)]
     lose: Vec<String>,
-    /// After the changes that are under way or wait, if there are any.
+    /// Queue this change behind any that are in progress or already queued.
     #[arg(long)]
     queue: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct CommitArgs {
-    /// As the preview has printed it.
+    /// The plan id that the preview printed.
     #[arg(long)]
     plan: String,
     #[command(flatten)]
     edits: Edits,
-    /// Show how far the change is, and end when it has. Ctrl-C ends only the waiting.
+    /// Show progress until the change has finished. Ctrl-C stops waiting, but not the change.
     #[arg(long)]
     wait: bool,
 }
 
 fn weight(text: &str) -> Result<(String, f64), String> {
     let (name, weight) = setting(text)?;
-    Ok((name, weight.parse().map_err(|_| format!("{weight:?} is no number"))?))
+    Ok((name, weight.parse().map_err(|_| format!("{weight:?} is not a number"))?))
 }
 
 impl Edits {
-    /// In an order in which each finds what it needs.
-    fn wire(&self) -> Vec<Edit> {
+    /// Returns the edits for the request, ordered so that each comes after those that it depends on.
+    fn to_proto(&self) -> Vec<Edit> {
         let edit = |node: &String, change| Edit { node: node.clone(), change: Some(change) };
         let mut edits: Vec<Edit> = self.lose.iter().map(|node| edit(node, Change::Lose(Plain {}))).collect();
         edits.extend(self.add.iter().map(|node| edit(node, Change::Add(Plain {}))));
@@ -75,7 +78,7 @@ impl Edits {
     }
 }
 
-/// An edit in words as a shell takes it. A zone may hold any character.
+/// Formats an edit as a flag, quoted for a Unix shell where necessary. A zone may contain any character.
 fn flag(edit: &str) -> String {
     let (name, value) = edit.split_once(' ').unwrap_or((edit, ""));
     if value.starts_with('-') || value.contains(|c: char| !c.is_ascii_alphanumeric() && !"=._-".contains(c)) {
@@ -84,15 +87,15 @@ fn flag(edit: &str) -> String {
     format!("--{name} {value}")
 }
 
-/// A preview, and what the members' disks make of its shares.
+/// A preview, with the disk usage that converts its shares into bytes.
 struct Estimate {
     reply: PreviewReply,
-    /// Of the members that answer.
+    /// The transfer status of each source member that responded.
     disks: BTreeMap<String, Transfer>,
 }
 
 impl Estimate {
-    /// None: the source does not say what it stores.
+    /// Estimates the bytes that `flow` moves. Returns `None` if its source did not report its stored size.
     fn bytes(&self, flow: &Flow) -> Option<u64> {
         let held = self.reply.shares.iter().find(|share| share.node == flow.from)?.before;
         Some((self.disks.get(&flow.from)?.stored_bytes as f64 * flow.share / held) as u64)
@@ -102,7 +105,7 @@ impl Estimate {
         self.reply.flows.iter().filter(|flow| is_counted(flow)).filter_map(|flow| self.bytes(flow)).sum()
     }
 
-    /// What the source with most to send needs at its highest pace.
+    /// Returns the time that the slowest source needs at its maximum transfer rate.
     fn least_ms(&self) -> u64 {
         let of = |(node, disk): (&String, &Transfer)| {
             self.sum(|flow| flow.from == *node).saturating_mul(1_000) / disk.bytes_per_s_max.max(1)
@@ -121,10 +124,10 @@ impl Estimate {
     fn text(&self) -> String {
         let reply = &self.reply;
         let edits =
-            if reply.edits.is_empty() { "even the shares".to_owned() } else { reply.edits.join(", ") };
+            if reply.edits.is_empty() { "rebalance the shares".to_owned() } else { reply.edits.join(", ") };
         let mut lines = vec![format!("plan {}: {edits}", reply.plan)];
         if !reply.behind.is_empty() {
-            lines.push(format!("as of the end of: {}", reply.behind.join("; ")));
+            lines.push(format!("queued behind: {}", reply.behind.join("; ")));
         }
         let percent = |share: f64| format!("{:.1} %", share * 100.0);
         if !reply.awaited.is_empty() {
@@ -141,11 +144,12 @@ impl Estimate {
             });
             lines.push(table(&["NODE", "HOLDS", "WILL HOLD", "SENDS", "RECEIVES"], rows));
             lines.push(format!(
-                "shares are of all keys with {} copies; sizes are as stored, compressed",
+                "shares are of all keys with {} replicas; sizes are as stored, after compression",
                 reply.copies
             ));
             lines.push(format!(
-                "about {} move, in {} at the least; an eighth of that pace while clients are at work",
+                "about {} to move, which takes at least {}; under client load, the rate drops to an \
+                     eighth",
                 size(self.sum(|_| true)),
                 age(self.least_ms().max(1_000))
             ));
@@ -153,21 +157,22 @@ impl Estimate {
         }
         lines.push(format!("voters afterwards: {}", reply.voters.join(", ")));
         lines.extend(reply.copies_in_one_zone.map(|copies| {
-            format!("the loss of one zone will take at most {copies} of {} copies", reply.copies)
+            format!("losing one zone will lose at most {copies} of {} replicas", reply.copies)
         }));
-        let thin: BTreeMap<_, _> = reply.thin.iter().collect();
-        lines.extend(thin.iter().map(|(keyspace, n)| {
-            format!("THIN: {keyspace} wants {n} copies, and fewer members will hold keys")
+        let under_replicated: BTreeMap<_, _> = reply.thin.iter().collect();
+        lines.extend(under_replicated.iter().map(|(keyspace, n)| {
+            format!("UNDER-REPLICATED: {keyspace} needs {n} replicas, but fewer members will hold keys")
         }));
         if !reply.away.is_empty() {
             lines.push(format!(
-                "AWAY: {}; the change would stand still until that ends, or --lose says so",
+                "UNREACHABLE: {}; the change would stall until they are back, or are declared lost \
+                     with --lose",
                 reply.away.join(", ")
             ));
         }
         if reply.lost_share > 0.0 {
             lines.push(format!(
-                "DATA LOSS: of {} of the keys every copy is on a lost disk",
+                "DATA LOSS: for {} of the keys, every replica is on a lost disk",
                 percent(reply.lost_share)
             ));
         }
@@ -205,8 +210,8 @@ impl Estimate {
 pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let mut reply = match edits.queue {
-        true => admin.preview_queued(edits.wire()).await?,
-        false => admin.preview(edits.wire()).await?,
+        true => admin.preview_queued(edits.to_proto()).await?,
+        false => admin.preview(edits.to_proto()).await?,
     };
     reply.shares.sort_by(|a, b| a.node.cmp(&b.node));
     [&mut reply.voters, &mut reply.awaited, &mut reply.away].into_iter().for_each(|names| names.sort());
@@ -214,9 +219,9 @@ pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> R
     sources.retain(|member| {
         reply.flows.iter().any(|flow| flow.from == member.name) && !reply.away.contains(&member.name)
     });
-    let heard = join_all(sources.iter().map(|member| admin.status_of(&member.client_address))).await;
+    let statuses = join_all(sources.iter().map(|member| admin.status_of(&member.client_address))).await;
     let disks =
-        heard.into_iter().flatten().filter_map(|status| Some((status.node, status.transfer?))).collect();
+        statuses.into_iter().flatten().filter_map(|status| Some((status.node, status.transfer?))).collect();
     let estimate = Estimate { reply, disks };
     output.result(|| estimate.text(), || estimate.json())?;
     Ok(Exit::Ok)
@@ -224,33 +229,33 @@ pub(super) async fn preview(edits: &Edits, global: &Global, output: Output) -> R
 
 pub(super) async fn commit(args: &CommitArgs, global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    // Before the commit: the node that is asked may be one that leaves.
+    // List the members before the commit, because the queried node may be one that leaves.
     let nodes = if args.wait { crate::members::all(&admin).await? } else { Vec::new() };
     let members = match args.edits.queue {
-        true => admin.commit_queued(args.edits.wire(), args.plan.clone()).await?,
-        false => admin.commit(args.edits.wire(), args.plan.clone()).await?,
+        true => admin.commit_queued(args.edits.to_proto(), args.plan.clone()).await?,
+        false => admin.commit(args.edits.to_proto(), args.plan.clone()).await?,
     };
     let is_pending = members.moving.iter().chain(&members.queued).any(|change| change.plan == args.plan);
     if !(args.wait && is_pending) {
-        return tell(&members, output);
+        return print_members(&members, output);
     }
     let (ended, members) =
         progress::until_ended(&admin, &nodes, &args.plan, |line| output.note(line)).await?;
-    output.result(|| progress::of_move(&ended), || progress::members_json(&members))?;
+    output.result(|| progress::change_line(&ended), || progress::members_json(&members))?;
     Ok(if ended.aborted { Exit::Error } else { Exit::Ok })
 }
 
-pub(super) async fn steer(steer: Steer, admin: &Admin, output: Output) -> Result<Exit> {
-    tell(&admin.steer(steer).await?, output)
+pub(super) async fn control_change(steer: Steer, admin: &Admin, output: Output) -> Result<Exit> {
+    print_members(&admin.steer(steer).await?, output)
 }
 
-fn tell(members: &Members, output: Output) -> Result<Exit> {
+fn print_members(members: &Members, output: Output) -> Result<Exit> {
     let text = || match &members.moving {
         Some(moving) => {
-            let (moving, queue) = (progress::of_move(moving), progress::of_queue(members));
+            let (moving, queue) = (progress::change_line(moving), progress::queue_lines(members));
             format!("{moving}{queue}\nnext: merganser cluster status --watch")
         }
-        None => format!("Committed.{}", progress::of_members(members)),
+        None => format!("Committed.{}", progress::member_lines(members)),
     };
     output.result(text, || progress::members_json(members))?;
     Ok(Exit::Ok)

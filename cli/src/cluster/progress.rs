@@ -1,7 +1,7 @@
-//! How far a change of members is, whom it waits for, and since when.
+//! Reports the progress of a membership change: its phase, which members it waits for, and for how long.
 //!
-//! In: what each node says of itself. Out: lines for `cluster status`, JSON; the end of a change, for those who wait. Absent: the
-//! commands that begin and steer a change (`moves`).
+//! This module combines the status replies of all nodes into text and JSON for `cluster status`. It also
+//! waits for a change to finish, for `cluster commit --wait` and `dev`.
 
 use super::age;
 use crate::failure::Failure;
@@ -13,14 +13,14 @@ use merganser_client::proto::{Members, Move, NodeStatus, Phase, StatusReply, Tra
 use serde_json::{Value, json};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// A member that has not got on for so long holds the change up.
+/// A member that has made no progress for this long is reported as stalled.
 const STALLED_MS: u64 = 60_000;
-/// Later changes do not hide a refusal for so long.
+/// How long a rejected change is still shown after later changes have finished.
 const REFUSAL_SHOWN_MS: u64 = 86_400_000;
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// Whoever waits is told again after so long, also where the phase is the same.
-const TELL_EVERY: Duration = Duration::from_secs(5);
-/// Whoever waits gives up when no member has answered for so long.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How often progress is reported while the phase stays the same.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+/// Waiting fails when no member has responded for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 fn phase_name(phase: Phase) -> &'static str {
@@ -41,45 +41,45 @@ fn ms_since(wall_ms: u64) -> u64 {
         .saturating_sub(wall_ms)
 }
 
-/// One line.
-pub(crate) fn of_move(change: &Move) -> String {
+/// Describes a membership change in one line.
+pub(crate) fn change_line(change: &Move) -> String {
     let Move { plan, summary, .. } = change;
     let what = match change.phase() {
         Phase::Ended if !change.refusal.is_empty() => {
-            return format!("change {plan} ({summary}) never began: {}", change.refusal);
+            return format!("change {plan} ({summary}) never started: {}", change.refusal);
         }
-        Phase::Queued => "waits for the changes before it",
+        Phase::Queued => "queued behind earlier changes",
         Phase::Ended => {
             let how = if change.aborted { "was aborted" } else { "has ended" };
             let took = age(change.since_ms.saturating_sub(change.began_ms));
             return format!("change {plan} ({summary}) {how} after {took}");
         }
-        _ if change.paused => "PAUSED; `merganser cluster resume` goes on",
-        Phase::Settled if change.aborted => "aborted; members remove what they were given",
-        _ if change.aborted => "aborted; keys return to their old holders",
-        Phase::Copy => "phase 1 of 4, keys are copied",
-        Phase::Join => "phase 2 of 4, writes go to old and new holders",
-        Phase::Switch => "phase 3 of 4, reads ask the new holders",
-        Phase::Settled => "phase 4 of 4, old holders remove their copies",
+        _ if change.paused => "PAUSED; continue with `merganser cluster resume`",
+        Phase::Settled if change.aborted => "aborted; members are removing the copies that they received",
+        _ if change.aborted => "aborted; keys are returning to their old replicas",
+        Phase::Copy => "phase 1 of 4, copying keys",
+        Phase::Join => "phase 2 of 4, writes go to old and new replicas",
+        Phase::Switch => "phase 3 of 4, reads go to the new replicas",
+        Phase::Settled => "phase 4 of 4, old replicas remove their copies",
         Phase::Back | Phase::Unspecified => "in a phase that this program does not know",
     };
     let arcs = match (change.arrived_share, change.arc_share) {
         (0.0, 0.0 | 1.0) | (1.0, _) => String::new(),
-        (arrived, 0.0) => format!("; {:.0} % of the ring is through", arrived * 100.0),
+        (arrived, 0.0) => format!("; {:.0} % of the ring is done", arrived * 100.0),
         (arrived, arc) => {
-            format!(", in an arc of 1/{:.0}; {:.0} % of the ring is through", 1.0 / arc, arrived * 100.0)
+            format!(", in an arc of 1/{:.0}; {:.0} % of the ring is done", 1.0 / arc, arrived * 100.0)
         }
     };
     format!("change {plan} ({summary}), for {}: {what}{arcs}", age(ms_since(change.since_ms)))
 }
 
-/// A line for each change that waits, each after a line end.
-pub(super) fn of_queue(members: &Members) -> String {
-    members.queued.iter().map(|queued| format!("\n{}", of_move(queued))).collect()
+/// Returns a line for each queued change. Each line starts with a newline.
+pub(super) fn queue_lines(members: &Members) -> String {
+    members.queued.iter().map(|queued| format!("\n{}", change_line(queued))).collect()
 }
 
-/// A line for each kind of member that needs an operator, each after a line end.
-pub(super) fn of_members(members: &Members) -> String {
+/// Returns a line for each kind of member that needs an operator's action. Each line starts with a newline.
+pub(super) fn member_lines(members: &Members) -> String {
     let candidates: &[String] = if members.moving.is_some() { &[] } else { &members.candidates };
     let kinds = [
         ("invited", members.invited.as_slice(), "start with `merganser serve --join TOKEN`"),
@@ -90,42 +90,43 @@ pub(super) fn of_members(members: &Members) -> String {
     kinds.map(|(kind, names, next)| format!("\n{kind}: {}; {next}", names.join(", "))).collect()
 }
 
-/// What the nodes that answer say together.
+/// The progress of membership changes, combined from the nodes that responded.
 pub(super) struct Progress<'a> {
-    /// As the node with the latest document knows them.
+    /// The membership according to the node with the newest cluster metadata.
     pub(super) members: &'a Members,
-    heard: Vec<&'a StatusReply>,
+    statuses: Vec<&'a StatusReply>,
 }
 
 impl<'a> Progress<'a> {
-    /// None: no node that answers knows of changes of members.
-    pub(super) fn of(heard: impl Iterator<Item = &'a StatusReply>) -> Option<Progress<'a>> {
-        let heard: Vec<&StatusReply> = heard.collect();
-        let latest = heard
+    /// Combines status replies. Returns `None` if there are none, or if the newest has no membership
+    /// information.
+    pub(super) fn of(statuses: impl Iterator<Item = &'a StatusReply>) -> Option<Progress<'a>> {
+        let statuses: Vec<&StatusReply> = statuses.collect();
+        let latest = statuses
             .iter()
             .max_by_key(|status| status.chain.as_ref().map(|chain| (chain.generation, chain.version)))?;
-        Some(Progress { members: latest.members.as_ref()?, heard })
+        Some(Progress { members: latest.members.as_ref()?, statuses })
     }
 
     fn transfer(&self, node: &str) -> Option<&Transfer> {
-        self.heard.iter().find(|status| status.node == node)?.transfer.as_ref()
+        self.statuses.iter().find(|status| status.node == node)?.transfer.as_ref()
     }
 
-    /// What an involved member does, or why it holds the change up.
+    /// Describes what an involved member is doing, or why it is holding up the change.
     fn state(&self, node: &str) -> String {
-        let mut transfers = self.heard.iter().filter_map(|status| status.transfer.as_ref());
+        let mut transfers = self.statuses.iter().filter_map(|status| status.transfer.as_ref());
         match self.transfer(node) {
             None => "no answer".into(),
             Some(Transfer { done: true, .. })
                 if transfers.any(|voter| voter.unreported.iter().any(|name| name == node)) =>
             {
-                "reports".into()
+                "reporting".into()
             }
             Some(Transfer { done: true, .. }) => "done".into(),
             Some(Transfer { waits_for, idle_ms, .. }) if !waits_for.is_empty() => {
-                format!("waits for {}, since {}", waits_for.join(", "), age(*idle_ms))
+                format!("waiting for {} ({})", waits_for.join(", "), age(*idle_ms))
             }
-            Some(_) => "works".into(),
+            Some(_) => "working".into(),
         }
     }
 
@@ -133,7 +134,7 @@ impl<'a> Progress<'a> {
         self.members.involved.iter().map(String::as_str).filter(|node| self.state(node) != "done").collect()
     }
 
-    /// The members that have held the change up for long.
+    /// Returns the members that have held up the change for longer than `STALLED_MS`.
     fn stalled(&self) -> Vec<&str> {
         let Some(moving) = self
             .members
@@ -150,15 +151,15 @@ impl<'a> Progress<'a> {
         self.awaited().into_iter().filter(|node| self.transfer(node).is_none_or(is_idle)).collect()
     }
 
-    /// For `cluster status`; each line after a line end.
+    /// Returns the lines for `cluster status`. Each line starts with a newline.
     pub(super) fn text(&self) -> String {
-        let mut text = of_members(self.members);
+        let mut text = member_lines(self.members);
         let Some(moving) = &self.members.moving else {
-            text.extend(self.members.ended.first().map(|ended| format!("\nlast {}", of_move(ended))));
-            return text + &self.refusals(1) + &of_queue(self.members);
+            text.extend(self.members.ended.first().map(|ended| format!("\nlast {}", change_line(ended))));
+            return text + &self.refusals(1) + &queue_lines(self.members);
         };
         let rows = self.members.involved.iter().map(|node| {
-            let figures = self.transfer(node).map(|own| {
+            let metrics = self.transfer(node).map(|own| {
                 let rate =
                     Some(own.bytes_per_s).filter(|rate| *rate > 0).map(|rate| format!("{}/s", size(rate)));
                 let [rate, left] =
@@ -171,12 +172,12 @@ impl<'a> Progress<'a> {
                     left,
                 ]
             });
-            [vec![node.clone(), self.state(node)], figures.unwrap_or_default().into()].concat()
+            [vec![node.clone(), self.state(node)], metrics.unwrap_or_default().into()].concat()
         });
         text += &format!(
             "\n\n{}\n{}",
-            of_move(moving),
-            table(&["NODE", "STATE", "LOOKED THROUGH", "KEYS SENT", "BYTES SENT", "RATE", "LEFT"], rows)
+            change_line(moving),
+            table(&["NODE", "STATE", "SCANNED", "KEYS SENT", "BYTES SENT", "RATE", "LEFT"], rows)
         );
         for node in &self.members.involved {
             let error = self.transfer(node).map(|own| &own.last_error).filter(|error| !error.is_empty());
@@ -184,23 +185,25 @@ impl<'a> Progress<'a> {
         }
         if let stalled @ [_, ..] = self.stalled().as_slice() {
             text += &format!(
-                "\nSTALLED at {}: start what is down, or `merganser cluster abort`; a disk that never comes back: `merganser cluster preview --lose NAME`",
+                "\nSTALLED at {}: start the nodes that are down, or run `merganser cluster abort`; \
+                     if a disk is permanently lost, run `merganser cluster preview --lose NAME`",
                 stalled.join(", ")
             );
         }
-        text + &self.refusals(0) + &of_queue(self.members)
+        text + &self.refusals(0) + &queue_lines(self.members)
     }
 
-    /// A line for each change that was refused within the last day, but for the `told` latest changes.
-    fn refusals(&self, told: usize) -> String {
+    /// Returns a line for each change that was rejected within the last day, except among the `skip` latest
+    /// changes.
+    fn refusals(&self, skip: usize) -> String {
         let is_shown =
             |ended: &&Move| !ended.refusal.is_empty() && ms_since(ended.since_ms) < REFUSAL_SHOWN_MS;
         self.members
             .ended
             .iter()
-            .skip(told)
+            .skip(skip)
             .filter(is_shown)
-            .map(|ended| format!("\n{}", of_move(ended)))
+            .map(|ended| format!("\n{}", change_line(ended)))
             .collect()
     }
 
@@ -252,29 +255,30 @@ pub(super) fn transfer_json(transfer: &Transfer) -> Value {
     })
 }
 
-/// Asks `nodes` until one of them knows that the change of this plan has ended, and tells how far it is meanwhile.
+/// Polls `nodes` until one of them reports that the change with this plan id has ended. Meanwhile, passes
+/// progress lines to `report`.
 pub(crate) async fn until_ended(
     admin: &Admin,
     nodes: &[NodeStatus],
     plan: &str,
-    tell: impl Fn(&str),
+    report: impl Fn(&str),
 ) -> Result<(Move, Members)> {
     let admin = admin.clone().with_timeout(Duration::from_secs(2));
-    let (mut told, mut heard_at) = (None, Instant::now());
-    while heard_at.elapsed() < SILENCE_MAX {
-        let heard = join_all(nodes.iter().map(|node| admin.status_of(&node.client_address))).await;
-        if let Some(progress) = Progress::of(heard.iter().flatten()) {
-            heard_at = Instant::now();
+    let (mut last_report, mut last_reply_at) = (None, Instant::now());
+    while last_reply_at.elapsed() < SILENCE_MAX {
+        let statuses = join_all(nodes.iter().map(|node| admin.status_of(&node.client_address))).await;
+        if let Some(progress) = Progress::of(statuses.iter().flatten()) {
+            last_reply_at = Instant::now();
             if let Some(ended) = progress.members.ended.iter().find(|ended| ended.plan == plan) {
                 return Ok((ended.clone(), progress.members.clone()));
             }
             let is_news = |moving: &&Move| {
-                told.is_none_or(|(phase, at): (i32, Instant)| {
-                    phase != moving.phase || at.elapsed() > TELL_EVERY
+                last_report.is_none_or(|(phase, at): (i32, Instant)| {
+                    phase != moving.phase || at.elapsed() > REPORT_INTERVAL
                 })
             };
             if let Some(moving) = progress.members.moving.as_ref().filter(is_news) {
-                told = Some((moving.phase, heard_at));
+                last_report = Some((moving.phase, last_reply_at));
                 let of = |node: &str| match progress.transfer(node) {
                     Some(own) if !own.done && own.waits_for.is_empty() => {
                         let left = own.left_ms.map(|ms| format!(", {} left", age(ms))).unwrap_or_default();
@@ -282,19 +286,19 @@ pub(crate) async fn until_ended(
                     }
                     _ => format!("; {node}: {}", progress.state(node)),
                 };
-                tell(&format!(
+                report(&format!(
                     "{}{}",
-                    of_move(moving),
+                    change_line(moving),
                     progress.awaited().into_iter().map(of).collect::<String>()
                 ));
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(Failure::new(
         "unavailable",
-        "no member answers any more",
-        "the change goes on when they are back: `merganser cluster status`",
+        "no member is responding",
+        "the change continues when they are back: `merganser cluster status`",
     )
     .into())
 }
@@ -304,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_that_stands_still_names_who_holds_it_up() {
+    fn a_stalled_change_names_the_members_that_hold_it_up() {
         let moving = Move { phase: Phase::Copy.into(), since_ms: 1, ..Move::default() };
         let members = Members {
             involved: ["a", "b", "c", "d"].map(String::from).into(),
@@ -317,15 +321,15 @@ mod tests {
             transfer: Some(transfer),
             ..StatusReply::default()
         };
-        let heard = [
+        let statuses = [
             status("a", Transfer { done: true, ..Transfer::default() }),
             status("b", Transfer { idle_ms: 90_000, waits_for: vec!["d".into()], ..Transfer::default() }),
             status("c", Transfer { progress: 0.5, ..Transfer::default() }),
         ];
-        let progress = Progress::of(heard.iter()).unwrap();
+        let progress = Progress::of(statuses.iter()).unwrap();
         assert_eq!(
             ["a", "b", "c", "d"].map(|node| progress.state(node)),
-            ["done", "waits for d, since 90 s", "works", "no answer"]
+            ["done", "waiting for d (90 s)", "working", "no answer"]
         );
         assert!(progress.text().contains("STALLED at b, d:"), "{}", progress.text());
     }

@@ -1,6 +1,8 @@
-//! `cluster repair --now`: all replicas are compared at once, and the command ends when they were proven equal.
+//! `cluster repair --now`: runs anti-entropy on all replicas immediately, and waits until they are verified
+//! to be in sync.
 //!
-//! In: nothing. Out: how much was compared, and what was repaired. Absent: the pace, which is `repair.mb_per_s`.
+//! The command prints how many replica pairs were compared and how many keys were repaired. `repair.mb_per_s`
+//! still limits the rate.
 
 use crate::{args::Global, failure::Exit, members, output::Output};
 use anyhow::Result;
@@ -12,19 +14,19 @@ use std::{cell::RefCell, collections::BTreeSet};
 pub(super) async fn run(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
     let all = members::all(&admin).await?;
-    let bar = output.bar(1, "{wide_bar} {pos} of {len} pairs of replicas are proven equal");
+    let bar = output.bar(1, "{wide_bar} {pos} of {len} replica pairs verified in sync");
     let latest = RefCell::new(vec![RepairNowReply::default(); all.len()]);
     let ask = async |index: usize| {
-        let told = |reply: &RepairNowReply| {
+        let on_progress = |reply: &RepairNowReply| {
             let mut latest = latest.borrow_mut();
             latest[index] = reply.clone();
             bar.set_length(latest.iter().map(|reply| reply.total).sum::<u64>().max(1));
             bar.set_position(latest.iter().map(|reply| reply.proven).sum());
         };
-        admin.repair_now(&all[index].client_address, told).await
+        admin.repair_now(&all[index].client_address, on_progress).await
     };
     let asked = join_all((0..all.len()).map(ask));
-    // Empty if the time is over first.
+    // Empty if the timeout expires first.
     let ended = match global.timeout {
         Some(timeout) => tokio::time::timeout(timeout, asked).await.unwrap_or_default(),
         None => asked.await,
@@ -40,13 +42,16 @@ pub(super) async fn run(global: &Global, output: Output) -> Result<Exit> {
     let is_proven = proven == total && !ended.is_empty();
     let text = || {
         let mut text =
-            format!("{proven} of {total} pairs of replicas are proven equal; {keys_sent} keys were repaired");
+            format!("{proven} of {total} replica pairs verified in sync; {keys_sent} keys repaired");
         if !is_proven {
-            text += "\nit goes on without this command; see `merganser cluster repair`";
+            text += "\nthe repair continues in the background; see `merganser cluster repair`";
         }
         if !away.is_empty() {
             let names: Vec<&str> = away.iter().copied().collect();
-            text += &format!("\nnot compared: {} (away); that happens once it is back", names.join(", "));
+            text += &format!(
+                "\nnot compared: {} (unreachable); each is compared once it is back",
+                names.join(", ")
+            );
         }
         text
     };

@@ -1,7 +1,7 @@
-//! `cluster hints | repair | collection | hot`: what the nodes do by themselves.
+//! `cluster hints | repair | collection | hot`: read-only views of the nodes' background work and hot keys.
 //!
-//! In: each node's own words; one that does not answer is named. Out: tables, or JSON with a list
-//! for each node. Absent: any change.
+//! Every node is queried directly, and the output names those that do not respond. The output is a table, or
+//! JSON with an entry for each node.
 
 use super::age;
 use crate::{
@@ -17,11 +17,11 @@ use merganser_client::{
 };
 use serde_json::{Map, Value, json};
 
-/// What each node said, by its name.
+/// Each node's name and its response.
 type Answers<R> = Vec<(String, Result<R, Error>)>;
 
-/// Asks all nodes that the first one to answer knows.
-async fn of_all<R, F>(admin: &Admin, ask: impl Fn(String) -> F) -> Result<Answers<R>>
+/// Queries every node that the first responding node knows.
+async fn query_all<R, F>(admin: &Admin, ask: impl Fn(String) -> F) -> Result<Answers<R>>
 where
     F: Future<Output = Result<R, Error>>,
 {
@@ -32,7 +32,7 @@ where
     Ok(nodes.into_iter().map(|node| node.name).zip(answers).collect())
 }
 
-fn tell<R>(
+fn print_answers<R>(
     answers: &Answers<R>,
     output: Output,
     header: &[&str],
@@ -67,10 +67,10 @@ fn tell<R>(
 
 pub(super) async fn hints(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let answers = of_all(&admin, async |address| admin.hints_of(&address).await).await?;
+    let answers = query_all(&admin, async |address| admin.hints_of(&address).await).await?;
     let rows = |node: &str, reply: &HintsReply| {
         let row = |hints: &merganser_client::proto::HintsFor| {
-            let state = if hints.going_home { "going home" } else { "waiting" };
+            let state = if hints.going_home { "replaying" } else { "waiting" };
             vec![
                 node.to_owned(),
                 hints.target.clone(),
@@ -96,13 +96,20 @@ pub(super) async fn hints(global: &Global, output: Output) -> Result<Exit> {
         };
         reply.targets.iter().map(of).collect()
     };
-    let header = ["KEPT BY", "FOR", "WRITES", "BYTES", "OLDEST", "STATE", "LEFT TO REPAIR"];
-    tell(&answers, output, &header, rows, json, "no node keeps hints: all writes are where they belong")
+    let header = ["HELD BY", "FOR", "WRITES", "BYTES", "OLDEST", "STATE", "LEFT TO REPAIR"];
+    print_answers(
+        &answers,
+        output,
+        &header,
+        rows,
+        json,
+        "no node holds hints: no write is waiting to be replayed",
+    )
 }
 
 pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let answers = of_all(&admin, async |address| admin.repair_of(&address).await).await?;
+    let answers = query_all(&admin, async |address| admin.repair_of(&address).await).await?;
     let rows = |node: &str, reply: &RepairReply| {
         let row = |equality: &merganser_client::proto::Equality| {
             let proven = match equality.proven_equal_ms_ago {
@@ -153,25 +160,25 @@ pub(super) async fn repair(global: &Global, output: Output) -> Result<Exit> {
     };
     let header = [
         "NODE",
-        "AND",
+        "PEER",
         "KEYSPACES",
-        "PROVEN EQUAL",
-        "LAST OF THEM",
+        "VERIFIED IN SYNC",
+        "OLDEST KEYSPACE",
         "RANGES DIFFERING",
         "KEYS SENT",
         "BYTES SENT",
     ];
-    tell(&answers, output, &header, rows, json, "there is no keyspace to compare yet")
+    print_answers(&answers, output, &header, rows, json, "there is no keyspace to compare yet")
 }
 
 pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let answers = of_all(&admin, async |address| admin.collection_of(&address).await).await?;
+    let answers = query_all(&admin, async |address| admin.collection_of(&address).await).await?;
     let rows = |node: &str, reply: &CollectionReply| {
         let state = match reply.waiting_for.as_slice() {
-            _ if reply.looking_back => "looking through all keys".into(),
+            _ if reply.looking_back => "scanning all keys".into(),
             [] => "on".into(),
-            missing => format!("waits for {}", missing.join(", ")),
+            missing => format!("waiting for {}", missing.join(", ")),
         };
         vec![vec![
             node.to_owned(),
@@ -211,12 +218,12 @@ pub(super) async fn collection(global: &Global, output: Output) -> Result<Exit> 
     };
     let header =
         ["NODE", "STATE", "TOMBSTONES", "OLDEST", "LAST ROUND", "COLLECTED", "RETIRED", "REFUSED LATE"];
-    tell(&answers, output, &header, rows, json, "no node answers")
+    print_answers(&answers, output, &header, rows, json, "no node responded")
 }
 
 pub(super) async fn hot(global: &Global, output: Output) -> Result<Exit> {
     let admin = global.admin().await?;
-    let answers = of_all(&admin, async |address| admin.hot_keys_of(&address).await).await?;
+    let answers = query_all(&admin, async |address| admin.hot_keys_of(&address).await).await?;
     let rows = |node: &str, reply: &HotKeysReply| {
         let row = |key: &merganser_client::proto::HotKey| {
             vec![
@@ -242,8 +249,8 @@ pub(super) async fn hot(global: &Global, output: Output) -> Result<Exit> {
         };
         reply.keys.iter().map(of).collect()
     };
-    let header = ["AT", "KEYSPACE", "KEY", "READS/S", "WRITES/S", "SHARE"];
-    tell(&answers, output, &header, rows, json, "no key stands out")
+    let header = ["NODE", "KEYSPACE", "KEY", "READS/S", "WRITES/S", "SHARE"];
+    print_answers(&answers, output, &header, rows, json, "no hot keys")
 }
 
 fn bytes(bytes: u64) -> String {

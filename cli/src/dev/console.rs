@@ -1,40 +1,38 @@
-//! What may be said to a running `merganser dev`.
-//!
-//! In: a line, the names of the nodes. Out: a command, or why it is none. Absent: carrying it out.
+//! Parses the console commands of a running `merganser dev`. The supervisor executes them.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-/// Each pair of nodes takes two ports.
+/// The maximum number of nodes. It is small because each pair of nodes uses two ports.
 pub(super) const NODES_MAX: usize = 16;
 
-/// Shown where somebody types.
-pub(super) const INVITATION: &str =
+/// The usage hint that is shown on an interactive console.
+pub(super) const USAGE_HINT: &str =
     "Type `cut a | b c`, `heal`, `kill a`, `status`, or `help`; Ctrl-C stops the nodes.";
 
 /// Shown for `help`.
 pub(super) const HELP: &str = "\
-  status              the nodes, and how each sees the others
-  cut a | b c         cut every connection between the groups (`cut a`: a from all others)
-  cut silently a | b  the same as a black hole: connections stay open and nothing arrives
-  heal                connect everyone again
-  kill a              kill -9
-  stop a              end it as an operator would, with SIGTERM
-  restart a           start it again (running: stop it first)
-  wipe a              kill it, take its disk away, and start it empty: the others refill it
-  pause a             freeze it with SIGSTOP
-  resume a            let it go on
-  grow 5              invite, start and add nodes until there are so many
-  shrink 3            let the last nodes leave until there are so many
-  help                this list
-  quit                stop all nodes; the data stays";
+status              show the nodes, and how each sees the others
+cut a | b c         partition the network between the groups (`cut a`: a from all others)
+cut silently a | b  partition as a black hole: connections stay open, but nothing arrives
+heal                end the network partition
+kill a              kill the node with SIGKILL
+stop a              stop the node gracefully with SIGTERM
+restart a           start the node again, stopping it first if it is running
+wipe a              kill the node, delete its data and start it empty: the others rebuild it
+pause a             freeze the node with SIGSTOP
+resume a            continue a paused node
+grow 5              invite, start and add nodes until there are this many
+shrink 3            decommission the last nodes until there are this many
+help                show this list
+quit                stop all nodes and keep the data";
 
-/// A command.
+/// A console command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Command {
     Status,
-    /// Which nodes stay together.
-    Cut {
+    /// Partitions the network into groups of nodes that stay connected.
+    Partition {
         groups: Vec<BTreeSet<String>>,
         silent: bool,
     },
@@ -45,15 +43,15 @@ pub(super) enum Command {
     Wipe(String),
     Pause(String),
     Resume(String),
-    /// To so many nodes.
+    /// Grows the cluster to this many nodes.
     Grow(usize),
-    /// To so many nodes.
+    /// Shrinks the cluster to this many nodes.
     Shrink(usize),
     Help,
     Quit,
 }
 
-/// Reads a line; none if it is empty.
+/// Parses a line. Returns `None` if it is empty.
 pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, String> {
     let (word, rest) = match line.trim().split_once(char::is_whitespace) {
         Some((word, rest)) => (word, rest.trim()),
@@ -65,7 +63,7 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
     };
     let alone = |command: Command| match rest {
         "" => Ok(Some(command)),
-        _ => Err(format!("`{word}` stands alone")),
+        _ => Err(format!("`{word}` takes no arguments")),
     };
     let count = |make: fn(usize) -> Command, allowed: Range<usize>| match rest.parse() {
         Ok(count) if allowed.contains(&count) => Ok(Some(make(count))),
@@ -75,7 +73,7 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
     match word.to_ascii_lowercase().as_str() {
         "" => Ok(None),
         "status" => alone(Command::Status),
-        "cut" => cut(rest, nodes).map(Some),
+        "cut" => parse_partition(rest, nodes).map(Some),
         "heal" => alone(Command::Heal),
         "kill" => node(Command::Kill),
         "stop" => node(Command::Stop),
@@ -87,11 +85,11 @@ pub(super) fn parse(line: &str, nodes: &[String]) -> Result<Option<Command>, Str
         "shrink" => count(Command::Shrink, 1..nodes.len()),
         "help" | "?" => alone(Command::Help),
         "quit" | "exit" => alone(Command::Quit),
-        _ => Err(format!("`{word}` is no command; `help` lists them")),
+        _ => Err(format!("unknown command `{word}`; `help` lists the commands")),
     }
 }
 
-fn cut(rest: &str, nodes: &[String]) -> Result<Command, String> {
+fn parse_partition(rest: &str, nodes: &[String]) -> Result<Command, String> {
     let (silent, rest) = match rest.strip_prefix("silently") {
         Some(rest) => (true, rest),
         None => (false, rest),
@@ -110,18 +108,18 @@ fn cut(rest: &str, nodes: &[String]) -> Result<Command, String> {
             group.insert(node.clone());
         }
         if group.is_empty() {
-            return Err("a side of the cut is empty; say for example `cut a | b c`".into());
+            return Err("a side of the partition is empty; try for example `cut a | b c`".into());
         }
         groups.push(group);
     }
     if groups.len() == 1 && !unnamed.is_empty() {
         groups.push(unnamed.iter().map(|node| (*node).clone()).collect());
     } else if groups.len() == 1 {
-        return Err("nothing is on the other side".into());
+        return Err("no node is left for the other side".into());
     } else if let Some(node) = unnamed.first() {
-        return Err(format!("on which side is `{node}`?"));
+        return Err(format!("`{node}` must be on one of the sides"));
     }
-    Ok(Command::Cut { groups, silent })
+    Ok(Command::Partition { groups, silent })
 }
 
 #[cfg(test)]
@@ -135,7 +133,7 @@ mod tests {
 
     fn sides(groups: &[&[&str]], silent: bool) -> Result<Option<Command>, &'static str> {
         let set = |group: &&[&str]| group.iter().map(|name| (*name).to_owned()).collect();
-        Ok(Some(Command::Cut { groups: groups.iter().map(set).collect(), silent }))
+        Ok(Some(Command::Partition { groups: groups.iter().map(set).collect(), silent }))
     }
 
     #[test]
@@ -148,23 +146,23 @@ mod tests {
         check("quit", Ok(Some(Command::Quit)));
         check("kill", Err("`kill` needs one of the nodes a, b, c"));
         check("kill d", Err("`kill` needs one of the nodes a, b, c"));
-        check("heal a", Err("`heal` stands alone"));
-        check("explode", Err("`explode` is no command; `help` lists them"));
+        check("heal a", Err("`heal` takes no arguments"));
+        check("explode", Err("unknown command `explode`; `help` lists the commands"));
     }
 
     #[test]
-    fn a_cut_names_every_node_once_or_one_side_only() {
+    fn a_partition_names_every_node_once_or_one_side_only() {
         check("cut a | b c", sides(&[&["a"], &["b", "c"]], false));
         check("cut b,c|a", sides(&[&["b", "c"], &["a"]], false));
         check("cut a|b|c", sides(&[&["a"], &["b"], &["c"]], false));
         check("cut b", sides(&[&["b"], &["a", "c"]], false));
         check("cut silently a | b c", sides(&[&["a"], &["b", "c"]], true));
-        check("cut", Err("a side of the cut is empty; say for example `cut a | b c`"));
-        check("cut a |", Err("a side of the cut is empty; say for example `cut a | b c`"));
+        check("cut", Err("a side of the partition is empty; try for example `cut a | b c`"));
+        check("cut a |", Err("a side of the partition is empty; try for example `cut a | b c`"));
         check("cut a | a b", Err("`a` cannot be on two sides"));
-        check("cut a | b", Err("on which side is `c`?"));
+        check("cut a | b", Err("`c` must be on one of the sides"));
         check("cut a | x", Err("there is no node `x`, only a, b, c"));
-        check("cut a b c", Err("nothing is on the other side"));
+        check("cut a b c", Err("no node is left for the other side"));
     }
 
     #[test]

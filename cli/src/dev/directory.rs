@@ -1,26 +1,25 @@
-//! The directory of a `merganser dev`: which nodes, which ports, which secret, and where each node
-//! keeps its files.
+//! The directory of a `merganser dev` cluster: its nodes, ports and secret, and each node's files.
 //!
 //! ```text
 //!   merganser-data/
 //!     console         a socket for commands from other terminals
-//!     dev.lock        held while a supervisor runs; its process id inside
+//!     dev.lock        locked while a supervisor runs; contains its process id
 //!     dev.toml        nodes, ports, secret: read by the next `merganser dev`
-//!     authority/      signs the certificates
+//!     authority/      the certificate authority
 //!     client/         certificates for clients: their --tls
-//!     a/node.toml     the node's configuration, written anew at each start
-//!     a/tls/          the node's certificates, made anew at each start
+//!     a/node.toml     the node's configuration, rewritten at each start
+//!     a/tls/          the node's certificates, reissued at each start
 //!     a/data/         the node's storage
-//!     a/log           what the node said
-//!     a/pid           its process
+//!     a/log           the node's output
+//!     a/pid           the node's process id
 //! ```
 //!
-//! In: a path and wishes. Out: a plan that is on disk. Absent: processes, connections.
+//! [`Directory::open`] locks the directory, assigns ports and saves the result. It starts no processes.
 
 use crate::cert::{Authority, Certificates, local_addresses, new_secret};
 use crate::failure::Failure;
 use crate::serve::{PEER_PORT_OFFSET, PORT_DEFAULT};
-use crate::whole_file::{self, For};
+use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, bail};
 use merganser_core::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
@@ -37,78 +36,79 @@ use std::{
 /// The name of the cluster, and of its one zone.
 pub(super) const CLUSTER: &str = "dev";
 const AUTHORITY: &str = "authority";
-/// They name the principal who may do everything once there is one, so that nothing here ever needs a token.
-const OF_CLIENTS: &str = "client";
+/// The subdirectory for the client certificates. They identify the first operator, who may do everything once
+/// users exist, so that no `dev` command ever needs an access token.
+const CLIENT_DIR: &str = "client";
 const NODES_DEFAULT: u16 = 3;
-/// The ports where nodes tell their figures lie this far above client ports.
+/// The offset from a node's client port to its admin port, which serves its metrics.
 const ADMIN_PORT_OFFSET: u16 = 200;
-/// Below the ports that systems give to outgoing connections, so that a port stays free while its
-/// node is down.
+/// The range for randomly chosen ports. It is below the ephemeral ports of outgoing connections, so that a
+/// port stays free while its node is down.
 const ANY_PORT: std::ops::Range<u16> = 10_000..30_000;
 
-/// A node's place.
+/// A node's name and ports, as saved in `dev.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Place {
+pub(super) struct NodeSpec {
     pub(super) name: String,
     client_port: u16,
     peer_port: u16,
-    /// None yet in the plan of an older release.
+    /// 0 if the file was written by an older release.
     #[serde(default)]
     admin_port: u16,
-    /// The version that has invited it; None of a founder.
+    /// The metadata version at which the node was invited; `None` for a founder.
     invited_at: Option<u64>,
 }
 
-/// `dev.toml`.
+/// The contents of `dev.toml`.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Plan {
-    /// Shared by the nodes, in hex.
+    /// The cluster secret, in hex.
     secret: String,
-    node: Vec<Place>,
+    node: Vec<NodeSpec>,
 }
 
-/// A port that something else holds.
+/// A port that was in use, and the port that replaces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Moved {
-    /// Whose, for people.
+pub(super) struct ReassignedPort {
+    /// The port's purpose and node, for display.
     pub(super) what: String,
     pub(super) wanted: u16,
     pub(super) port: u16,
 }
 
-/// The directory, locked.
+/// The cluster's directory, locked by this process.
 #[derive(Debug)]
 pub(super) struct Directory {
     path: PathBuf,
     plan: Plan,
-    moved: Vec<Moved>,
+    moved: Vec<ReassignedPort>,
     resumed: bool,
     has_tls: bool,
     /// Unlocked when dropped.
     _lock: File,
 }
 
-impl Place {
-    /// For clients.
+impl NodeSpec {
+    /// Returns the address for clients.
     pub(super) fn client(&self) -> SocketAddr {
         local(self.client_port)
     }
 
-    /// For the other nodes.
+    /// Returns the address for other nodes.
     pub(super) fn peer(&self) -> SocketAddr {
         local(self.peer_port)
     }
 
-    /// For whoever watches the node.
+    /// Returns the address of the admin HTTP endpoint.
     pub(super) fn admin(&self) -> SocketAddr {
         local(self.admin_port)
     }
 }
 
 impl Directory {
-    /// Opens or creates it. What it already holds must agree with `nodes`.
+    /// Opens or creates the directory. If it already holds a cluster, its size must match `nodes`.
     pub(super) fn open(
         path: &Path,
         nodes: Option<u16>,
@@ -122,7 +122,11 @@ impl Directory {
         let found = match merganser_text::read(&file, merganser_text::SMALL_FILE_BYTES_MAX) {
             Ok(text) => Some(Plan::parse(&text).map_err(|error| {
                 let what = format!("{} is damaged: {error}", file.display());
-                Failure::new("dev_directory", what, "mend it, or choose another --dir; the data is untouched")
+                Failure::new(
+                    "dev_directory",
+                    what,
+                    "fix the file, or choose another --dir; the data is untouched",
+                )
             })?),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
             Err(error) => return Err(error).with_context(|| format!("failed to read {}", file.display())),
@@ -137,12 +141,13 @@ impl Directory {
             let hint = "leave --nodes out, or choose another --dir";
             return Err(Failure::new("dev_directory", what, hint).into());
         }
-        let moved = plan.settle_ports(base_port, is_free)?;
+        let moved = plan.assign_ports(base_port, is_free)?;
         let directory = Directory { path, plan, moved, resumed, has_tls, _lock: lock };
         directory.save()?;
-        // Nodes would follow a node on another port to that port, past the links at which the cluster is cut.
+        // Forget learned peer addresses. Otherwise, nodes would dial a peer whose port has changed directly,
+        // and bypass the proxies that implement network partitions.
         for place in &directory.plan.node {
-            merganser_server::forget_addresses(&directory.data_of(&place.name))
+            merganser_server::forget_addresses(&directory.data_dir(&place.name))
                 .with_context(|| format!("failed to reset the addresses of {}", place.name))?;
         }
         directory.certify()?;
@@ -153,12 +158,12 @@ impl Directory {
         whole_file::replace(
             &self.path.join("dev.toml"),
             toml::to_string_pretty(&self.plan)?.as_bytes(),
-            For::Owner,
+            ReadableBy::Owner,
         )
     }
 
-    /// A place for one more node, with ports above those of the last one.
-    pub(super) fn next_place(&self) -> anyhow::Result<Place> {
+    /// Returns a name and ports for one more node. The ports are above those of the last node.
+    pub(super) fn next_spec(&self) -> anyhow::Result<NodeSpec> {
         let last = self.plan.node.last().context("the cluster has no node")?;
         let is_taken = |name: &String| self.plan.node.iter().any(|place| place.name == *name);
         let name = ('a'..='z').map(String::from).find(|name| !is_taken(name)).context("no name is left")?;
@@ -175,23 +180,23 @@ impl Directory {
         };
         let (client_port, peer_port, admin_port) =
             (above(last.client_port)?, above(last.peer_port)?, above(last.admin_port)?);
-        Ok(Place { name, client_port, peer_port, admin_port, invited_at: None })
+        Ok(NodeSpec { name, client_port, peer_port, admin_port, invited_at: None })
     }
 
-    /// The cluster has invited the node of this place.
-    pub(super) fn add(&mut self, place: Place, invited_at: u64) -> anyhow::Result<Place> {
-        let place = Place { invited_at: Some(invited_at), ..place };
+    /// Records a node that the cluster has invited, and issues its certificate.
+    pub(super) fn add(&mut self, place: NodeSpec, invited_at: u64) -> anyhow::Result<NodeSpec> {
+        let place = NodeSpec { invited_at: Some(invited_at), ..place };
         self.plan.node.push(place.clone());
         self.save()?;
         self.certify_node(&place.name).map(|()| place)
     }
 
-    /// A node has left the cluster: its files go.
+    /// Removes a node that has left the cluster, and deletes its files.
     pub(super) fn remove(&mut self, name: &str) -> anyhow::Result<()> {
         self.plan.node.retain(|place| place.name != name);
         self.save()?;
-        let home = self.of_node(name);
-        fs::remove_dir_all(&home).with_context(|| format!("failed to remove {}", home.display()))
+        let node_dir = self.node_dir(name);
+        fs::remove_dir_all(&node_dir).with_context(|| format!("failed to remove {}", node_dir.display()))
     }
 
     fn certify_node(&self, name: &str) -> anyhow::Result<()> {
@@ -207,9 +212,10 @@ impl Directory {
         )
     }
 
-    /// Certificates for all nodes and for clients, by the authority that there is; without TLS none, so that nobody uses them.
+    /// Issues certificates for all nodes and for clients, and creates the certificate authority if there is
+    /// none. Without TLS, it removes the client certificates instead, so that no command uses them.
     fn certify(&self) -> anyhow::Result<()> {
-        let clients = self.path.join(OF_CLIENTS);
+        let clients = self.path.join(CLIENT_DIR);
         if !self.has_tls {
             return match fs::remove_dir_all(&clients) {
                 Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -232,53 +238,54 @@ impl Directory {
         Ok(())
     }
 
-    /// What clients need to speak with the nodes; None: plaintext.
-    pub(super) fn of_clients(&self) -> Option<PathBuf> {
-        self.has_tls.then(|| self.path.join(OF_CLIENTS))
+    /// Returns the directory with the client certificates, or `None` for plaintext.
+    pub(super) fn client_tls_dir(&self) -> Option<PathBuf> {
+        self.has_tls.then(|| self.path.join(CLIENT_DIR))
     }
 
     fn certificates_of(&self, name: &str) -> PathBuf {
-        self.of_node(name).join("tls")
+        self.node_dir(name).join("tls")
     }
 
-    /// Where it is.
+    /// Returns the directory's path.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether there was a cluster in it before.
+    /// Returns whether the directory already held a cluster.
     pub(super) fn resumed(&self) -> bool {
         self.resumed
     }
 
-    /// All nodes, by name.
-    pub(super) fn places(&self) -> &[Place] {
+    /// Returns all nodes.
+    pub(super) fn specs(&self) -> &[NodeSpec] {
         &self.plan.node
     }
 
-    /// Ports that are not the ones that were wished for.
-    pub(super) fn moved(&self) -> &[Moved] {
+    /// Returns the ports that differ from the requested ones.
+    pub(super) fn reassigned_ports(&self) -> &[ReassignedPort] {
         &self.moved
     }
 
-    /// The files of a node.
-    pub(super) fn of_node(&self, name: &str) -> PathBuf {
+    /// Returns the directory of node `name`.
+    pub(super) fn node_dir(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// Where `name` keeps its data.
-    pub(super) fn data_of(&self, name: &str) -> PathBuf {
-        self.of_node(name).join("data")
+    /// Returns the data directory of node `name`.
+    pub(super) fn data_dir(&self, name: &str) -> PathBuf {
+        self.node_dir(name).join("data")
     }
 
-    /// Writes `node`'s configuration, in which each peer has the address that `peer_address` tells.
+    /// Writes the configuration file of `node` and returns its path. `peer_address` gives the address at
+    /// which it dials each peer.
     pub(super) fn write_config(
         &self,
-        node: &Place,
-        peer_address: impl Fn(&Place) -> SocketAddr,
+        node: &NodeSpec,
+        peer_address: impl Fn(&NodeSpec) -> SocketAddr,
     ) -> anyhow::Result<PathBuf> {
-        let home = self.of_node(&node.name);
-        let member = |place: &Place| Member {
+        let node_dir = self.node_dir(&node.name);
+        let member = |place: &NodeSpec| Member {
             name: place.name.clone(),
             client_address: place.client(),
             peer_address: if place == node { place.peer() } else { peer_address(place) },
@@ -289,7 +296,7 @@ impl Directory {
             node: NodePart { name: &node.name, zone: CLUSTER, weight: 1.0, invited_at: node.invited_at },
             listen: ListenPart { client: node.client(), peer: node.peer(), admin: node.admin() },
             tls: self.has_tls.then(|| TlsPart { dir: self.certificates_of(&node.name) }),
-            storage: StoragePart { dir: self.data_of(&node.name) },
+            storage: StoragePart { dir: self.data_dir(&node.name) },
             cluster: ClusterPart {
                 name: CLUSTER,
                 secret: &self.plan.secret,
@@ -302,16 +309,16 @@ impl Directory {
                     .collect(),
             },
         };
-        fs::create_dir_all(&home).with_context(|| format!("failed to create {}", home.display()))?;
-        let file = home.join("node.toml");
-        whole_file::replace(&file, toml::to_string(&config)?.as_bytes(), For::Owner)?;
+        fs::create_dir_all(&node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
+        let file = node_dir.join("node.toml");
+        whole_file::replace(&file, toml::to_string(&config)?.as_bytes(), ReadableBy::Owner)?;
         Ok(file)
     }
 }
 
 impl Plan {
     fn fresh(nodes: u16) -> Plan {
-        let node = ('a'..='z').take(nodes.into()).map(|name| Place {
+        let node = ('a'..='z').take(nodes.into()).map(|name| NodeSpec {
             name: name.to_string(),
             client_port: 0,
             peer_port: 0,
@@ -326,17 +333,18 @@ impl Plan {
         let names: BTreeSet<&str> = plan.node.iter().map(|place| place.name.as_str()).collect();
         let named = |name: &&str| name.len() == 1 && name.starts_with(|c: char| c.is_ascii_lowercase());
         if names.is_empty() || names.len() != plan.node.len() || !names.iter().all(named) {
-            bail!("its nodes are not called a, b, c and so on");
+            bail!("its nodes are not named a, b, c and so on");
         }
         Ok(plan)
     }
 
-    /// Gives every node two ports: those wished for, those it had, or the next free ones.
-    fn settle_ports(
+    /// Assigns every node its client, peer and admin ports: the requested ones, the saved ones, or the next
+    /// free ones. Returns the ports that had to change.
+    fn assign_ports(
         &mut self,
         base: Option<u16>,
         is_free: impl Fn(u16) -> bool,
-    ) -> anyhow::Result<Vec<Moved>> {
+    ) -> anyhow::Result<Vec<ReassignedPort>> {
         let any = base == Some(0);
         let base = match base {
             Some(0) => Some(rand::rng().random_range(ANY_PORT)),
@@ -346,24 +354,28 @@ impl Plan {
         let mut given = BTreeSet::new();
         let mut moved = Vec::new();
         for (index, place) in (0..).zip(&mut self.node) {
-            let wishes = [
+            let ports = [
                 ("clients", 0, &mut place.client_port),
                 ("peers", PEER_PORT_OFFSET, &mut place.peer_port),
-                ("figures", ADMIN_PORT_OFFSET, &mut place.admin_port),
+                ("metrics", ADMIN_PORT_OFFSET, &mut place.admin_port),
             ];
-            for (whose, offset, port) in wishes {
+            for (whose, offset, port) in ports {
                 let wanted = match (base, *port) {
                     (None, 0) => PORT_DEFAULT + offset + index,
                     (None, held) => held,
                     (Some(base), _) => base
                         .checked_add(offset + index)
-                        .with_context(|| format!("--base-port {base} leaves no room for the nodes' ports"))?,
+                        .with_context(|| format!("--base-port {base} is too high for the nodes' ports"))?,
                 };
                 let found = (wanted..=u16::MAX).find(|port| !given.contains(port) && is_free(*port));
-                *port = found.with_context(|| format!("no port from {wanted} on is free"))?;
+                *port = found.with_context(|| format!("no port at or above {wanted} is free"))?;
                 given.insert(*port);
                 if *port != wanted && !any {
-                    moved.push(Moved { what: format!("{} of {}", whose, place.name), wanted, port: *port });
+                    moved.push(ReassignedPort {
+                        what: format!("{} of {}", whose, place.name),
+                        wanted,
+                        port: *port,
+                    });
                 }
             }
         }
@@ -386,8 +398,8 @@ fn lock(path: &Path) -> anyhow::Result<File> {
             let mut holder = String::new();
             let _ = lock.read_to_string(&mut holder);
             let (holder, path) = (holder.trim(), path.display());
-            let what = format!("another `merganser dev` (process {holder}) runs on {path}");
-            let hint = "talk to its nodes, or choose another --dir";
+            let what = format!("another `merganser dev` (process {holder}) is running in {path}");
+            let hint = "use its nodes, or choose another --dir";
             return Err(Failure::new("dev_directory", what, hint).into());
         }
         Err(TryLockError::Error(error)) => {
@@ -407,7 +419,7 @@ fn is_free(port: u16) -> bool {
     TcpListener::bind(local(port)).is_ok()
 }
 
-/// As `merganser serve --config FILE` reads it.
+/// A node's configuration file, as `merganser serve --config FILE` reads it.
 #[derive(Serialize)]
 struct NodeConfig<'a> {
     node: NodePart<'a>,

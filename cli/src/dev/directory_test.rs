@@ -1,4 +1,5 @@
-//! The plan of a directory: ports, resuming, refusing. Real directories, no processes.
+//! Tests of `directory`: port assignment, resuming a cluster, and errors. They use real directories, but no
+//! processes.
 
 use super::*;
 
@@ -9,48 +10,48 @@ fn ports(plan: &Plan) -> Vec<(u16, u16)> {
 #[test]
 fn ports_follow_the_base_and_step_over_taken_ones() {
     let mut plan = Plan::fresh(3);
-    let moved = plan.settle_ports(None, |port| port != 7402).unwrap();
+    let moved = plan.assign_ports(None, |port| port != 7402).unwrap();
     assert_eq!(ports(&plan), [(7401, 7501), (7403, 7502), (7404, 7503)]);
-    let told = |what: &str, wanted, port| Moved { what: what.into(), wanted, port };
-    assert_eq!(moved, [told("clients of b", 7402, 7403), told("clients of c", 7403, 7404)]);
+    let reassigned = |what: &str, wanted, port| ReassignedPort { what: what.into(), wanted, port };
+    assert_eq!(moved, [reassigned("clients of b", 7402, 7403), reassigned("clients of c", 7403, 7404)]);
 }
 
 #[test]
-fn a_plan_keeps_its_ports_unless_another_base_is_wished_for() {
+fn a_plan_keeps_its_ports_unless_another_base_is_requested() {
     let mut plan = Plan::fresh(2);
-    plan.settle_ports(Some(9000), |_| true).unwrap();
-    assert_eq!(plan.settle_ports(None, |_| true).unwrap(), []);
+    plan.assign_ports(Some(9000), |_| true).unwrap();
+    assert_eq!(plan.assign_ports(None, |_| true).unwrap(), []);
     assert_eq!(ports(&plan), [(9000, 9100), (9001, 9101)]);
-    plan.settle_ports(Some(9200), |_| true).unwrap();
+    plan.assign_ports(Some(9200), |_| true).unwrap();
     assert_eq!(ports(&plan), [(9200, 9300), (9201, 9301)]);
 }
 
 #[test]
 fn base_port_zero_means_any_and_is_never_a_surprise() {
     let mut plan = Plan::fresh(16);
-    assert_eq!(plan.settle_ports(Some(0), |port| port % 2 == 0).unwrap(), []);
+    assert_eq!(plan.assign_ports(Some(0), |port| port % 2 == 0).unwrap(), []);
     let all: BTreeSet<u16> = ports(&plan).into_iter().flat_map(|(client, peer)| [client, peer]).collect();
     assert_eq!(all.len(), 32);
     assert!(all.iter().all(|port| port % 2 == 0));
 }
 
 #[test]
-fn a_base_port_without_room_above_it_is_refused() {
-    let refused = Plan::fresh(3).settle_ports(Some(65_500), |_| true).unwrap_err();
-    assert_eq!(refused.to_string(), "--base-port 65500 leaves no room for the nodes' ports");
+fn a_base_port_that_is_too_high_is_refused() {
+    let refused = Plan::fresh(3).assign_ports(Some(65_500), |_| true).unwrap_err();
+    assert_eq!(refused.to_string(), "--base-port 65500 is too high for the nodes' ports");
 }
 
 #[test]
 fn a_directory_is_resumed_with_its_secret_and_refuses_another_number_of_nodes() {
     let dir = tempfile::tempdir().unwrap();
     let first = Directory::open(dir.path(), Some(2), Some(0), true).unwrap();
-    let (secret, places) = (first.plan.secret.clone(), first.places().to_vec());
+    let (secret, places) = (first.plan.secret.clone(), first.specs().to_vec());
     assert!(!first.resumed());
     drop(first);
 
     let second = Directory::open(dir.path(), None, None, true).unwrap();
     assert!(second.resumed());
-    assert_eq!((&second.plan.secret, second.places()), (&secret, places.as_slice()));
+    assert_eq!((&second.plan.secret, second.specs()), (&secret, places.as_slice()));
     assert_eq!(secret.len(), 64);
     drop(second);
 
@@ -88,16 +89,16 @@ fn a_node_dials_its_peers_where_it_is_told_and_only_the_owner_reads_the_secret()
     use std::os::unix::fs::PermissionsExt as _;
     let dir = tempfile::tempdir().unwrap();
     let directory = Directory::open(dir.path(), Some(2), Some(0), true).unwrap();
-    let [a, b] = directory.places() else { unreachable!("two were asked for") };
+    let [a, b] = directory.specs() else { unreachable!("two were asked for") };
     let proxy = local(4);
     let file = directory.write_config(a, |_| proxy).unwrap();
     assert_eq!(fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
 
     let config: toml::Value = toml::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let members = config["cluster"]["members"].as_array().unwrap();
-    let told = |member: &toml::Value, field: &str| member[field].as_str().unwrap().to_owned();
-    assert_eq!(told(&members[0], "peer_address"), a.peer().to_string());
-    assert_eq!(told(&members[1], "peer_address"), proxy.to_string());
-    assert_eq!(told(&members[1], "client_address"), b.client().to_string());
+    let field_of = |member: &toml::Value, field: &str| member[field].as_str().unwrap().to_owned();
+    assert_eq!(field_of(&members[0], "peer_address"), a.peer().to_string());
+    assert_eq!(field_of(&members[1], "peer_address"), proxy.to_string());
+    assert_eq!(field_of(&members[1], "client_address"), b.client().to_string());
     assert_eq!(config["cluster"]["secret"].as_str(), Some(directory.plan.secret.as_str()));
 }

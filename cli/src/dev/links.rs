@@ -1,13 +1,12 @@
-//! Links: what every byte between two nodes goes through, so that it can be cut for real.
+//! TCP proxies that carry all traffic between the nodes, so that `dev` can create real network partitions.
 //!
 //! ```text
 //!   node a ──▶ listener a→b ──▶ node b's peer port      one listener for each directed pair
 //! ```
 //!
-//! In: where each node listens for its peers. Out: for each directed pair an address to give to
-//! the one that dials. A cut link is either *closed* (connections break, new ones are dropped) or
-//! *silent* (connections stay, bytes wait: what a lost route or a firewall does). Absent: delay,
-//! loss and reordering, which the simulator does better.
+//! Each node is configured with the proxy addresses of its peers. A partitioned link is either *closed*
+//! (connections break, and new ones are dropped) or *silent* (connections stay open and bytes are held back,
+//! as with a lost route or a firewall). Delay, loss and reordering are left to the simulator.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -22,7 +21,8 @@ use tokio::{
 };
 
 const BUFFER_BYTES: usize = 64 << 10;
-/// Whoever dials a node at the address of its invitation. No node has this name, so it is on no side of a cut.
+/// The source name of the link at a node's invitation address, which any member may dial. No node has this
+/// name, so it is on no side of a network partition.
 const ANYBODY: &str = "";
 
 /// What happens to bytes on a link.
@@ -33,10 +33,10 @@ pub(super) enum Traffic {
     Silent,
 }
 
-/// A directed pair: who dials, who is dialled.
+/// A directed pair of nodes: the one that dials, and the one that is dialled.
 pub(super) type Pair = (String, String);
 
-/// All links of a cluster. Dropping it ends them.
+/// All links of a cluster. Dropping it closes them.
 #[derive(Debug)]
 pub(super) struct Links {
     links: BTreeMap<Pair, Link>,
@@ -63,12 +63,12 @@ impl Links {
     /// Opens a link for each directed pair of `nodes` (name, peer address).
     pub(super) async fn open(nodes: &[(String, SocketAddr)]) -> io::Result<Links> {
         let mut links = Links { links: BTreeMap::new() };
-        links.follow(nodes).await?;
+        links.set_nodes(nodes).await?;
         Ok(links)
     }
 
-    /// The nodes are these from now on. Links between those that stay are not touched.
-    pub(super) async fn follow(&mut self, nodes: &[(String, SocketAddr)]) -> io::Result<()> {
+    /// Opens and closes links to match `nodes`. Links between nodes that remain are left untouched.
+    pub(super) async fn set_nodes(&mut self, nodes: &[(String, SocketAddr)]) -> io::Result<()> {
         let stays = |name: &String| name == ANYBODY || nodes.iter().any(|(node, _)| node == name);
         self.links
             .extract_if(.., |(from, to), _| !stays(from) || !stays(to))
@@ -82,7 +82,8 @@ impl Links {
         Ok(())
     }
 
-    /// The address for a node's invitation. All earlier members dial it when they have no link, so every cut cuts it.
+    /// Opens a link to an invited node, and returns the address for its invitation. All earlier members dial
+    /// that address when they have no connection, so every network partition blocks this link.
     pub(super) async fn invite(&mut self, name: &str, target: SocketAddr) -> io::Result<SocketAddr> {
         let link = Link::open(target).await?;
         let address = link.address;
@@ -92,12 +93,12 @@ impl Links {
         Ok(address)
     }
 
-    /// Where `from` dials to reach `to`.
+    /// Returns the address that `from` dials to reach `to`.
     pub(super) fn address(&self, from: &str, to: &str) -> Option<SocketAddr> {
         self.links.get(&(from.to_owned(), to.to_owned())).map(|link| link.address)
     }
 
-    /// Gives every pair its traffic.
+    /// Sets the state of every link to the result of `traffic` for its pair.
     pub(super) fn set(&self, traffic: impl Fn(&str, &str) -> Traffic) {
         for ((from, to), link) in &self.links {
             link.traffic.send_if_modified(|now| {
@@ -119,20 +120,20 @@ impl Drop for Links {
 async fn accept(listener: TcpListener, target: SocketAddr, traffic: watch::Receiver<Traffic>) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => drop(tokio::spawn(carry(stream, target, traffic.clone()))),
-            // Out of descriptors, or a connection that broke while it waited: others go on.
+            Ok((stream, _)) => drop(tokio::spawn(proxy(stream, target, traffic.clone()))),
+            // The process is out of file descriptors, or a pending connection broke. Keep accepting others.
             Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
         }
     }
 }
 
-/// Carries one connection until an end closes or the link is cut.
-async fn carry(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Receiver<Traffic>) {
+/// Proxies one connection until either end closes it or the link is closed.
+async fn proxy(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Receiver<Traffic>) {
     let mut pumped = traffic.clone();
     let both = async {
-        flows(&mut pumped).await?;
+        wait_until_flowing(&mut pumped).await?;
         let onward = TcpStream::connect(target).await?;
-        // Small frames wait for nobody; failing to say so only costs time.
+        // Send small frames without delay. If this fails, it only costs latency.
         let _ = (dialled.set_nodelay(true), onward.set_nodelay(true));
         let (from_dialled, to_dialled) = dialled.into_split();
         let (from_onward, to_onward) = onward.into_split();
@@ -140,7 +141,7 @@ async fn carry(dialled: TcpStream, target: SocketAddr, mut traffic: watch::Recei
         let back = pump(from_onward, to_dialled, pumped);
         tokio::try_join!(there, back).map(|_| ())
     };
-    // How a connection between others ends is theirs to notice.
+    // The nodes detect for themselves how the connection ended, so the result is ignored.
     tokio::select! {
         _ = both => {}
         _ = traffic.wait_for(|now| *now == Traffic::Closed) => {}
@@ -155,7 +156,7 @@ async fn pump(
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = from.read(&mut buffer).await?;
-        flows(&mut traffic).await?;
+        wait_until_flowing(&mut traffic).await?;
         if count == 0 {
             return to.shutdown().await;
         }
@@ -163,8 +164,8 @@ async fn pump(
     }
 }
 
-/// Waits out a silent cut.
-async fn flows(traffic: &mut watch::Receiver<Traffic>) -> io::Result<()> {
+/// Waits until traffic may flow, that is, until a silent network partition ends.
+async fn wait_until_flowing(traffic: &mut watch::Receiver<Traffic>) -> io::Result<()> {
     match traffic.wait_for(|now| *now == Traffic::Flows).await {
         Ok(_) => Ok(()),
         Err(_) => Err(io::ErrorKind::ConnectionAborted.into()),
@@ -189,11 +190,11 @@ mod tests {
         address
     }
 
-    async fn says(stream: &mut TcpStream, word: &[u8; 4]) -> io::Result<bool> {
+    async fn echoes(stream: &mut TcpStream, word: &[u8; 4]) -> io::Result<bool> {
         stream.write_all(word).await?;
-        let mut heard = [0; 4];
-        stream.read_exact(&mut heard).await?;
-        Ok(heard == *word)
+        let mut received = [0; 4];
+        stream.read_exact(&mut received).await?;
+        Ok(received == *word)
     }
 
     #[tokio::test]
@@ -204,15 +205,15 @@ mod tests {
         assert_eq!(links.address("a", "a"), None);
 
         let mut old = TcpStream::connect(address).await.unwrap();
-        assert!(says(&mut old, b"ping").await.unwrap());
+        assert!(echoes(&mut old, b"ping").await.unwrap());
         links.set(|_, _| Traffic::Closed);
-        assert!(says(&mut old, b"ping").await.is_err());
+        assert!(echoes(&mut old, b"ping").await.is_err());
         let mut during = TcpStream::connect(address).await.unwrap();
-        assert!(says(&mut during, b"ping").await.is_err());
+        assert!(echoes(&mut during, b"ping").await.is_err());
 
         links.set(|_, _| Traffic::Flows);
         let mut new = TcpStream::connect(address).await.unwrap();
-        assert!(says(&mut new, b"pong").await.unwrap());
+        assert!(echoes(&mut new, b"pong").await.unwrap());
     }
 
     #[tokio::test]
@@ -220,19 +221,19 @@ mod tests {
         let nodes = [("a".to_owned(), echo().await), ("b".to_owned(), echo().await)];
         let links = Links::open(&nodes).await.unwrap();
         let mut stream = TcpStream::connect(links.address("b", "a").unwrap()).await.unwrap();
-        assert!(says(&mut stream, b"ping").await.unwrap());
+        assert!(echoes(&mut stream, b"ping").await.unwrap());
 
         links.set(|_, _| Traffic::Silent);
         stream.write_all(b"late").await.unwrap();
-        let mut heard = [0; 4];
-        // Every task that could carry the bytes has had its turn many times over.
+        let mut received = [0; 4];
+        // Let every task that could forward the bytes run many times.
         for _ in 0..1_000 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(stream.try_read(&mut heard).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        assert_eq!(stream.try_read(&mut received).unwrap_err().kind(), io::ErrorKind::WouldBlock);
 
         links.set(|_, _| Traffic::Flows);
-        stream.read_exact(&mut heard).await.unwrap();
-        assert_eq!(&heard, b"late");
+        stream.read_exact(&mut received).await.unwrap();
+        assert_eq!(&received, b"late");
     }
 }

@@ -1,9 +1,8 @@
-//! One node as a child process.
+//! Runs one node of `merganser dev` as a child process: starts it, signals it, and reports its exit and the
+//! end of its log.
 //!
-//! In: the executable, the node's files. Out: a running process, signals to it, how it ended, and
-//! its last words. Each child has a process group of its own, so that a Ctrl-C in the terminal
-//! reaches the supervisor alone, which then stops the nodes in order. Absent: what the node says
-//! to others, and when to start it.
+//! Each child has its own process group, so that Ctrl-C in the terminal reaches only the supervisor, which
+//! then stops the nodes gracefully.
 
 use anyhow::{Context as _, bail};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
@@ -21,39 +20,40 @@ use tokio::{
     time::Instant,
 };
 
-/// A log that has grown beyond this when its node starts is set aside as `log.1`.
+/// A log that is larger than this when its node starts is rotated to `log.1`.
 const LOG_BYTES_MAX: u64 = 8 << 20;
-/// Of a log's end, how much is looked at for the last words.
-const LAST_WORDS_BYTES: u64 = 8 << 10;
-const LAST_WORDS_LINES: usize = 12;
-/// How long a node may take to stop before it is killed: longer than it waits for its requests.
-const STOP: Duration = Duration::from_secs(8);
+/// How many bytes at the end of a log are read to get its last lines.
+const LOG_TAIL_BYTES: u64 = 8 << 10;
+const LOG_TAIL_LINES: usize = 12;
+/// How long a node may take to stop before it is killed. This is longer than the node waits for its requests
+/// in flight.
+const STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Whether a node runs.
+/// The state of a node's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum ProcessState {
     Running,
     Paused,
     Stopped,
 }
 
-/// A node's process, or the place for one.
+/// A node's process, which may or may not be running.
 #[derive(Debug)]
 pub(super) struct Process {
-    home: PathBuf,
+    node_dir: PathBuf,
     child: Option<Child>,
     paused: bool,
 }
 
 impl Process {
-    /// Nothing runs yet.
-    pub(super) fn new(home: PathBuf) -> Process {
-        Process { home, child: None, paused: false }
+    /// Creates the handle without starting a process.
+    pub(super) fn new(node_dir: PathBuf) -> Process {
+        Process { node_dir, child: None, paused: false }
     }
 
-    /// Starts it. Requires that it does not run.
+    /// Starts the node, which must not be running.
     pub(super) fn start(&mut self, executable: &Path, config: &Path) -> anyhow::Result<()> {
-        assert!(self.child.is_none(), "a node is started once");
+        assert!(self.child.is_none(), "the node must not be running already");
         let log = self.open_log()?;
         let child = Command::new(executable)
             .arg("serve")
@@ -69,108 +69,112 @@ impl Process {
         let pid = child.id().unwrap_or_default();
         self.child = Some(child);
         self.paused = false;
-        fs::write(self.home.join("pid"), format!("{pid}\n")).context("failed to note the node's process")
+        fs::write(self.node_dir.join("pid"), format!("{pid}\n"))
+            .context("failed to write the node's pid file")
     }
 
-    /// Whether it runs.
-    pub(super) fn condition(&self) -> Condition {
+    /// Returns the state of the process.
+    pub(super) fn state(&self) -> ProcessState {
         match (&self.child, self.paused) {
-            (None, _) => Condition::Stopped,
-            (Some(_), true) => Condition::Paused,
-            (Some(_), false) => Condition::Running,
+            (None, _) => ProcessState::Stopped,
+            (Some(_), true) => ProcessState::Paused,
+            (Some(_), false) => ProcessState::Running,
         }
     }
 
-    /// Its process id, while it runs.
+    /// Returns the process id while the node is running.
     pub(super) fn pid(&self) -> Option<u32> {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// Ready once the process has ended.
+    /// Polls for the exit of the process.
     pub(super) fn poll_exit(&mut self, task: &mut Context<'_>) -> Poll<io::Result<ExitStatus>> {
         let Some(child) = &mut self.child else { return Poll::Pending };
         let exit = std::pin::pin!(child.wait()).poll(task);
         if exit.is_ready() {
-            self.gone();
+            self.mark_exited();
         }
         exit
     }
 
-    /// SIGKILL: nothing is flushed, nobody is told. Returns once it is gone.
+    /// Sends SIGKILL, so that the node flushes nothing and notifies no peer. Returns once the process has
+    /// exited.
     pub(super) async fn kill(&mut self) -> io::Result<()> {
         if let Some(child) = &mut self.child {
             child.kill().await?;
-            self.gone();
+            self.mark_exited();
         }
         Ok(())
     }
 
-    /// Asks it to stop, as an operator would. Goes on in [`Process::stopped`].
-    pub(super) fn ask_to_stop(&mut self) {
-        // A paused process takes the signal only when it goes on.
+    /// Sends SIGTERM for a graceful stop. Call [`Process::stopped`] to wait for the exit.
+    pub(super) fn terminate(&mut self) {
+        // A paused process handles the signal only after it is resumed.
         self.resume();
         self.signal(Signal::TERM);
     }
 
-    /// Returns once it has stopped, or after some seconds and a SIGKILL: then false.
+    /// Waits for the process to exit. If it is still running `STOP_TIMEOUT` after `asked`, kills it and
+    /// returns false.
     pub(super) async fn stopped(&mut self, asked: Instant) -> io::Result<bool> {
         let Some(child) = &mut self.child else { return Ok(true) };
-        match tokio::time::timeout_at(asked + STOP, child.wait()).await {
+        match tokio::time::timeout_at(asked + STOP_TIMEOUT, child.wait()).await {
             Ok(status) => {
                 status?;
-                self.gone();
+                self.mark_exited();
                 Ok(true)
             }
             Err(_) => self.kill().await.map(|()| false),
         }
     }
 
-    /// SIGSTOP. Returns once all threads stand still: on a busy machine they go on for a moment after the signal.
+    /// Sends SIGSTOP and returns once all threads have stopped. On a busy machine they keep running briefly
+    /// after the signal.
     pub(super) async fn pause(&mut self) {
         self.paused = self.signal(Signal::STOP);
         let asked = Instant::now();
-        while self.paused && !self.stands_still() && asked.elapsed() < STOP {
+        while self.paused && !self.is_stopped() && asked.elapsed() < STOP_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
-    /// Whether it has stopped or ended. It is left to be waited for.
-    fn stands_still(&self) -> bool {
+    /// Returns whether the process has stopped or exited, without reaping it.
+    fn is_stopped(&self) -> bool {
         use WaitIdOptions as Wait;
         let options = Wait::STOPPED | Wait::EXITED | Wait::NOHANG | Wait::NOWAIT;
         self.id().is_none_or(|pid| !matches!(waitid(WaitId::Pid(pid), options), Ok(None)))
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(super) fn resume(&mut self) {
         self.signal(Signal::CONT);
         self.paused = false;
     }
 
-    /// The end of its log.
-    pub(super) fn last_words(&self) -> Vec<String> {
+    /// Returns the last lines of the node's log.
+    pub(super) fn log_tail(&self) -> Vec<String> {
         let read = || -> io::Result<Vec<u8>> {
             let mut log = File::open(self.log())?;
             let length = log.metadata()?.len();
-            log.seek(SeekFrom::Start(length.saturating_sub(LAST_WORDS_BYTES)))?;
+            log.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))?;
             let mut end = Vec::new();
-            log.take(LAST_WORDS_BYTES).read_to_end(&mut end)?;
+            log.take(LOG_TAIL_BYTES).read_to_end(&mut end)?;
             Ok(end)
         };
         let end = read().unwrap_or_default();
         let text = String::from_utf8_lossy(&end);
         let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LAST_WORDS_LINES)..].iter().map(|line| (*line).to_owned()).collect()
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].iter().map(|line| (*line).to_owned()).collect()
     }
 
-    /// Where it writes what it says.
+    /// Returns the path of the node's log.
     pub(super) fn log(&self) -> PathBuf {
-        self.home.join("log")
+        self.node_dir.join("log")
     }
 
-    /// Ends a node that an earlier supervisor, killed before it could, left behind. True if there
-    /// was one.
-    pub(super) async fn end_orphan(&self, config: &Path) -> anyhow::Result<bool> {
+    /// Stops a node that an earlier supervisor left running because it was killed. Returns true if there was
+    /// one.
+    pub(super) async fn stop_orphan(&self, config: &Path) -> anyhow::Result<bool> {
         let Some(pid) = self.orphan(config) else { return Ok(false) };
         let asked = Instant::now();
         let _ = kill_process(pid, Signal::CONT);
@@ -178,20 +182,21 @@ impl Process {
         let mut killed = false;
         while self.orphan(config).is_some() {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            if asked.elapsed() > STOP && !killed {
+            if asked.elapsed() > STOP_TIMEOUT && !killed {
                 let _ = kill_process(pid, Signal::KILL);
                 killed = true;
             }
-            if asked.elapsed() > 2 * STOP {
-                bail!("process {} of an earlier run does not end", pid.as_raw_nonzero());
+            if asked.elapsed() > 2 * STOP_TIMEOUT {
+                bail!("process {} of an earlier run does not exit", pid.as_raw_nonzero());
             }
         }
         Ok(true)
     }
 
-    /// The process in the pid file, if it is still this very node: process ids are used again.
+    /// Returns the process id in the pid file, if that process is still this node. Process ids are reused, so
+    /// its command line is checked.
     fn orphan(&self, config: &Path) -> Option<Pid> {
-        let pid: i32 = fs::read_to_string(self.home.join("pid")).ok()?.trim().parse().ok()?;
+        let pid: i32 = fs::read_to_string(self.node_dir.join("pid")).ok()?.trim().parse().ok()?;
         let config = config.as_os_str().as_encoded_bytes();
         let ours = if cfg!(target_os = "linux") {
             fs::read(format!("/proc/{pid}/cmdline")).ok()?.split(|byte| *byte == 0).any(|word| word == config)
@@ -207,15 +212,15 @@ impl Process {
         if ours { Pid::from_raw(pid) } else { None }
     }
 
-    fn gone(&mut self) {
+    fn mark_exited(&mut self) {
         self.child = None;
         self.paused = false;
-        // A stale pid file is only looked at with suspicion: see `orphan`.
-        let _ = fs::remove_file(self.home.join("pid"));
+        // A stale pid file is harmless, because `orphan` verifies it.
+        let _ = fs::remove_file(self.node_dir.join("pid"));
     }
 
-    /// True if there was somebody to tell. The id cannot be another process's: a child that was
-    /// not waited for keeps it.
+    /// Sends a signal, and returns true if there was a process to receive it. The id cannot belong to another
+    /// process, because a child keeps its id until it is reaped.
     fn signal(&self, signal: Signal) -> bool {
         self.id().is_some_and(|pid| kill_process(pid, signal).is_ok())
     }
@@ -227,7 +232,7 @@ impl Process {
     fn open_log(&self) -> anyhow::Result<File> {
         let file = self.log();
         if fs::metadata(&file).is_ok_and(|log| log.len() > LOG_BYTES_MAX) {
-            fs::rename(&file, self.home.join("log.1")).context("failed to set an old log aside")?;
+            fs::rename(&file, self.node_dir.join("log.1")).context("failed to rotate the log")?;
         }
         let mut log = OpenOptions::new()
             .append(true)
@@ -239,21 +244,21 @@ impl Process {
     }
 }
 
-/// What ends the supervisor: Ctrl-C, SIGTERM, a terminal that is closed.
+/// The signals that stop the supervisor: SIGINT (Ctrl-C), SIGTERM and SIGHUP (a closed terminal).
 #[derive(Debug)]
 pub(super) struct Signals {
     streams: [SignalStream; 3],
 }
 
 impl Signals {
-    /// From now on none of them ends the process by itself.
+    /// Installs the handlers. From then on, these signals no longer terminate the process.
     pub(super) fn listen() -> io::Result<Signals> {
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let [interrupt, terminate, hangup] = kinds.map(signal);
         Ok(Signals { streams: [interrupt?, terminate?, hangup?] })
     }
 
-    /// Returns when one arrives.
+    /// Waits for one of the signals.
     pub(super) async fn next(&mut self) {
         std::future::poll_fn(|task| {
             let arrived = self.streams.iter_mut().any(|stream| stream.poll_recv(task).is_ready());

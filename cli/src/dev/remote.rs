@@ -1,7 +1,7 @@
-//! The console of a running `merganser dev`, from another terminal: `merganser dev grow 4`.
+//! Sends console commands to a running `merganser dev` from another terminal, as in `merganser dev grow 4`.
 //!
-//! In: one line on a socket in the cluster's directory, which only its owner may use. Out: what the console would have printed, a JSON
-//! object a line. Absent: what the words mean (`console`).
+//! The client writes one line to a Unix socket in the cluster's directory, which only the file's owner may
+//! use. The supervisor responds with what its console would print, as one JSON object per line.
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -17,28 +17,30 @@ use tokio::sync::mpsc;
 
 const SOCKET: &str = "console";
 const LINE_BYTES_MAX: u64 = 4 << 10;
-/// A terminal that neither says nor takes anything holds the console up for so long.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// The read and write timeout of the socket, which bounds how long an unresponsive terminal can block the
+/// console.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A command from another terminal.
 #[derive(Deserialize, Serialize)]
-pub(super) struct Order {
+pub(super) struct RemoteCommand {
     pub(super) line: String,
-    /// Whether a program listens there.
+    /// Whether that terminal requests JSON output.
     pub(super) json: bool,
 }
 
-/// One event, as that terminal wants it.
+/// One event, formatted for the remote terminal.
 #[derive(Deserialize, Serialize)]
-struct Told {
+struct RemoteEvent {
     text: String,
     is_failure: bool,
 }
 
-/// Orders as they come, each with the terminal that waits for its events. Requires: this process has locked the directory.
-pub(super) fn listen(dir: &Path) -> io::Result<mpsc::Receiver<(Order, UnixStream)>> {
+/// Listens on the console socket, and yields each command with the connection that awaits its events. The
+/// caller must have locked the directory.
+pub(super) fn listen(dir: &Path) -> io::Result<mpsc::Receiver<(RemoteCommand, UnixStream)>> {
     let path = dir.join(SOCKET);
-    // An earlier run has left it.
+    // Remove a socket left by an earlier run.
     let _ = fs::remove_file(&path);
     let listener = UnixListener::bind(&path)?;
     fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
@@ -50,9 +52,9 @@ pub(super) fn listen(dir: &Path) -> io::Result<mpsc::Receiver<(Order, UnixStream
     Ok(orders)
 }
 
-fn read(stream: UnixStream) -> io::Result<(Order, UnixStream)> {
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+fn read(stream: UnixStream) -> io::Result<(RemoteCommand, UnixStream)> {
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut line = String::new();
     BufReader::new((&stream).take(LINE_BYTES_MAX)).read_line(&mut line)?;
     Ok((serde_json::from_str(&line)?, stream))
@@ -62,23 +64,24 @@ fn write(mut stream: &UnixStream, what: &impl Serialize) -> io::Result<()> {
     stream.write_all(&[&serde_json::to_vec(what)?[..], b"\n"].concat())
 }
 
-/// Tells the terminal of an order of one event. A terminal that has gone stops nothing.
-pub(super) fn tell(terminal: &UnixStream, text: String, is_failure: bool) {
-    let _ = write(terminal, &Told { text, is_failure });
+/// Sends one event to the terminal that issued a command. Errors are ignored, because the terminal may have
+/// disconnected.
+pub(super) fn send_event(terminal: &UnixStream, text: String, is_failure: bool) {
+    let _ = write(terminal, &RemoteEvent { text, is_failure });
 }
 
-/// Has the cluster of this directory carry an order out, and prints what it says until that is done.
-pub(super) fn send(dir: &Path, order: &Order, output: Output) -> Result<Exit> {
+/// Sends a command to the cluster in `dir`, and prints its events until the command has finished.
+pub(super) fn send(dir: &Path, order: &RemoteCommand, output: Output) -> Result<Exit> {
     let stream = UnixStream::connect(dir.join(SOCKET)).map_err(|error| {
-        let what = format!("no `merganser dev` answers in {}: {error}", dir.display());
-        Failure::new("not_running", what, "start it in another terminal, or name its --dir")
+        let what = format!("no `merganser dev` is responding in {}: {error}", dir.display());
+        Failure::new("not_running", what, "start it in another terminal, or pass its directory with --dir")
     })?;
     write(&stream, order)?;
     let mut exit = None;
     for line in BufReader::new(stream).lines() {
-        let Told { text, is_failure } = serde_json::from_str(&line?)?;
+        let RemoteEvent { text, is_failure } = serde_json::from_str(&line?)?;
         output.raw(format!("{text}\n").as_bytes())?;
         exit = Some(if is_failure || exit == Some(Exit::Error) { Exit::Error } else { Exit::Ok });
     }
-    exit.context("the cluster has stopped before it answered")
+    exit.context("the cluster stopped before it responded")
 }

@@ -1,39 +1,38 @@
-//! What `merganser dev` says, for people or for programs.
+//! Prints the events of `merganser dev` on standard output.
 //!
-//! In: events. Out: on standard output one JSON object in a line for each, or text with colour
-//! where a terminal reads it. Absent: deciding what happened.
+//! With `--json`, each event is one JSON object on a line. Otherwise it is text, in colour on a terminal.
 
 use crate::output::{Output, table};
 use serde::Serialize;
 use std::{io::IsTerminal as _, os::unix::net::UnixStream, path::Path};
 
-/// Something that a reader may want to know.
+/// An event to report. The variant and field names appear in the JSON output.
 #[derive(Debug, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
 pub(super) enum Event<'a> {
     /// A port was not free.
     PortTaken { what: &'a str, wanted: u16, port: u16 },
-    /// A node of an earlier run still ran and was ended.
+    /// A node of an earlier run was still running, and was stopped.
     OrphanEnded { node: &'a str },
-    /// All nodes answer and see one another.
+    /// All nodes respond and are connected to one another.
     Ready { dir: &'a Path, resumed: bool, tls: Option<&'a Path>, nodes: Vec<Node<'a>> },
-    /// A command was carried out.
+    /// A command succeeded.
     Done { command: &'a str, what: String },
-    /// A command was not.
+    /// A command failed.
     Failed { command: &'a str, error: String },
-    /// The answer to `status`.
-    Status { nodes: Vec<Sight<'a>>, cut: Option<String> },
-    /// The answer to `help`.
+    /// The response to `status`. `cut` is the current network partition, if any.
+    Status { nodes: Vec<NodeSummary<'a>>, cut: Option<String> },
+    /// The response to `help`.
     Help { text: &'a str },
-    /// A node ended that nobody had asked to.
+    /// A node exited unexpectedly. `last_words` holds the last lines of its log.
     Died { node: &'a str, how: String, log: &'a Path, last_words: Vec<String> },
-    /// A line of the story that is being told, or of how far a change is.
+    /// A line of the demo, or of the progress of a membership change.
     Story { line: &'a str },
     /// All nodes have stopped.
     Stopped { dir: &'a Path, killed: Vec<&'a str> },
 }
 
-/// A node for the first look.
+/// A node's addresses and process, as the `Ready` event lists them.
 #[derive(Debug, Serialize)]
 pub(super) struct Node<'a> {
     pub(super) name: &'a str,
@@ -46,32 +45,32 @@ pub(super) struct Node<'a> {
 
 /// A node as `status` shows it.
 #[derive(Debug, Serialize)]
-pub(super) struct Sight<'a> {
+pub(super) struct NodeSummary<'a> {
     pub(super) name: &'a str,
     pub(super) client: String,
     pub(super) condition: &'static str,
     pub(super) pid: Option<u32>,
-    /// Peers that it says are up, and those that it says are not; none if it does not answer.
-    pub(super) sees: Option<Sees>,
+    /// The peers that the node reports as up and as down; `None` if it does not respond.
+    pub(super) sees: Option<PeerLinks>,
 }
 
 /// How a node sees its peers.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Sees {
+pub(super) struct PeerLinks {
     pub(super) up: Vec<String>,
     pub(super) down: Vec<String>,
 }
 
-/// A way to say it.
+/// Formats and prints events.
 #[derive(Debug)]
 pub(super) struct Report {
     json: bool,
     colour: bool,
-    /// Another terminal, whose command is being carried out, and whether a program listens there.
+    /// The connection of the remote terminal whose command is running, and whether it requests JSON.
     pub(super) remote: Option<(UnixStream, bool)>,
 }
 
-/// Terminal colours, by what they stand for.
+/// Terminal colours, named by their meaning.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Tone {
     Title,
@@ -84,44 +83,44 @@ pub(super) enum Tone {
 impl Report {
     pub(super) fn new(out: Output) -> Report {
         let json = out.json;
-        let wished = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-        Report { json, colour: !json && wished && std::io::stdout().is_terminal(), remote: None }
+        let requested = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        Report { json, colour: !json && requested && std::io::stdout().is_terminal(), remote: None }
     }
 
     fn plain(json: bool) -> Report {
         Report { json, colour: false, remote: None }
     }
 
-    /// Whether a program listens.
+    /// Returns whether the output is JSON.
     pub(super) fn json(&self) -> bool {
         self.json
     }
 
-    /// Whether somebody types at a console and reads what it answers.
-    pub(super) fn prompts(&self) -> bool {
+    /// Returns whether the console is interactive.
+    pub(super) fn is_interactive(&self) -> bool {
         !self.json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
     }
 
-    /// Says it.
+    /// Prints an event, and also sends it to the remote terminal, if there is one.
     pub(super) fn event(&self, event: &Event<'_>) {
-        // A program takes each answer for that to its own last command.
+        // A program that reads the JSON output treats each response as the one to its own last command, so
+        // responses to remote commands are not printed.
         let is_answer = matches!(event, Event::Done { .. } | Event::Failed { .. } | Event::Status { .. });
         if !(self.json && is_answer && self.remote.is_some()) {
-            say(&self.words(event));
+            print_line(&self.render(event));
         }
         if let Some((terminal, json)) = &self.remote {
-            super::remote::tell(
+            super::remote::send_event(
                 terminal,
-                Report::plain(*json).words(event),
+                Report::plain(*json).render(event),
                 matches!(event, Event::Failed { .. }),
             );
         }
     }
 
-    fn words(&self, event: &Event<'_>) -> String {
+    fn render(&self, event: &Event<'_>) -> String {
         if self.json {
-            // Strings, numbers, lists: there is nothing in an event that JSON could not hold,
-            // except a path that is no text.
+            // Serialization can fail only for a path that is not UTF-8.
             serde_json::to_string(event)
                 .unwrap_or_else(|error| format!("{{\"event\":\"failed\",\"error\":\"{error}\"}}"))
         } else {
@@ -129,7 +128,7 @@ impl Report {
         }
     }
 
-    /// `text` in a tone, where there are colours.
+    /// Returns `text` in the colour of `tone`, if colour is enabled.
     pub(super) fn paint(&self, tone: Tone, text: &str) -> String {
         if !self.colour {
             return text.to_owned();
@@ -150,10 +149,10 @@ impl Report {
                 format!("Port {wanted} ({what}) is taken; {port} is used instead.")
             }
             Event::OrphanEnded { node } => {
-                format!("Node {node} still ran from an earlier start, and was stopped.")
+                format!("Node {node} was still running from an earlier start, and was stopped.")
             }
             Event::Ready { dir, resumed, tls, nodes } => {
-                let again = if *resumed { " again, with the data that was there" } else { "" };
+                let again = if *resumed { " again, with its existing data" } else { "" };
                 let mut text =
                     self.paint(Tone::Title, &format!("A cluster of {} nodes is up{again}.", nodes.len()));
                 let row = |node: &Node<'_>| {
@@ -164,7 +163,7 @@ impl Report {
                 text.push_str(&format!("\n\n{rows}"));
                 text.push_str(&format!("\n\nData: {}\n", dir.display()));
                 if let Some(first) = nodes.first() {
-                    text.push_str(&format!("Figures, for Prometheus: http://{}/metrics\n", first.admin));
+                    text.push_str(&format!("Prometheus metrics: http://{}/metrics\n", first.admin));
                 }
                 if let Some(tls) = tls {
                     text.push_str(&format!("Clients elsewhere: export MERGANSER_TLS={}\n", tls.display()));
@@ -174,7 +173,7 @@ impl Report {
             Event::Done { what, .. } => self.paint(Tone::Good, what),
             Event::Failed { error, .. } => self.paint(Tone::Bad, error),
             Event::Status { nodes, cut } => {
-                let row = |node: &Sight<'_>| {
+                let row = |node: &NodeSummary<'_>| {
                     let pid = node.pid.map(|pid| pid.to_string()).unwrap_or_default();
                     let sees = match &node.sees {
                         Some(sees) if sees.down.is_empty() => format!("{} up", sees.up.join(", ")),
@@ -184,9 +183,9 @@ impl Report {
                     };
                     vec![node.name.into(), node.client.clone(), node.condition.into(), pid, sees]
                 };
-                let mut text = table(&["node", "clients", "is", "process", "sees"], nodes.iter().map(row));
+                let mut text = table(&["node", "clients", "state", "process", "sees"], nodes.iter().map(row));
                 if let Some(cut) = cut {
-                    text.push_str(&format!("\ncut: {cut}"));
+                    text.push_str(&format!("\nnetwork partition: {cut}"));
                 }
                 text
             }
@@ -212,8 +211,9 @@ impl Report {
     }
 }
 
-/// A reader that has gone away is no reason to leave nodes behind.
-fn say(line: &str) {
+/// Prints a line and ignores errors: a closed standard output must not crash the supervisor and leave nodes
+/// running.
+fn print_line(line: &str) {
     use std::io::Write as _;
     let mut out = std::io::stdout().lock();
     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_death_is_told_with_its_last_words_and_what_to_do() {
+    fn a_crash_is_reported_with_the_log_tail_and_what_to_do() {
         let died = Event::Died {
             node: "b",
             how: "signal: 9 (SIGKILL)".into(),
@@ -244,18 +244,21 @@ mod tests {
 
     #[test]
     fn status_tells_who_sees_whom() {
-        let sight =
-            |name, sees| Sight { name, client: "x:1".into(), condition: "running", pid: Some(7), sees };
+        let summary =
+            |name, sees| NodeSummary { name, client: "x:1".into(), condition: "running", pid: Some(7), sees };
         let sees = |up: &[&str], down: &[&str]| {
             let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
-            Some(Sees { up: own(up), down: own(down) })
+            Some(PeerLinks { up: own(up), down: own(down) })
         };
-        let nodes =
-            vec![sight("a", sees(&[], &["b", "c"])), sight("b", sees(&["c"], &["a"])), sight("c", None)];
+        let nodes = vec![
+            summary("a", sees(&[], &["b", "c"])),
+            summary("b", sees(&["c"], &["a"])),
+            summary("c", None),
+        ];
         let text = plain().text(&Event::Status { nodes, cut: Some("a | b c".into()) });
         let rows: Vec<&str> =
             text.lines().map(|line| line.rsplit("  ").next().unwrap_or(line).trim()).collect();
-        assert_eq!(rows, ["sees", "b, c down", "c up, a down", "(no answer)", "cut: a | b c"]);
+        assert_eq!(rows, ["sees", "b, c down", "c up, a down", "(no answer)", "network partition: a | b c"]);
     }
 
     #[test]

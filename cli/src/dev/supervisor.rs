@@ -1,18 +1,18 @@
-//! The supervisor: starts the nodes, watches them, carries out what the console says, stops them.
+//! The supervisor of `merganser dev`: starts the nodes, watches them, executes console commands, and stops
+//! the nodes.
 //!
-//! In: a directory's plan, lines of standard input. Out: events. One task owns everything here, so
-//! a command is carried out whole before the next one is looked at. Absent: restarting a node that
-//! died by itself; a developer wants to see that.
+//! One task owns all state, so each command finishes before the next one starts. A node that crashes is
+//! deliberately not restarted, because a developer wants to see the crash.
 
 mod resize;
 
 use super::{
     console::{self, Command},
-    directory::{Directory, Place},
+    directory::{Directory, NodeSpec},
     links::{Links, Traffic},
-    process::{Condition, Process, Signals},
+    process::{Process, ProcessState, Signals},
     remote,
-    report::{Event, Node, Report, Sees, Sight},
+    report::{Event, Node, NodeSummary, PeerLinks, Report},
 };
 use anyhow::{Context as _, bail};
 use merganser_client::{Builder, Client, Tls, proto::node_status::Link};
@@ -23,10 +23,10 @@ use std::{
 };
 use tokio::{sync::mpsc, time::Instant};
 
-/// How long all nodes together may take to answer after a start.
-const START: Duration = Duration::from_secs(60);
+/// How long all nodes together may take to respond after a start.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
-/// Lines that may wait while a command is carried out.
+/// How many input lines may queue while a command is running.
 const LINES: usize = 256;
 
 /// Runs a cluster.
@@ -36,31 +36,31 @@ pub(super) struct Supervisor {
     executable: PathBuf,
     report: Report,
     links: Links,
-    /// None: the nodes speak plaintext.
+    /// `None` if the nodes use plaintext.
     tls: Option<Tls>,
-    nodes: Vec<(Place, Process)>,
-    cut: Option<String>,
+    nodes: Vec<(NodeSpec, Process)>,
+    partition: Option<String>,
 }
 
 impl Supervisor {
-    /// Opens the links; starts nothing yet.
+    /// Opens the links, but starts no nodes yet.
     pub(super) async fn new(
         directory: Directory,
         executable: PathBuf,
         report: Report,
     ) -> anyhow::Result<Supervisor> {
         let peers: Vec<_> =
-            directory.places().iter().map(|place| (place.name.clone(), place.peer())).collect();
+            directory.specs().iter().map(|place| (place.name.clone(), place.peer())).collect();
         let links = Links::open(&peers).await.context("failed to open the links between the nodes")?;
-        let process = |place: &Place| (place.clone(), Process::new(directory.of_node(&place.name)));
-        let nodes = directory.places().iter().map(process).collect();
-        let tls = directory.of_clients().map(Tls::read).transpose()?;
-        Ok(Supervisor { directory, executable, report, links, tls, nodes, cut: None })
+        let process = |place: &NodeSpec| (place.clone(), Process::new(directory.node_dir(&place.name)));
+        let nodes = directory.specs().iter().map(process).collect();
+        let tls = directory.client_tls_dir().map(Tls::read).transpose()?;
+        Ok(Supervisor { directory, executable, report, links, tls, nodes, partition: None })
     }
 
-    /// Starts all nodes and returns when they answer and see one another.
+    /// Starts all nodes, and returns when they respond and are connected to one another.
     pub(super) async fn start(&mut self) -> anyhow::Result<()> {
-        for moved in self.directory.moved() {
+        for moved in self.directory.reassigned_ports() {
             let (wanted, port) = (moved.wanted, moved.port);
             self.report.event(&Event::PortTaken { what: &moved.what, wanted, port });
         }
@@ -68,7 +68,7 @@ impl Supervisor {
             self.start_node(index).await?;
         }
         self.until_ready(&self.names()).await?;
-        let node = |(place, process): &(Place, Process)| {
+        let node = |(place, process): &(NodeSpec, Process)| {
             (
                 place.client().to_string(),
                 place.peer().to_string(),
@@ -87,21 +87,22 @@ impl Supervisor {
             log,
         });
         let (dir, resumed) = (self.directory.path(), self.directory.resumed());
-        let tls = self.directory.of_clients();
+        let tls = self.directory.client_tls_dir();
         self.report.event(&Event::Ready { dir, resumed, tls: tls.as_deref(), nodes: nodes.collect() });
         Ok(())
     }
 
-    /// Carries out what standard input says until it says `quit`. A standard input that is closed
-    /// says nothing: then only a signal ends it, or, where a program listens, this, because a
-    /// program that is gone sends no signal.
-    pub(super) async fn obey_console(&mut self) {
+    /// Executes commands from standard input and the console socket until `quit`.
+    ///
+    /// In text mode, it keeps running after standard input is closed. In JSON mode, it returns then, because
+    /// a controlling program that has exited sends no signal.
+    pub(super) async fn run_console(&mut self) {
         let (mut lines, mut closed) = (read_lines(), false);
-        if self.report.prompts() {
-            self.report.event(&Event::Help { text: console::INVITATION });
+        if self.report.is_interactive() {
+            self.report.event(&Event::Help { text: console::USAGE_HINT });
         }
         let mut orders = remote::listen(self.directory.path()).unwrap_or_else(|error| {
-            let line = format!("Other terminals cannot give commands to this cluster: {error}.");
+            let line = format!("Other terminals cannot send commands to this cluster: {error}.");
             self.report.event(&Event::Story { line: &line });
             mpsc::channel(1).1
         });
@@ -109,8 +110,9 @@ impl Supervisor {
             tokio::select! {
                 Some((order, terminal)) = orders.recv() => {
                     self.report.remote = Some((terminal, order.json));
-                    // Whoever says `quit` waits until the nodes have stopped.
-                    if self.hear(&order.line).await.is_break() {
+                    // Keep the connection open after `quit`, so that the sender waits until the nodes have
+                    // stopped.
+                    if self.handle_line(&order.line).await.is_break() {
                         return;
                     }
                     self.report.remote = None;
@@ -123,34 +125,34 @@ impl Supervisor {
                             false => continue,
                         }
                     };
-                    if self.hear(&line).await.is_break() {
+                    if self.handle_line(&line).await.is_break() {
                         return;
                     }
                 }
-                (index, how) = next_exit(&mut self.nodes) => match has_left(&self.directory.data_of(&self.nodes[index].0.name)) {
-                    true => self.tell_leave(index).await,
-                    false => self.tell_death(index, how),
+                (index, how) = next_exit(&mut self.nodes) => match has_left(&self.directory.data_dir(&self.nodes[index].0.name)) {
+                    true => self.handle_departure(index).await,
+                    false => self.report_crash(index, how),
                 },
             }
         }
     }
 
-    /// Carries a line out, unless it says `quit`.
-    async fn hear(&mut self, line: &str) -> ControlFlow<()> {
+    /// Executes one console line. Returns `Break` for `quit`.
+    async fn handle_line(&mut self, line: &str) -> ControlFlow<()> {
         match console::parse(line, &self.names()) {
             Ok(None) => {}
             Ok(Some(Command::Quit)) => return ControlFlow::Break(()),
-            Ok(Some(command)) => self.obey(line.trim(), command).await,
+            Ok(Some(command)) => self.execute(line.trim(), command).await,
             Err(error) => self.report.event(&Event::Failed { command: line.trim(), error }),
         }
         ControlFlow::Continue(())
     }
 
-    async fn obey(&mut self, line: &str, command: Command) {
+    async fn execute(&mut self, line: &str, command: Command) {
         let done = match command {
             Command::Help => return self.report.event(&Event::Help { text: console::HELP }),
-            Command::Status => return self.tell_status().await,
-            Command::Cut { groups, silent } => Ok(self.cut(&groups, silent)),
+            Command::Status => return self.report_status().await,
+            Command::Partition { groups, silent } => Ok(self.partition(&groups, silent)),
             Command::Heal => Ok(self.heal()),
             Command::Kill(name) => self.kill(&name).await,
             Command::Stop(name) => self.stop_node(&name).await,
@@ -168,28 +170,31 @@ impl Supervisor {
         }
     }
 
-    /// Cuts every connection between groups, and joins again what an earlier cut parted.
-    pub(super) fn cut(&mut self, groups: &[BTreeSet<String>], silent: bool) -> String {
+    /// Blocks every connection between the groups, replacing any earlier network partition. Returns the
+    /// message to print.
+    pub(super) fn partition(&mut self, groups: &[BTreeSet<String>], silent: bool) -> String {
         let side = |name: &str| groups.iter().position(|group| group.contains(name));
-        let cut = if silent { Traffic::Silent } else { Traffic::Closed };
-        self.links.set(|from, to| if side(from) == side(to) { Traffic::Flows } else { cut });
+        let blocked = if silent { Traffic::Silent } else { Traffic::Closed };
+        self.links.set(|from, to| if side(from) == side(to) { Traffic::Flows } else { blocked });
         let names = |group: &BTreeSet<String>| group.iter().cloned().collect::<Vec<_>>().join(" ");
         let drawn = groups.iter().map(names).collect::<Vec<_>>().join(" | ");
-        self.cut = Some(drawn.clone());
+        self.partition = Some(drawn.clone());
         match silent {
-            true => format!("Cut, silently: {drawn}. Connections stay, and nothing arrives."),
-            false => format!("Cut: {drawn}. Every connection between the sides is closed."),
+            true => {
+                format!("Network partitioned silently: {drawn}. Connections stay open, but nothing arrives.")
+            }
+            false => format!("Network partitioned: {drawn}. Every connection between the sides is closed."),
         }
     }
 
-    /// Undoes cuts.
+    /// Ends the network partition. Returns the message to print.
     pub(super) fn heal(&mut self) -> String {
         self.links.set(|_, _| Traffic::Flows);
-        self.cut = None;
+        self.partition = None;
         "Healed: every node can reach every other.".into()
     }
 
-    /// kill -9.
+    /// Kills a node with SIGKILL.
     pub(super) async fn kill(&mut self, name: &str) -> anyhow::Result<String> {
         let process = self.running(name)?;
         process.kill().await?;
@@ -198,17 +203,17 @@ impl Supervisor {
 
     async fn stop_node(&mut self, name: &str) -> anyhow::Result<String> {
         let process = self.running(name)?;
-        process.ask_to_stop();
+        process.terminate();
         match process.stopped(Instant::now()).await? {
             true => Ok(format!("Stopped {name}.")),
             false => Ok(format!("{name} did not stop in time and was killed.")),
         }
     }
 
-    /// Starts it; if it runs, stops it before.
+    /// Starts a node, and stops it first if it is running.
     pub(super) async fn restart(&mut self, name: &str) -> anyhow::Result<String> {
         let index = self.index(name)?;
-        if self.nodes[index].1.condition() != Condition::Stopped {
+        if self.nodes[index].1.state() != ProcessState::Stopped {
             self.stop_node(name).await?;
         }
         self.start_node(index).await?;
@@ -217,22 +222,25 @@ impl Supervisor {
         Ok(format!("Started {name} as process {pid}."))
     }
 
-    /// As if its disk had been replaced.
+    /// Restarts a node with an empty data directory, as if its disk had been replaced.
     async fn wipe(&mut self, name: &str) -> anyhow::Result<String> {
         let index = self.index(name)?;
-        if self.nodes[index].1.condition() != Condition::Stopped {
+        if self.nodes[index].1.state() != ProcessState::Stopped {
             self.kill(name).await?;
         }
-        let data = self.directory.data_of(name);
+        let data = self.directory.data_dir(name);
         std::fs::remove_dir_all(&data).with_context(|| format!("failed to remove {}", data.display()))?;
         self.start_node(index).await?;
         self.until_ready(&[name.to_owned()]).await?;
-        Ok(format!("Started {name} with an empty disk; `merganser cluster repair` shows how it is refilled."))
+        Ok(format!(
+            "Started {name} with an empty disk; `merganser cluster repair` shows the progress of its \
+             rebuild."
+        ))
     }
 
     async fn pause(&mut self, name: &str) -> anyhow::Result<String> {
         self.running(name)?.pause().await;
-        Ok(format!("Paused {name}: the process exists and does nothing."))
+        Ok(format!("Paused {name}: the process exists, but is frozen."))
     }
 
     fn resume(&mut self, name: &str) -> anyhow::Result<String> {
@@ -240,34 +248,34 @@ impl Supervisor {
         Ok(format!("Resumed {name}."))
     }
 
-    async fn tell_status(&self) {
+    async fn report_status(&self) {
         let mut nodes = Vec::new();
         for (place, process) in &self.nodes {
-            let (condition, asked) = match process.condition() {
-                Condition::Running => ("running", true),
-                Condition::Paused => ("paused", false),
-                Condition::Stopped => ("stopped", false),
+            let (condition, asked) = match process.state() {
+                ProcessState::Running => ("running", true),
+                ProcessState::Paused => ("paused", false),
+                ProcessState::Stopped => ("stopped", false),
             };
-            let sees = if asked { sees(self.client(), place).await.ok() } else { None };
+            let sees = if asked { peer_links(self.client(), place).await.ok() } else { None };
             let (client, pid) = (place.client().to_string(), process.pid());
-            nodes.push(Sight { name: &place.name, client, condition, pid, sees });
+            nodes.push(NodeSummary { name: &place.name, client, condition, pid, sees });
         }
-        self.report.event(&Event::Status { nodes, cut: self.cut.clone() });
+        self.report.event(&Event::Status { nodes, cut: self.partition.clone() });
     }
 
-    fn tell_death(&self, index: usize, how: std::io::Result<ExitStatus>) {
+    fn report_crash(&self, index: usize, how: std::io::Result<ExitStatus>) {
         let (place, process) = &self.nodes[index];
         let how = how.map_or_else(|error| error.to_string(), |status| status.to_string());
-        let (log, last_words) = (&*process.log(), process.last_words());
+        let (log, last_words) = (&*process.log(), process.log_tail());
         self.report.event(&Event::Died { node: &place.name, how, log, last_words });
     }
 
-    /// Stops all nodes at once; a second signal kills those that still run.
+    /// Stops all nodes in parallel. A second signal kills those that are still running.
     pub(super) async fn stop(&mut self, signals: &mut Signals) {
         let asked = Instant::now();
         let mut killed = Vec::new();
         for (_, process) in &mut self.nodes {
-            process.ask_to_stop();
+            process.terminate();
         }
         for (place, process) in &mut self.nodes {
             let in_time = tokio::select! {
@@ -275,7 +283,7 @@ impl Supervisor {
                 () = signals.next() => false,
             };
             if !in_time {
-                // One that cannot be killed has just ended.
+                // The kill fails only if the process has just exited.
                 let _ = process.kill().await;
                 killed.push(place.name.as_str());
             }
@@ -283,17 +291,17 @@ impl Supervisor {
         self.report.event(&Event::Stopped { dir: self.directory.path(), killed });
     }
 
-    /// Names of all nodes.
+    /// Returns the names of all nodes.
     pub(super) fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|(place, _)| place.name.clone()).collect()
     }
 
-    /// Where a node listens for clients.
+    /// Returns a node's client address.
     pub(super) fn client_address(&self, name: &str) -> anyhow::Result<String> {
         Ok(self.nodes[self.index(name)?].0.client().to_string())
     }
 
-    /// Settings of a client that asks one node, and may.
+    /// Returns a builder for an authorized client that contacts only the node that it is given.
     pub(super) fn client(&self) -> Builder {
         let builder = Client::builder().follow_topology(false);
         match &self.tls {
@@ -302,22 +310,22 @@ impl Supervisor {
         }
     }
 
-    /// What commands need to speak with the nodes; None: plaintext.
-    pub(super) fn of_clients(&self) -> Option<PathBuf> {
-        self.directory.of_clients()
+    /// Returns the directory with the client certificates, or `None` for plaintext.
+    pub(super) fn client_tls_dir(&self) -> Option<PathBuf> {
+        self.directory.client_tls_dir()
     }
 
-    /// This executable, for commands that a user could type.
+    /// Returns the path of this executable.
     pub(super) fn executable(&self) -> &std::path::Path {
         &self.executable
     }
 
-    /// Where the cluster's files are.
+    /// Returns the cluster's directory.
     pub(super) fn dir(&self) -> &std::path::Path {
         self.directory.path()
     }
 
-    /// How to say something.
+    /// Returns the report that prints events.
     pub(super) fn report(&self) -> &Report {
         &self.report
     }
@@ -325,27 +333,28 @@ impl Supervisor {
     async fn start_node(&mut self, index: usize) -> anyhow::Result<()> {
         let (place, process) = &mut self.nodes[index];
         let links = &self.links;
-        // A place is never its own peer, and every other pair has a link.
-        let dialled = |to: &Place| links.address(&place.name, &to.name).unwrap_or_else(|| to.peer());
+        // A node is never its own peer, and every other pair has a link.
+        let dialled = |to: &NodeSpec| links.address(&place.name, &to.name).unwrap_or_else(|| to.peer());
         let config = self.directory.write_config(place, dialled)?;
-        if process.end_orphan(&config).await? {
+        if process.stop_orphan(&config).await? {
             self.report.event(&Event::OrphanEnded { node: &place.name });
         }
         process.start(&self.executable, &config)
     }
 
-    /// Returns when `names` answer, and, where nothing is cut or stopped, see one another.
+    /// Waits until the nodes in `names` respond. If all nodes are running and there is no network partition,
+    /// also waits until they are connected to all peers.
     async fn until_ready(&mut self, names: &[String]) -> anyhow::Result<()> {
-        let deadline = Instant::now() + START;
-        let all = self.cut.is_none()
-            && self.nodes.iter().all(|(_, process)| process.condition() == Condition::Running);
+        let deadline = Instant::now() + START_TIMEOUT;
+        let all = self.partition.is_none()
+            && self.nodes.iter().all(|(_, process)| process.state() == ProcessState::Running);
         let others = self.nodes.len() - 1;
         for name in names {
             let place = self.nodes[self.index(name)?].0.clone();
             let client = self.client();
             let ready = async {
                 loop {
-                    match sees(client.clone(), &place).await {
+                    match peer_links(client.clone(), &place).await {
                         Ok(sees) if !all || sees.up.len() == others => return,
                         _ => tokio::time::sleep(POLL).await,
                     }
@@ -355,12 +364,12 @@ impl Supervisor {
                 () = ready => None,
                 exit = next_exit(&mut self.nodes) => Some(exit),
                 () = tokio::time::sleep_until(deadline) => {
-                    bail!("{name} does not answer; see {}", self.nodes[self.index(name)?].1.log().display());
+                    bail!("{name} is not responding; see {}", self.nodes[self.index(name)?].1.log().display());
                 }
             };
             if let Some((index, how)) = exit {
-                self.tell_death(index, how);
-                bail!("{} ended while it started", self.nodes[index].0.name);
+                self.report_crash(index, how);
+                bail!("{} exited during startup", self.nodes[index].0.name);
             }
         }
         Ok(())
@@ -374,15 +383,15 @@ impl Supervisor {
     fn running(&mut self, name: &str) -> anyhow::Result<&mut Process> {
         let index = self.index(name)?;
         let process = &mut self.nodes[index].1;
-        if process.condition() == Condition::Stopped {
-            bail!("{name} does not run; `restart {name}` starts it");
+        if process.state() == ProcessState::Stopped {
+            bail!("{name} is not running; `restart {name}` starts it");
         }
         Ok(process)
     }
 }
 
-/// The first process that ends by itself.
-async fn next_exit(nodes: &mut [(Place, Process)]) -> (usize, std::io::Result<ExitStatus>) {
+/// Waits for any node's process to exit, and returns its index and exit status.
+async fn next_exit(nodes: &mut [(NodeSpec, Process)]) -> (usize, std::io::Result<ExitStatus>) {
     std::future::poll_fn(|task| {
         for (index, (_, process)) in nodes.iter_mut().enumerate() {
             if let Poll::Ready(how) = process.poll_exit(task) {
@@ -394,8 +403,8 @@ async fn next_exit(nodes: &mut [(Place, Process)]) -> (usize, std::io::Result<Ex
     .await
 }
 
-/// How a node sees its peers, as it says itself.
-async fn sees(client: Builder, place: &Place) -> anyhow::Result<Sees> {
+/// Queries a node for the state of its peer connections.
+async fn peer_links(client: Builder, place: &NodeSpec) -> anyhow::Result<PeerLinks> {
     let address = place.client().to_string();
     let client = client.connect([address.clone()]).await?;
     let status = client.admin().with_timeout(Duration::from_secs(2)).status_of(&address).await?;
@@ -406,16 +415,16 @@ async fn sees(client: Builder, place: &Place) -> anyhow::Result<Sees> {
         .partition::<Vec<_>, _>(|node| node.link() == Link::Up);
     let names =
         |nodes: Vec<merganser_client::proto::NodeStatus>| nodes.into_iter().map(|node| node.name).collect();
-    Ok(Sees { up: names(up), down: names(down) })
+    Ok(PeerLinks { up: names(up), down: names(down) })
 }
 
-/// Reads lines on a thread of its own: a read of standard input cannot be called back.
+/// Reads standard input on a separate thread, because such a read cannot be cancelled.
 fn read_lines() -> mpsc::Receiver<String> {
     let (send, lines) = mpsc::channel(LINES);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().split(b'\n') {
             let Ok(line) = line else { return };
-            // A line that is not text is answered as an unknown command, and the console goes on.
+            // A line that is not text is reported as an unknown command, and the console continues.
             let line =
                 merganser_text::decode(&line).unwrap_or_else(|_| char::REPLACEMENT_CHARACTER.to_string());
             if send.blocking_send(line).is_err() {

@@ -1,8 +1,7 @@
-//! `inspect files | wal | sstable | manifest | key`: a node's files, offline.
+//! `inspect files | wal | sstable | manifest | key`: prints the contents of a node's files, offline.
 //!
-//! In: paths. Out: what is in them, past damage; exit code 1 where something is damaged. Nothing
-//! is changed, so it may look at a node that runs (and then sees a moment ago). Absent: repair;
-//! that is what replicas are for.
+//! The commands continue past damage, report it, and then exit with code 1. They never change or repair a
+//! file, so they can be used on a running node, although the output may then be slightly out of date.
 
 mod state;
 
@@ -30,25 +29,25 @@ pub(crate) struct InspectArgs {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// The files of a node's data directory.
+    /// List the files of a node's data directory.
     Files { dir: PathBuf },
-    /// A write-ahead log: its group commits.
+    /// Show the group commits in a write-ahead log.
     Wal {
         file: PathBuf,
-        /// Also each write in them.
+        /// Also list each write.
         #[arg(long)]
         entries: bool,
     },
-    /// A sorted table.
+    /// Show a summary of a sorted table (SSTable).
     Sstable {
         file: PathBuf,
-        /// Also each key in it.
+        /// Also list each key.
         #[arg(long)]
         entries: bool,
     },
-    /// A manifest, or the one that a data directory uses.
+    /// Show a manifest file, or the current manifest of a data directory.
     Manifest { path: PathBuf },
-    /// A key: every record of it, with its dots.
+    /// Show every stored record of a key, with its dots.
     Key {
         /// The node's data directory.
         dir: PathBuf,
@@ -57,7 +56,7 @@ enum What {
     },
 }
 
-/// What was found, for both kinds of reader.
+/// The result of an inspection, as text and as JSON.
 struct Report {
     text: String,
     json: Value,
@@ -85,7 +84,7 @@ fn manifest(path: &Path, output: Output) -> Result<Exit> {
             Failure::new(
                 "no_database",
                 what,
-                "name the directory that is storage.dir in the node's configuration",
+                "pass the directory that is storage.dir in the node's configuration",
             )
         })?
     } else {
@@ -97,7 +96,7 @@ fn manifest(path: &Path, output: Output) -> Result<Exit> {
 fn failure(error: Error) -> Failure {
     let hint = match &error {
         Error::UnsupportedVersion { .. } | Error::UnknownFormat { .. } => {
-            "use the merganser that wrote it, or a newer one"
+            "use the version of merganser that wrote the file, or a newer one"
         }
         _ => "list a data directory with `merganser inspect files DIR`",
     };
@@ -135,7 +134,7 @@ fn files(dir: &Path) -> Result<Report, Error> {
 
 fn log(report: &LogReport, with_entries: bool) -> Report {
     let after = match (report.restart, report.previous) {
-        (true, _) => "stands for all older logs".to_owned(),
+        (true, _) => "supersedes all older logs".to_owned(),
         (false, previous) => format!("follows log {previous} of {}", size(report.previous_len)),
     };
     let writes: usize = report.frames.iter().map(|frame| frame.writes.len()).sum();
@@ -188,7 +187,7 @@ fn sstable(report: TableReport) -> Report {
         ("first", first.clone()),
         ("last", last.clone()),
         ("sequences", format!("{} to {}", report.sequence_first, report.sequence_last)),
-        ("values apart", size(report.value_bytes)),
+        ("value area", size(report.value_bytes)),
         ("data blocks", report.data_blocks.to_string()),
         ("in memory", size(report.resident_bytes)),
     ];
@@ -237,7 +236,7 @@ fn manifest_report(report: &ManifestReport) -> Report {
 fn sightings(report: &KeyReport) -> Report {
     let mut lines = Vec::new();
     let mut json = Vec::new();
-    for sighting in &report.sightings {
+    for sighting in &report.occurrences {
         let file = sighting.file.file_name().unwrap_or_default().to_string_lossy();
         lines.push(format!("{file}  write {}  {}", sighting.sequence, line(&sighting.entry)));
         let described = state::describe(&sighting.entry);
@@ -255,9 +254,9 @@ fn sightings(report: &KeyReport) -> Report {
 
 fn line(entry: &Entry) -> String {
     let name = state::name(&entry.key);
-    let apart = entry.body_offset.map(|at| format!(" apart at {at}")).unwrap_or_default();
+    let separate = entry.body_offset.map(|at| format!(" separately at {at}")).unwrap_or_default();
     let (body, stored) = (size(entry.body_bytes), size(entry.stored_bytes));
-    format!("{}  {name}  head {} B, body {body} ({stored} stored{apart})", entry.kind, entry.head.len())
+    format!("{}  {name}  head {} B, body {body} ({stored} stored{separate})", entry.kind, entry.head.len())
 }
 
 fn entry_json(entry: &Entry, sequence: Option<u64>) -> Value {
@@ -278,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damage_is_told_last_and_ends_in_exit_code_1() {
+    fn damage_is_reported_last_and_gives_exit_code_1() {
         let damage = Damage { file: "000000000001.sst".into(), offset: 9, what: "a bad checksum".into() };
         let report = |damage| Report { text: "fine".into(), json: json!({}), damage };
         let output = Output { json: true, ..Output::default() };
@@ -287,14 +286,14 @@ mod tests {
     }
 
     #[test]
-    fn a_place_without_a_database_is_told_what_to_do() {
+    fn a_directory_without_a_database_gets_a_hint() {
         let empty = tempfile::tempdir().unwrap();
         let error = manifest(empty.path(), Output { json: true, ..Output::default() }).unwrap_err();
-        assert!(crate::failure::tell(&error).hint.contains("storage.dir"));
+        assert!(crate::failure::describe(&error).hint.contains("storage.dir"));
         let none = run(
             InspectArgs { what: What::Sstable { file: empty.path().join("x.sst"), entries: false } },
             Output { json: true, ..Output::default() },
         );
-        assert!(crate::failure::tell(&none.unwrap_err()).hint.contains("inspect files"));
+        assert!(crate::failure::describe(&none.unwrap_err()).hint.contains("inspect files"));
     }
 }

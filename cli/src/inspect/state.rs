@@ -1,7 +1,7 @@
-//! What a record of storage says about a key.
+//! Decodes storage keys and record heads (a record's causal metadata) for `inspect`.
 //!
-//! In: storage keys and heads. Out: names, dots and contexts, for people and programs. A body is
-//! not needed for that: only its length is. Absent: values.
+//! The output has names, dots and contexts, but no values. Decoding therefore needs only the length of a
+//! record's body, not its bytes.
 
 use crate::output::{hex, size};
 use bytes::Bytes;
@@ -10,20 +10,21 @@ use merganser_core::{
     event::Record,
     id::PluginHash,
     storage_key,
-    version::{Content, DotSet, Fragment, KeyState, Standing, Version, codec},
+    version::{Content, DotSet, Fragment, KeyState, ValidationStatus, Version, codec},
 };
 use merganser_storage::inspect::Entry;
 use serde_json::{Value, json};
 
-/// A body longer than any that a node writes is not made up here.
+/// Decoding allocates a placeholder for the body. A longer body than this cannot have been written by a node,
+/// and is reported instead.
 const BODY_BYTES_MAX: u64 = 256 << 20;
 
-/// Under which storage key a node keeps a key.
+/// Returns the storage key under which a node stores a key.
 pub(super) fn storage_key(keyspace: &str, key: &[u8]) -> Bytes {
     storage_key::object(KeyspaceEntry::id_of(keyspace), key)
 }
 
-/// A storage key in words.
+/// Returns a readable name for a storage key.
 pub(super) fn name(stored: &[u8]) -> String {
     let stored = Bytes::copy_from_slice(stored);
     if let Some((keyspace, key)) = storage_key::parse_object(&stored) {
@@ -41,7 +42,7 @@ pub(super) fn name(stored: &[u8]) -> String {
     if stored == storage_key::journal() {
         return "(journal)".into();
     }
-    if stored == storage_key::document() {
+    if stored == storage_key::metadata() {
         return "(document)".into();
     }
     if stored == storage_key::members() {
@@ -65,19 +66,19 @@ pub(super) struct Described {
     pub(super) json: Value,
 }
 
-/// The state in a record, as far as its head tells.
+/// Describes the key state in a record, from its head alone.
 pub(super) fn describe(entry: &Entry) -> Described {
     if entry.kind == "remove" {
         return Described { lines: Vec::new(), json: Value::Null };
     }
     if entry.body_bytes > BODY_BYTES_MAX {
-        let problem = format!("a body of {} bytes is none that a node writes", entry.body_bytes);
+        let problem = format!("a body of {} bytes is larger than any that a node writes", entry.body_bytes);
         return Described { lines: vec![problem.clone()], json: json!({ "problem": problem }) };
     }
     let head = Bytes::copy_from_slice(&entry.head);
     let body = Bytes::from(vec![0; entry.body_bytes as usize]);
     match codec::state(&Record { head, body }) {
-        Ok(state) => of_state(&state),
+        Ok(state) => describe_state(&state),
         Err(error) => {
             let problem = format!("the head does not decode: {error}");
             Described { lines: vec![problem.clone()], json: json!({ "problem": problem }) }
@@ -85,19 +86,19 @@ pub(super) fn describe(entry: &Entry) -> Described {
     }
 }
 
-fn standing(standing: &Standing) -> String {
-    match (standing.is_valid(), standing.reason()) {
-        (true, _) => format!("valid in epoch {}", standing.epoch()),
-        (false, Some(reason)) => format!("set aside in epoch {}: {reason}", standing.epoch()),
+fn validation_text(status: &ValidationStatus) -> String {
+    match (status.is_valid(), status.reason()) {
+        (true, _) => format!("valid in epoch {}", status.epoch()),
+        (false, Some(reason)) => format!("quarantined in epoch {}: {reason}", status.epoch()),
         (false, None) => "not validated".into(),
     }
 }
 
-fn of_state(state: &KeyState) -> Described {
+fn describe_state(state: &KeyState) -> Described {
     match state {
         KeyState::Causal(siblings) => {
             let mut lines = vec![format!("siblings; seen {}", dots(siblings.seen()))];
-            lines.extend(siblings.iter().map(|(dot, version)| format!("{dot}  {}", of_version(version))));
+            lines.extend(siblings.iter().map(|(dot, version)| format!("{dot}  {}", version_text(version))));
             let versions = siblings.iter().map(|(dot, version)| version_json(&dot.to_string(), version));
             let json = json!({
                 "kind": "siblings",
@@ -108,7 +109,7 @@ fn of_state(state: &KeyState) -> Described {
         }
         KeyState::Lww(register) => {
             let line = match &register.winner {
-                Some((dot, version)) => format!("lww; {dot}  {}", of_version(version)),
+                Some((dot, version)) => format!("lww; {dot}  {}", version_text(version)),
                 None => "lww; never written".into(),
             };
             let winner = register.winner.as_ref();
@@ -120,12 +121,12 @@ fn of_state(state: &KeyState) -> Described {
             let mut lines = vec![format!("lattice; epoch {}; removed {removed}", fragments.epoch)];
             let line = |fragment: &Fragment| {
                 let (claim, bytes) = (dots(&fragment.claim), size(fragment.value.len() as u64));
-                format!("{claim}  {bytes}  {}", standing(&fragment.standing))
+                format!("{claim}  {bytes}  {}", validation_text(&fragment.validation_status))
             };
             lines.extend(fragments.iter().map(line));
             let parts = fragments
                 .iter()
-                .map(|fragment| json!({ "claim": dots(&fragment.claim), "bytes": fragment.value.len(), "standing": standing(&fragment.standing) }));
+                .map(|fragment| json!({ "claim": dots(&fragment.claim), "bytes": fragment.value.len(), "standing": validation_text(&fragment.validation_status) }));
             let json = json!({
                 "kind": "lattice",
                 "epoch": fragments.epoch,
@@ -137,7 +138,7 @@ fn of_state(state: &KeyState) -> Described {
     }
 }
 
-/// `actor:1-5 …`: everything after the first number's predecessor, up to the second.
+/// Formats a dot set as inclusive counter ranges, such as `actor:1-5`.
 fn dots(set: &DotSet) -> String {
     let spans = set.spans().iter().map(|span| match span.after + 1 == span.upto {
         true => format!("{:?}:{}", span.actor, span.upto),
@@ -147,7 +148,7 @@ fn dots(set: &DotSet) -> String {
     if text.is_empty() { "nothing".into() } else { text }
 }
 
-fn of_version(version: &Version) -> String {
+fn version_text(version: &Version) -> String {
     let content = match &version.content {
         Content::Value(value) => size(value.len() as u64),
         Content::Tombstone => "deleted".into(),
@@ -155,7 +156,7 @@ fn of_version(version: &Version) -> String {
     let merged = match &version.receipt {
         Some(receipt) => {
             let from: Vec<String> = receipt.merged_from.iter().map(ToString::to_string).collect();
-            format!("  made of {} by {:?}", from.join(" "), receipt.plugin)
+            format!("  resolved from {} by {:?}", from.join(" "), receipt.plugin)
         }
         None => String::new(),
     };
@@ -170,7 +171,7 @@ fn version_json(dot: &str, version: &Version) -> Value {
         "bytes": version.content.size_bytes(),
         "stamp": { "millis": version.stamp.millis, "logical": version.stamp.logical },
         "request_mark": version.request.map(|request| hex(&request.0)),
-        // Deprecated: the name that this field has in release 7e2c27e.
+        // Deprecated: the earlier name of `request_mark`.
         "request_id": version.request.map(|request| hex(&request.0)),
         "expires_at_ms": version.expires_at.map(|at| at.0),
         "receipt": version.receipt.as_ref().map(|receipt| json!({
@@ -225,18 +226,18 @@ mod tests {
     }
 
     #[test]
-    fn a_head_that_is_none_says_so() {
+    fn an_invalid_head_is_reported() {
         let entry = Entry { head: vec![9, 9], ..entry(&KeyState::Causal(Siblings::default()), Bytes::new()) };
         assert!(describe(&entry).lines[0].contains("does not decode"));
         let absurd = Entry { body_bytes: u64::MAX, ..entry };
-        assert!(describe(&absurd).lines[0].contains("none that a node writes"));
+        assert!(describe(&absurd).lines[0].contains("larger than any that a node writes"));
     }
 
     #[test]
     fn storage_keys_are_named() {
         assert!(name(&storage_key("carts", b"a\nb")).ends_with("/--key-hex 610a62"));
         assert_eq!(name(&storage_key::identity()), "(identity)");
-        assert_eq!(name(&storage_key::document()), "(document)");
+        assert_eq!(name(&storage_key::metadata()), "(document)");
         let member = name(&storage_key::member(merganser_core::id::NodeId(7)));
         assert_eq!(member, "(member 0000000000000007)");
         let module = name(&storage_key::module(PluginHash([7; 32])));

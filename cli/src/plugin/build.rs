@@ -1,7 +1,7 @@
-//! `plugin build`: cargo for wasm, then a look at the result with the engine of a node.
+//! `plugin build`: compiles a project to Wasm with cargo, and loads the result with a node's engine.
 //!
-//! In: a project. Out: the artifact's path, size, hash and world. A missing target is said before
-//! cargo says it in many more words. Absent: `wasm-opt` and the like.
+//! The command prints the module's path, size, hash and world. It checks first that the Wasm target is
+//! installed, because cargo's own error for that is much longer. It does not run `wasm-opt` or similar tools.
 
 use crate::{
     failure::{Exit, Failure},
@@ -20,7 +20,7 @@ const TARGET: &str = "wasm32-unknown-unknown";
 
 #[derive(Debug, Args)]
 pub(crate) struct BuildArgs {
-    /// The project.
+    /// The project's directory.
     #[arg(default_value = ".")]
     dir: PathBuf,
 }
@@ -28,7 +28,7 @@ pub(crate) struct BuildArgs {
 pub(super) fn run(args: BuildArgs, output: Output) -> Result<Exit> {
     let artifact = compile(&args.dir, output)?;
     let module = std::fs::read(&artifact)
-        .with_context(|| format!("failed to read what cargo built, {}", artifact.display()))?;
+        .with_context(|| format!("failed to read the built module {}", artifact.display()))?;
     let loaded = load(&module)?;
     output.result(
         || {
@@ -51,11 +51,11 @@ pub(super) fn run(args: BuildArgs, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// What a node would say to these bytes.
+/// Loads a module as a node would, and fails if a node would reject it.
 pub(super) fn load(module: &[u8]) -> Result<Loaded> {
     let loaded = super::host()?.load(module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would refuse it: {error}"), hint)
+        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
+        Failure::new("refused", format!("a node would reject the module: {error}"), hint)
     });
     Ok(loaded?)
 }
@@ -73,12 +73,12 @@ pub(super) fn loaded_json(loaded: &Loaded) -> Value {
     })
 }
 
-/// Builds the project in `dir`; the path of its module.
+/// Builds the project in `dir`, and returns the path of its module.
 pub(super) fn compile(dir: &Path, output: Output) -> Result<PathBuf> {
     if !dir.join("Cargo.toml").is_file() {
         let what = format!("{} has no Cargo.toml", dir.display());
         return Err(
-            Failure::new("no_project", what, "make a project with `merganser plugin new NAME`").into()
+            Failure::new("no_project", what, "create a project with `merganser plugin new NAME`").into()
         );
     }
     check_target(dir)?;
@@ -91,13 +91,18 @@ pub(super) fn compile(dir: &Path, output: Output) -> Result<PathBuf> {
         .output()
         .map_err(no_cargo)?;
     if !cargo.status.success() {
-        let told = String::from_utf8_lossy(&cargo.stderr);
-        let what = format!("cargo build failed ({}){}", cargo.status, last_line(&told));
-        return Err(Failure::new("build", what, "correct what cargo names above, then build again").into());
+        let stderr = String::from_utf8_lossy(&cargo.stderr);
+        let what = format!("cargo build failed ({}){}", cargo.status, last_line(&stderr));
+        return Err(Failure::new(
+            "build",
+            what,
+            "fix the errors that cargo reported above, then build again",
+        )
+        .into());
     }
     let manifest = dir.join("Cargo.toml").canonicalize().context("failed to find the project")?;
     artifact(&cargo.stdout, &manifest).ok_or_else(|| {
-        let what = "the project builds no module".to_owned();
+        let what = "the project does not build a Wasm module".to_owned();
         Failure::new("no_module", what, "its Cargo.toml needs crate-type = [\"cdylib\"] under [lib]").into()
     })
 }
@@ -107,7 +112,7 @@ fn last_line(text: &str) -> String {
 }
 
 fn check_target(dir: &Path) -> Result<()> {
-    // In the project, because it may name a toolchain of its own.
+    // Run in the project's directory, because the project may select its own toolchain.
     let asked = Command::new("rustc")
         .args(["--print", "target-libdir", "--target", TARGET])
         .current_dir(dir)
@@ -118,7 +123,7 @@ fn check_target(dir: &Path) -> Result<()> {
     if asked.status.success() && Path::new(&libraries).is_dir() {
         return Ok(());
     }
-    let what = format!("the compiler has no target {TARGET}");
+    let what = format!("the Rust target {TARGET} is not installed");
     Err(Failure::new("no_target", what, format!("rustup target add {TARGET}")).into())
 }
 
@@ -126,7 +131,7 @@ fn no_cargo(error: std::io::Error) -> Failure {
     Failure::new("no_cargo", format!("failed to run cargo: {error}"), "install Rust from https://rustup.rs")
 }
 
-/// The module of the package with this manifest, among the messages that cargo wrote.
+/// Finds the module of the package with this manifest in cargo's JSON messages.
 fn artifact(messages: &[u8], manifest: &Path) -> Option<PathBuf> {
     let messages = messages.split(|byte| *byte == b'\n');
     let artifacts = messages.filter_map(|line| serde_json::from_slice::<Value>(line).ok());
@@ -164,9 +169,9 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_without_a_project_is_told_what_to_do() {
+    fn a_directory_without_a_project_gets_a_hint() {
         let empty = tempfile::tempdir().unwrap();
         let error = compile(empty.path(), Output { json: true, ..Output::default() }).unwrap_err();
-        assert!(crate::failure::tell(&error).hint.contains("plugin new"));
+        assert!(crate::failure::describe(&error).hint.contains("plugin new"));
     }
 }

@@ -1,8 +1,8 @@
-//! `plugin check`: the laws, offline, with the engine and the limits of a node.
+//! `plugin check`: tests the plugin laws offline, with the engine and the limits of a node.
 //!
-//! In: a module or project, samples, a seed. Out: one line for each law, and the smallest
-//! counterexample found where it is broken; exit code 1 where a node would refuse the plugin.
-//! Absent: a proof; the same seed tries the same cases.
+//! The command prints one line for each law, with the smallest counterexample that it found if the law is
+//! violated. The exit code is 1 if the plugin must be rejected. This is randomized testing, not a proof; the
+//! same seed tries the same cases.
 
 use super::build::loaded_json;
 use crate::{
@@ -21,25 +21,25 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
-    /// The module, or the directory of its project, which is built first.
+    /// The Wasm module, or the directory of its project, which is then built first.
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// A file with a value (a state, for a lattice) that should be valid; or a directory of such files.
+    /// A file with a valid sample value (a state, for a lattice), or a directory of such files.
     #[arg(long, value_name = "PATH")]
     sample: Vec<PathBuf>,
-    /// A file with an operation; or a directory of such files. For replicated types.
+    /// For replicated types: a file with a sample operation, or a directory of such files.
     #[arg(long, value_name = "PATH")]
     operation: Vec<PathBuf>,
-    /// What the plugin is configured with, as in `keyspace create --plugin-config`.
+    /// The plugin's configuration file, as in `keyspace create --plugin-config`.
     #[arg(long, value_name = "FILE")]
     plugin_config: Option<PathBuf>,
-    /// The budget of its calls, as in `keyspace create --plugin-budget` [default: as the plugin says].
+    /// The budget of each call, as in `keyspace create --plugin-budget` [default: what the plugin declares].
     #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=BUDGET_MAX.into()))]
     plugin_budget: Option<u32>,
-    /// The same seed tries the same cases.
+    /// The random seed; the same seed tries the same cases.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Cases for each law.
+    /// Number of test cases for each law.
     #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     cases: u32,
 }
@@ -48,8 +48,8 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     let (path, module) = super::module(&args.path, output)?;
     let host = super::host()?;
     let loaded = host.load(&module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would refuse {}: {error}", path.display()), hint)
+        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
+        Failure::new("refused", format!("a node would reject {}: {error}", path.display()), hint)
     })?;
     note_revision(&loaded, output);
     if !args.operation.is_empty() && loaded.world != World::ReplicatedType {
@@ -83,39 +83,41 @@ pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
 fn note_revision(loaded: &Loaded, output: Output) {
     if loaded.revision == Revision::First {
         output.note(format!(
-            "it was built for the plugin contract of release 7e2c27e, or has no WIT metadata that says otherwise: \
-             its budget is {}, and it names no content types",
+            "the plugin was built for the plugin contract of release 7e2c27e, or has no WIT metadata \
+                 that says otherwise: its budget is {}, and it declares no content types",
             loaded.description.budget
         ));
     }
 }
 
-/// Cases for each law before an upload: enough for what is plainly unlawful, in a second or two.
+/// The number of cases for each law before an upload: enough to find obvious violations in a second or two.
 const CASES_BEFORE_PUSH: u32 = 50;
 
-/// Refuses to upload what breaks a law. Nodes do not ask again: a plugin that is pushed `--unchecked` is the operator's.
+/// Fails if the module violates a law. Nodes do not repeat this check, so a plugin that is pushed with
+/// `--unchecked` is the operator's responsibility.
 pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
     let host = super::host()?;
     let loaded = host.load(module).map_err(|error| {
-        let hint = "begin from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would refuse it: {error}"), hint)
+        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
+        Failure::new("refused", format!("a node would reject the module: {error}"), hint)
     })?;
     note_revision(&loaded, output);
     let report = laws::check(&host, &loaded.hash, &Corpus::default(), 1, CASES_BEFORE_PUSH);
     if report.refused() {
-        let hint = "correct it with `merganser plugin check`; `--unchecked` uploads it all the same";
-        return Err(Failure::new("unlawful", format!("it breaks a law:\n{report}"), hint).into());
+        let hint = "investigate with `merganser plugin check`, or upload it anyway with `--unchecked`";
+        return Err(Failure::new("unlawful", format!("the plugin violates a law:\n{report}"), hint).into());
     }
     let (has, needs) = (report.budget, report.budget_needed);
     if has < needs {
         output.note(format!(
-            "its budget is {has}, and what was tried needs {needs}: see `merganser plugin check`"
+            "the plugin's budget is {has}, but the test cases need {needs}: see `merganser plugin \
+                 check`"
         ));
     }
     Ok(())
 }
 
-/// Files as they are, directories as the files in them, in the order of their names.
+/// Reads the samples. A directory contributes its files, sorted by name.
 fn samples(paths: &[PathBuf], output: Output) -> Result<Vec<Bytes>> {
     let mut samples = Vec::new();
     for path in paths {

@@ -1,12 +1,12 @@
-//! `plugin new | build | check | push | list | rearm | remove`: the life of a conflict policy.
+//! `plugin new | build | check | push | list | rearm | remove`: the life cycle of a plugin.
 //!
 //! ```text
 //!   new ──▶ a project ──▶ build ──▶ .wasm ──▶ check ──▶ push ──▶ keyspace set --policy resolver:NAME
 //!                                     laws, offline       every node compiles it
 //! ```
 //!
-//! In: projects and modules. Out: artifacts, reports, plugins in the cluster. `build` and `check`
-//! use the very engine that a node runs. Absent: attaching a plugin; that is `keyspace`.
+//! `build` and `check` use the same Wasm engine as a node. Pushing a plugin does not attach it to a keyspace;
+//! `keyspace set` does.
 
 mod build;
 mod check;
@@ -36,39 +36,41 @@ pub(crate) struct PluginArgs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Make a project for a plugin, ready to build.
+    /// Create a plugin project that is ready to build.
     New(new::NewArgs),
-    /// Compile a project.
+    /// Compile a plugin project to WebAssembly.
     Build(build::BuildArgs),
-    /// Check the laws that a plugin must keep, with the engine of a node and without one.
+    /// Check offline that a plugin obeys the plugin laws, using the same engine as a node.
     Check(check::CheckArgs),
-    /// Upload a plugin to the cluster. Changes no keyspace.
+    /// Upload a plugin to the cluster. This changes no keyspace.
     Push(PushArgs),
-    /// The plugins of the cluster.
+    /// List the cluster's plugins.
     List {
         #[command(flatten)]
         watch: Watch,
     },
-    /// Call a keyspace's plugin again after it was stopped for failing, and retry the resolutions that had stopped.
+    /// Re-enable a keyspace's plugin after it was disabled for failing, and retry the resolutions that had
+    /// stopped.
     ///
-    /// It does not look for other conflicts, such as those from before the plugin was attached.
+    /// This does not search for other conflicts, such as those from before the plugin was attached.
     Rearm { keyspace: String },
-    /// Remove a plugin that no keyspace uses, or used lately.
+    /// Remove a plugin that no keyspace uses or has recently used.
     Remove {
-        /// A name, of which there may be others; or the hash, or its beginning, with all its names.
+        /// A name, which removes only that name; or a hash or hash prefix, which removes the module with all
+        /// its names.
         plugin: String,
     },
 }
 
 #[derive(Debug, Args)]
 struct PushArgs {
-    /// The module, or the directory of its project, which is built first.
+    /// The Wasm module, or the directory of its project, which is then built first.
     #[arg(default_value = ".")]
     path: PathBuf,
-    /// The name under which keyspaces refer to it [default: the one it gives itself].
+    /// The name by which keyspaces refer to the plugin [default: the name that the plugin declares].
     #[arg(long)]
     name: Option<String>,
-    /// Upload it whatever the laws say, and without asking them.
+    /// Upload the plugin without checking the plugin laws.
     #[arg(long)]
     unchecked: bool,
 }
@@ -87,29 +89,32 @@ pub(crate) fn run(args: PluginArgs, global: &Global, output: Output) -> Result<E
     }
 }
 
-/// The module at `path`, which may also be a project.
+/// Returns the path and the bytes of the module at `path`. If `path` is a project directory, builds it first.
 fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
     let artifact = if path.is_dir() { build::compile(path, output)? } else { path.to_owned() };
     let module = std::fs::read(&artifact).map_err(|error| {
         let what = format!("failed to read {}: {error}", artifact.display());
-        Failure::new("file", what, "name a .wasm file, or the directory of a plugin project")
+        Failure::new("file", what, "pass a .wasm file, or the directory of a plugin project")
     })?;
     Ok((artifact, module))
 }
 
-/// Reads a sample, an operation or a configuration. A plugin gets the bytes unchanged, so the user is told of an unlikely encoding.
+/// Reads a sample, an operation or a configuration. A plugin gets the bytes unchanged, so this warns about an
+/// unusual encoding.
 pub(crate) fn read_input(path: &Path, output: Output) -> Result<Vec<u8>> {
     let bytes = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     if let Some(note) = merganser_text::encoding_note(&bytes) {
         output.note(format!(
-            "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it as UTF-8 without a mark",
+            "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it \
+                 as UTF-8 without a byte order mark",
             path.display()
         ));
     }
     Ok(bytes)
 }
 
-/// The engine of a node; it compiles in a child process too, so that no module takes this program with it.
+/// Creates the same plugin host as a node's. It also compiles in a child process, so that no module can crash
+/// this program.
 fn host() -> Result<Host> {
     let compiler = Compiler::this_program(merganser_server::COMPILE_COMMAND)?;
     Ok(Host::with(Limits::default(), compiler, None)?)
@@ -128,7 +133,7 @@ async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {
     let uploaded = admin.upload_plugin(args.name.as_deref().unwrap_or_default(), module, move |progress| {
         moving.set_position(progress.sent_bytes);
         if progress.sent_bytes == total {
-            moving.set_message("every node checks and compiles it");
+            moving.set_message("every node is checking and compiling it");
         }
     });
     let reply = uploaded.await;
@@ -206,11 +211,12 @@ async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> 
     }
     let text = || {
         let mut text = format!(
-            "the plugin of {keyspace} is called again ({breakers} nodes had stopped it); {keys} stopped resolutions are retried, \
-             and other conflicts stay as they are"
+            "the plugin of {keyspace} is enabled again ({breakers} nodes had disabled it); {keys} \
+                 stopped resolutions are retried, and other conflicts stay as they are"
         );
         if !away.is_empty() {
-            text += &format!("\nno answer from {}: run it again once they are back", away.join(", "));
+            text +=
+                &format!("\nno response from {}: run the command again once they are back", away.join(", "));
         }
         text
     };
@@ -225,9 +231,9 @@ async fn remove(plugin: &str, global: &Global, output: Output) -> Result<Exit> {
     Ok(Exit::Ok)
 }
 
-/// Keyspaces that use it, and those that did lately and keep it.
+/// Lists the keyspaces that use the plugin, and those that used it recently and still retain it.
 fn used_by(plugin: &proto::Plugin) -> String {
-    let former = plugin.former_keyspaces.iter().map(|keyspace| format!("{keyspace} (before)"));
+    let former = plugin.former_keyspaces.iter().map(|keyspace| format!("{keyspace} (former)"));
     plugin.keyspaces.iter().cloned().chain(former).collect::<Vec<_>>().join(", ")
 }
 

@@ -1,8 +1,7 @@
-//! `plugin new`: a project that builds and passes its tests at once.
+//! `plugin new`: creates a plugin project that builds and passes its tests as it is.
 //!
-//! In: a name, a world. Out: a directory with the template of that world and the SDK beside it, so
-//! that the project needs nothing of this repository. Absent: other languages; docs/reference/plugins.md tells
-//! what they need.
+//! The project contains the Rust template of the chosen world and a copy of the SDK, so it does not depend on
+//! this repository. For other languages, see docs/reference/plugins.md.
 
 use crate::{
     failure::{Exit, Failure},
@@ -15,13 +14,13 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 pub(crate) struct NewArgs {
-    /// The plugin's name, which is its crate's.
+    /// The plugin's name, which is also the name of its crate.
     #[arg(value_parser = crate_name)]
     name: String,
-    /// What it fulfils: any function of concurrent versions, or a join.
+    /// The kind of plugin: a resolver (any function of the concurrent versions) or a lattice (a join).
     #[arg(long, value_enum, default_value_t = Template::Resolver)]
     world: Template,
-    /// Where to make it [default: a directory with the plugin's name].
+    /// Where to create the project [default: a directory with the plugin's name].
     #[arg(long)]
     dir: Option<PathBuf>,
 }
@@ -35,7 +34,7 @@ enum Template {
 /// A file of the project: its path, and its text.
 type File = (&'static str, &'static str);
 
-/// Files of the repository, named by what follows `plugin-sdk/`.
+/// Embeds files of the repository. Each source path is relative to `plugin-sdk/`.
 macro_rules! files {
     ($($place:literal: $from:literal),+ $(,)?) => {
         [$(($place, include_str!(concat!("../../../plugin-sdk/", $from)))),+]
@@ -77,9 +76,11 @@ fn crate_name(text: &str) -> Result<String, String> {
         true if is_built_in => {
             Err(format!("`{text}` is built in and could not be pushed; choose another name"))
         }
-        true if is_taken => Err(format!("a crate of the project is called `{text}`; choose another name")),
+        true if is_taken => {
+            Err(format!("the project already uses a crate named `{text}`; choose another name"))
+        }
         true => Ok(text.to_owned()),
-        false => Err("a lower-case letter, then up to 63 of a-z, 0-9, `-` and `_`".into()),
+        false => Err("expected a lower-case letter, then up to 63 of a-z, 0-9, `-` and `_`".into()),
     }
 }
 
@@ -90,8 +91,9 @@ pub(super) fn run(args: NewArgs, output: Output) -> Result<Exit> {
     output.result(
         || {
             format!(
-                "made {shown}\nnext:  cd {shown} && cargo test\n       merganser plugin build {shown}\n       \
-                 merganser plugin check {shown}\n       merganser plugin push {shown}"
+                "created {shown}\nnext:  cd {shown} && cargo test\n       merganser plugin build \
+                     {shown}\n       merganser plugin check {shown}\n       merganser plugin push \
+                     {shown}"
             )
         },
         || json!({ "directory": directory.to_string_lossy(), "name": args.name }),
@@ -104,7 +106,9 @@ fn write(directory: &Path, name: &str, world: Template) -> Result<()> {
         && !std::fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none());
     if taken {
         let what = format!("{} exists and is not an empty directory", directory.display());
-        return Err(Failure::new("exists", what, "choose another name, or another place with --dir").into());
+        return Err(
+            Failure::new("exists", what, "choose another name, or another directory with --dir").into()
+        );
     }
     for (path, text) in files_of(world) {
         let path = directory.join(path);

@@ -1,6 +1,8 @@
-//! `serve --address`, `--peer-address` and `--join` for a node that has a configuration: the node moves, or adds itself to the members.
+//! Applies `serve --address`, `--peer-address` and `--join` to a node that already has a configuration.
+//!
+//! The node either moves to the new addresses, or adds itself to the list of members.
 
-use super::charter::{Addresses, listening, split};
+use super::bootstrap::{Addresses, bind_address, split};
 use crate::failure::Failure;
 use anyhow::{Context as _, Result};
 use merganser_server::{Config, Identity, Member, Origin};
@@ -8,7 +10,7 @@ use serde::Deserialize;
 use std::net::SocketAddr;
 use toml::Spanned;
 
-/// The addresses that the command line gives.
+/// The addresses from the command line.
 #[derive(Clone, Copy)]
 pub(super) struct Given<'a> {
     pub(super) client: Option<&'a str>,
@@ -16,7 +18,8 @@ pub(super) struct Given<'a> {
 }
 
 impl Given<'_> {
-    /// The addresses of a node that was at `old`. Unless it is given, the peer address keeps its relation to the client address.
+    /// Returns the new addresses of a node that was at `old`. Unless it is given, the peer address keeps its
+    /// relation to the client address.
     fn over(self, old: &Member) -> Result<Addresses, Failure> {
         let mut new = Addresses::new(self.client.unwrap_or(&old.client_address), self.peer)?;
         let was_default =
@@ -37,22 +40,25 @@ fn host(address: &str) -> &str {
     split(address).map_or(address, |(host, _)| host)
 }
 
-/// Where a node listens after it has moved from `old` to `new`. An interface or a port that the operator has chosen apart stays.
-fn follow(listen: &str, old: &str, new: &str) -> String {
+/// Returns the listen address after a node has moved from `old` to `new`. If the operator chose a different
+/// interface or port to listen on, that choice is kept.
+fn moved_listen_address(listen: &str, old: &str, new: &str) -> String {
     let Ok(listen) = listen.parse::<SocketAddr>() else { return listen.to_owned() };
-    let (old, new) = (listening(old), listening(new));
+    let (old, new) = (bind_address(old), bind_address(new));
     let ip = if listen.ip() == old.ip() { new.ip() } else { listen.ip() };
     SocketAddr::new(ip, if listen.port() == old.port() { new.port() } else { listen.port() }).to_string()
 }
 
-/// Gives the node the addresses of the command line, and sets `moved_from` if they differ from the configured ones.
+/// Applies the addresses from the command line, and sets `moved_from` if they differ from the configured
+/// ones.
 ///
-/// With `joins`, a node that `cluster.members` does not list is added to the list, and waits for its invitation.
+/// With `joins`, a node that `cluster.members` does not list is added to the list, and waits for its
+/// invitation.
 pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()> {
     let name = config.node.name.clone();
     let Some(place) = config.cluster.members.iter().position(|member| member.name == name) else {
         if joins && !name.is_empty() {
-            let what = format!("`cluster.members` does not list {name}, so it does not say where {name} is");
+            let what = format!("`cluster.members` does not list {name}, so the address of {name} is unknown");
             let client = given.client.ok_or_else(|| Failure::usage(what, "add --address HOST[:PORT]"))?;
             let Addresses { client: client_address, peer: peer_address } =
                 Addresses::new(client, given.peer)?;
@@ -61,7 +67,7 @@ pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()
             config.cluster.members.push(Member { name, client_address, peer_address, zone, weight });
             config.node.invited_at.get_or_insert(0);
         }
-        // Otherwise the check of the configuration says what is missing.
+        // Otherwise, validation of the configuration reports what is missing.
         return Ok(());
     };
     if given.client.is_none() && given.peer.is_none() {
@@ -81,7 +87,7 @@ pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()
         ("listen.peer", &mut config.listen.peer, &old.peer_address, &peer),
     ] {
         if settings.iter().any(|setting| setting.key == key && matches!(setting.origin, Origin::File(_))) {
-            *listen = listen.as_deref().map(|listen| follow(listen, old, new));
+            *listen = listen.as_deref().map(|listen| moved_listen_address(listen, old, new));
         }
     }
     config.cluster.members[place] = Member { client_address: client, peer_address: peer, ..old.clone() };
@@ -89,7 +95,8 @@ pub(super) fn apply(config: &mut Config, given: Given, joins: bool) -> Result<()
     Ok(())
 }
 
-/// Clients check a node's certificate against the host at which they reach it. A file that cannot be read is left to the start to report.
+/// Checks that the node's certificate is valid for the new host, because clients verify it. An unreadable
+/// file is reported later, at startup.
 fn check_certificate(config: &Config, host: &str) -> Result<(), Failure> {
     let Some(dir) = &config.tls.dir else { return Ok(()) };
     let certificate = std::fs::read(dir.join("tls.crt")).unwrap_or_default();
@@ -100,16 +107,17 @@ fn check_certificate(config: &Config, host: &str) -> Result<(), Failure> {
     Err(Failure::new(
         "certificate",
         format!(
-            "the certificate in {dir} is not valid for {host}, so clients would refuse the node there; nothing was changed"
+            "the certificate in {dir} is not valid for {host}, so clients would reject the node \
+                 there; nothing was changed"
         ),
         format!(
-            "run `merganser cert node {name} --address {host}` where the authority is, copy the new tls.crt and tls.key to {dir}, \
-             and start the node again"
+            "run `merganser cert node {name} --address {host}` on the machine with the certificate \
+                 authority, copy the new tls.crt and tls.key to {dir}, and start the node again"
         ),
     ))
 }
 
-/// The parts of a configuration file that say where nodes are.
+/// The parts of a configuration file that contain addresses.
 #[derive(Deserialize)]
 struct File {
     cluster: Cluster,
@@ -135,17 +143,23 @@ struct Listen {
     peer: Option<Spanned<String>>,
 }
 
-/// The text of a configuration file with the new addresses of one member. Comments and all other keys stay as they are.
+/// Returns the text of a configuration file with one member's new addresses. Comments and all other keys are
+/// preserved.
 pub(super) fn rewritten(text: &str, new: &Member) -> Result<String> {
     let File { cluster, listen } = toml::from_str(text)?;
-    let old =
-        cluster.members.iter().find(|member| member.name == new.name).context("it does not list the node")?;
+    let old = cluster
+        .members
+        .iter()
+        .find(|member| member.name == new.name)
+        .context("the file does not list the node")?;
     let mut changes = Vec::new();
     for (listen, old, new) in [
         (listen.client, &old.client_address, &new.client_address),
         (listen.peer, &old.peer_address, &new.peer_address),
     ] {
-        changes.extend(listen.map(|listen| (listen.span(), follow(listen.get_ref(), old.get_ref(), new))));
+        changes.extend(
+            listen.map(|listen| (listen.span(), moved_listen_address(listen.get_ref(), old.get_ref(), new))),
+        );
         changes.push((old.span(), new.clone()));
     }
     changes.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));

@@ -1,7 +1,7 @@
-//! The files and directories that an export has used, so that no two keys share one.
+//! Tracks the files and directories that an export has used, so that no two keys share one.
 //!
-//! They are known by device and inode. Only the file system knows which names it takes for the same: it may ignore letter
-//! case or Unicode normalization.
+//! They are identified by device and inode, because only the file system knows which names are equivalent: it
+//! may ignore letter case or Unicode normalization.
 
 use std::{
     collections::HashMap,
@@ -12,9 +12,9 @@ use std::{
     path::Path,
 };
 
-/// Takes about 50 bytes for each file.
+/// The files and directories in use. This takes about 50 bytes of memory for each.
 pub(super) struct Claims {
-    /// A hash of the path by which each was first reached.
+    /// For each device and inode, a hash of the path by which it was reached.
     spellings: HashMap<(u64, u64), u64>,
     hasher: RandomState,
     look_up: fn(&Path) -> io::Result<Metadata>,
@@ -31,7 +31,8 @@ impl Default for Claims {
 }
 
 impl Claims {
-    /// Refuses a file below `root` that is another key's, or whose directory was used under another name.
+    /// Fails if `file`, which is below `root`, belongs to another key, or if its directory was used under
+    /// another name.
     pub(super) fn check(&self, root: &Path, file: &Path) -> Result<(), String> {
         for (path, metadata) in self.existing(root, file) {
             let Some(spelling) = self.spellings.get(&(metadata.dev(), metadata.ino())) else { continue };
@@ -39,16 +40,19 @@ impl Claims {
             if is_same_name && metadata.is_file() {
                 return Err(format!("{} holds another key", path.display()));
             }
-            // Hard links are different names by right, and a file is replaced, never written through.
+            // Hard links are legitimately different names. They are safe because a file is replaced, never
+            // written in place.
             if !is_same_name && (metadata.is_dir() || metadata.nlink() == 1) {
                 let path = path.display();
-                return Err(format!("this file system takes {path} for a name that another key has used"));
+                return Err(format!(
+                    "this file system treats {path} as the same name as one that another key has used"
+                ));
             }
         }
         Ok(())
     }
 
-    /// Notes that a file holds a key.
+    /// Records that a file holds a key.
     pub(super) fn add(&mut self, root: &Path, file: &Path) {
         for (path, metadata) in self.existing(root, file) {
             self.spellings.insert((metadata.dev(), metadata.ino()), self.hasher.hash_one(path));

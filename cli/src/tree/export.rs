@@ -1,17 +1,17 @@
-//! `export DIR`.
+//! `export DIR`: writes all keys of a keyspace, or those of a manifest, as files below DIR.
 //!
-//! In: all keys of a keyspace, or those of a manifest. Out: the files below DIR; with a manifest each is
-//! compared with the BLAKE3 that the import noted. Run again it writes what is missing. Absent: deletion of other files.
+//! With a manifest, each value is verified against the BLAKE3 hash that the import recorded. A repeated
+//! export writes only what is missing. Other files are never deleted.
 //!
-//! A key that gets no file of its own fails. So does the command if no `import` would make the same keys of the files, or if
-//! values expire; such files are written all the same.
+//! A key fails if it cannot get its own file. The command also fails if no `import` would recreate the same
+//! keys from the files, or if values expire; such files are still written.
 
 use super::{
     ExportArgs,
     claims::Claims,
     index,
     manifest::{self, Entries, Stored},
-    paths::{self, There},
+    paths::{self, Existing},
 };
 use crate::{
     args::Global,
@@ -37,12 +37,12 @@ struct Summary {
     lost: Lost,
 }
 
-/// How many keys had something that their files do not carry.
+/// Counts of the keys with information that their files do not preserve.
 #[derive(Default)]
 struct Lost {
-    /// `import` would make another key of the file.
+    /// Keys that `import` would recreate as a different key.
     sort_keys: u64,
-    /// `import --by-directory` would make another key of the file.
+    /// Keys that `import --by-directory` would recreate as a different key.
     not_by_directory: u64,
     expiries: u64,
     content_types: u64,
@@ -67,7 +67,7 @@ impl Lost {
         }
     }
 
-    /// Whether some `import` makes the same keys of the files, with the same expiry.
+    /// Returns whether some form of `import` recreates the same keys from the files, with the same expiry.
     fn is_reversible(&self) -> bool {
         self.expiries == 0 && (self.sort_keys == 0 || self.not_by_directory == 0)
     }
@@ -83,13 +83,13 @@ impl Lost {
             (self.content_types, "values have a content type, and their files have none"),
         ];
         for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
-            output.note(format!("not carried: {count} {what}"));
+            output.note(format!("not preserved: {count} {what}"));
         }
         match &self.example {
             Some(_) if self.is_reversible() => output.note("`import --by-directory` restores these keys"),
             Some(example) if !args.lossy => {
                 output.note(format!(
-                    "merganser: the files do not carry all of keys such as {}",
+                    "merganser: the files do not fully preserve keys such as {}",
                     key::shown(example)
                 ));
                 output.note("  next: export to FILE.jsonl, or accept the loss with --lossy");
@@ -99,16 +99,16 @@ impl Lost {
     }
 }
 
-/// What became of a key.
+/// The outcome of exporting one key.
 enum Outcome {
-    /// Its file holds so many bytes of this entry.
+    /// The key's file holds `bytes` bytes of this entry.
     Exported { entry: Box<Entry>, bytes: u64, was_there: bool },
     /// It has another prefix, belongs to an index, or was deleted since it was listed.
     LeftOut,
 }
 
 pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Result<Exit> {
-    let client = super::patient(global).await?;
+    let client = super::connect_with_retries(global).await?;
     let keys = reader(&client, &args.keyspace, &args.read);
     let imported = match &args.name {
         Some(name) => index::load(&keys, name).await?,
@@ -116,9 +116,9 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
     };
     let is_listed = imported.is_some();
     std::fs::create_dir_all(&args.dir)
-        .with_context(|| format!("failed to make directory {}", args.dir.display()))?;
+        .with_context(|| format!("failed to create directory {}", args.dir.display()))?;
     let began = Instant::now();
-    // Of what is listed nobody knows the size before it is there.
+    // Without a manifest, the total size is not known in advance.
     let total = imported.iter().flat_map(Entries::values).map(|stored| stored.size_bytes).sum();
     let bar = match &imported {
         Some(_) => output.bar(total, "{bar:32} {bytes}/{total_bytes} {bytes_per_sec} {eta} {wide_msg}"),
@@ -143,7 +143,7 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
             if !is_listed && index::is_index_key(&key) {
                 return Ok((key, Ok(Outcome::LeftOut)));
             }
-            let outcome = one(keys, args, claims, &key, stored).await;
+            let outcome = export_key(keys, args, claims, &key, stored).await;
             Ok::<_, Error>((key, outcome))
         }
     });
@@ -155,14 +155,14 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
                 *(if was_there { &mut summary.same } else { &mut summary.written }) += 1;
                 summary.bytes += bytes;
                 bar.inc(bytes);
-                // What a manifest lists were files, and comes back as the same files.
+                // Keys in a manifest were imported from files, so exporting them loses nothing.
                 if !is_listed {
                     summary.lost.count(&entry, args.by_directory);
                 }
             }
             Ok(Outcome::LeftOut) => summary.left_out += 1,
             Err(error) => {
-                let why = failure::tell(&error).message;
+                let why = failure::describe(&error).message;
                 bar.suspend(|| output.note(format!("failed: {}: {why}", key::shown(&key))));
                 summary.failed.push((key, error));
             }
@@ -171,7 +171,7 @@ pub(super) async fn run(args: ExportArgs, global: &Global, output: Output) -> Re
     bar.finish_and_clear();
     summary.lost.report(&args, output);
     if !summary.failed.is_empty() && !is_listed {
-        output.note("an export to FILE.jsonl also carries siblings, and keys that cannot be paths");
+        output.note("an export to FILE.jsonl also preserves siblings, and keys that are not valid paths");
     }
     finish(&summary, is_listed, began, output)?;
     let is_whole = summary.failed.is_empty() && (args.lossy || summary.lost.is_reversible());
@@ -184,8 +184,8 @@ fn from_file(path: &Path) -> Result<Entries> {
         .with_context(|| format!("failed to read manifest {}", path.display()))
 }
 
-/// `stored`: what the import put there, if that is known.
-async fn one(
+/// Exports one key. `stored` is what the import stored under it, if that is known.
+async fn export_key(
     keys: &Keyspace,
     args: &ExportArgs,
     claims: &RefCell<Claims>,
@@ -198,30 +198,30 @@ async fn one(
     if stored.is_none() && entry.state() != State::Found {
         return Ok(Outcome::LeftOut);
     }
-    let value = entry.value()?.ok_or_else(|| Error::NotFound { what: "the key is not there".into() })?;
+    let value = entry.value()?.ok_or_else(|| Error::NotFound { what: "the key does not exist".into() })?;
     if stored.is_some_and(|stored| Stored::of(value) != stored) && !args.changed {
-        let hint = "export it all the same with --changed, or import again";
-        return Err(Failure::new("changed", "it is not what was imported", hint).into());
+        let hint = "export it anyway with --changed, or import again";
+        return Err(Failure::new("changed", "the value has changed since it was imported", hint).into());
     }
-    // Nothing below waits, so no other key takes the place between the check and the write.
+    // Nothing below awaits, so no other key can claim the path between the check and the write.
     let hint = "export to FILE.jsonl, or get the key alone with `merganser get`";
     let place = std::str::from_utf8(path).map_err(|_| "its key is not text".to_owned());
-    let place = place.and_then(|path| paths::place(&args.dir, path));
+    let place = place.and_then(|path| paths::safe_path(&args.dir, path));
     let place = place.map_err(|why| Failure::new("unsafe_path", why, hint))?;
     claims.borrow().check(&args.dir, &place).map_err(|why| Failure::new("path_collision", why, hint))?;
-    let there = paths::there(&place, value)?;
+    let there = paths::existing(&place, value)?;
     match there {
-        There::Same => {}
-        There::Other if !args.overwrite => {
-            let what = format!("{} has other content", place.display());
+        Existing::Same => {}
+        Existing::Other if !args.overwrite => {
+            let what = format!("{} exists with different content", place.display());
             return Err(Failure::new("file_exists", what, "replace files with --overwrite").into());
         }
-        There::Other | There::Nothing => paths::write(&place, value)?,
+        Existing::Other | Existing::Nothing => paths::write(&place, value)?,
     }
     claims.borrow_mut().add(&args.dir, &place);
     Ok(Outcome::Exported {
         bytes: value.len() as u64,
-        was_there: there == There::Same,
+        was_there: there == Existing::Same,
         entry: Box::new(entry),
     })
 }
@@ -236,9 +236,9 @@ fn finish(summary: &Summary, is_checked: bool, began: Instant, output: Output) -
     let seconds = began.elapsed().as_secs_f64();
     output.result(
         || {
-            let checked = if is_checked { "; each checked by its BLAKE3" } else { "" };
+            let checked = if is_checked { "; each verified against its BLAKE3 hash" } else { "" };
             format!(
-                "{} files written, {} were there already ({}), {} failed, in {seconds:.1} s{checked}",
+                "{} files written, {} unchanged ({}), {} failed, in {seconds:.1} s{checked}",
                 summary.written,
                 summary.same,
                 size(summary.bytes),
@@ -247,8 +247,8 @@ fn finish(summary: &Summary, is_checked: bool, began: Instant, output: Output) -
         },
         || {
             let failed = summary.failed.iter().map(|(key, error)| {
-                let told = failure::tell(error);
-                json!({ "key": String::from_utf8_lossy(key), "code": told.code, "message": told.message })
+                let report = failure::describe(error);
+                json!({ "key": String::from_utf8_lossy(key), "code": report.code, "message": report.message })
             });
             json!({
                 "written": summary.written,

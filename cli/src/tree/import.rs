@@ -1,7 +1,8 @@
-//! `import DIR`.
+//! `import DIR`: stores every file of a directory under its key.
 //!
-//! In: a directory. Out: every file under its key; a manifest line after each acknowledgement. Run again after a failure it stores what is missing: a key that holds the file's
-//! bytes already is left alone. Absent: deletion of keys whose file is gone.
+//! A manifest line is appended after each acknowledgement. After a failure, a repeated import stores what is
+//! missing: it skips a key that it reads and finds to hold the file's bytes. Keys whose files are gone are
+//! not deleted.
 
 use super::{
     ImportArgs, index,
@@ -13,7 +14,7 @@ use crate::{
     connect::writer,
     failure::{self, Exit},
     output::{Output, size},
-    whole_file::{self, For},
+    whole_file::{self, ReadableBy},
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -27,25 +28,25 @@ use std::{
     time::Instant,
 };
 
-/// How a file is put, given the keyspace's policy.
+/// How a file is written, which depends on the keyspace's policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum How {
+enum WriteMode {
     ReadFirst,
     Blind,
     Join,
 }
 
-fn how(policy: &str, blind: bool) -> How {
+fn write_mode(policy: &str, blind: bool) -> WriteMode {
     match policy {
-        policy if policy.starts_with("lattice:") => How::Join,
-        // Ordered by stamps: a look first would change nothing.
-        "lww" => How::Blind,
-        _ if blind => How::Blind,
-        _ => How::ReadFirst,
+        policy if policy.starts_with("lattice:") => WriteMode::Join,
+        // Writes are ordered by timestamp, so reading first would change nothing.
+        "lww" => WriteMode::Blind,
+        _ if blind => WriteMode::Blind,
+        _ => WriteMode::ReadFirst,
     }
 }
 
-/// What became of a file that could be read.
+/// The outcome of importing one file.
 enum Outcome {
     Stored(Stored),
     Unchanged(Stored),
@@ -64,9 +65,9 @@ struct Summary {
 }
 
 pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Result<Exit> {
-    let client = super::patient(global).await?;
+    let client = super::connect_with_retries(global).await?;
     let policy = client.admin().keyspace(&args.keyspace).await?.settings.unwrap_or_default().policy;
-    let how = how(&policy, args.blind);
+    let how = write_mode(&policy, args.blind);
     let keys = writer(&client, &args.keyspace, &args.write);
     let (found, skipped) = paths::walk(&args.dir, &args.prefix)
         .with_context(|| format!("failed to read directory {}", args.dir.display()))?;
@@ -97,7 +98,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
             }
             Outcome::Failed(error) => {
                 bar.suspend(|| {
-                    output.note(format!("failed: {}: {}", file.key, failure::tell(&error).message))
+                    output.note(format!("failed: {}: {}", file.key, failure::describe(&error).message))
                 });
                 summary.failed.push((file.key.clone(), error));
                 continue;
@@ -105,7 +106,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
         };
         summary.bytes += stored.size_bytes;
         if let Some(manifest) = &mut manifest {
-            // One write for each line, so that a kill leaves whole lines.
+            // Write each line with one call, so that a killed process leaves only complete lines.
             let line = manifest::line(&file.key, &stored);
             manifest.write_all(line.as_bytes()).context("failed to append to the manifest")?;
         }
@@ -118,7 +119,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
         match index::store(&keys, name, entries).await {
             Ok(()) => summary.index = Some(name.clone()),
             Err(error) => {
-                let why = failure::tell(&error).message;
+                let why = failure::describe(&error).message;
                 output.note(format!(
                     "no index: {why}\n  next: import again with --manifest FILE instead of --name"
                 ));
@@ -127,7 +128,7 @@ pub(super) async fn run(args: ImportArgs, global: &Global, output: Output) -> Re
         }
     }
     finish(&summary, &skipped, began, output)?;
-    // A script that sees 0 believes that the whole tree is stored.
+    // Exit code 0 must mean that the whole tree is stored.
     let whole = summary.failed.is_empty() && skipped.is_empty() && summary.index_error.is_none();
     Ok(if whole { Exit::Ok } else { Exit::Error })
 }
@@ -145,29 +146,29 @@ fn open(path: &Path) -> Result<File> {
         if bytes.starts_with(HEADER.as_bytes()) && bytes.ends_with(b"\n") {
             return Ok(file);
         }
-        // An unfinished line, or another encoding, would spoil what is appended.
+        // Rewrite the file: an unfinished line, or another encoding, would corrupt what is appended.
         let lines: String = entries.iter().map(|(key, stored)| manifest::line(key, stored)).collect();
-        whole_file::replace(path, format!("{HEADER}{lines}").as_bytes(), For::All)?;
+        whole_file::replace(path, format!("{HEADER}{lines}").as_bytes(), ReadableBy::All)?;
         anyhow::Ok(append()?)
     };
     open().with_context(|| format!("failed to open manifest {}", path.display()))
 }
 
-async fn store(keys: &Keyspace, file: &Found, how: How, by_directory: bool) -> Outcome {
+async fn store(keys: &Keyspace, file: &Found, how: WriteMode, by_directory: bool) -> Outcome {
     match try_store(keys, file, how, by_directory).await {
         Ok(outcome) => outcome,
         Err(error) => Outcome::Failed(error),
     }
 }
 
-async fn try_store(keys: &Keyspace, file: &Found, how: How, by_directory: bool) -> Result<Outcome> {
+async fn try_store(keys: &Keyspace, file: &Found, how: WriteMode, by_directory: bool) -> Result<Outcome> {
     let key = paths::key(&file.key, by_directory)?;
     let value = Bytes::from(read(&file.path)?);
     let stored = Stored::of(&value);
     let written = match how {
-        How::Blind => keys.put_blind(&key, value).await,
-        How::Join => keys.join(&key, value).await,
-        How::ReadFirst => {
+        WriteMode::Blind => keys.put_blind(&key, value).await,
+        WriteMode::Join => keys.join(&key, value).await,
+        WriteMode::ReadFirst => {
             let mut entry = keys.get(&key).await?;
             if matches!(entry.value(), Ok(Some(there)) if *there == value) {
                 return Ok(Outcome::Unchanged(stored));
@@ -179,12 +180,12 @@ async fn try_store(keys: &Keyspace, file: &Found, how: How, by_directory: bool) 
     Ok(Outcome::Stored(stored))
 }
 
-/// The file may have grown since the walk.
+/// Reads a file and checks its size again, because it may have grown since the directory walk.
 fn read(path: &Path) -> Result<Vec<u8>> {
     let limit = VALUE_BYTES_MAX as u64 + 1;
     let mut value = Vec::new();
     File::open(path).and_then(|file| file.take(limit).read_to_end(&mut value))?;
-    anyhow::ensure!((value.len() as u64) < limit, "it grew beyond {VALUE_BYTES_MAX} bytes");
+    anyhow::ensure!((value.len() as u64) < limit, "the file grew beyond {VALUE_BYTES_MAX} bytes");
     Ok(value)
 }
 
@@ -206,8 +207,8 @@ fn finish(summary: &Summary, skipped: &[Skipped], began: Instant, output: Output
         },
         || {
             let failed = summary.failed.iter().map(|(key, error)| {
-                let told = failure::tell(error);
-                json!({ "key": key, "code": told.code, "message": told.message })
+                let report = failure::describe(error);
+                json!({ "key": key, "code": report.code, "message": report.message })
             });
             let skipped = skipped
                 .iter()
@@ -232,16 +233,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_policy_decides_whether_to_look_first() {
-        assert_eq!(how("siblings", false), How::ReadFirst);
-        assert_eq!(how("resolver:cart", false), How::ReadFirst);
-        assert_eq!(how("siblings", true), How::Blind);
-        assert_eq!(how("lww", false), How::Blind);
-        assert_eq!(how("lattice:tags", true), How::Join);
+    fn the_policy_decides_whether_to_read_first() {
+        assert_eq!(write_mode("siblings", false), WriteMode::ReadFirst);
+        assert_eq!(write_mode("resolver:cart", false), WriteMode::ReadFirst);
+        assert_eq!(write_mode("siblings", true), WriteMode::Blind);
+        assert_eq!(write_mode("lww", false), WriteMode::Blind);
+        assert_eq!(write_mode("lattice:tags", true), WriteMode::Join);
     }
 
     #[test]
-    fn a_manifest_is_appended_to_after_cutting_an_unfinished_line() {
+    fn a_manifest_is_appended_to_after_dropping_an_unfinished_line() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("manifest");
         let line = |key: &str| manifest::line(key, &Stored::of(key.as_bytes()));

@@ -1,13 +1,14 @@
-//! The deprecated `--name` of `import` and `export`: a list of the imported files, stored in the keyspace itself.
+//! The deprecated `--name` of `import` and `export`: a list of the imported files, stored in the keyspace
+//! itself.
 //!
 //! ```text
 //! .merganser/import/NAME/head        a manifest of the parts
 //! .merganser/import/NAME/<blake3>    a manifest of keys, at most 512 KiB
 //! ```
 //!
-//! Parts are named by their content and written before the head, so that a head never names a
-//! part that is not there, however the import ends. All of it is read as siblings, so that no
-//! plugin merges it. The heads of concurrent imports count together. Parts that no head names are not removed.
+//! Parts are named by their content hash and written before the head, so that a head never refers to a
+//! missing part, however the import ends. Everything is read as raw siblings, so that no plugin merges it.
+//! The heads of concurrent imports are combined. Unreferenced parts are not removed.
 
 use super::manifest::{self, Entries, HEADER, Stored};
 use crate::failure::Failure;
@@ -19,15 +20,15 @@ const DEFAULT_NAME: &str = "default";
 
 const PREFIX: &str = ".merganser/import/";
 
-/// Parts stay well below what a value may have.
+/// The maximum size of a part, well below the limit on values.
 const PART_BYTES_MAX: usize = VALUE_BYTES_MAX / 2;
 
-/// A name that fits into a key, with a hash behind it.
+/// Parses an index name. It must be short enough to fit into a key together with a hash.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     match text.len() {
         1..=64 if text.chars().all(allowed) => Ok(text.to_owned()),
-        _ => Err("1 to 64 letters, digits, `-`, `_` or `.`".into()),
+        _ => Err("expected 1 to 64 letters, digits, `-`, `_` or `.`".into()),
     }
 }
 
@@ -62,17 +63,17 @@ pub(super) async fn store(keys: &Keyspace, name: &str, mut entries: Entries) -> 
     Ok(())
 }
 
-/// What the index lists. A missing index is an error, except for the default one: an import without `--name` stores
-/// none, so None then stands for all keys.
+/// Loads the entries of an index. A missing index is an error, except for the default name: an import without
+/// `--name` stores no index, so this returns `None`, which means all keys.
 pub(super) async fn load(keys: &Keyspace, name: &str) -> Result<Option<Entries>> {
     let head = keys.get_siblings(key(name, "head")).await.context("failed to read the index")?;
     if head.state() != State::Found {
         if name == DEFAULT_NAME {
             return Ok(None);
         }
-        let what = format!("keyspace `{}` has no index called `{name}`", keys.name());
-        let hint = "name the one that the import was given with --name, or its --manifest file";
-        return Err(Failure::new("no_index", what, hint).exits(crate::failure::Exit::NotFound).into());
+        let what = format!("keyspace `{}` has no index named `{name}`", keys.name());
+        let hint = "pass the same --name as to the import, or its --manifest file";
+        return Err(Failure::new("no_index", what, hint).with_exit(crate::failure::Exit::NotFound).into());
     }
     read_all(keys, name, &head).await.map(Some)
 }
@@ -85,7 +86,8 @@ async fn read_all(keys: &Keyspace, name: &str, head: &Entry) -> Result<Entries> 
     let mut entries = Entries::new();
     for (part, stored) in parts {
         let entry = keys.get_siblings(key(name, &part)).await?;
-        // Two imports may have written one part at the same time: equal bytes, any of them will do.
+        // Two imports may have written the same part concurrently. The siblings are then equal, so any of
+        // them will do.
         let values = entry.siblings().iter().filter_map(|sibling| sibling.value());
         let whole = values.into_iter().find(|value| Stored::of(value) == stored);
         let Some(text) = whole else {
@@ -105,7 +107,8 @@ fn damaged(what: &str, why: &str) -> Failure {
     Failure::new("damaged_index", format!("{what}: {why}"), "import again, or export with --manifest FILE")
 }
 
-/// Manifests of at most [`PART_BYTES_MAX`] bytes. A part of the same keys is the same part.
+/// Splits the entries into manifests of at most [`PART_BYTES_MAX`] bytes. The same entries always give the
+/// same parts.
 fn split(entries: &Entries) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
     for (key, stored) in entries {
@@ -138,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_always_leaves_room_for_the_hash_in_the_key() {
+    fn the_longest_name_and_a_hash_fit_into_a_key() {
         let longest = name(&"n".repeat(64)).unwrap();
         let part = blake3::hash(b"").to_hex();
         assert!(key(&longest, &part).len() <= merganser_client::KEY_BYTES_MAX);

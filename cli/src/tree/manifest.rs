@@ -1,4 +1,4 @@
-//! The list of what an import stored: the format of `--manifest` files.
+//! The format of `--manifest` files, which list what an import has stored.
 //!
 //! ```text
 //! merganser-manifest 1
@@ -6,19 +6,18 @@
 //! …
 //! ```
 //!
-//! One line for each key, complete in itself, so that a file to which a killed process was
-//! appending is whole but for its last line. In: entries or text. Out: text or entries; a later line
-//! of a key replaces an earlier one. Absent: files and keyspaces.
+//! Each key has one self-contained line, so if the writer is killed, only the last line can be incomplete. A
+//! later line for a key replaces an earlier one.
 
 use merganser_text::Lines;
 use std::{collections::BTreeMap, io};
 
 pub(super) const HEADER: &str = "merganser-manifest 1\n";
 
-/// Far more than a line with the longest key.
+/// The maximum line length, far above that of a line with the longest key.
 const LINE_BYTES_MAX: usize = 1 << 16;
 
-/// What was stored under a key.
+/// The hash and size of the value that was stored under a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stored {
     pub(super) blake3: blake3::Hash,
@@ -31,29 +30,29 @@ impl Stored {
     }
 }
 
-/// By key.
+/// A manifest's entries, by key.
 pub(super) type Entries = BTreeMap<String, Stored>;
 
-/// One line, its end included.
+/// Formats one entry as a line, including the newline.
 pub(super) fn line(key: &str, stored: &Stored) -> String {
     let key = serde_json::Value::from(key);
     let body = format!("{} {} {key}", stored.blake3.to_hex(), stored.size_bytes);
     format!("{:08x} {body}\n", crc32fast::hash(body.as_bytes()))
 }
 
-/// What a manifest lists; an error says which line is wrong.
+/// Parses a manifest. An error names the line that is wrong.
 pub(super) fn read(source: impl io::Read) -> io::Result<Entries> {
     let mut lines = Lines::new(source, LINE_BYTES_MAX);
     let first = lines.next().transpose()?.and_then(|line| line.text.ok());
     if first.as_deref().map(str::trim) != Some(HEADER.trim()) {
-        return Err(io::Error::other("it does not begin as a manifest of this version"));
+        return Err(io::Error::other("the file does not begin with a manifest header of this version"));
     }
     let mut entries = Entries::new();
     for line in lines {
         let line = line?;
         match line.text.as_deref().map(|text| parse(text.trim())) {
             Ok(Some((key, stored))) => drop(entries.insert(key, stored)),
-            // It was being written when the writer stopped.
+            // Ignore a last line that the writer did not finish.
             _ if !line.has_newline => {}
             Ok(None) => return Err(io::Error::other(format!("line {} is damaged", line.number))),
             Err(why) => return Err(io::Error::other(format!("line {}: {why}", line.number))),
@@ -94,10 +93,10 @@ mod tests {
     }
 
     #[test]
-    fn a_last_line_cut_short_is_left_out_and_any_other_damage_is_named() {
+    fn a_truncated_last_line_is_ignored_and_any_other_damage_is_reported() {
         let whole = text(&["a", "ä"]);
-        for cut in 2..line("ä", &Stored::of("ä".as_bytes())).len() {
-            let entries = read(&whole.as_bytes()[..whole.len() - cut]).unwrap();
+        for missing in 2..line("ä", &Stored::of("ä".as_bytes())).len() {
+            let entries = read(&whole.as_bytes()[..whole.len() - missing]).unwrap();
             assert_eq!(entries.keys().collect::<Vec<_>>(), ["a"]);
         }
         let damaged = whole.replacen(" 1 ", " 2 ", 1);

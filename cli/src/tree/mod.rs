@@ -1,4 +1,7 @@
-//! `import` and `export`. The lossless form is in `jsonl`; the rest is the file tree: a directory tree in a keyspace, and back, checked byte for byte.
+//! `import` and `export`, in two formats.
+//!
+//! The lossless JSON Lines format is in `jsonl`. The other modules implement the file tree format, which
+//! copies a directory tree into a keyspace and back, and can verify it byte for byte:
 //!
 //! ```text
 //!  DIR ──▶ walk ──▶ put each file under prefix + path ──▶ manifest file, if one is wanted
@@ -6,8 +9,8 @@
 //!                      list the keys of the keyspace ───────────┴──▶ get each ──▶ DIR
 //! ```
 //!
-//! In: regular files of at most 1 MiB whose path is text of at most 256 bytes; all others are
-//! reported and skipped. Out: the same bytes. Not kept: empty directories, modes, times, links.
+//! Only regular files of at most 1 MiB, with a UTF-8 path of at most 256 bytes, are imported; all others are
+//! reported and skipped. Empty directories, modes, timestamps and links are not preserved.
 
 mod claims;
 mod export;
@@ -31,9 +34,9 @@ use std::{
     time::Duration,
 };
 
-/// Files at the same time.
+/// The default number of keys that are transferred concurrently.
 const CONCURRENCY_DEFAULT: u16 = 32;
-/// Time for one file with all its retries: longer than most restarts take.
+/// The timeout for one file including its retries. It is longer than most node restarts.
 const FILE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
@@ -41,16 +44,17 @@ pub(crate) struct ImportArgs {
     /// A directory of files, or a JSON Lines file that `export` wrote; `-` is standard input.
     #[arg(value_name = "PATH")]
     dir: PathBuf,
-    /// Into which keyspace.
+    /// The keyspace to import into.
     #[arg(long)]
     keyspace: String,
-    /// What each key begins with, before the path inside the directory.
+    /// A prefix for each key, placed before the file's path within the directory.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// Store a file under its directory, with its name as the sort key: `scan KEYSPACE DIRECTORY` lists it.
+    /// Use each file's directory as the key and its name as the sort key, so that `scan KEYSPACE DIRECTORY`
+    /// lists it.
     #[arg(long)]
     by_directory: bool,
-    /// Append each acknowledged file, with its BLAKE3, to this file.
+    /// Append each acknowledged file, with its BLAKE3 hash, to this manifest file.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
     /// Deprecated: also store a list of the imported files under this name, for `export --name`.
@@ -59,14 +63,15 @@ pub(crate) struct ImportArgs {
     /// Deprecated: store no such list, which is the default.
     #[arg(long, hide = true)]
     no_index: bool,
-    /// Do not look first whether a key is there already: faster, and in a keyspace that keeps
-    /// siblings a second import makes some.
+    /// Do not read each key before writing it. This is faster, but a second import creates siblings in a
+    /// keyspace that keeps them.
     #[arg(long)]
     blind: bool,
-    /// JSON Lines: replace keys that hold something else [default: keep them, and fail]. Files of a directory always do.
+    /// JSON Lines: replace keys that hold a different value [default: keep them, and fail]. An import of a
+    /// directory always replaces them.
     #[arg(long, conflicts_with = "blind")]
     overwrite: bool,
-    /// Keys at the same time.
+    /// Number of keys to import concurrently.
     #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=1024))]
     concurrency: u16,
     #[command(flatten)]
@@ -75,37 +80,39 @@ pub(crate) struct ImportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// A directory, made if it is not there; or a JSON Lines file, `-` for standard output.
+    /// A directory, created if missing; or a JSON Lines file, with `-` for standard output.
     #[arg(value_name = "PATH")]
     dir: PathBuf,
-    /// What to write [default: jsonl for `-` and for a name that ends in .jsonl or .ndjson, otherwise tree].
+    /// The output format [default: jsonl for `-` and for a name that ends in .jsonl or .ndjson, otherwise
+    /// tree].
     #[arg(long, value_enum)]
     format: Option<Format>,
-    /// From which keyspace.
+    /// The keyspace to export.
     #[arg(long)]
     keyspace: String,
-    /// Cut this from the beginning of each key; keys without it are left out.
+    /// Export only keys with this prefix, and strip it from their paths.
     #[arg(long, default_value = "")]
     prefix: String,
-    /// The keys are as `import --by-directory` makes them: a directory, and a file name as the sort key.
+    /// Treat keys as `import --by-directory` creates them: a directory, with a file name as the sort key.
     #[arg(long)]
     by_directory: bool,
-    /// Do not fail because the files lack the sort keys or expiry of their keys.
+    /// Do not fail if the files lose the sort keys or expiry times of their keys.
     #[arg(long)]
     lossy: bool,
-    /// Write what this file says that an import stored, each checked by its BLAKE3, instead of all keys that there are.
+    /// Export only the files in this manifest from an import, and verify each against its BLAKE3 hash.
     #[arg(long, value_name = "FILE")]
     manifest: Option<PathBuf>,
     /// Deprecated: write the files that `import --name` has listed under this name.
     #[arg(long, hide = true, value_parser = index::name, conflicts_with_all = ["manifest", "by_directory"])]
     name: Option<String>,
-    /// Replace files that are there with other content.
+    /// Replace existing files that have different content.
     #[arg(long)]
     overwrite: bool,
-    /// Also write what changed since it was imported. Without --manifest, changed values are always written.
+    /// Also export values that have changed since the import. Without --manifest, changed values are always
+    /// exported.
     #[arg(long)]
     changed: bool,
-    /// Keys at the same time.
+    /// Number of keys to export concurrently.
     #[arg(long, default_value_t = CONCURRENCY_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=1024))]
     concurrency: u16,
     #[command(flatten)]
@@ -114,7 +121,7 @@ pub(crate) struct ExportArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Format {
-    /// A file for each key, with its value alone.
+    /// One file for each key, containing only its value.
     Tree,
     /// JSON Lines, with binary keys, sort keys, content types, expiry and siblings.
     Jsonl,
@@ -167,7 +174,8 @@ fn refuse_tree_flags(flags: &[(&str, bool)]) -> Result<(), Failure> {
     }
 }
 
-/// A write counts as stored only when a node says so: one of unknown fate is sent once more, as the same write.
+/// Retries a write with an uncertain outcome once, as the same write, so that only acknowledged writes count
+/// as stored.
 async fn confirmed(written: Result<Written, Error>) -> Result<Written, Error> {
     match written {
         Err(Error::Uncertain(facts)) => facts.retry().await,
@@ -175,8 +183,8 @@ async fn confirmed(written: Result<Written, Error>) -> Result<Written, Error> {
     }
 }
 
-/// A client that does not give a file up before its time is over.
-async fn patient(global: &Global) -> Result<merganser_client::Client> {
+/// Connects a client that keeps retrying each request until its timeout.
+async fn connect_with_retries(global: &Global) -> Result<merganser_client::Client> {
     let timeout = global.timeout.unwrap_or(FILE_TIMEOUT);
     let builder = global.builder()?.timeout(timeout).attempts_max(u32::MAX).pipelined(true);
     Ok(global.traced(builder.connect(global.addresses.iter()).await?))

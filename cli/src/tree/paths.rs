@@ -1,8 +1,7 @@
-//! Between paths and keys, safely in both directions.
+//! Converts between file paths and keys.
 //!
-//! In: a directory to walk, or a key and a directory to write below. Out: keys, or paths that are
-//! certain to lie inside the directory whatever the key says: `..`, absolute paths and symbolic
-//! links on the way are refused. Absent: the cluster.
+//! A path that is derived from a key always lies inside the target directory, whatever the key contains:
+//! `..`, absolute paths and symbolic links along the path are rejected.
 
 use bytes::Bytes;
 use merganser_client::{Error, KEY_BYTES_MAX, VALUE_BYTES_MAX};
@@ -13,7 +12,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// The partition key of what is in no directory.
+/// The partition key of files at the top level of the directory.
 const TOP: &str = ".";
 
 /// A file to store.
@@ -24,21 +23,21 @@ pub(super) struct Found {
     pub(super) size_bytes: u64,
 }
 
-/// Something that cannot be stored, and why.
+/// A path that cannot be stored, and the reason.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Skipped {
     pub(super) path: PathBuf,
     pub(super) why: String,
 }
 
-/// Everything below `root`, in the order of names.
+/// Lists the files below `root` and the paths that are skipped, both sorted by name.
 pub(super) fn walk(root: &Path, prefix: &str) -> io::Result<(Vec<Found>, Vec<Skipped>)> {
     let (mut found, mut skipped) = (Vec::new(), Vec::new());
     let mut directories = vec![root.to_owned()];
     while let Some(directory) = directories.pop() {
         let entries = match fs::read_dir(&directory) {
             Ok(entries) => entries,
-            // The root must be there; of what is below it, one closed directory is no reason to stop.
+            // The root must be readable, but an unreadable subdirectory is only skipped.
             Err(error) if directory == root => return Err(error),
             Err(error) => {
                 skipped.push(Skipped { path: directory, why: error.to_string() });
@@ -47,7 +46,7 @@ pub(super) fn walk(root: &Path, prefix: &str) -> io::Result<(Vec<Found>, Vec<Ski
         };
         for entry in entries {
             let path = entry?.path();
-            // Not following links: what they point to may lie anywhere, or be the way we came.
+            // Do not follow links: they may point anywhere, or form a cycle.
             let metadata = match fs::symlink_metadata(&path) {
                 Ok(metadata) => metadata,
                 Err(error) => {
@@ -90,7 +89,8 @@ fn key_of(root: &Path, path: &Path, prefix: &str, size_bytes: u64) -> Result<Str
     Ok(key)
 }
 
-/// The key of a path; by directory: its directory is the partition key, and its name the sort key.
+/// Returns the key of a path. With `by_directory`, the directory is the partition key and the file name is
+/// the sort key.
 pub(super) fn key(path: &str, by_directory: bool) -> Result<Bytes, Error> {
     match path.rsplit_once('/') {
         _ if !by_directory => Ok(Bytes::copy_from_slice(path.as_bytes())),
@@ -99,7 +99,7 @@ pub(super) fn key(path: &str, by_directory: bool) -> Result<Bytes, Error> {
     }
 }
 
-/// The path of a key of either sort.
+/// Returns the path of a key, with or without a sort key.
 pub(super) fn path(key: &[u8]) -> Cow<'_, [u8]> {
     match merganser_client::key_parts(key) {
         (_, []) => Cow::Borrowed(key),
@@ -108,13 +108,13 @@ pub(super) fn path(key: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
-/// Where the value of a key goes below `root`.
-pub(super) fn place(root: &Path, key: &str) -> Result<PathBuf, String> {
+/// Returns the file below `root` for a key, or the reason why the key is not a safe path.
+pub(super) fn safe_path(root: &Path, key: &str) -> Result<PathBuf, String> {
     if key.is_empty() || key.contains('\0') {
         return Err("its key is not a path".into());
     }
     let relative = Path::new(key);
-    // `components` forgives `a//b` and `a/./b`: then two keys would be one file.
+    // `components` normalizes `a//b` and `a/./b`, which would map two keys to one file.
     let rebuilt: PathBuf = relative.components().collect();
     if relative.components().any(|part| !matches!(part, Component::Normal(_)))
         || rebuilt.as_os_str() != relative.as_os_str()
@@ -126,7 +126,7 @@ pub(super) fn place(root: &Path, key: &str) -> Result<PathBuf, String> {
         way.push(part);
         match fs::symlink_metadata(&way) {
             Ok(metadata) if metadata.is_dir() => {}
-            Ok(_) => return Err(format!("{} is in the way and no directory", way.display())),
+            Ok(_) => return Err(format!("{} is in the way and is not a directory", way.display())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(format!("{}: {error}", way.display())),
         }
@@ -134,33 +134,33 @@ pub(super) fn place(root: &Path, key: &str) -> Result<PathBuf, String> {
     Ok(root.join(rebuilt))
 }
 
-/// What is at the place already.
+/// What already exists at a file's path, compared with the value to write.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum There {
+pub(super) enum Existing {
     Nothing,
     Same,
     Other,
 }
 
-pub(super) fn there(path: &Path, value: &[u8]) -> io::Result<There> {
+pub(super) fn existing(path: &Path, value: &[u8]) -> io::Result<Existing> {
     match fs::symlink_metadata(path) {
         Ok(metadata) if metadata.is_file() && metadata.len() == value.len() as u64 => {
-            Ok(if fs::read(path)? == value { There::Same } else { There::Other })
+            Ok(if fs::read(path)? == value { Existing::Same } else { Existing::Other })
         }
         Ok(metadata) if metadata.is_dir() => {
             Err(io::Error::new(io::ErrorKind::IsADirectory, "a directory is in the way"))
         }
-        Ok(_) => Ok(There::Other),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(There::Nothing),
+        Ok(_) => Ok(Existing::Other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Existing::Nothing),
         Err(error) => Err(error),
     }
 }
 
-/// Writes a file, whole or not at all; a symbolic link at its place is replaced, not followed.
+/// Writes a file atomically. A symbolic link at the path is replaced, not followed.
 pub(super) fn write(path: &Path, value: &[u8]) -> io::Result<()> {
     let directory = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(directory)?;
-    // As any new file: readable as the umask says, and not for its owner alone.
+    // Let the umask decide, as for any new file. A temporary file would be readable only by its owner.
     let permissions = fs::Permissions::from_mode(0o666);
     let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(directory)?;
     io::Write::write_all(&mut file, value)?;

@@ -1,4 +1,4 @@
-//! Tests of `paths`: what is stored, and that nothing is ever written outside of the directory.
+//! Tests of `paths`: which files are stored, and that nothing is ever written outside the directory.
 
 use super::*;
 
@@ -68,7 +68,7 @@ fn no_key_reaches_outside_of_the_directory() {
         ("file/a", false),
     ];
     for (key, allowed) in rows {
-        match place(root.path(), key) {
+        match safe_path(root.path(), key) {
             Ok(path) => assert!(allowed && path.starts_with(root.path()), "{key}: {}", path.display()),
             Err(why) => assert!(!allowed, "{key}: {why}"),
         }
@@ -82,13 +82,13 @@ fn a_link_at_the_place_of_a_file_is_replaced_and_not_followed() {
     let victim = outside.path().join("victim");
     write(&victim, b"mine").unwrap();
     symlink(&victim, root.path().join("a")).unwrap();
-    let path = place(root.path(), "a").unwrap();
-    assert_eq!(there(&path, b"mine").unwrap(), There::Other);
+    let path = safe_path(root.path(), "a").unwrap();
+    assert_eq!(existing(&path, b"mine").unwrap(), Existing::Other);
     write(&path, b"value").unwrap();
     assert_eq!(fs::read(&victim).unwrap(), b"mine");
     assert_eq!(fs::read(root.path().join("a")).unwrap(), b"value");
-    assert_eq!(there(&path, b"value").unwrap(), There::Same);
-    assert_eq!(there(&path, b"valuf").unwrap(), There::Other);
-    assert_eq!(there(&root.path().join("b"), b"").unwrap(), There::Nothing);
-    assert!(there(root.path(), b"").is_err());
+    assert_eq!(existing(&path, b"value").unwrap(), Existing::Same);
+    assert_eq!(existing(&path, b"valuf").unwrap(), Existing::Other);
+    assert_eq!(existing(&root.path().join("b"), b"").unwrap(), Existing::Nothing);
+    assert!(existing(root.path(), b"").is_err());
 }

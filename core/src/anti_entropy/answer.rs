@@ -1,12 +1,13 @@
-//! The answering side of an exchange. It keeps nothing between two questions: each says all that its answer needs.
+//! The responding side of an anti-entropy exchange. The requesting side is in `round` and `slot_work`.
 //!
-//! In: questions of a peer, never trusted: ranges lie within a stretch of slots that both hold. Out: answers, each bounded in
-//! keys and bytes. Absent: the asking side, see `round` and `slot_work`.
+//! No state is kept between requests: each one carries everything needed to answer it. Requests are not
+//! trusted, so every range is checked to lie within slots that both nodes hold. Every reply is bounded in
+//! keys and bytes.
 
-use super::rescans::Then;
+use super::ingest::Waiter;
+use super::rescans::AfterRescan;
 use super::round::{branch_sums, leaf_sums, root_sum, send};
-use super::schedule::weight;
-use super::take::Whom;
+use super::schedule::count_and_bytes;
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId, OpId};
@@ -14,31 +15,32 @@ use crate::leaf::{Share, Sum, Total};
 use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::slot_range::SlotRange;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
-use crate::stretch::Stretch;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use bytes::Bytes;
 
-/// Scans under way for peers.
+/// The maximum number of scans in flight for peers.
 const SERVING_MAX: usize = 128;
 
-/// A peer's question about keys, while own heads are read.
-pub(crate) struct KeysAsked {
+/// A peer's request to compare keys, kept while the local heads are read.
+pub(crate) struct KeysRequest {
     to: NodeId,
     op: OpId,
     keyspace: KeyspaceId,
     end: Bytes,
-    /// All of one slot is asked for, and no write of it was under way.
+    /// Set if the request covers exactly one whole slot that had no write in flight, so that the scan can
+    /// also settle the slot's leaf.
     begun: Option<(Slot, u64)>,
-    /// Storage key, key, digest.
+    /// The peer's keys, as (storage key, key, digest).
     theirs: Vec<(Bytes, Bytes, Digest)>,
-    /// Where the peer's disk is damaged.
+    /// The ranges that the peer cannot read because its disk is damaged.
     unread: Vec<(Bytes, Bytes)>,
 }
 
-/// A peer's question for states, while they are read.
-pub(crate) struct StatesAsked {
+/// A peer's request for states, kept while they are read.
+pub(crate) struct StatesRequest {
     to: NodeId,
     op: OpId,
     keyspace: KeyspaceId,
@@ -46,42 +48,48 @@ pub(crate) struct StatesAsked {
 }
 
 impl AntiEntropy {
-    /// One message of an exchange.
-    pub(crate) fn message(&mut self, turn: &mut Turn, place: &Placement, from: NodeId, exchange: Exchange) {
+    /// Handles one anti-entropy message from a peer.
+    pub(crate) fn message(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        from: NodeId,
+        exchange: Exchange,
+    ) {
         let op = exchange.op();
         let able = match exchange {
-            Exchange::All { op, sum } => return self.answer_all(turn, place, from, op, sum),
-            Exchange::Roots { op, sums } => return self.answer_roots(turn, place, from, op, sums),
+            Exchange::All { op, sum } => return self.answer_all(ctx, place, from, op, sum),
+            Exchange::Roots { op, sums } => return self.answer_roots(ctx, place, from, op, sums),
             Exchange::Root { op, keyspace, sum, stale } => {
-                self.answer_root(turn, place, from, op, keyspace, sum, stale)
+                self.answer_root(ctx, place, from, op, keyspace, sum, stale)
             }
             Exchange::AskLeaves { op, keyspace, branch } => {
-                self.leaves_asked(turn, place, from, op, keyspace, branch)
+                self.on_leaves_request(ctx, place, from, op, keyspace, branch)
             }
             Exchange::Keys { op, keyspace, slots, from: start, to, keys, unread } => {
-                self.keys_asked(turn, place, from, op, keyspace, slots, (start, to), keys, unread)
+                self.on_keys_request(ctx, place, from, op, keyspace, slots, (start, to), keys, unread)
             }
             Exchange::AskStates { op, keyspace, keys } => {
-                self.states_asked(turn, place, from, op, keyspace, keys)
+                self.on_states_request(ctx, place, from, op, keyspace, keys)
             }
             Exchange::Take { op, keyspace, states } => {
-                self.take_states(turn, place, Whom::Peer(from, op), keyspace, states);
+                self.ingest_states(ctx, place, Waiter::Peer(from, op), keyspace, states);
                 Some(())
             }
             answer => {
-                self.answered(turn, place, from, answer);
+                self.on_reply(ctx, place, from, answer);
                 Some(())
             }
         };
         if able.is_none() {
-            send(turn, from, Exchange::Unable { op });
+            send(ctx, from, Exchange::Unable { op });
         }
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
     fn answer_root(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         from: NodeId,
         op: OpId,
@@ -93,18 +101,18 @@ impl AntiEntropy {
         let tree = self.trees.get(&keyspace);
         let mine = root_sum(tree, &shared);
         if !stale && mine == Some(theirs) {
-            self.all_proven(turn.now, from, keyspace);
-            send(turn, from, Exchange::Same { op });
+            self.all_proven(ctx.now, from, keyspace);
+            send(ctx, from, Exchange::Same { op });
         } else {
             let sums = branch_sums(tree, &shared);
-            send(turn, from, Exchange::Branches { op, sums });
+            send(ctx, from, Exchange::Branches { op, sums });
         }
         Some(())
     }
 
-    fn leaves_asked(
+    fn on_leaves_request(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         from: NodeId,
         op: OpId,
@@ -112,14 +120,14 @@ impl AntiEntropy {
         branch: u8,
     ) -> Option<()> {
         let shared = self.shared_if_loaded(place, from, keyspace)?;
-        self.freshen(turn, place, keyspace, &shared, branch, Then::Answer { to: from, op, branch });
+        self.freshen(ctx, place, keyspace, &shared, branch, AfterRescan::Answer { to: from, op, branch });
         Some(())
     }
 
-    /// Own leaves of a branch are as fresh as they get.
+    /// Replies with the leaf sums of a branch, after its stale leaves were rescanned as far as possible.
     pub(super) fn answer_leaves(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         to: NodeId,
         op: OpId,
@@ -128,19 +136,19 @@ impl AntiEntropy {
     ) {
         if let Some(shared) = self.shared_if_loaded(place, to, keyspace) {
             let sums = leaf_sums(self.trees.get(&keyspace), &shared, branch);
-            send(turn, to, Exchange::Leaves { op, sums });
+            send(ctx, to, Exchange::Leaves { op, sums });
         }
     }
 
     #[expect(clippy::too_many_arguments, reason = "the fields of one message")]
-    fn keys_asked(
+    fn on_keys_request(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         to: NodeId,
         op: OpId,
         keyspace: KeyspaceId,
-        slots: Stretch,
+        slots: SlotRange,
         range: (Bytes, Bytes),
         keys: Vec<(Bytes, Digest)>,
         unread: Vec<(Bytes, Bytes)>,
@@ -148,8 +156,8 @@ impl AntiEntropy {
         let shared = self.shared_if_loaded(place, to, keyspace)?;
         let whole = slots.objects(keyspace);
         let (start, end) = &range;
-        let sound = *start >= whole.0 && *end <= whole.1 && start < end && shared.contains_all(slots);
-        if !sound || self.serving >= SERVING_MAX {
+        let is_valid = *start >= whole.0 && *end <= whole.1 && start < end && shared.contains_all(slots);
+        if !is_valid || self.serving >= SERVING_MAX {
             return None;
         }
         let mut theirs: Vec<(Bytes, Bytes, Digest)> = keys
@@ -166,25 +174,25 @@ impl AntiEntropy {
             Some((slot, tree.begin_rescan(slot)?))
         });
         self.serving += 1;
-        let asked = KeysAsked { to, op, keyspace, end: range.1.clone(), begun, theirs, unread };
+        let asked = KeysRequest { to, op, keyspace, end: range.1.clone(), begun, theirs, unread };
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
-        self.tasks.scan(turn, Task::Keys(asked), (range.0, range.1), page);
+        self.tasks.scan(ctx, Task::Keys(asked), (range.0, range.1), page);
         Some(())
     }
 
-    /// Own heads for a peer's question about keys.
+    /// Compares a page of local heads with the peer's keys, and replies with those that differ.
     pub(crate) fn keys_scanned(
         &mut self,
-        turn: &mut Turn,
-        asked: KeysAsked,
+        ctx: &mut StepContext,
+        asked: KeysRequest,
         result: Result<ScanPage, StorageFailure>,
     ) {
         self.serving = self.serving.saturating_sub(1);
-        let KeysAsked { to, op, keyspace, end, begun, theirs, unread } = asked;
-        let Ok(page) = result else { return send(turn, to, Exchange::Unable { op }) };
+        let KeysRequest { to, op, keyspace, end, begun, theirs, unread } = asked;
+        let Ok(page) = result else { return send(ctx, to, Exchange::Unable { op }) };
         let limit = page.next.clone().unwrap_or(end);
         let is_whole = page.next.is_none() && page.damaged.is_empty();
-        // A key that one side cannot read is not one that it lacks.
+        // A key that one side cannot read does not count as missing there.
         let is_within =
             |ranges: &[(Bytes, Bytes)], key: &Bytes| ranges.iter().any(|(from, to)| from <= key && key < to);
         let is_lacking = |storage_key: &Bytes| !is_within(&page.damaged, storage_key);
@@ -198,7 +206,7 @@ impl AntiEntropy {
         let mut undecodable = false;
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
-            let Ok((state, value_bytes)) = codec::weighed(&record.head) else {
+            let Ok((state, value_bytes)) = codec::outline_with_size(&record.head) else {
                 undecodable = true;
                 continue;
             };
@@ -230,14 +238,14 @@ impl AntiEntropy {
             && upto.is_none()
             && heads.is_empty()
         {
-            self.settle_leaf(turn, keyspace, slot, begun, sum);
+            self.settle_leaf(ctx, keyspace, slot, begun, sum);
         }
-        send(turn, to, Exchange::Differing { op, upto, heads });
+        send(ctx, to, Exchange::Differing { op, upto, heads });
     }
 
-    fn states_asked(
+    fn on_states_request(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         to: NodeId,
         op: OpId,
@@ -248,30 +256,30 @@ impl AntiEntropy {
         let keys: Vec<(Bytes, Bytes)> =
             keys.into_iter().map(|key| (storage_key::object(keyspace, &key), key)).collect();
         let (first, last) = (keys.first()?, keys.last()?);
-        let slots = Stretch::between(storage_key::slot_of(&first.0)?, storage_key::slot_of(&last.0)?)?;
+        let slots = SlotRange::between(storage_key::slot_of(&first.0)?, storage_key::slot_of(&last.0)?)?;
         let ordered = keys.windows(2).all(|pair| pair[0].0 < pair[1].0);
-        let sound = ordered && keys.iter().all(|(_, key)| !key.is_empty()) && shared.contains_all(slots);
-        if !sound || self.serving >= SERVING_MAX {
+        let is_valid = ordered && keys.iter().all(|(_, key)| !key.is_empty()) && shared.contains_all(slots);
+        if !is_valid || self.serving >= SERVING_MAX {
             return None;
         }
         self.serving += 1;
         let (from, end) = (first.0.clone(), storage_key::after(&last.0));
-        let asked = StatesAsked { to, op, keyspace, keys };
+        let asked = StatesRequest { to, op, keyspace, keys };
         let page = PageSize::records(KEYS_MAX, BYTES_MAX);
-        self.tasks.scan(turn, Task::States(asked), (from, end), page);
+        self.tasks.scan(ctx, Task::States(asked), (from, end), page);
         Some(())
     }
 
-    /// Own states for a peer.
+    /// Replies with the states that a peer requested.
     pub(crate) fn states_read(
         &mut self,
-        turn: &mut Turn,
-        asked: StatesAsked,
+        ctx: &mut StepContext,
+        asked: StatesRequest,
         result: Result<ScanPage, StorageFailure>,
     ) {
         self.serving = self.serving.saturating_sub(1);
-        let StatesAsked { to, op, keyspace, keys } = asked;
-        let Ok(page) = result else { return send(turn, to, Exchange::Unable { op }) };
+        let StatesRequest { to, op, keyspace, keys } = asked;
+        let Ok(page) = result else { return send(ctx, to, Exchange::Unable { op }) };
         let looked_at = match &page.next {
             Some(next) => keys.partition_point(|(storage_key, _)| storage_key < next),
             None => keys.len(),
@@ -284,9 +292,9 @@ impl AntiEntropy {
                 states.push((key.clone(), record));
             }
         }
-        let (keys, bytes) = weight(&states);
-        self.count_sent(turn.counters, to, keyspace, keys, bytes);
-        let answer = Exchange::States { op, keyspace, looked_at: looked_at as u32, states };
-        self.send_paced(turn, to, answer);
+        let (keys, bytes) = count_and_bytes(&states);
+        self.count_sent(ctx.counters, to, keyspace, keys, bytes);
+        let answer = Exchange::States { op, keyspace, processed: looked_at as u32, states };
+        self.send_paced(ctx, to, answer);
     }
 }

@@ -1,4 +1,4 @@
-//! Stories of replicas that differ without anybody having said so.
+//! Scenario tests in which replicas diverge silently and anti-entropy repairs them.
 
 use super::*;
 use crate::catalog::Policy;
@@ -8,9 +8,9 @@ use crate::leaf::{Share, Total};
 use crate::message::Message;
 use crate::request::{Basis, Level, Operation, Request};
 use crate::ring::{PlanVersion, Slot, token};
+use crate::scenario::*;
 use crate::storage_key;
-use crate::story::*;
-use crate::version::{DotSet, Fragments, KeyState, Stamp, Standing, codec};
+use crate::version::{DotSet, Fragments, KeyState, Stamp, ValidationStatus, codec};
 use bytes::Bytes;
 
 pub(super) const POLICIES: [fn() -> Policy; 3] =
@@ -41,10 +41,10 @@ impl Cluster {
         self.run();
     }
 
-    /// Rounds of all nodes, until none has anything to do.
+    /// Lets enough time pass for all nodes to run about `count` rounds.
     pub(super) fn rounds(&mut self, count: usize) {
         for _ in 0..count * 50 {
-            self.pass(300);
+            self.advance(300);
         }
     }
 
@@ -61,21 +61,24 @@ impl Cluster {
         self.assert_trees();
     }
 
-    /// Every leaf that a node thinks it knows is what a rebuild finds.
+    /// Asserts that every fresh leaf equals the sum recomputed from the disk.
     fn assert_trees(&self) {
         for node in 0..self.nodes.len() {
             let mut sums: BTreeMap<(KeyspaceId, Slot), Total> = BTreeMap::new();
             for (storage_key, record) in self.objects(node) {
                 let (keyspace, key) = storage_key::parse_object(&storage_key).unwrap();
                 let slot = token(keyspace, &key).slot();
-                let (state, value_bytes) = codec::weighed(&record.head).unwrap();
+                let (state, value_bytes) = codec::outline_with_size(&record.head).unwrap();
                 sums.entry((keyspace, slot)).or_default().add(Share::of(&key, &state, value_bytes));
             }
-            for ((keyspace, slot), Total { sum, tally }) in sums {
+            for ((keyspace, slot), Total { sum, counts }) in sums {
                 let known = self.nodes[node].leaf(keyspace, slot);
                 assert!(known.is_none_or(|known| known == sum), "node {node} {slot:?}");
-                let kept = self.nodes[node].tally(keyspace, slot);
-                assert!(kept.is_none_or(|kept| kept.agrees_with(tally)), "node {node}: {kept:?}, {tally:?}");
+                let kept = self.nodes[node].slot_counts(keyspace, slot);
+                assert!(
+                    kept.is_none_or(|kept| kept.agrees_with(counts)),
+                    "node {node}: {kept:?}, {counts:?}"
+                );
             }
         }
     }
@@ -98,7 +101,7 @@ fn what_a_replica_missed_is_repaired_without_a_read() {
         cluster.isolate(0);
         (50..200).for_each(|i| cluster.write(1, Level::One, &key(i), "theirs"));
         (180..250).for_each(|i| cluster.write(0, Level::One, &key(i), "mine"));
-        cluster.cut.clear();
+        cluster.blocked_links.clear();
         cluster.rounds(4);
         cluster.assert_equal(250);
         for node in 0..3 {
@@ -119,7 +122,7 @@ fn where_nothing_differs_a_round_is_one_question_and_its_answer() {
     (0..300).for_each(|i| cluster.write(i % 3, Level::All, &key(i), "v"));
     cluster.exchanges.clear();
     cluster.rounds(1);
-    assert!(cluster.exchanges.len() >= 6, "each node asked somebody");
+    assert!(cluster.exchanges.len() >= 6, "each node started a round");
     for pair in cluster.exchanges.chunks(2) {
         assert!(matches!(pair, [Exchange::Root { .. }, Exchange::Same { .. }]), "{pair:?}");
     }
@@ -131,7 +134,8 @@ fn a_registers_leaves_are_read_anew_once_and_then_a_round_is_as_cheap() {
     cluster.keyspace("k", Policy::Lww);
     (0..300).for_each(|i| cluster.write(i % 3, Level::All, &key(i), "v"));
     cluster.rounds(2);
-    let rescanned: Vec<u64> = cluster.nodes.iter().map(|node| node.desk.counters.leaves_rescanned).collect();
+    let rescanned: Vec<u64> =
+        cluster.nodes.iter().map(|node| node.node_services.counters.leaves_rescanned).collect();
     assert!(rescanned.iter().all(|count| (250..=300).contains(count)), "{rescanned:?}");
     assert_eq!(cluster.states_sent(), 0);
     cluster.exchanges.clear();
@@ -140,31 +144,31 @@ fn a_registers_leaves_are_read_anew_once_and_then_a_round_is_as_cheap() {
     cluster.write(0, Level::All, &key(1), "w");
     cluster.rounds(2);
     for (node, before) in rescanned.iter().enumerate() {
-        assert_eq!(cluster.nodes[node].desk.counters.leaves_rescanned, before + 1);
+        assert_eq!(cluster.nodes[node].node_services.counters.leaves_rescanned, before + 1);
     }
 }
 
 #[test]
 fn of_many_keys_only_the_one_that_differs_travels() {
     let mut cluster = Cluster::new(3);
-    // No hints, which would bring it sooner.
-    cluster.nodes.iter_mut().for_each(|node| node.desk.config.hint_bytes_max = 0);
+    // Disable hints, which would deliver the write first.
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.hint_bytes_max = 0);
     cluster.keyspace("k", Policy::Siblings);
     (0..2_000).for_each(|i| cluster.write(0, Level::All, &key(i), "v"));
     cluster.isolate(2);
     cluster.write(0, Level::Quorum, &key(77), "w");
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.exchanges.clear();
     cluster.rounds(3);
     cluster.assert_equal(2_000);
     let others = |e: &&Exchange| !matches!(e, Exchange::Root { .. } | Exchange::Same { .. });
     let (count, states) = (cluster.exchanges.iter().filter(others).count(), cluster.states_sent());
-    assert!((1..=2).contains(&states), "{states}: of two peers both may have found it");
+    assert!((1..=2).contains(&states), "{states}: both peers may have found the difference");
     assert!(count <= 20, "{count}");
 }
 
 #[test]
-fn an_empty_disk_is_refilled_and_a_full_one_needs_no_reading_anew() {
+fn an_empty_disk_is_rebuilt_and_a_full_one_needs_no_reading_anew() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     (0..500).for_each(|i| cluster.write(i % 3, Level::All, &key(i), "v"));
@@ -173,8 +177,8 @@ fn an_empty_disk_is_refilled_and_a_full_one_needs_no_reading_anew() {
     cluster.assert_equal(500);
     cluster.exchanges.clear();
     cluster.rounds(2);
-    assert_eq!(cluster.states_sent(), 0, "its leaves are as they were");
-    assert_eq!(cluster.nodes[1].desk.counters.leaves_rescanned, 0);
+    assert_eq!(cluster.states_sent(), 0, "the leaves survive a restart");
+    assert_eq!(cluster.nodes[1].node_services.counters.leaves_rescanned, 0);
     cluster.crash(2, true);
     cluster.disks[2].clear();
     cluster.boot(2);
@@ -202,7 +206,7 @@ fn a_slot_of_many_keys_is_compared_page_by_page() {
     keys.iter().skip(1).step_by(4).for_each(|key| cluster.write(0, Level::One, key, "mine"));
     keys.iter().skip(3).step_by(4).for_each(|key| cluster.write(1, Level::One, key, "theirs"));
     keys.iter().step_by(6).for_each(|key| cluster.write(2, Level::One, key, "third"));
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.rounds(4);
     cluster.assert_equal(60);
 }
@@ -218,23 +222,23 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
         0,
         Stamp::default(),
         Bytes::from_static(b"a"),
-        Standing::valid(1),
+        ValidationStatus::valid(1),
     );
     operands.put(
         Dot { actor: ActorId(6), counter: 1 },
         0,
         Stamp::default(),
         Bytes::from_static(b"b"),
-        Standing::valid(1),
+        ValidationStatus::valid(1),
     );
     let claims: Vec<DotSet> = operands.iter().map(|fragment| fragment.claim.clone()).collect();
     for (node, value) in [(0, "a b"), (1, "b a")] {
         let mut state = operands.clone();
-        state.joined(&claims, Bytes::copy_from_slice(value.as_bytes()), Standing::valid(1));
+        state.joined(&claims, Bytes::copy_from_slice(value.as_bytes()), ValidationStatus::valid(1));
         let record = codec::record(&KeyState::Lattice(state));
         let key = Bytes::from_static(b"key");
         let message = Message::Replicate { plan: PlanVersion::FIRST, op: None, keyspace, key, record };
-        let from = cluster.nodes[1 - node].desk.config.node;
+        let from = cluster.nodes[1 - node].node_services.config.node;
         cluster.queue.push_back((node, Event::Message { from, message }));
     }
     cluster.run();
@@ -247,19 +251,19 @@ fn other_bytes_of_equal_causality_are_never_sent_to_and_fro() {
 #[test]
 fn repair_keeps_to_its_budget_and_comes_to_its_end() {
     let mut cluster = Cluster::new(2);
-    // No hints, which would bring it sooner.
-    cluster.nodes.iter_mut().for_each(|node| node.desk.config.hint_bytes_max = 0);
+    // Disable hints, which would deliver the writes first.
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.hint_bytes_max = 0);
     let rate = 64 << 10;
-    cluster.nodes.iter_mut().for_each(|node| node.desk.config.repair_bytes_per_s = rate);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.repair_bytes_per_s = rate);
     cluster.keyspace("k", Policy::Siblings);
     cluster.isolate(0);
     let value = "x".repeat(4_000);
     (0..200).for_each(|i| cluster.write(0, Level::One, &key(i), &value));
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     let begun = cluster.now;
     let mut took = 0;
     while cluster.objects(1).len() < 200 {
-        cluster.pass(50);
+        cluster.advance(50);
         took = cluster.now.since(begun);
         let sent: usize = cluster
             .exchanges
@@ -280,11 +284,11 @@ fn of_a_hundred_keyspaces_only_the_one_that_differs_gets_a_pass() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     (1..100).for_each(|number| cluster.keyspace(&format!("k{number}"), Policy::Siblings));
-    cluster.nodes[0].desk.config.hint_bytes_max = 0;
+    cluster.nodes[0].node_services.config.hint_bytes_max = 0;
     cluster.isolate(2);
     cluster.write(0, Level::Quorum, b"key", "value");
-    cluster.cut.clear();
-    cluster.live(40_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(40_000);
     let differs = cluster.nodes[0].catalog().keyspaces["k"].id;
     assert!(cluster.disks[2].contains_key(&storage_key::object(differs, b"key")));
     let passed =

@@ -1,25 +1,27 @@
-//! Two copies of a key: who lacks what.
+//! Compares two copies of a key to decide which side needs the other's state.
 //!
-//! In: heads, or states without their values. Out: which side is to be sent the other's state. Equal causality is equal:
-//! nothing is sent, whatever the bytes (R5, R10), so that two replicas never send one state to and fro. Absent: how it is sent.
+//! Only heads (states without their values) are compared. Copies with the same causality are equal even if
+//! their bytes differ (R5, R10). Nothing is sent for them, so two replicas never pass one state back and
+//! forth.
 
 use crate::limits::RECORD_BYTES_MAX;
 use crate::version::{KeyState, Kind, codec};
 use crate::wire::Malformed;
 use bytes::Bytes;
 
-/// What a difference asks for.
+/// Which sides of a comparison are missing something.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lack {
     /// This node lacks something that the other has.
     pub(crate) here: bool,
     /// The other lacks something that this node has.
     pub(crate) there: bool,
-    /// What both have together no record holds: sent, it would be refused, and sent again with each round. Its size in bytes.
+    /// Set to the size in bytes of the merged state if that would exceed the record limit. Nothing is sent
+    /// then, because the state would be rejected and sent again in every round.
     pub(crate) too_large: Option<u64>,
 }
 
-/// Compares the heads of a key here and there; an empty one: no state.
+/// Compares the local and the remote head of a key. An empty head means that there is no state.
 pub(crate) fn lack(kind: Kind, mine: &Bytes, theirs: &Bytes) -> Result<Lack, Malformed> {
     let outline = |head: &Bytes| match head.is_empty() {
         true => Ok(KeyState::empty(kind)),
@@ -31,11 +33,11 @@ pub(crate) fn lack(kind: Kind, mine: &Bytes, theirs: &Bytes) -> Result<Lack, Mal
     let heads = [mine, theirs];
     let (mine, theirs) = (outline(mine)?, outline(theirs)?);
     let mut joined = mine.clone();
-    // Values are not compared here; a reused dot is reported where a state comes in.
+    // Values are not compared here. A reused dot is reported when the state is received.
     let _ = joined.sync(&theirs);
     let joined = joined.digest();
     let (here, there) = (joined != mine.digest(), joined != theirs.digest());
-    // What one of them holds already a record holds.
+    // If one side already holds the merged state, it is known to fit in a record.
     if here && there && !heads[0].is_empty() && !heads[1].is_empty() {
         let size_bytes =
             codec::joined_bytes(heads[0], heads[1])?.saturating_add((heads[0].len() + heads[1].len()) as u64);
@@ -50,7 +52,7 @@ pub(crate) fn lack(kind: Kind, mine: &Bytes, theirs: &Bytes) -> Result<Lack, Mal
 mod tests {
     use super::*;
     use crate::id::{ActorId, Dot};
-    use crate::version::{Content, DotSet, Fragments, Register, Siblings, Stamp, Standing, Version};
+    use crate::version::{Content, DotSet, Fragments, Register, Siblings, Stamp, ValidationStatus, Version};
 
     fn dot(actor: u64, counter: u64) -> Dot {
         Dot { actor: ActorId(actor), counter }
@@ -74,7 +76,7 @@ mod tests {
     fn both(kind: Kind, mine: &Bytes, theirs: &Bytes) -> (bool, bool) {
         let lack = lack(kind, mine, theirs).unwrap();
         let other = super::lack(kind, theirs, mine).unwrap();
-        assert_eq!((lack.here, lack.there), (other.there, other.here), "both sides judge alike");
+        assert_eq!((lack.here, lack.there), (other.there, other.here), "the comparison is symmetric");
         (lack.here, lack.there)
     }
 
@@ -103,12 +105,12 @@ mod tests {
     #[test]
     fn a_lattice_merged_here_and_in_operands_there_is_equal_and_so_are_other_bytes_of_one_claim() {
         let mut operands = Fragments::default();
-        operands.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), Standing::valid(1));
-        operands.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), Standing::valid(1));
+        operands.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), ValidationStatus::valid(1));
+        operands.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), ValidationStatus::valid(1));
         let claims: Vec<DotSet> = operands.iter().map(|fragment| fragment.claim.clone()).collect();
         let (mut merged, mut otherwise) = (operands.clone(), operands.clone());
-        merged.joined(&claims, Bytes::from_static(b"ab"), Standing::valid(1));
-        otherwise.joined(&claims, Bytes::from_static(b"ba"), Standing::valid(2));
+        merged.joined(&claims, Bytes::from_static(b"ab"), ValidationStatus::valid(1));
+        otherwise.joined(&claims, Bytes::from_static(b"ba"), ValidationStatus::valid(2));
         let [operands, merged, otherwise] =
             [operands, merged, otherwise].map(|fragments| head(KeyState::Lattice(fragments)));
         assert_ne!(merged, otherwise);

@@ -1,26 +1,28 @@
-//! The first question of a round: one sum over all keyspaces, so that an idle round costs the same however many there are (E70).
+//! The first request of a round: one sum over all keyspaces, so that an idle round costs the same however
+//! many keyspaces there are.
 //!
 //! ```text
-//!   All: one sum ─▶ Same: every keyspace is proven
-//!                └▶ Branches: 256 sums, one for each group of keyspaces ─▶ those of equal groups are proven; the others go on to `roots`
+//!   All: one sum ─▶ Same: every keyspace is proven equal
+//!                └▶ Branches: 256 sums, one per group of keyspaces
+//!                             ─▶ equal groups are proven equal; the rest go on to `roots`
 //! ```
 //!
-//! A keyspace adds a hash of its id and its root, also without keys: so two nodes that know other keyspaces differ, and a key counts in
-//! its own keyspace only. In: the keyspaces of a round, a peer's sums. Out: proofs. Absent: a tree over all keyspaces
-//! (`docs/decisions/anti-entropy.md`).
+//! Each keyspace contributes a hash of its id and its root, even if it has no keys. Two nodes that know
+//! different keyspaces therefore differ, and a key counts only in its own keyspace. There is deliberately no
+//! tree over all keyspaces (see `docs/decisions/anti-entropy.md`).
 
 use super::AntiEntropy;
-use super::round::{About, send};
+use super::round::{RequestKind, send};
 use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::leaf::Sum;
 use crate::message::exchange::{Exchange, ROOTS_MAX, Sums};
 use crate::placement::Placement;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
-/// The root of a lone keyspace is such a sum already.
+/// With fewer keyspaces the request is skipped: the root of a single keyspace is already such a sum.
 const KEYSPACES_MIN: usize = 2;
 
-/// The sum of each group of keyspaces; None: not known.
+/// The sum of each group of keyspaces, or `None` where it is unknown.
 struct Groups([Option<Sum>; 256]);
 
 impl Groups {
@@ -40,7 +42,7 @@ impl Groups {
     }
 }
 
-/// Ids are hashes, so the groups are of about one size.
+/// Returns the group of a keyspace. Ids are hashes, so the groups are about equal in size.
 fn group_of(keyspace: KeyspaceId) -> u8 {
     keyspace.0 as u8
 }
@@ -58,19 +60,19 @@ fn joined(one: Option<Sum>, other: Option<Sum>) -> Option<Sum> {
 }
 
 impl AntiEntropy {
-    /// A round begins with this question, where the peer knows it.
-    pub(super) fn ask_all(&mut self, turn: &mut Turn, place: &Placement) {
+    /// Opens a round by sending the sum over all keyspaces, if the peer's release supports that request.
+    pub(super) fn ask_all(&mut self, ctx: &mut StepContext, place: &Placement) {
         let Some(round) = &self.round else { return };
         if round.unasked.len() >= KEYSPACES_MIN && !place.members.earlier.contains(&round.peer) {
             let (peer, keyspaces) = (round.peer, Vec::from(round.unasked.clone()));
             let sum = self.groups(place, peer, &keyspaces).total();
-            self.ask_peer(turn, About::All, |op| Exchange::All { op, sum });
+            self.ask_peer(ctx, RequestKind::All, |op| Exchange::All { op, sum });
         }
     }
 
     pub(super) fn answer_all(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         from: NodeId,
         op: OpId,
@@ -79,39 +81,40 @@ impl AntiEntropy {
         let keyspaces = self.keyspaces_with(place, from);
         let groups = self.groups(place, from, &keyspaces);
         if theirs.is_some() && theirs == groups.total() {
-            keyspaces.into_iter().for_each(|keyspace| self.all_proven(turn.now, from, keyspace));
-            send(turn, from, Exchange::Same { op });
+            keyspaces.into_iter().for_each(|keyspace| self.all_proven(ctx.now, from, keyspace));
+            send(ctx, from, Exchange::Same { op });
         } else {
-            send(turn, from, Exchange::Branches { op, sums: groups.sums() });
+            send(ctx, from, Exchange::Branches { op, sums: groups.sums() });
         }
     }
 
-    /// The peer has the same sum: all keyspaces leave the round.
-    pub(super) fn all_answered(&mut self, turn: &mut Turn) {
+    /// Handles a reply that the sums match: all keyspaces are proven equal and leave the round.
+    pub(super) fn all_answered(&mut self, ctx: &mut StepContext) {
         let Some(round) = self.round.as_mut() else { return };
         let (peer, proven) = (round.peer, std::mem::take(&mut round.unasked));
-        proven.into_iter().for_each(|keyspace| self.all_proven(turn.now, peer, keyspace));
+        proven.into_iter().for_each(|keyspace| self.all_proven(ctx.now, peer, keyspace));
     }
 
-    /// The keyspaces of equal groups leave the round.
-    pub(super) fn groups_answered(&mut self, turn: &mut Turn, place: &Placement, theirs: &Sums) {
+    /// Handles the peer's group sums: the keyspaces of equal groups leave the round.
+    pub(super) fn groups_answered(&mut self, ctx: &mut StepContext, place: &Placement, theirs: &Sums) {
         let Some(round) = self.round.as_mut() else { return };
         let (peer, keyspaces) = (round.peer, Vec::from(std::mem::take(&mut round.unasked)));
         let mine = self.groups(place, peer, &keyspaces).sums();
         for keyspace in keyspaces {
             if mine.is_same(theirs, group_of(keyspace)) {
-                self.all_proven(turn.now, peer, keyspace);
+                self.all_proven(ctx.now, peer, keyspace);
             } else if let Some(round) = self.round.as_mut() {
                 round.unasked.push_back(keyspace);
             }
         }
     }
 
-    /// One turn adds up no more roots than for a message of `roots`. The groups of further ones are not known.
+    /// Computes the group sums. One step computes at most `ROOTS_MAX` uncached roots; the groups of any
+    /// further ones are left unknown.
     fn groups(&mut self, place: &Placement, peer: NodeId, keyspaces: &[KeyspaceId]) -> Groups {
         let (mut groups, mut added_up) = (Groups([Some(Sum::default()); 256]), 0);
         for keyspace in keyspaces {
-            let mut root = self.root_at_hand(place, peer, *keyspace);
+            let mut root = self.cached_root(place, peer, *keyspace);
             if root.is_none() && added_up < ROOTS_MAX {
                 added_up += 1;
                 root = self.root(place, peer, *keyspace);

@@ -1,10 +1,11 @@
-//! One key of a large partition differs, or is deleted: repair and collection read a small part of the partition.
+//! Tests that repair and tombstone GC read only a small part of a large partition when one of its keys
+//! differs or is deleted.
 
 use crate::catalog::Policy;
 use crate::id::RequestId;
 use crate::key;
 use crate::request::{Basis, Level, Operation, Outcome};
-use crate::story::Cluster;
+use crate::scenario::Cluster;
 use bytes::Bytes;
 
 const KEYS: usize = 1_200;
@@ -22,13 +23,14 @@ fn filled(policy: Policy) -> Cluster {
     cluster
 }
 
-/// One node alone stores a key, and keeps no hint of it. Answers how many heads all nodes read until they are equal.
+/// Writes a key on one node only, without a hint. Returns how many heads all nodes read until they are equal
+/// again.
 fn heads_read_for(cluster: &mut Cluster, node: usize, index: usize) -> usize {
-    cluster.nodes[node].desk.config.hint_bytes_max = 0;
+    cluster.nodes[node].node_services.config.hint_bytes_max = 0;
     cluster.heads_read.clear();
     cluster.isolate(node);
     cluster.write(node, Level::One, &item(index), "late");
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.rounds(2);
     cluster.heads_read.values().sum()
 }
@@ -40,7 +42,7 @@ fn a_large_partition_is_read_once_and_then_only_where_it_was_written() {
         let read: Vec<usize> =
             (0..12).map(|nth| heads_read_for(&mut cluster, nth % 2, 1 + 190 * nth)).collect();
         cluster.assert_equal(KEYS + read.len());
-        // Each node compares all keys once, when a round of its own first meets a difference.
+        // Each node compares all keys once, when one of its own rounds first finds a difference.
         assert!(read.iter().filter(|heads| **heads > KEYS / 4).count() <= 2, "{read:?}");
     }
 }
@@ -62,7 +64,7 @@ fn a_deleted_key_of_a_large_partition_is_collected_by_reading_that_key() {
     cluster.key = item(2 * KEYS - 10);
     let basis = Basis::Context(cluster.get(0, Level::Count(2)).context);
     let deleted =
-        cluster.ask(0, Level::Count(2), Operation::Delete { basis, request_id: RequestId([7; 16]) });
+        cluster.request(0, Level::Count(2), Operation::Delete { basis, request_id: RequestId([7; 16]) });
     assert!(matches!(deleted, Outcome::Wrote(_)), "{deleted:?}");
     cluster.rounds(1);
     cluster.assert_equal(KEYS - 1);

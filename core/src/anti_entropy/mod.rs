@@ -1,37 +1,37 @@
-//! Anti-entropy: silent differences between replicas are found and repaired, always (R10).
+//! Anti-entropy: finds and repairs differences between replicas in the background, using Merkle trees (R10).
 //!
 //! ```text
-//!   a write ─▶ its leaf, in the same batch                            leaf, tree, upkeep, rescans, lost_leaves
-//!   a period ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, groups, roots, round
-//!            ─▶ keys of the slots that differ ─▶ who lacks what       slot_work, compare, twigs
-//!            ─▶ raw states to the side that lacks them, at a pace     take
-//!   a peer's question ─▶ an answer                                    exchange, answer
-//!   how many keys? ─▶ tallies of leaves, or heads                     counting
+//!   a write ─▶ its leaf, in the same batch                           tree, upkeep, rescans, lost_leaves
+//!   a timer ─▶ a round with a peer ─▶ root ─▶ branches ─▶ leaves     schedule, shared, groups, roots, round
+//!           ─▶ keys of differing slots ─▶ which side lacks what      slot_work, compare, range_digests
+//!           ─▶ raw states, rate-limited, to the side that lacks them ingest
+//!   a peer's request ─▶ a reply                                      answer
+//!   a key count ─▶ the counts in the leaves, or a scan of heads      counting
 //! ```
 //!
-//! The tree of a keyspace stands over all slots, whoever holds them; with each peer the sums of those slots are compared that
-//! both hold, so a change of the layout rebuilds nothing. In: writes, time, peers' messages, pages of scans. Out:
-//! leaves, messages, states taken in as replication takes them. Absent: what a state means, which is `version`'s; values, which the `scrub` compares.
+//! A keyspace's tree covers all slots, whichever nodes hold them. Two nodes compare only the sums of the
+//! slots that both hold, so a layout change never rebuilds a tree. Received states are merged like replicated
+//! ones. The trees hash causality only; the scrub compares values.
 
 mod answer;
 mod compare;
 mod counting;
 mod groups;
+mod ingest;
 mod lost_leaves;
+mod range_digests;
 mod rescans;
 mod roots;
 mod round;
 mod schedule;
 mod shared;
 mod slot_work;
-mod take;
 mod tree;
-mod twigs;
 mod upkeep;
 
 pub use crate::leaf;
 pub use crate::message::exchange::Exchange;
-pub use crate::stretch::Stretch;
+pub use crate::slot_range::SlotRange;
 pub use schedule::RepairView;
 pub(crate) use upkeep::TreeWrite;
 
@@ -40,118 +40,122 @@ use crate::config::Config;
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::placement::Placement;
+use crate::step::{self, Component, StepContext, Tasks};
 use crate::target::Target;
-use crate::turn::{self, Owner, Tasks, Turn};
 use crate::version::KeyState;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a node knows of its own data and of others'.
+/// The anti-entropy component: this node's Merkle trees, its current round, and the results of past
+/// comparisons.
 #[derive(Default)]
 pub(crate) struct AntiEntropy {
     trees: BTreeMap<KeyspaceId, tree::Tree>,
-    /// Leaves have been read from the disk; until then none is fresh.
+    /// Whether the leaves have been loaded from disk. Until then, no leaf is fresh.
     loaded: bool,
-    /// No node will go back to a release that cannot read a leaf with a tally. Until then tallies are in memory alone.
-    stores_tallies: bool,
-    /// Counts that wait for the disk.
+    /// Whether leaves are stored with their slot counts. This is set once no node can be downgraded to a
+    /// release that cannot read such leaves. Until then, the counts are kept only in memory.
+    stores_counts: bool,
+    /// The number of count requests that are waiting for the disk.
     counting: usize,
-    /// Storage keys of leaves that could not be read at the start: ranges.
+    /// The storage key ranges of leaves that could not be read at startup.
     lost_leaves: Vec<(Bytes, Bytes)>,
     rescans: rescans::Rescans,
-    twigs: twigs::Twigs,
+    range_digests: range_digests::RangeDigests,
     shared: shared::Shared,
-    roots: BTreeMap<KeyspaceId, roots::KnownRoots>,
+    roots: BTreeMap<KeyspaceId, roots::CachedRoots>,
     /// When the next round is due.
     round_at: Millis,
-    /// When an operator asked for all to be compared.
-    wanted_since: Option<Millis>,
-    /// When each peer was last asked.
-    asked: BTreeMap<NodeId, Millis>,
-    /// This node's own round.
+    /// When an operator requested a full repair.
+    repair_requested_at: Option<Millis>,
+    /// When the last round with each peer began.
+    last_round_with: BTreeMap<NodeId, Millis>,
+    /// The round that this node started, if any.
     round: Option<round::RepairRound>,
-    takings: take::Takings,
-    /// Scans under way for peers.
+    ingests: ingest::Ingests,
+    /// The number of scans in flight for peers.
     serving: usize,
     proofs: schedule::Proofs,
-    /// States that wait for the budget.
+    /// Messages with states that are waiting for the rate limit.
     outbox: VecDeque<(NodeId, Exchange)>,
     budget: Budget,
-    /// Of own heads that are read again.
+    /// The rate limit for rescanning local heads.
     scan_budget: Budget,
-    /// What it waits for from storage.
+    /// Pending storage operations.
     tasks: Tasks<Task>,
-    asks: Vec<Ask>,
+    actions: Vec<Action>,
 }
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// Leaves of all trees, at the start.
+    /// Loads the leaves of all trees at startup.
     Leaves { to: Bytes },
-    /// Which slots have keys, of leaves that cannot be read.
+    /// Finds out which slots with unreadable leaves contain keys.
     LostLeaves(lost_leaves::LostLeaves),
-    /// The keys of leaves that are stale: which page, and where its range ends.
-    Leaf(upkeep::Rescan, (twigs::PageNumber, Bytes)),
-    /// Heads for a count: which page, and where its range ends.
-    Count(Box<(counting::Counting, counting::Reading)>, (twigs::PageNumber, Bytes)),
-    /// A leaf is being written: as a rescan found it, or with a range that the scrub writes anew.
+    /// Rescans the keys of stale leaves. Holds the page number and the end of the page's range.
+    Leaf(upkeep::Rescan, (range_digests::PageNumber, Bytes)),
+    /// Reads heads for a count. Holds the page number and the end of the page's range.
+    Count(Box<(counting::Counting, counting::Reading)>, (range_digests::PageNumber, Bytes)),
+    /// Writes a leaf, either as the result of a rescan or together with a range that the scrub rewrites.
     Settled(TreeWrite),
-    /// Own keys of a slot that differs from a peer's.
+    /// Reads the local keys of slots that differ from a peer's.
     Work { id: OpId, scan: slot_work::WorkScan },
-    /// Own keys that a peer asks about.
-    Keys(answer::KeysAsked),
-    /// Own states that a peer asks for.
-    States(answer::StatesAsked),
+    /// Reads local keys for a peer's request.
+    Keys(answer::KeysRequest),
+    /// Reads local states for a peer's request.
+    States(answer::StatesRequest),
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::AntiEntropy;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::AntiEntropy;
 }
 
-/// What this room wants of others.
-#[expect(clippy::large_enum_variant, reason = "nearly all asks are of the large one")]
-pub(crate) enum Ask {
-    /// Take in a state that came from a peer, as replication does, and say [`AntiEntropy::taken`] once it is durable.
-    TakeIn { from: NodeId, target: Target, state: KeyState, record: Record, batch: OpId },
-    /// This node's disk holds what the others hold (R17).
-    Refilled,
+/// A follow-up action that `Node` carries out for anti-entropy.
+#[expect(clippy::large_enum_variant, reason = "nearly all actions are of the large variant")]
+pub(crate) enum Action {
+    /// Merge a state received from a peer, as replication does, and call [`AntiEntropy::on_ingested`] once it
+    /// is durable.
+    Ingest { from: NodeId, target: Target, state: KeyState, record: Record, batch: OpId },
+    /// The rebuild is complete: this node's disk holds what the other replicas hold (R17).
+    Rebuilt,
 }
 
 impl AntiEntropy {
-    /// What it asks of others since this was last called.
-    pub(crate) fn asks(&mut self) -> Vec<Ask> {
-        std::mem::take(&mut self.asks)
+    /// Returns the actions queued since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
-    /// A page that this room had asked for has come, or why there is none.
+    /// Handles the result of a scan that this component started.
     pub(crate) fn scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Leaves { to }) => self.leaves_scanned(turn, place, to, result),
-            Some(Task::LostLeaves(lost)) => self.lost_leaves_scanned(turn, lost, result),
-            Some(Task::Leaf(rescan, page)) => self.leaf_scanned(turn, place, rescan, page, result),
-            Some(Task::Count(count, page)) => self.count_scanned(turn, *count, page, result),
-            Some(Task::Work { id, scan }) => self.work_scanned(turn, place, id, scan, result),
-            Some(Task::Keys(asked)) => self.keys_scanned(turn, asked, result),
-            Some(Task::States(asked)) => self.states_read(turn, asked, result),
+            Some(Task::Leaves { to }) => self.leaves_scanned(ctx, place, to, result),
+            Some(Task::LostLeaves(lost)) => self.lost_leaves_scanned(ctx, lost, result),
+            Some(Task::Leaf(rescan, page)) => self.leaf_scanned(ctx, place, rescan, page, result),
+            Some(Task::Count(count, page)) => self.count_scanned(ctx, *count, page, result),
+            Some(Task::Work { id, scan }) => self.work_scanned(ctx, place, id, scan, result),
+            Some(Task::Keys(asked)) => self.keys_scanned(ctx, asked, result),
+            Some(Task::States(asked)) => self.states_read(ctx, asked, result),
             Some(Task::Settled(_)) | None => {}
         }
     }
 
-    /// A write of this room's own is done.
+    /// Handles the completion of a write that this component submitted.
     pub(crate) fn stored(&mut self, config: &Config, ticket: Ticket, is_ok: bool) {
         if let Some(Task::Settled(write)) = self.tasks.remove(ticket) {
             self.written(config, write, is_ok);
         }
     }
 
-    /// A leaf is part of another room's write, of which [`AntiEntropy::stored`] will tell.
-    pub(crate) fn is_written_under(&mut self, ticket: Ticket, write: TreeWrite) {
+    /// Registers a leaf write that is part of another component's batch. [`AntiEntropy::stored`] reports its
+    /// outcome.
+    pub(crate) fn track_shared_write(&mut self, ticket: Ticket, write: TreeWrite) {
         self.tasks.share(ticket, Task::Settled(write));
     }
 }
@@ -159,10 +163,10 @@ impl AntiEntropy {
 #[cfg(test)]
 mod anti_entropy_test;
 #[cfg(test)]
-mod door_test;
+mod component_test;
 #[cfg(test)]
 mod large_partition_test;
 #[cfg(test)]
-mod refill_cost_test;
+mod rebuild_cost_test;
 #[cfg(test)]
 mod replaced_disk_test;

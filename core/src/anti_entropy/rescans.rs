@@ -1,50 +1,50 @@
-//! Stale leaves, worked out anew before they are compared: a few at a time, at a pace.
+//! Schedules the recomputation of stale leaves before they are compared, a few at a time and rate-limited.
 //!
 //! ```text
-//!   want(leaves of a branch, then) ─▶ queue ─▶ scans of slots ─▶ leaf settled, or disturbed by writes
-//!                                                └─▶ the branch's last one: then
+//!   freshen(leaves of a branch, then) ─▶ queue ─▶ slot scans ─▶ leaf settled, or disturbed by writes
+//!                                                    └─▶ after the branch's last leaf: `then`
 //! ```
 //!
-//! In: branches that are to be compared. Out: what waits for them goes on. A leaf that writes keep disturbing stays stale:
-//! its keys are then compared one by one. Absent: how a leaf is settled; see `upkeep`.
+//! A leaf that writes keep disturbing stays stale, and its keys are compared one by one. `upkeep` performs
+//! the scans and settles the leaves.
 
 use super::AntiEntropy;
 use super::shared::SlotSet;
 use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::placement::Placement;
 use crate::ring::Slot;
-use crate::stretch::Stretch;
-use crate::turn::{Timer, Turn};
+use crate::slot_range::SlotRange;
+use crate::step::{StepContext, Timer};
 use std::collections::{BTreeSet, VecDeque};
 
-/// No further scan is begun while so many slots are being read.
-const UNDER_WAY_MAX: usize = 32;
-/// Branches that may wait at a time: this node's own round and its peers'.
+/// No further scan starts while this many slots are being read.
+const IN_FLIGHT_MAX: usize = 32;
+/// The maximum number of branches that wait for rescans, for this node's round and for its peers' rounds.
 const WAITS_MAX: usize = 64;
-/// The share of the repair budget that goes into reading this node's own heads.
+/// Rescans may use the repair rate divided by this.
 const BUDGET_SHARE: u64 = 4;
 
-/// See the head of this file.
+/// The queue of stale leaves to rescan, and the comparisons that wait for them.
 #[derive(Default)]
 pub(crate) struct Rescans {
     queue: VecDeque<(KeyspaceId, Slot)>,
-    /// In the queue or under way.
+    /// The slots that are queued or being scanned.
     known: BTreeSet<(KeyspaceId, Slot)>,
-    under_way: usize,
+    in_flight: usize,
     waits: Vec<Wait>,
 }
 
 impl Rescans {
-    /// The slots that are read next, in one scan.
+    /// Dequeues consecutive slots to be read in one scan.
     fn next(&mut self) -> Option<(KeyspaceId, Vec<Slot>)> {
         let (keyspace, first) = self.queue.pop_front()?;
-        let (mut slots, mut stretch) = (vec![first], Stretch::one(first));
+        let (mut slots, mut slot_range) = (vec![first], SlotRange::one(first));
         while let Some((of, next)) = self.queue.front()
             && *of == keyspace
-            && let Some(longer) = stretch.and(*next)
+            && let Some(longer) = slot_range.and(*next)
         {
             slots.push(*next);
-            stretch = longer;
+            slot_range = longer;
             self.queue.pop_front();
         }
         Some((keyspace, slots))
@@ -54,36 +54,36 @@ impl Rescans {
 struct Wait {
     keyspace: KeyspaceId,
     left: BTreeSet<Slot>,
-    then: Then,
+    then: AfterRescan,
 }
 
-/// What goes on once a branch's leaves are as fresh as they get.
+/// What to do once the stale leaves of a branch have been rescanned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Then {
-    /// This node's own round asks its peer.
+pub(crate) enum AfterRescan {
+    /// Request the peer's leaves, for this node's own round.
     Ask { branch: u8 },
-    /// A peer is answered.
+    /// Reply to a peer's request.
     Answer { to: NodeId, op: OpId, branch: u8 },
 }
 
 impl AntiEntropy {
-    /// Freshens the leaves of a branch that are shared with a peer, then goes on.
+    /// Rescans the stale leaves of a branch that are shared with a peer, then performs `then`.
     pub(super) fn freshen(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         keyspace: KeyspaceId,
         shared: &SlotSet,
         branch: u8,
-        then: Then,
+        then: AfterRescan,
     ) {
         let tree = self.trees.get(&keyspace);
         let is_stale = |slot: &Slot| tree.is_some_and(|tree| tree.sum(*slot).is_none());
         let left: BTreeSet<Slot> = shared.of_branch(branch).filter(is_stale).collect();
         let rescans = &mut self.rescans;
-        // Where too many wait, the leaves stay as they are.
+        // If too many branches are waiting, leave the leaves stale.
         if left.is_empty() || rescans.waits.len() >= WAITS_MAX {
-            return self.freshened(turn, place, keyspace, then);
+            return self.freshened(ctx, place, keyspace, then);
         }
         for slot in &left {
             if rescans.known.insert((keyspace, *slot)) {
@@ -91,42 +91,48 @@ impl AntiEntropy {
             }
         }
         rescans.waits.push(Wait { keyspace, left, then });
-        self.go_on_rescanning(turn, place);
+        self.poll_rescans(ctx, place);
     }
 
-    /// Begins as many scans as may be under way.
-    pub(crate) fn go_on_rescanning(&mut self, turn: &mut Turn, place: &Placement) {
-        while self.rescans.under_way < UNDER_WAY_MAX {
+    /// Starts queued scans, up to the concurrency and rate limits.
+    pub(crate) fn poll_rescans(&mut self, ctx: &mut StepContext, place: &Placement) {
+        while self.rescans.in_flight < IN_FLIGHT_MAX {
             if self.rescans.queue.is_empty() {
                 return;
             }
-            let rate = turn.repair_rate() / BUDGET_SHARE;
-            if let Err(at) = self.scan_budget.ask(turn.now, rate) {
-                return turn.set_timer(at, Timer::Rescans);
+            let rate = ctx.repair_rate() / BUDGET_SHARE;
+            if let Err(at) = self.scan_budget.check(ctx.now, rate) {
+                return ctx.set_timer(at, Timer::Rescans);
             }
             let Some((keyspace, slots)) = self.rescans.next() else { return };
-            let began = self.rescan(turn, keyspace, &slots, 0);
-            self.rescans.under_way += began.len();
+            let began = self.rescan(ctx, keyspace, &slots, 0);
+            self.rescans.in_flight += began.len();
             let disturbed: Vec<Slot> = slots.into_iter().filter(|slot| !began.contains(slot)).collect();
-            self.end_rescans(turn, place, keyspace, &disturbed);
+            self.end_rescans(ctx, place, keyspace, &disturbed);
         }
     }
 
-    /// Leaves are as fresh as they get; on to the next.
+    /// Completes the rescans of `slots` and starts the next ones.
     pub(super) fn rescanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         keyspace: KeyspaceId,
         slots: &[Slot],
     ) {
         let rescans = &mut self.rescans;
-        rescans.under_way = rescans.under_way.saturating_sub(slots.len());
-        self.end_rescans(turn, place, keyspace, slots);
-        self.go_on_rescanning(turn, place);
+        rescans.in_flight = rescans.in_flight.saturating_sub(slots.len());
+        self.end_rescans(ctx, place, keyspace, slots);
+        self.poll_rescans(ctx, place);
     }
 
-    fn end_rescans(&mut self, turn: &mut Turn, place: &Placement, keyspace: KeyspaceId, slots: &[Slot]) {
+    fn end_rescans(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        keyspace: KeyspaceId,
+        slots: &[Slot],
+    ) {
         let rescans = &mut self.rescans;
         for slot in slots {
             rescans.known.remove(&(keyspace, *slot));
@@ -143,14 +149,22 @@ impl AntiEntropy {
             !is_ready
         });
         for (keyspace, then) in ready {
-            self.freshened(turn, place, keyspace, then);
+            self.freshened(ctx, place, keyspace, then);
         }
     }
 
-    fn freshened(&mut self, turn: &mut Turn, place: &Placement, keyspace: KeyspaceId, then: Then) {
+    fn freshened(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        keyspace: KeyspaceId,
+        then: AfterRescan,
+    ) {
         match then {
-            Then::Ask { branch } => self.ask_leaves(turn, keyspace, branch),
-            Then::Answer { to, op, branch } => self.answer_leaves(turn, place, to, op, keyspace, branch),
+            AfterRescan::Ask { branch } => self.ask_leaves(ctx, keyspace, branch),
+            AfterRescan::Answer { to, op, branch } => {
+                self.answer_leaves(ctx, place, to, op, keyspace, branch)
+            }
         }
     }
 }

@@ -1,46 +1,48 @@
-//! When a round begins and with whom; how fast states go; what is known to be equal.
+//! Schedules anti-entropy rounds, rate-limits outgoing states, and records which ranges were proven equal.
 //!
-//! A round begins every period, jittered and more often among many partners, with the peer that was asked longest ago, unless one is under way: a round goes on for as
-//! long as it finds much to repair. In: time, links. Out: rounds, paced messages, the view of operators. Absent: what a round does.
+//! A round starts once per jittered period, or more often if the node has many partners. It goes to the peer
+//! whose last round was longest ago. No round starts while another is running. The recorded proofs end a
+//! rebuild and an operator's repair, and operators see them as [`RepairView`]s.
 
 use super::round::{RepairRound, send};
 use super::shared::SlotSet;
-use super::{AntiEntropy, Ask};
+use super::{Action, AntiEntropy};
 use crate::budget::KEY_COST_BYTES;
 use crate::counters::Counters;
 use crate::event::Record;
 use crate::id::{KeyspaceId, Millis, NodeId};
 use crate::message::exchange::Exchange;
 use crate::placement::Placement;
-use crate::turn::{Timer, Timers, Turn};
+use crate::step::{StepContext, Timer, Timers};
 use bytes::Bytes;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A node meets all its partners in so many periods, however many they are (E69).
+/// A node has a round with each of its partners within this many periods, however many partners it has.
 const PERIODS_FOR_ALL: u64 = 6;
-/// Messages that wait for the budget.
+/// The maximum number of messages that wait for the rate limit.
 const OUTBOX_MAX: usize = 256;
-/// Between two rounds of a node whose disk is being refilled, or whose operator waits.
-const REFILL_PAUSE_MS: u64 = 250;
-/// An operator's wish is forgotten after so long: under a stream of writes something may always differ.
-const WISH_MS: u64 = 3_600_000;
+/// The pause between rounds during a rebuild or a repair that an operator requested.
+const REBUILD_PAUSE_MS: u64 = 250;
+/// An operator's repair request expires after this long, because under a steady stream of writes something
+/// may always differ.
+const REPAIR_REQUEST_TIMEOUT_MS: u64 = 3_600_000;
 
-/// What is known of a keyspace and a peer.
+/// The results of comparing one keyspace with one peer.
 #[derive(Default)]
-pub(crate) struct Known {
+pub(crate) struct RepairStatus {
     /// When all branches were last found equal at once.
     all_proven: Option<Millis>,
-    /// By branch, when it was last found equal since then.
+    /// When each branch was last found equal, if that was after `all_proven`.
     proven: BTreeMap<u8, Millis>,
     differing: BTreeSet<u8>,
     keys_sent: u64,
     bytes_sent: u64,
 }
 
-impl Known {
-    /// Since when each of the shared branches was found equal at least once.
+impl RepairStatus {
+    /// Returns the time since which every shared branch has been found equal at least once.
     fn equal_since(&self, shared: &SlotSet) -> Option<Millis> {
         if self.proven.is_empty() {
             return self.all_proven;
@@ -49,47 +51,49 @@ impl Known {
     }
 }
 
-/// By keyspace and peer.
-pub(crate) type Proofs = BTreeMap<(KeyspaceId, NodeId), Known>;
+/// Comparison results by keyspace and peer.
+pub(crate) type Proofs = BTreeMap<(KeyspaceId, NodeId), RepairStatus>;
 
-/// How equal this node and a peer are, in all keyspaces of one number of replicas (E70).
+/// The repair status between this node and a peer, summarized over all keyspaces with the same replica count.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RepairView {
     /// The number of replicas.
     pub replicas: usize,
-    /// How many keyspaces have it.
+    /// The number of keyspaces with that replica count.
     pub keyspaces: usize,
-    /// The name of the keyspace that was proven equal longest ago; among equals, of the one in which most differs.
+    /// The name of the keyspace that was proven equal longest ago. Ties go to the one with the most differing
+    /// branches.
     pub keyspace: String,
     /// The other node.
     pub peer: NodeId,
-    /// How long ago all that both hold was last found equal: the oldest of all ranges. None: some never since
-    /// this node's start.
+    /// How long ago the shared data was last found equal, taking the oldest of all ranges. `None` if some
+    /// range has not been found equal since this node started.
     pub proven_equal_ms_ago: Option<u64>,
-    /// Of 256 ranges, those that differed, or were being written to, when they were last compared: in the keyspace with most.
+    /// How many of the 256 ranges differed, or were being written to, when last compared. This is the maximum
+    /// over the keyspaces.
     pub branches_differing: usize,
-    /// Of 256 ranges, those that the two share.
+    /// How many of the 256 ranges the two nodes share.
     pub branches: usize,
-    /// States sent to it to repair what it lacked or lost.
+    /// The number of states sent to the peer to repair missing or lost data.
     pub keys_sent: u64,
-    /// Their bytes.
+    /// The total size of those states, in bytes.
     pub bytes_sent: u64,
 }
 
-/// How many states these are, and what they weigh.
-pub(super) fn weight(states: &[(Bytes, Record)]) -> (u64, u64) {
+/// Returns the number of states and their total size in bytes.
+pub(super) fn count_and_bytes(states: &[(Bytes, Record)]) -> (u64, u64) {
     let bytes = |(key, record): &(Bytes, Record)| key.len() + record.head.len() + record.body.len();
     (states.len() as u64, states.iter().map(bytes).sum::<usize>() as u64)
 }
 
 impl AntiEntropy {
-    /// How equal this node is with each of its peers, and since when.
+    /// Returns the repair status for each peer and replica count.
     pub(crate) fn views(&mut self, now: Millis, place: &Placement) -> Vec<RepairView> {
         let mut classes = BTreeMap::<usize, Vec<_>>::new();
         for entry in place.keyspaces.all() {
             classes.entry(entry.settings.n as usize).or_default().push(entry);
         }
-        let (mut views, unknown) = (Vec::new(), Known::default());
+        let (mut views, unknown) = (Vec::new(), RepairStatus::default());
         for (replicas, entries) in classes {
             for peer in self.shared.peers(place.ring, place.own, replicas) {
                 let Some(shared) = self.shared.with(place.ring, place.own, peer, replicas) else { continue };
@@ -116,66 +120,70 @@ impl AntiEntropy {
         views
     }
 
-    /// The keyspaces of which all was found equal with some peer at that time.
+    /// Returns the keyspaces that were found entirely equal with some peer at time `at`.
     #[cfg(test)]
     pub(crate) fn proven_at(&self, at: Millis) -> BTreeSet<KeyspaceId> {
-        let is_proven = |known: &Known| {
+        let is_proven = |known: &RepairStatus| {
             known.all_proven == Some(at) || known.proven.values().filter(|then| **then == at).count() == 256
         };
         self.proofs.iter().filter(|(_, known)| is_proven(known)).map(|((id, _), _)| *id).collect()
     }
 
-    /// Whether the result of any comparison of a keyspace is remembered.
+    /// Returns whether any comparison result is recorded for a keyspace.
     #[cfg(test)]
     pub(crate) fn has_proofs_of(&self, keyspace: KeyspaceId) -> bool {
         self.proofs.keys().any(|(id, _)| *id == keyspace)
     }
 
-    /// When the next round begins, in place of when it would have.
+    /// Reschedules the next round to `at`.
     pub(crate) fn begin_round_at(&mut self, timers: &mut Timers, at: Millis) {
         timers.clear(self.round_at, Timer::AntiEntropy);
         self.round_at = at;
         timers.set(at, Timer::AntiEntropy);
     }
 
-    /// A round is over: the next one begins with its period, or soon while this disk is being refilled.
-    pub(super) fn after_round(&mut self, turn: &mut Turn, place: &Placement) {
-        if !self.end_refill(place) || self.is_wanted_equal(turn, place) {
-            let at = turn.now.after(REFILL_PAUSE_MS);
-            self.begin_round_at(turn.timers(), at);
+    /// Schedules the next round early if a rebuild or a requested repair is unfinished. Otherwise the next
+    /// round starts with its period.
+    pub(super) fn after_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+        if !self.end_rebuild(place) || self.is_repair_pending(ctx, place) {
+            let at = ctx.now.after(REBUILD_PAUSE_MS);
+            self.begin_round_at(ctx.timers(), at);
         }
     }
 
-    /// Ends a refill that has nothing left to prove. False: this disk is still being refilled.
-    fn end_refill(&mut self, place: &Placement) -> bool {
-        if !place.members.is_refilling {
+    /// Ends the rebuild if every range is proven equal. Returns `false` if the disk is still being rebuilt.
+    fn end_rebuild(&mut self, place: &Placement) -> bool {
+        if !place.members.is_rebuilding {
             return true;
         }
-        // The listing of this disk begins the phase again, so that what went to the former disk is given once more.
+        // Listing this disk in the metadata restarts the rebalancing phase, so that data sent to the previous
+        // disk is sent again.
         let awaits_listing =
             place.keyspaces.layout().moving.is_some() && !place.keyspaces.is_listed(place.own);
         let is_proven = !awaits_listing && self.is_proven(place, Millis(0), |peer| place.is_forgotten(peer));
-        self.asks.extend(is_proven.then_some(Ask::Refilled));
+        self.actions.extend(is_proven.then_some(Action::Rebuilt));
         is_proven
     }
 
-    /// An operator wants to know that all copies are equal.
-    pub(crate) fn repair_at_once(&mut self, now: Millis, timers: &mut Timers) {
-        self.wanted_since = Some(now);
+    /// Starts a full repair at an operator's request.
+    pub(crate) fn repair_now(&mut self, now: Millis, timers: &mut Timers) {
+        self.repair_requested_at = Some(now);
         self.begin_round_at(timers, now);
     }
 
-    /// Whether an operator still waits for that.
-    fn is_wanted_equal(&mut self, turn: &mut Turn, place: &Placement) -> bool {
-        let Some(since) = self.wanted_since else { return false };
-        if turn.now.since(since) > WISH_MS || self.is_proven(place, since, |peer| !place.is_reachable(peer)) {
-            self.wanted_since = None;
+    /// Returns whether an operator's repair request is still unfinished, and clears it if not.
+    fn is_repair_pending(&mut self, ctx: &mut StepContext, place: &Placement) -> bool {
+        let Some(since) = self.repair_requested_at else { return false };
+        if ctx.now.since(since) > REPAIR_REQUEST_TIMEOUT_MS
+            || self.is_proven(place, since, |peer| !place.is_reachable(peer))
+        {
+            self.repair_requested_at = None;
         }
-        self.wanted_since.is_some()
+        self.repair_requested_at.is_some()
     }
 
-    /// Whether this node was found equal, in every range since then, to everybody that holds something of what it holds, but for
-    /// those who need not be asked.
+    /// Returns whether every shared range has been found equal since `since`, with every peer except those
+    /// that `is_excused` accepts.
     fn is_proven(&mut self, place: &Placement, since: Millis, is_excused: impl Fn(NodeId) -> bool) -> bool {
         if !self.loaded {
             return false;
@@ -192,13 +200,14 @@ impl AntiEntropy {
         })
     }
 
-    /// This node's disk is a new one: what was proven was proven of nothing.
-    pub(crate) fn refill_begins(&mut self) {
+    /// Discards all proofs, because this node's disk is new.
+    pub(crate) fn rebuild_begins(&mut self) {
         self.proofs.clear();
-        self.asked.clear();
+        self.last_round_with.clear();
     }
 
-    /// The plan is another: other slots may be shared, and the round's questions are answered no more.
+    /// Handles a plan change: the shared slots may differ, and the round's requests will no longer be
+    /// answered.
     pub(crate) fn replan(&mut self) {
         (self.shared, self.roots, self.round) = Default::default();
         self.outbox.clear();
@@ -207,22 +216,22 @@ impl AntiEntropy {
             .for_each(|known| (known.all_proven, known.proven, known.differing) = Default::default());
     }
 
-    /// A member's disk is a new one: what was proven was proven of another.
+    /// Discards the proofs for a peer whose disk was replaced.
     pub(crate) fn forget_proofs_of(&mut self, peer: NodeId) {
         self.proofs.retain(|(_, of), _| *of != peer);
-        self.asked.remove(&peer);
+        self.last_round_with.remove(&peer);
     }
 
-    /// The period is over.
-    pub(crate) fn begin_round(&mut self, turn: &mut Turn, place: &Placement) {
-        let period = turn.config.anti_entropy_period_ms;
+    /// Handles the period timer: schedules the next one, and starts a round if possible.
+    pub(crate) fn begin_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+        let period = ctx.config.anti_entropy_period_ms;
         let period = (period.saturating_mul(PERIODS_FOR_ALL) / self.shared.partners().max(1) as u64)
             .min(period)
             .max(4);
-        let jitter = turn.random_below(period / 2);
-        let at = turn.now.after(period * 3 / 4 + jitter);
-        self.begin_round_at(turn.timers(), at);
-        // What an old disk holds is compared with nobody.
+        let jitter = ctx.random_below(period / 2);
+        let at = ctx.now.after(period * 3 / 4 + jitter);
+        self.begin_round_at(ctx.timers(), at);
+        // A disk that is not known to be current is not compared with any peer.
         if self.round.is_some() || !self.loaded || !place.members.is_serving {
             return;
         }
@@ -230,28 +239,30 @@ impl AntiEntropy {
         let peers: BTreeSet<NodeId> =
             copies.into_iter().flat_map(|n| self.shared.peers(place.ring, place.own, n)).collect();
         let reachable = peers.into_iter().filter(|peer| place.is_reachable(*peer));
-        // Each node begins behind its own id, or all would ask the same partner at once.
-        let longest_ago = reachable.min_by_key(|peer| (self.asked.get(peer).copied(), *peer < place.own));
+        // Each node starts after its own id. Otherwise all nodes would pick the same partner at once.
+        let longest_ago =
+            reachable.min_by_key(|peer| (self.last_round_with.get(peer).copied(), *peer < place.own));
         let Some(peer) = longest_ago else {
-            // A disk that shares no key with anybody has nobody to wait for. One that knows no keyspace yet cannot say.
+            // A disk that shares no keys has no peer to wait for. That cannot be decided until a keyspace is
+            // known.
             if place.keyspaces.all().next().is_some() {
-                self.end_refill(place);
+                self.end_rebuild(place);
             }
             return;
         };
-        self.asked.insert(peer, turn.now);
+        self.last_round_with.insert(peer, ctx.now);
         self.round = Some(RepairRound::new(peer, self.keyspaces_with(place, peer)));
-        self.ask_all(turn, place);
-        self.check_round(turn, place);
+        self.ask_all(ctx, place);
+        self.check_round(ctx, place);
     }
 
-    /// The keyspaces of which this node and a peer both hold any slot.
+    /// Returns the keyspaces in which this node and a peer share at least one slot.
     pub(super) fn keyspaces_with(&mut self, place: &Placement, peer: NodeId) -> Vec<KeyspaceId> {
         let mut is_shared = |n: u32| self.shared.with(place.ring, place.own, peer, n as usize).is_some();
         place.keyspaces.all().filter(|entry| is_shared(entry.settings.n)).map(|entry| entry.id).collect()
     }
 
-    /// The slots that this node and a peer both hold of a keyspace.
+    /// Returns the slots of a keyspace that this node and a peer both hold.
     pub(super) fn shared_with(
         &mut self,
         place: &Placement,
@@ -262,7 +273,7 @@ impl AntiEntropy {
         self.shared.with(place.ring, place.own, peer, n)
     }
 
-    /// As [`AntiEntropy::shared_with`], once this node knows its own trees.
+    /// Like [`AntiEntropy::shared_with`], but returns `None` until the trees are loaded.
     pub(super) fn shared_if_loaded(
         &mut self,
         place: &Placement,
@@ -272,36 +283,36 @@ impl AntiEntropy {
         if self.loaded { self.shared_with(place, peer, keyspace) } else { None }
     }
 
-    /// There is something in the budget again.
-    pub(crate) fn go_on_sending(&mut self, turn: &mut Turn, place: &Placement) {
-        self.empty_outbox(turn);
-        self.advance_round(turn, place);
+    /// Resumes sending and the round, once the rate limit allows it again.
+    pub(crate) fn resume_sending(&mut self, ctx: &mut StepContext, place: &Placement) {
+        self.flush_outbox(ctx);
+        self.advance_round(ctx, place);
     }
 
-    /// Sends states when the budget allows.
-    pub(super) fn send_paced(&mut self, turn: &mut Turn, to: NodeId, exchange: Exchange) {
+    /// Queues a message with states behind the rate limit. Drops it if the outbox is full.
+    pub(super) fn send_paced(&mut self, ctx: &mut StepContext, to: NodeId, exchange: Exchange) {
         if self.outbox.len() < OUTBOX_MAX {
             self.outbox.push_back((to, exchange));
-            self.empty_outbox(turn);
+            self.flush_outbox(ctx);
         }
     }
 
-    /// Sends what the budget allows.
-    fn empty_outbox(&mut self, turn: &mut Turn) {
-        let rate = turn.repair_rate();
+    /// Sends as many queued messages as the rate limit allows.
+    fn flush_outbox(&mut self, ctx: &mut StepContext) {
+        let rate = ctx.repair_rate();
         while !self.outbox.is_empty() {
-            if let Err(at) = self.budget.ask(turn.now, rate) {
-                return turn.set_timer(at, Timer::Budget);
+            if let Err(at) = self.budget.check(ctx.now, rate) {
+                return ctx.set_timer(at, Timer::Budget);
             }
             if let Some((to, exchange)) = self.outbox.pop_front() {
                 let keys = exchange.states().map_or(0, |(_, states)| states.len());
                 self.budget.spend(exchange.size_bytes() + keys * KEY_COST_BYTES);
-                send(turn, to, exchange);
+                send(ctx, to, exchange);
             }
         }
     }
 
-    /// So many states go to a peer, with so many bytes.
+    /// Records the number and size of states sent to a peer.
     pub(crate) fn count_sent(
         &mut self,
         counters: &mut Counters,
@@ -316,7 +327,7 @@ impl AntiEntropy {
         counters.exchange_keys_sent += keys;
     }
 
-    /// All branches of a keyspace were found equal.
+    /// Records that all branches of a keyspace were found equal.
     pub(super) fn all_proven(&mut self, now: Millis, peer: NodeId, keyspace: KeyspaceId) {
         let known = self.proofs.entry((keyspace, peer)).or_default();
         known.all_proven = Some(now);
@@ -324,14 +335,14 @@ impl AntiEntropy {
         known.differing.clear();
     }
 
-    /// A branch was found equal.
+    /// Records that a branch was found equal.
     pub(super) fn proven(&mut self, now: Millis, peer: NodeId, keyspace: KeyspaceId, branch: u8) {
         let known = self.proofs.entry((keyspace, peer)).or_default();
         known.proven.insert(branch, now);
         known.differing.remove(&branch);
     }
 
-    /// These branches, and no others, were found to differ.
+    /// Records that exactly these branches were found to differ.
     pub(super) fn differing(&mut self, peer: NodeId, keyspace: KeyspaceId, branches: &[u8]) {
         let known = self.proofs.entry((keyspace, peer)).or_default();
         known.differing = branches.iter().copied().collect();

@@ -1,18 +1,18 @@
-//! Which slots two nodes both hold as primaries.
+//! Computes which slots two nodes both hold as primaries.
 //!
-//! In: the ring. Out: a set of slots for each peer and number of replicas, worked out once. Absent: what is in them.
+//! The sets are derived from the ring on first use, and cached per peer and replica count.
 
 use super::tree::slots_of;
 use crate::id::NodeId;
 use crate::ring::{Ring, Slot};
-use crate::stretch::Stretch;
+use crate::slot_range::SlotRange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Words of a set.
+/// The number of 64-bit words in a [`SlotSet`].
 const WORDS: usize = 1 << 10;
 
-/// Some of all slots.
+/// A set of slots, stored as a bitmap.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct SlotSet(Box<[u64; WORDS]>);
 
@@ -21,7 +21,7 @@ impl SlotSet {
         SlotSet(Box::new([0; WORDS]))
     }
 
-    /// All from one to another, included.
+    /// Inserts all slots from `first` to `last`, inclusive.
     fn insert_all(&mut self, first: Slot, last: Slot) {
         let (from, to) = (usize::from(first.0 >> 6), usize::from(last.0 >> 6));
         for word in from..=to {
@@ -31,27 +31,27 @@ impl SlotSet {
         }
     }
 
-    /// Whether it is one of them.
+    /// Returns whether the set contains `slot`.
     pub(crate) fn contains(&self, slot: Slot) -> bool {
         self.0[usize::from(slot.0 >> 6)] >> (slot.0 & 63) & 1 == 1
     }
 
-    /// Whether all of a stretch are.
-    pub(crate) fn contains_all(&self, slots: Stretch) -> bool {
+    /// Returns whether the set contains every slot of a range.
+    pub(crate) fn contains_all(&self, slots: SlotRange) -> bool {
         (slots.first.0..=slots.last.0).all(|slot| self.contains(Slot(slot)))
     }
 
-    /// Those of a branch.
+    /// Returns the slots of a branch that are in the set.
     pub(crate) fn of_branch(&self, branch: u8) -> impl Iterator<Item = Slot> + '_ {
         slots_of(branch).filter(|slot| self.contains(*slot))
     }
 
-    /// Branches with any of them.
+    /// Returns the branches that have at least one slot in the set.
     pub(crate) fn branches(&self) -> impl Iterator<Item = u8> + '_ {
         (0..=u8::MAX).filter(|branch| self.words(*branch).iter().any(|word| *word != 0))
     }
 
-    /// Whether all of a branch are.
+    /// Returns whether the set contains every slot of a branch.
     pub(crate) fn has_all(&self, branch: u8) -> bool {
         self.words(branch).iter().all(|word| *word == u64::MAX)
     }
@@ -61,22 +61,22 @@ impl SlotSet {
     }
 }
 
-/// The sets of one node with its peers, by number of replicas.
+/// The slots that one node shares with each peer, by replica count.
 #[derive(Default)]
 pub(crate) struct Shared(BTreeMap<usize, BTreeMap<NodeId, Arc<SlotSet>>>);
 
 impl Shared {
-    /// The slots that `own` and `peer` both hold where there are `n` replicas; None: not one.
+    /// Returns the slots that `own` and `peer` both hold with `n` replicas, or `None` if there are none.
     pub(crate) fn with(&mut self, ring: &Ring, own: NodeId, peer: NodeId, n: usize) -> Option<Arc<SlotSet>> {
         self.0.entry(n).or_insert_with(|| sets(ring, own, n)).get(&peer).cloned()
     }
 
-    /// With how many peers slots are shared, as far as that has been worked out.
+    /// Returns the largest number of peers in any of the sets computed so far.
     pub(crate) fn partners(&self) -> usize {
         self.0.values().map(BTreeMap::len).max().unwrap_or(0)
     }
 
-    /// The peers with which any slot is shared where there are `n` replicas.
+    /// Returns the peers that share at least one slot with `own`, given `n` replicas.
     pub(crate) fn peers(&mut self, ring: &Ring, own: NodeId, n: usize) -> Vec<NodeId> {
         self.0.entry(n).or_insert_with(|| sets(ring, own, n)).keys().copied().collect()
     }
@@ -96,20 +96,23 @@ fn sets(ring: &Ring, own: NodeId, n: usize) -> BTreeMap<NodeId, Arc<SlotSet>> {
 mod tests {
     use super::*;
     use crate::ring::RingNode;
-    use crate::stretch::STRETCH_SLOTS_MAX;
+    use crate::slot_range::RANGE_SLOTS_MAX;
 
     #[test]
-    fn a_stretch_grows_by_its_next_slot_only_and_not_for_ever() {
-        let mut stretch = Stretch::one(Slot(7));
-        assert_eq!((stretch.only(), stretch.and(Slot(9)), stretch.and(Slot(7))), (Some(Slot(7)), None, None));
+    fn a_slot_range_grows_by_its_next_slot_only_and_not_for_ever() {
+        let mut slot_range = SlotRange::one(Slot(7));
+        assert_eq!(
+            (slot_range.only(), slot_range.and(Slot(9)), slot_range.and(Slot(7))),
+            (Some(Slot(7)), None, None)
+        );
         let mut slots = 1;
-        while let Some(longer) = stretch.and(Slot(stretch.last.0 + 1)) {
-            stretch = longer;
+        while let Some(longer) = slot_range.and(Slot(slot_range.last.0 + 1)) {
+            slot_range = longer;
             slots += 1;
         }
-        assert_eq!((slots, stretch.only()), (STRETCH_SLOTS_MAX, None));
-        assert_eq!(Stretch::one(Slot(u16::MAX)).and(Slot(0)), None);
-        assert_eq!(Stretch::between(Slot(3), Slot(2)), None);
+        assert_eq!((slots, slot_range.only()), (RANGE_SLOTS_MAX, None));
+        assert_eq!(SlotRange::one(Slot(u16::MAX)).and(Slot(0)), None);
+        assert_eq!(SlotRange::between(Slot(3), Slot(2)), None);
     }
 
     #[test]

@@ -1,58 +1,62 @@
-//! The asking side of a stretch of slots: their keys page by page, and what the pages that differ lead to.
+//! Compares the keys of a slot range with the round's peer, page by page, and transfers the states that
+//! differ.
 //!
 //! ```text
-//!   own heads of a range ─▶ Keys ─▶ Differing ─▶ who lacks what? ─▶ runs ─┬▶ read own states ─▶ Take ─▶ Taken
-//!        ▲                                                               └▶ AskStates ─▶ States ─▶ taken in
-//!        └────────────────────────── the next range ◀──────────────────────┘
+//!   local heads ─▶ Keys ─▶ Differing ─▶ which side lacks what ─▶ runs ─┬▶ read states ─▶ Take ─▶ Taken
+//!        ▲                                                             └▶ AskStates ─▶ States ─▶ ingest
+//!        └───────────────────────── the next range ◀────────────────────┘
 //! ```
 //!
-//! A run is a stretch of keys that lie close together, so that it is read by one scan and no value in between is read in
-//! vain. All own heads of a slot are read on the way or known by their `twigs`, so a leaf that differs where no key does is found out here.
+//! A *run* is a group of keys that lie close together, so that one scan reads them with few unneeded values
+//! in between. Every local head of a slot is either read or covered by a range digest, so this also detects a
+//! leaf that differs although no key does.
 //!
-//! In: pages, answers. Out: questions, states. Absent: which slots, see `round`; the other side, see `answer`; ranges that a
-//! disk cannot read, which are written anew by `scrub::refill` and by nobody else.
+//! `answer` is the responding side. Ranges that a disk cannot read are skipped: only `scrub::rebuild`
+//! rewrites them.
 
 use super::compare::lack;
-use super::round::About;
-use super::schedule::weight;
-use super::take::Whom;
-use super::twigs::{PageNumber, Shares};
+use super::ingest::Waiter;
+use super::range_digests::{PageNumber, Shares};
+use super::round::RequestKind;
+use super::schedule::count_and_bytes;
 use super::{AntiEntropy, Task};
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::OpId;
-use crate::leaf::{Share, Tally, Total};
+use crate::leaf::{Share, SlotCounts, Total};
 use crate::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::slot_range::SlotRange;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
-use crate::stretch::Stretch;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Keys of a run: each is read, sent and taken in at once, and a client's request waits for it at both ends.
+/// The maximum number of keys in a run. A run is read, sent and merged in one go, which delays client
+/// requests on both nodes.
 const RUN_KEYS_MAX: usize = 16;
-/// Own keys between two of one run that are read in vain.
+/// The maximum number of unneeded local keys between two keys of a run.
 const RUN_GAP_MAX: usize = 8;
 
-/// Slots whose leaves differ.
+/// The comparison of a range of slots whose leaves differ.
 pub(crate) struct SlotWork {
-    slots: Stretch,
-    /// The range that is being compared, and the end of the slots.
+    slots: SlotRange,
+    /// `from..to` is the range being compared, and `end` is the end of the last slot.
     from: Bytes,
     to: Bytes,
     end: Bytes,
-    own: Vec<Own>,
-    /// The page that `own` is of; None: something in that page could not be read.
+    own: Vec<LocalKey>,
+    /// The page that `own` came from, or `None` if part of that page was unreadable.
     page: Option<PageNumber>,
     runs: VecDeque<Run>,
-    /// What the keys of a single slot add up to so far, and when that began; None: it does not count.
+    /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
+    /// `None` if the result cannot settle the leaf.
     sum: Option<(Slot, u64, Total)>,
 }
 
-struct Own {
+struct LocalKey {
     storage_key: Bytes,
     key: Bytes,
     digest: Digest,
@@ -60,24 +64,24 @@ struct Own {
     head: Bytes,
 }
 
-/// Keys (with their storage keys, in that order) that one side lacks.
+/// Nearby keys that one side lacks, as (storage key, key) pairs.
 struct Run {
     is_own: bool,
     keys: VecDeque<(Bytes, Bytes)>,
 }
 
-/// A page of which scan has come.
+/// What a scan for a [`SlotWork`] reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum WorkScan {
-    /// Own heads.
+    /// Local heads.
     Heads(PageNumber),
-    /// Own states.
+    /// Local states.
     States,
 }
 
 impl AntiEntropy {
-    pub(super) fn begin_work(&mut self, turn: &mut Turn, slots: Stretch) {
-        let id = turn.op();
+    pub(super) fn begin_work(&mut self, ctx: &mut StepContext, slots: SlotRange) {
+        let id = ctx.op();
         let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) else {
             return;
         };
@@ -89,98 +93,107 @@ impl AntiEntropy {
         let to = end.clone();
         let work = SlotWork { slots, from, to, end, own: Vec::new(), page: None, runs: VecDeque::new(), sum };
         pass.works.insert(id, work);
-        self.read_heads(turn, id);
+        self.read_heads(ctx, id);
     }
 
-    fn read_heads(&mut self, turn: &mut Turn, id: OpId) {
+    fn read_heads(&mut self, ctx: &mut StepContext, id: OpId) {
         let peer = self.round.as_ref().map(|round| round.peer);
         let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
         };
-        let (number, range) = self.twigs.next_page((&work.from, &work.end), peer, |_, known| {
+        let (number, range) = self.range_digests.next_page((&work.from, &work.end), peer, |_, known| {
             work.sum.iter_mut().for_each(|(.., sum)| sum.join(known));
         });
         (work.from, work.to) = range.clone();
         let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
-        self.tasks.scan(turn, Task::Work { id, scan: WorkScan::Heads(number) }, range, page);
+        self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::Heads(number) }, range, page);
     }
 
-    /// A page for a slot's work has come.
+    /// Handles a page of a scan for a [`SlotWork`].
     pub(crate) fn work_scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         id: OpId,
         scan: WorkScan,
         result: Result<ScanPage, StorageFailure>,
     ) {
         match (result, scan) {
-            (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(turn, id, number, page),
+            (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(ctx, id, number, page),
             (Err(_), WorkScan::Heads(number)) => {
-                self.twigs.read(number, None);
+                self.range_digests.read(number, None);
                 self.end_work(id);
             }
-            (Ok(page), WorkScan::States) => self.states_scanned(turn, id, page),
+            (Ok(page), WorkScan::States) => self.states_scanned(ctx, id, page),
             (Err(_), WorkScan::States) => self.end_work(id),
         }
-        self.advance_round(turn, place);
+        self.advance_round(ctx, place);
     }
 
-    fn heads_scanned(&mut self, turn: &mut Turn, id: OpId, number: PageNumber, page: ScanPage) {
+    fn heads_scanned(&mut self, ctx: &mut StepContext, id: OpId, number: PageNumber, page: ScanPage) {
         let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
-            return self.twigs.read(number, None);
+            return self.range_digests.read(number, None);
         };
-        let is_cut = page.next.is_some();
+        let is_truncated = page.next.is_some();
         work.to = page.next.unwrap_or_else(|| work.to.clone());
         work.page = page.damaged.is_empty().then_some(number);
         work.own.clear();
         for (storage_key, record) in page.entries {
             let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
-            match codec::weighed(&record.head) {
+            match codec::outline_with_size(&record.head) {
                 Ok((state, value_bytes)) if !state.is_empty() => {
                     let digest = state.digest();
-                    let share = Share::new(&key, digest, Tally::of(&state, value_bytes));
-                    work.own.push(Own { storage_key, key, digest, share, head: record.head });
+                    let share = Share::new(&key, digest, SlotCounts::of(&state, value_bytes));
+                    work.own.push(LocalKey { storage_key, key, digest, share, head: record.head });
                 }
                 Ok(_) => {}
-                // As if it were not there: the peer sends what it has. Its own notice tells of it.
+                // Treat the key as absent, so that the peer sends its copy. The undecodable record is
+                // reported separately.
                 Err(_) => work.page = None,
             }
         }
         work.sum = work.page.and(work.sum);
         let keys = work.own.iter().map(|own| (own.storage_key.clone(), own.share)).collect();
-        self.twigs.read(number, work.page.map(|_| Shares { keys, to: work.to.clone(), is_cut }));
+        self.range_digests
+            .read(number, work.page.map(|_| Shares { keys, to: work.to.clone(), is_truncated }));
         let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
         let keys = work.own.iter().map(|own| (own.key.clone(), own.digest)).collect();
-        // Taken in there, a state would stay hidden and be sent with each round: the refill brings it.
+        // A state stored in a damaged range would stay hidden and be resent in every round. The rebuild
+        // restores it instead.
         let mut unread = page.damaged;
         unread.truncate(KEYS_MAX);
         let question = |op| Exchange::Keys { op, keyspace, slots, from, to, keys, unread };
-        self.ask_peer(turn, About::Work(id), question);
+        self.ask_peer(ctx, RequestKind::Work(id), question);
     }
 
-    /// The peer has answered a question about a slot.
-    pub(super) fn slot_answered(&mut self, turn: &mut Turn, place: &Placement, id: OpId, answer: Exchange) {
+    /// Handles the peer's reply to a request of a [`SlotWork`].
+    pub(super) fn slot_answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        answer: Exchange,
+    ) {
         match answer {
             Exchange::Differing { upto, heads, .. } => {
-                self.keys_answered(turn, place, id, upto, heads);
-                self.next_run(turn, id);
+                self.keys_answered(ctx, place, id, upto, heads);
+                self.next_run(ctx, id);
             }
-            Exchange::States { looked_at, states, .. } => {
-                self.states_answered(turn, place, id, looked_at, states);
+            Exchange::States { processed, states, .. } => {
+                self.states_answered(ctx, place, id, processed, states);
             }
             Exchange::Taken { stored, .. } => {
                 self.count_repaired(u64::from(stored));
-                self.next_run(turn, id);
+                self.next_run(ctx, id);
             }
             _ => self.end_work(id),
         }
     }
 
-    /// Judges every key of a range that differs: the one place on this side.
+    /// Decides, for each differing key of a range, which side needs the other's state, and queues the runs.
     fn keys_answered(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         id: OpId,
         upto: Option<Bytes>,
@@ -193,7 +206,7 @@ impl AntiEntropy {
         let upto = upto.filter(|upto| *upto > work.from && *upto <= work.to).unwrap_or(work.to.clone());
         let from = std::mem::replace(&mut work.from, upto.clone());
         if let Some(page) = work.page.filter(|_| heads.is_empty()) {
-            self.twigs.found_equal(page, (&from, &upto), peer);
+            self.range_digests.found_equal(page, (&from, &upto), peer);
         }
         let own = std::mem::take(&mut work.own);
         let Some(entry) = place.keyspaces.by_id(keyspace) else { return };
@@ -224,9 +237,9 @@ impl AntiEntropy {
                 there.push((place, storage_key, key));
             }
         }
-        turn.counters.exchange_differences += differing;
+        ctx.counters.exchange_differences += differing;
         for (target, size_bytes) in too_large {
-            turn.key_too_large(&target, size_bytes);
+            ctx.key_too_large(&target, size_bytes);
         }
         let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
@@ -242,8 +255,8 @@ impl AntiEntropy {
         work.runs.extend(runs(there, true));
     }
 
-    /// Goes on with the slots: the next run, the next range, or the end.
-    pub(super) fn next_run(&mut self, turn: &mut Turn, id: OpId) {
+    /// Continues with the next run or the next range, or finishes the work.
+    pub(super) fn next_run(&mut self, ctx: &mut StepContext, id: OpId) {
         let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
         };
@@ -259,26 +272,26 @@ impl AntiEntropy {
                     .map(|(storage_key, _)| storage_key::after(storage_key))
                     .unwrap_or_default();
                 let page = PageSize::records(KEYS_MAX, BYTES_MAX);
-                self.tasks.scan(turn, Task::Work { id, scan: WorkScan::States }, (from, to), page);
+                self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::States }, (from, to), page);
             }
             Some(run) => {
                 let keys = run.keys.iter().map(|(_, key)| key.clone()).collect();
                 let question = |op| Exchange::AskStates { op, keyspace, keys };
-                self.ask_peer(turn, About::Work(id), question);
+                self.ask_peer(ctx, RequestKind::Work(id), question);
             }
-            None if work.from < work.end => self.read_heads(turn, id),
+            None if work.from < work.end => self.read_heads(ctx, id),
             None => {
                 let sum = work.sum.take();
                 self.end_work(id);
                 if let Some((slot, begun, sum)) = sum {
-                    self.settle_leaf(turn, keyspace, slot, begun, sum);
+                    self.settle_leaf(ctx, keyspace, slot, begun, sum);
                 }
             }
         }
     }
 
-    /// Own states of a run have been read: they go to the peer.
-    fn states_scanned(&mut self, turn: &mut Turn, id: OpId, page: ScanPage) {
+    /// Sends the local states of a run to the peer, once they are read.
+    fn states_scanned(&mut self, ctx: &mut StepContext, id: OpId, page: ScanPage) {
         let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
             return;
         };
@@ -296,19 +309,19 @@ impl AntiEntropy {
             }
         }
         if states.is_empty() {
-            return self.next_run(turn, id);
+            return self.next_run(ctx, id);
         }
         let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
-        let (keys, bytes) = weight(&states);
-        self.count_sent(turn.counters, peer, keyspace, keys, bytes);
+        let (keys, bytes) = count_and_bytes(&states);
+        self.count_sent(ctx.counters, peer, keyspace, keys, bytes);
         let question = |op| Exchange::Take { op, keyspace, states };
-        self.ask_peer_paced(turn, About::Work(id), question);
+        self.ask_peer_paced(ctx, RequestKind::Work(id), question);
     }
 
-    /// The peer's states of a run have come.
+    /// Merges the states of a run that the peer sent.
     fn states_answered(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         id: OpId,
         looked_at: u32,
@@ -321,12 +334,12 @@ impl AntiEntropy {
         let looked_at = (looked_at as usize).min(run.keys.len());
         if looked_at == 0 {
             run.keys.clear();
-            return self.next_run(turn, id);
+            return self.next_run(ctx, id);
         }
         let asked: Vec<(Bytes, Bytes)> = run.keys.drain(..looked_at).collect();
         let states =
             states.into_iter().filter(|(key, _)| asked.iter().any(|(_, asked)| asked == key)).collect();
-        self.take_states(turn, place, Whom::Work(id), keyspace, states);
+        self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
     }
 
     fn count_repaired(&mut self, keys: u64) {
@@ -335,11 +348,17 @@ impl AntiEntropy {
         }
     }
 
-    /// States that this node lacked are durable, as far as they could be stored.
-    pub(super) fn work_taken(&mut self, turn: &mut Turn, place: &Placement, id: OpId, stored: u32) {
+    /// Continues the work after the received states have been stored, or have failed to be.
+    pub(super) fn on_work_ingested(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        stored: u32,
+    ) {
         self.count_repaired(u64::from(stored));
-        self.next_run(turn, id);
-        self.advance_round(turn, place);
+        self.next_run(ctx, id);
+        self.advance_round(ctx, place);
     }
 
     pub(super) fn end_work(&mut self, id: OpId) {
@@ -349,7 +368,8 @@ impl AntiEntropy {
     }
 }
 
-/// Keys at their places among own keys, in stretches that are read at once.
+/// Groups keys into runs that are each read by one scan. Each key comes with its position among the local
+/// keys.
 fn runs(mut keys: Vec<(usize, Bytes, Bytes)>, is_own: bool) -> Vec<Run> {
     keys.sort_by(|a, b| a.1.cmp(&b.1));
     let mut runs: Vec<Run> = Vec::new();

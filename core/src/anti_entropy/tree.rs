@@ -1,47 +1,47 @@
-//! A keyspace's tree in memory: 256 branches of 256 leaves, a leaf for each slot.
+//! The in-memory Merkle tree of a keyspace: 256 branches of 256 leaves, with one leaf per slot.
 //!
 //! ```text
 //!   a write:   change ─▶ (record for its batch) ─▶ storage ─▶ done
 //!   a rescan:  begin ─▶ the slot's keys are read ─▶ settle ─▶ (record) ─▶ storage ─▶ done
 //! ```
 //!
-//! A fresh leaf is the sum over what the disk holds once all writes under way are done. A leaf turns
-//! stale by a write whose old state nobody knows (a register's) or by one that failed. A rescan counts only if no write of the leaf
-//! was under way when it began and none came meanwhile: then what it read is exactly what the leaf stands for.
-//! A fresh leaf may lack its tally; that concerns nobody who compares, and a rescan brings the tally back.
+//! A *fresh* leaf is the sum over what the disk holds once all writes in flight are done. A leaf becomes
+//! *stale* through a write whose previous state is unknown (an `lww` put), or through a failed write. A
+//! rescan *settles* the leaf, making it fresh again, only if no write to the leaf was in flight when it began
+//! and none arrived since. Only then did it read exactly the keys that the leaf covers.
 //!
-//! In: writes, outcomes, rescans. Out: records for the disk, sums. Absent: keys, tickets, peers.
+//! A fresh leaf may lack its slot counts. That does not affect comparisons, and a rescan restores them.
 
-use crate::leaf::{Change, LeafRecord, Sum, Tally, Total};
+use crate::leaf::{Change, LeafRecord, SlotCounts, Sum, Total};
 use crate::ring::Slot;
-use crate::stretch::{BRANCHES, LEAVES};
+use crate::slot_range::{BRANCHES, LEAVES};
 
-/// Up to so many leaves a branch keeps no room to spare.
+/// A branch with up to this many leaves allocates no spare capacity.
 const FEW_LEAVES: usize = 4;
 
 /// One keyspace's tree.
 pub(crate) struct Tree {
     branches: Vec<Option<Box<Branch>>>,
-    /// Of all branches.
+    /// The sum of all branches.
     sum: Sum,
     stale: usize,
 }
 
-/// Leaves of which there is something to know, what they add up to, and how many of them are stale. The others stand for no
-/// keys and take no room: a keyspace of a few keys has a few leaves in nearly every branch.
+/// The allocated leaves of a branch, their sum, and the number of stale ones. The other leaves have no keys
+/// and use no memory, which matters because a small keyspace has a few leaves in nearly every branch.
 #[derive(Default)]
 struct Branch {
     /// A bit for each leaf, set for those in `leaves`.
     known: [u64; LEAVES / 64],
-    /// In their order.
+    /// The allocated leaves, in slot order.
     leaves: Vec<Leaf>,
     sum: Sum,
     stale: usize,
 }
 
 impl Branch {
-    /// Whether the leaf of a slot is known, and how many are before it.
-    fn place(&self, slot: Slot) -> (bool, usize) {
+    /// Returns whether the leaf of a slot is allocated, and its index in `leaves`.
+    fn position(&self, slot: Slot) -> (bool, usize) {
         let (word, bit) = Branch::bit(slot);
         let before = self.known[..word].iter().map(|bits| bits.count_ones()).sum::<u32>();
         let at = before + (self.known[word] & (bit - 1)).count_ones();
@@ -57,19 +57,19 @@ impl Branch {
 #[derive(Clone, Copy, Default)]
 struct Leaf {
     sum: Sum,
-    tally: Tally,
-    /// The tally is not known, though the sum may be.
-    untallied: bool,
-    /// Writes submitted so far.
+    counts: SlotCounts,
+    /// Whether the slot counts are unknown. The sum may still be known.
+    counts_unknown: bool,
+    /// The number of writes submitted so far.
     writes: u64,
-    /// Of them, not yet done.
-    under_way: u32,
+    /// The number of submitted writes that have not completed.
+    in_flight: u32,
     stale: bool,
-    /// The disk knows that it is stale, or will before anything that is written from now on.
+    /// Whether the leaf is marked stale on disk, or will be before any write submitted from now on.
     marked: bool,
 }
 
-/// A write's part in a leaf, until storage is done with it.
+/// The effect of one write on a leaf, held until the write completes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeafWrite {
     pub(crate) slot: Slot,
@@ -78,11 +78,11 @@ pub(crate) struct LeafWrite {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum WriteKind {
-    /// Adds to the sum and the tally.
+    /// Adds to the sum and the slot counts.
     Adds(Total),
-    /// Says that the leaf is stale.
+    /// Marks the leaf as stale on disk.
     Marks,
-    /// Of a leaf that the disk knows to be stale.
+    /// Writes no leaf record, because the leaf is already marked stale on disk.
     Silent,
     /// Stores what a rescan found.
     Settles,
@@ -91,13 +91,13 @@ enum WriteKind {
 /// How a rescan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Settled {
-    /// The leaf was fresh and right.
+    /// The leaf was fresh and correct.
     AsKnown,
-    /// It was stale, or its tally was not what was read.
+    /// The leaf was stale, or its slot counts differed from what was read.
     Fresh(LeafRecord, LeafWrite),
-    /// It was fresh and wrong: a bug, or a disk that is not what it was.
+    /// The leaf was fresh but wrong. This indicates a bug, or a disk whose contents changed.
     Corrected(LeafRecord, LeafWrite),
-    /// Writes came meanwhile.
+    /// Writes arrived during the rescan.
     Disturbed,
 }
 
@@ -108,14 +108,14 @@ impl Tree {
 
     fn leaf(&self, slot: Slot) -> Option<&Leaf> {
         let branch = self.branches[usize::from(branch_of(slot))].as_ref()?;
-        let (is_known, at) = branch.place(slot);
+        let (is_known, at) = branch.position(slot);
         is_known.then(|| &branch.leaves[at])
     }
 
-    /// The leaf, and what its branch and the tree know of all of them, to be kept in step by [`Leaf::set`].
-    fn leaf_mut(&mut self, slot: Slot) -> (&mut Leaf, Whole<'_>) {
+    /// Returns the leaf, allocating it if necessary, and the aggregates that [`Leaf::set`] keeps up to date.
+    fn leaf_mut(&mut self, slot: Slot) -> (&mut Leaf, Aggregates<'_>) {
         let branch = self.branches[usize::from(branch_of(slot))].get_or_insert_default();
-        let (is_known, at) = branch.place(slot);
+        let (is_known, at) = branch.position(slot);
         if !is_known {
             let (word, bit) = Branch::bit(slot);
             branch.known[word] |= bit;
@@ -125,71 +125,72 @@ impl Tree {
             branch.leaves.insert(at, Leaf::default());
         }
         let Branch { leaves, sum, stale, .. } = &mut **branch;
-        (&mut leaves[at], Whole([(sum, stale), (&mut self.sum, &mut self.stale)]))
+        (&mut leaves[at], Aggregates([(sum, stale), (&mut self.sum, &mut self.stale)]))
     }
 
-    /// What a leaf stands for: all of its keys, once all writes are done. None: stale.
+    /// Returns the sum over the keys of a slot, or `None` if its leaf is stale.
     pub(crate) fn sum(&self, slot: Slot) -> Option<Sum> {
         self.leaf(slot).map_or(Some(Sum::default()), |leaf| (!leaf.stale).then_some(leaf.sum))
     }
 
-    /// What the keys of a leaf come to, without the writes under way. None: not known.
-    pub(crate) fn tally(&self, slot: Slot) -> Option<Tally> {
-        self.leaf(slot)
-            .map_or(Some(Tally::NONE), |leaf| (!leaf.stale && !leaf.untallied).then_some(leaf.tally))
+    /// Returns the counts of a slot, excluding writes in flight, or `None` if they are unknown.
+    pub(crate) fn counts(&self, slot: Slot) -> Option<SlotCounts> {
+        self.leaf(slot).map_or(Some(SlotCounts::NONE), |leaf| {
+            (!leaf.stale && !leaf.counts_unknown).then_some(leaf.counts)
+        })
     }
 
-    /// What all leaves of a branch stand for. None: one of them is stale.
+    /// Returns the sum of all leaves of a branch, or `None` if one of them is stale.
     pub(crate) fn branch_sum(&self, branch: u8) -> Option<Sum> {
         let branch = self.branches[usize::from(branch)].as_ref();
         branch.map_or(Some(Sum::default()), |branch| (branch.stale == 0).then_some(branch.sum))
     }
 
-    /// The branches that stand for anything.
+    /// Returns the branches that are allocated.
     pub(crate) fn known_branches(&self) -> impl Iterator<Item = u8> + '_ {
         (0..=u8::MAX).zip(&self.branches).filter_map(|(number, branch)| branch.as_ref().map(|_| number))
     }
 
-    /// How many leaves are stale.
+    /// Returns the number of stale leaves.
     pub(crate) fn stale(&self) -> usize {
         self.stale
     }
 
-    /// What all leaves stand for. None: one of them is stale.
+    /// Returns the sum of all leaves, or `None` if one of them is stale.
     pub(crate) fn whole_sum(&self) -> Option<Sum> {
         (self.stale == 0).then_some(self.sum)
     }
 
-    /// What the disk says at the start.
+    /// Loads a leaf from its record at startup.
     pub(crate) fn load(&mut self, slot: Slot, record: LeafRecord) {
         let (leaf, whole) = self.leaf_mut(slot);
         if leaf.stale {
-            // Written before it was loaded, and marked by that.
+            // A write before loading has already made the leaf stale.
             leaf.writes = leaf.writes.max(record.to);
             return;
         }
         leaf.writes = record.to;
         leaf.marked = record.stale;
-        (leaf.tally, leaf.untallied) = (record.tally.unwrap_or_default(), record.tally.is_none());
+        (leaf.counts, leaf.counts_unknown) = (record.counts.unwrap_or_default(), record.counts.is_none());
         leaf.set(whole, record.sum, record.stale || record.from != 0);
     }
 
-    /// A write of a key of `slot` is submitted; `change` is None where its old state is not known.
-    /// Answers the record that goes into the write's own batch, as a merge.
+    /// Registers a submitted write to a key of `slot`. `change` is `None` if the key's previous state is
+    /// unknown. Returns the leaf record to add to the write's batch as a merge.
     pub(crate) fn change(&mut self, slot: Slot, change: Option<Change>) -> (Option<LeafRecord>, LeafWrite) {
         let (leaf, whole) = self.leaf_mut(slot);
         let from = leaf.writes;
         leaf.writes += 1;
-        leaf.under_way += 1;
+        leaf.in_flight += 1;
         if change.is_none() {
             leaf.set(whole, leaf.sum, true);
         }
         let to = leaf.writes;
         let (record, kind) = match change.filter(|_| !leaf.stale) {
-            Some(Change { sum, tally }) => {
-                leaf.untallied |= tally.is_none();
-                let adds = WriteKind::Adds(Total { sum, tally: tally.unwrap_or_default() });
-                (Some(LeafRecord { from, to, sum, tally, stale: false }), adds)
+            Some(Change { sum, counts }) => {
+                leaf.counts_unknown |= counts.is_none();
+                let adds = WriteKind::Adds(Total { sum, counts: counts.unwrap_or_default() });
+                (Some(LeafRecord { from, to, sum, counts, stale: false }), adds)
             }
             None if leaf.marked => (None, WriteKind::Silent),
             None => (Some(LeafRecord { from, to, stale: true, ..LeafRecord::default() }), WriteKind::Marks),
@@ -197,21 +198,21 @@ impl Tree {
         (record, LeafWrite { slot, kind })
     }
 
-    /// Storage is done with a write.
+    /// Applies the outcome of a completed write.
     pub(crate) fn done(&mut self, write: LeafWrite, is_ok: bool) {
         let (leaf, whole) = self.leaf_mut(write.slot);
-        assert!(leaf.under_way > 0, "a write of a leaf is done once");
-        leaf.under_way -= 1;
+        assert!(leaf.in_flight > 0, "a leaf write completes only once");
+        leaf.in_flight -= 1;
         match (write.kind, is_ok) {
-            (WriteKind::Adds(Total { sum, tally }), true) => {
-                leaf.tally = leaf.tally.and(tally).tidied();
+            (WriteKind::Adds(Total { sum, counts }), true) => {
+                leaf.counts = leaf.counts.and(counts).normalized();
                 let mut all = leaf.sum;
                 all.join(sum);
                 leaf.set(whole, all, leaf.stale);
             }
             (WriteKind::Marks, true) => leaf.marked = leaf.stale,
             (WriteKind::Silent, true) | (WriteKind::Settles, _) => {}
-            // Later writes may have counted on this one.
+            // Later writes may have computed their changes from this one.
             (_, false) => {
                 leaf.marked = false;
                 leaf.set(whole, leaf.sum, true);
@@ -219,20 +220,20 @@ impl Tree {
         }
     }
 
-    /// The bug of a write that the sum lacks (see `Mutant::TreeForgetsAWrite`).
+    /// Completes a write without adding it to the sum. Only used by `Mutant::TreeForgetsAWrite`.
     pub(crate) fn forget(&mut self, write: LeafWrite) {
         let (leaf, _) = self.leaf_mut(write.slot);
-        leaf.under_way -= 1;
+        leaf.in_flight -= 1;
     }
 
-    /// Whether it stands for no keys, as a leaf without a record does.
+    /// Returns whether the leaf has no keys, like a leaf without a record.
     pub(crate) fn is_blank(&self, slot: Slot) -> bool {
-        let is_blank = |leaf: &Leaf| !leaf.stale && leaf.under_way == 0 && leaf.sum == Sum::default();
+        let is_blank = |leaf: &Leaf| !leaf.stale && leaf.in_flight == 0 && leaf.sum == Sum::default();
         self.leaf(slot).is_none_or(is_blank)
     }
 
-    /// The sum is not trusted any more.
-    pub(crate) fn doubt(&mut self, slot: Slot) {
+    /// Marks the leaf as stale.
+    pub(crate) fn invalidate(&mut self, slot: Slot) {
         let (leaf, whole) = self.leaf_mut(slot);
         if !leaf.stale {
             leaf.marked = false;
@@ -240,45 +241,46 @@ impl Tree {
         }
     }
 
-    /// A rescan may begin now; answers what [`Tree::settle`] wants to know of it.
+    /// Returns the write count to pass to [`Tree::settle`], or `None` if a write is in flight and a rescan
+    /// cannot begin.
     pub(crate) fn begin_rescan(&self, slot: Slot) -> Option<u64> {
         match self.leaf(slot) {
             None => Some(0),
-            Some(leaf) => (leaf.under_way == 0).then_some(leaf.writes),
+            Some(leaf) => (leaf.in_flight == 0).then_some(leaf.writes),
         }
     }
 
-    /// All keys of the slot have been read.
+    /// Ends a rescan that read all keys of the slot and found the total `found`.
     pub(crate) fn settle(&mut self, slot: Slot, begun: u64, found: Total) -> Settled {
         if found == Total::default() && self.leaf(slot).is_none() {
             return Settled::AsKnown;
         }
         let (leaf, whole) = self.leaf_mut(slot);
-        if leaf.writes != begun || leaf.under_way > 0 {
+        if leaf.writes != begun || leaf.in_flight > 0 {
             return Settled::Disturbed;
         }
-        let Total { sum, tally } = found;
+        let Total { sum, counts } = found;
         let was_wrong = !leaf.stale && leaf.sum != sum;
-        if !leaf.stale && !was_wrong && !leaf.untallied && leaf.tally == tally {
+        if !leaf.stale && !was_wrong && !leaf.counts_unknown && leaf.counts == counts {
             return Settled::AsKnown;
         }
-        (leaf.tally, leaf.untallied) = (tally, false);
+        (leaf.counts, leaf.counts_unknown) = (counts, false);
         leaf.marked = false;
         leaf.set(whole, sum, false);
-        leaf.under_way += 1;
-        // It takes the place of all records before it: those say nothing that it does not.
-        let record = LeafRecord { from: 0, to: leaf.writes, sum, tally: Some(tally), stale: false };
+        leaf.in_flight += 1;
+        // This record supersedes all earlier records of the leaf.
+        let record = LeafRecord { from: 0, to: leaf.writes, sum, counts: Some(counts), stale: false };
         let write = LeafWrite { slot, kind: WriteKind::Settles };
         if was_wrong { Settled::Corrected(record, write) } else { Settled::Fresh(record, write) }
     }
 }
 
-/// What a branch, and the tree, know of all of their leaves: the sum, and how many are stale.
-struct Whole<'a>([(&'a mut Sum, &'a mut usize); 2]);
+/// The aggregates of a branch and of the tree: the sum of the leaves, and the number of stale ones.
+struct Aggregates<'a>([(&'a mut Sum, &'a mut usize); 2]);
 
 impl Leaf {
-    /// Changes what it stands for, and what its branch and the tree know.
-    fn set(&mut self, whole: Whole<'_>, sum: Sum, stale: bool) {
+    /// Sets the leaf's sum and staleness, and updates the aggregates.
+    fn set(&mut self, whole: Aggregates<'_>, sum: Sum, stale: bool) {
         for (all, stales) in whole.0 {
             all.join(sum.without(self.sum));
             *stales = *stales + usize::from(stale) - usize::from(self.stale);
@@ -287,12 +289,12 @@ impl Leaf {
     }
 }
 
-/// The branch of a slot.
+/// Returns the branch of a slot.
 pub(crate) fn branch_of(slot: Slot) -> u8 {
     (slot.0 >> 8) as u8
 }
 
-/// The slots of a branch.
+/// Returns the slots of a branch.
 pub(crate) fn slots_of(branch: u8) -> impl Iterator<Item = Slot> {
     (0..LEAVES as u16).map(move |leaf| Slot(u16::from(branch) << 8 | leaf))
 }

@@ -1,4 +1,4 @@
-//! A tree against a model that knows every key, through random histories.
+//! Tests the tree against a model that knows every key, over random histories.
 
 use super::*;
 use crate::event::Record;
@@ -9,16 +9,20 @@ use std::collections::{BTreeMap, VecDeque};
 
 const SLOT: Slot = Slot(0x1234);
 
-/// Each write of a key has another size.
+/// Returns a share whose size differs for each write of a key.
 fn share(key: u8, digest: Digest) -> Share {
-    Share::new(&[key], digest, Tally { keys: 1, versions: 1, value_bytes: digest.0[3].into(), ..Tally::NONE })
+    Share::new(
+        &[key],
+        digest,
+        SlotCounts { keys: 1, versions: 1, value_bytes: digest.0[3].into(), ..SlotCounts::NONE },
+    )
 }
 
 fn only(sum: Sum) -> Total {
-    Total { sum, tally: Tally::NONE }
+    Total { sum, counts: SlotCounts::NONE }
 }
 
-/// A disk that takes batches in order: keys, and the leaf's record.
+/// A model disk that applies batches in order. It holds the keys and the leaf's record.
 #[derive(Clone, Default)]
 struct Disk {
     keys: BTreeMap<u8, Digest>,
@@ -53,11 +57,11 @@ impl Disk {
     }
 }
 
-/// What the node remembers of a key between its writes, as an active key does.
+/// What the node caches about a key between writes, as it does for an active key.
 #[derive(Default)]
 struct Known {
     share: BTreeMap<u8, Share>,
-    under_way: BTreeMap<u8, u32>,
+    in_flight: BTreeMap<u8, u32>,
 }
 
 #[test]
@@ -75,7 +79,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
             match rng.random_range(0..100) {
                 0..45 => {
                     let key = rng.random_range(0..6u8);
-                    let waits = known.under_way.get(&key).is_some_and(|count| *count > 0);
+                    let waits = known.in_flight.get(&key).is_some_and(|count| *count > 0);
                     // A key that must be read waits for its writes.
                     let Some(old) = known.share.get(&key).copied().or_else(|| {
                         (!waits).then(|| disk.keys.get(&key).map_or(Share::NONE, |d| share(key, *d)))
@@ -89,7 +93,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                     let change = (!registers).then(|| Change::between(old, new));
                     let (record, write) = tree.change(SLOT, change);
                     known.share.insert(key, new);
-                    *known.under_way.entry(key).or_default() += 1;
+                    *known.in_flight.entry(key).or_default() += 1;
                     queue.push_back((Batch::Key(key, digest, record), write));
                 }
                 45..80 => {
@@ -103,7 +107,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                     for (batch, write) in group {
                         tree.done(write, is_ok);
                         if let Batch::Key(key, ..) = batch {
-                            *known.under_way.get_mut(&key).unwrap() -= 1;
+                            *known.in_flight.get_mut(&key).unwrap() -= 1;
                             if !is_ok {
                                 known.share.remove(&key);
                             }
@@ -124,7 +128,7 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                     }
                 }
                 96 => {
-                    // Power goes: a prefix of what was submitted is there.
+                    // Power loss: a prefix of the submitted batches survives.
                     crashes += 1;
                     let count = rng.random_range(0..=queue.len());
                     queue.drain(..count).for_each(|(batch, _)| disk.apply(&batch));
@@ -139,8 +143,8 @@ fn a_fresh_leaf_is_what_a_rebuild_finds_whatever_fails_and_whenever_power_goes()
                         && let Some(sum) = tree.sum(SLOT)
                     {
                         fresh += 1;
-                        let tally = tree.tally(SLOT).expect("of a fresh leaf");
-                        assert_eq!(Total { sum, tally }, disk.total(), "seed {seed} step {step}");
+                        let counts = tree.counts(SLOT).expect("of a fresh leaf");
+                        assert_eq!(Total { sum, counts }, disk.total(), "seed {seed} step {step}");
                     }
                 }
             }
@@ -163,7 +167,7 @@ fn a_registers_leaf_is_marked_once_and_then_costs_nothing() {
     let (record, first) = tree.change(SLOT, None);
     assert!(record.is_some_and(|record| record.stale));
     let (again, second) = tree.change(SLOT, None);
-    assert!(again.is_some(), "until the disk has it");
+    assert!(again.is_some(), "the mark is repeated until it is on disk");
     tree.done(first, true);
     tree.done(second, true);
     let (record, third) = tree.change(SLOT, None);
@@ -189,19 +193,20 @@ fn a_rescan_with_writes_in_it_counts_for_nothing() {
     assert_eq!(tree.sum(SLOT), None);
 }
 
-/// F23: a keyspace of three hundred keys took as much memory for its tree as one of a billion, two megabytes.
+/// Regression test: the tree of a keyspace with 300 keys must not use the two megabytes of one with a
+/// billion.
 #[test]
-fn a_tree_takes_room_for_the_leaves_that_it_knows() {
+fn a_tree_allocates_only_the_leaves_that_it_uses() {
     for (leaves, bytes_max) in [(0_usize, 4 << 10), (300, 64 << 10), (65_536, 17 << 18)] {
         let mut tree = Tree::new();
         let slots = || (0..leaves).map(|leaf| Slot((leaf * 65_536 / leaves.max(1)) as u16));
-        // In no order, as keys come.
+        // Insert out of order, as keys arrive.
         for slot in slots().filter(|slot| slot.0 % 2 == 1).chain(slots().filter(|slot| slot.0 % 2 == 0)) {
             let (_, write) =
-                tree.change(slot, Some(Change { sum: Sum(u128::from(slot.0) + 1), tally: None }));
+                tree.change(slot, Some(Change { sum: Sum(u128::from(slot.0) + 1), counts: None }));
             tree.done(write, true);
         }
-        // Looking at what is not there leaves nothing behind.
+        // Rescanning an empty slot allocates nothing.
         for slot in (0..=u16::MAX).map(Slot).filter(|slot| tree.is_blank(*slot)).collect::<Vec<_>>() {
             let begun = tree.begin_rescan(slot).unwrap();
             assert_eq!(tree.settle(slot, begun, Total::default()), Settled::AsKnown);

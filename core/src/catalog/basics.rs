@@ -1,28 +1,29 @@
-//! What holds for the cluster as a whole: the protocol that it was finalized for, and the keys that seal contexts.
+//! Cluster-wide settings: the finalized protocol version, and the keys that sign context tokens.
 //!
-//! A cluster begins without: then all that nodes keep for one another is in words that releases of [`Protocol::OLDEST`] read, and
-//! contexts are sealed by a key that follows from the cluster's secret. In: what operators agree to. Out: a part of the catalog. Absent: how a
-//! context is sealed (`version::context`).
+//! A new cluster has none. Until it does, all shared state stays readable by releases that speak
+//! [`Protocol::OLDEST`], and contexts are signed with a key derived from the cluster secret. Signing itself
+//! is in `version::context`.
 
 use super::{Catalog, Revision, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::fmt;
 
-/// Keys at a time: the newest, the one before it, and the one that sealed until every member knew that.
+/// Maximum number of context keys: the newest, the previous one, and the one that signed until every member
+/// knew the previous one.
 pub const CONTEXT_KEYS_MAX: usize = 3;
 
-/// A version of what nodes say to one another and keep for one another (docs/compatibility.md).
+/// A version of the peer protocol and of the state that nodes share (docs/compatibility.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Protocol(pub u32);
 
 impl Protocol {
-    /// The oldest that this release speaks and reads.
+    /// The oldest version that this release speaks and reads.
     pub const OLDEST: Protocol = Protocol(3);
     /// Adds principals, context keys, scans, conditional writes, dropped keyspaces and membership changes.
     pub const V4: Protocol = Protocol(4);
-    /// The newest that this release speaks. Only for handshakes and finalization: a feature is gated on the
-    /// protocol that introduced it, so that it stays available when a later one is added.
+    /// The newest version that this release speaks. Only for handshakes and finalization: a feature is gated
+    /// on the protocol that introduced it, so that it stays available when a later one is added.
     pub const NEWEST: Protocol = Protocol::V4;
 }
 
@@ -38,27 +39,27 @@ impl fmt::Display for Protocol {
     }
 }
 
-/// A change replaces it whole.
+/// Cluster-wide settings. A change replaces them as a whole.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Basics {
-    /// Of the whole.
+pub struct ClusterSettings {
+    /// The change that last wrote these settings.
     pub revision: Revision,
-    /// Nodes write down what only this protocol and later ones read. Never lowered.
+    /// The finalized protocol: nodes may store data that older protocols cannot read. Never lowered.
     pub protocol: Protocol,
-    /// The newest first. What an older one sealed still opens.
+    /// Context signing keys, newest first. Tokens signed with an older key still verify.
     pub context_keys: Vec<ContextKey>,
 }
 
-/// A secret by which the nodes of a cluster know what they have sealed.
+/// A secret key with which nodes sign and verify context tokens.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct ContextKey {
-    /// In each context that it seals. 0: the key that follows from the cluster's secret.
+    /// Included in every token that the key signs. 0 is the key derived from the cluster secret.
     pub id: u32,
-    /// Its bytes.
+    /// The key material.
     pub secret: [u8; 32],
 }
 
-/// Without the secret.
+/// Omits the secret.
 impl fmt::Debug for ContextKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "ContextKey({})", self.id)
@@ -66,13 +67,13 @@ impl fmt::Debug for ContextKey {
 }
 
 impl Catalog {
-    /// What may be written down.
+    /// Returns the finalized protocol, which limits what nodes may store.
     pub fn protocol(&self) -> Protocol {
         self.basics.as_ref().map_or(Protocol::OLDEST, |basics| basics.protocol)
     }
 }
 
-impl Basics {
+impl ClusterSettings {
     pub(super) fn put(&self, b: &mut BytesMut) {
         codec::put_revision(b, self.revision);
         b.varint(u64::from(self.protocol.0));
@@ -83,7 +84,7 @@ impl Basics {
         }
     }
 
-    pub(super) fn read(r: &mut Reader) -> Result<Basics, Malformed> {
+    pub(super) fn read(r: &mut Reader) -> Result<ClusterSettings, Malformed> {
         let revision = codec::read_revision(r)?;
         let number = |r: &mut Reader, what| u32::try_from(r.varint(what)?).map_err(|_| Malformed(what));
         let protocol = number(r, "protocol")?;
@@ -93,7 +94,7 @@ impl Basics {
             (0..count).map(|_| read_key(r)).collect::<Result<_, Malformed>>()?;
         match context_keys.is_empty() {
             true => Err(Malformed("context keys")),
-            false => Ok(Basics { revision, protocol: Protocol(protocol), context_keys }),
+            false => Ok(ClusterSettings { revision, protocol: Protocol(protocol), context_keys }),
         }
     }
 }

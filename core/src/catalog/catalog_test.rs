@@ -1,4 +1,4 @@
-//! The catalog: its bytes, and what a decree does to it.
+//! Tests of catalog encoding and of applying decrees.
 
 use super::*;
 use crate::version::Stamp;
@@ -27,7 +27,7 @@ fn entry(name: &str, millis: u64) -> KeyspaceEntry {
 }
 
 fn principal(name: &str) -> Principal {
-    let token = |text: &[u8], expires_ms| Token { hash: TokenHash::of(text), expires_ms };
+    let token = |text: &[u8], expires_ms| AccessToken { hash: TokenHash::of(text), expires_ms };
     Principal {
         name: name.into(),
         tokens: vec![token(b"new", None), token(b"old", Some(7))],
@@ -42,7 +42,7 @@ fn principals(counter: u64, names: &[&str]) -> Option<Principals> {
 }
 
 #[test]
-fn a_catalog_comes_back_and_truncated_ones_are_refused() {
+fn a_catalog_round_trips_and_truncated_ones_are_refused() {
     let mut catalog = Catalog::default();
     catalog.keyspaces.insert("carts".into(), entry("carts", 5));
     for names in [&["ada"][..], &["ada", "bob@example.com"]] {
@@ -82,7 +82,7 @@ fn a_name_whose_id_another_name_has_gets_another_id() {
 }
 
 #[test]
-fn a_configuration_that_was_decoded_does_not_keep_its_document_alive() {
+fn a_configuration_that_was_decoded_does_not_keep_its_metadata_alive() {
     let mut catalog = Catalog::default();
     let mut carts = entry("carts", 5);
     carts.settings.plugin_config = Bytes::from_static(&[7; 200]);
@@ -91,7 +91,10 @@ fn a_configuration_that_was_decoded_does_not_keep_its_document_alive() {
     let whole = bytes.as_ptr_range();
     let decoded = decode(bytes.clone()).unwrap();
     let config = &decoded.keyspaces["carts"].settings.plugin_config;
-    assert!(!whole.contains(&config.as_ptr()), "F23: 1,500 keyspaces kept 1,500 documents");
+    assert!(
+        !whole.contains(&config.as_ptr()),
+        "a slice would keep one copy of the metadata alive for each keyspace"
+    );
 }
 
 #[test]

@@ -1,50 +1,48 @@
-//! What an operator changes of a keyspace: only the fields that are named.
-//!
-//! In: fields. Out: the settings with them. Absent: whether the change may be made.
+//! A partial update of a keyspace's settings. Whether the update is allowed is checked in `keyspaces`.
 
 use super::{DeleteSemantics, OnUnvalidated, Policy, Settings};
 use crate::record::Durability;
 use bytes::Bytes;
 
-/// A field that is None stays as it is.
+/// A partial update of a keyspace's settings. A field that is `None` is left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Replicas of each key; may only be what it is.
+    /// Replicas of each key. Must equal the current value.
     pub n: Option<u32>,
     /// Replicas that must answer a read.
     pub r: Option<u32>,
     /// Replicas that must hold a write.
     pub w: Option<u32>,
-    /// With a plugin: attaches it by its hash.
+    /// The conflict policy. A policy with a plugin pins the plugin's hash.
     pub policy: Option<Policy>,
-    /// Handed to the plugin.
+    /// Configuration that is passed to the plugin.
     pub plugin_config: Option<Bytes>,
-    /// Some(None): as the plugin says.
+    /// The plugin's resource budget. `Some(None)` uses the budget that the plugin declares.
     pub plugin_budget: Option<Option<u32>>,
-    /// Who wins, a delete or a concurrent value.
+    /// Whether a delete or a concurrent value wins.
     pub delete_semantics: Option<DeleteSemantics>,
-    /// When a replica counts a write as held.
+    /// When a replica may acknowledge a write.
     pub durability: Option<Durability>,
-    /// Blind puts are refused from this many on.
+    /// The number of siblings at which blind puts are refused.
     pub siblings_max: Option<u32>,
-    /// Some(None): resolutions are never stored.
+    /// The write-back delay. `Some(None)` disables write-back.
     pub write_back_delay_ms: Option<Option<u32>>,
-    /// Some(None): values never expire.
+    /// The default time to live. `Some(None)` means that values never expire.
     pub ttl_ms: Option<Option<u64>>,
-    /// Some(None): no limit.
+    /// The per-key rate limit. `Some(None)` removes the limit.
     pub key_rate_max: Option<Option<u32>>,
-    /// Whether stand-ins count.
+    /// Whether fallback replicas count towards quorums.
     pub sloppy: Option<bool>,
-    /// What becomes of a put whose value the plugin did not look at.
+    /// How to handle a put whose value the plugin could not validate.
     pub on_unvalidated: Option<OnUnvalidated>,
-    /// Another lattice module is wanted although states of the present one may be stored.
+    /// Allows a switch to another lattice module, although states of the current one may be stored.
     pub force_lattice_change: bool,
-    /// The keyspace never goes back: modules that it used before are kept for it no longer.
+    /// Stops keeping the keyspace's former modules, which rules out a rollback.
     pub forget_former_plugins: bool,
 }
 
 impl Change {
-    /// `settings` with what is named.
+    /// Returns `settings` with this update applied.
     pub fn apply(&self, mut settings: Settings) -> Settings {
         fn set<T: Clone>(field: &mut T, named: &Option<T>) {
             if let Some(value) = named {

@@ -1,12 +1,12 @@
-//! The bytes of the catalog's entries, for disks and peers.
+//! Binary encoding of catalog entries, for disks and peers.
 //!
-//! In: entries; bytes that are never trusted. Out: bytes; entries that own what they hold, so that none
-//! keeps the document alive that brought it. Absent: what entries mean.
+//! Input is never trusted. Decoded entries own their data, so that none keeps the buffer of the whole
+//! metadata alive.
 
 use super::{
-    COUNTER_MAX, DeleteSemantics, FORMER_PLUGINS_MAX, GRANTS_MAX, KeyspaceEntry, OnUnvalidated,
+    AccessToken, COUNTER_MAX, DeleteSemantics, FORMER_PLUGINS_MAX, GRANTS_MAX, KeyspaceEntry, OnUnvalidated,
     PRINCIPALS_MAX, PluginEntry, PluginRef, Policy, Principal, Principals, Revision, Settings, TOKENS_MAX,
-    Token, TokenHash,
+    TokenHash,
 };
 use crate::id::{NodeId, PluginHash};
 use crate::plugin::World;
@@ -93,7 +93,7 @@ pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> 
         }
         _ => return Err(Malformed("policy")),
     };
-    // Copied: a slice would keep the whole document that brought it.
+    // Copy the bytes: a slice would keep the buffer of the whole metadata alive.
     let plugin_config = Bytes::copy_from_slice(&r.bytes("plugin config")?);
     let plugin_budget = u32::try_from(r.varint("plugin budget")?).map_err(|_| Malformed("plugin budget"))?;
     let plugin_budget = Some(plugin_budget).filter(|budget| *budget > 0);
@@ -214,7 +214,7 @@ fn read_principal(r: &mut Reader) -> Result<Principal, Malformed> {
     let read_token = |r: &mut Reader| {
         let hash = TokenHash(r.array("token")?);
         let expires = r.u8("token")? != 0;
-        Ok(Token { hash, expires_ms: Some(r.varint("token")?).filter(|_| expires) })
+        Ok(AccessToken { hash, expires_ms: Some(r.varint("token")?).filter(|_| expires) })
     };
     let count = super::bounded(r.count(34, "tokens")?, TOKENS_MAX, "tokens")?;
     let tokens = (0..count).map(|_| read_token(r)).collect::<Result<_, Malformed>>()?;

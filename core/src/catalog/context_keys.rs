@@ -1,19 +1,18 @@
-//! From the keys that the catalog names to the sealer of contexts.
+//! Builds a [`TokenSigner`] from the catalog's context keys, or from the cluster secret.
 //!
-//! In: the cluster's keys, or its secret. Out: a [`Sealer`]. Absent: how a context is sealed (`version::context`); when the newest
-//! key begins to seal (`keyspaces`).
+//! Signing itself is in `version::context`; `keyspaces` decides when the newest key starts to sign.
 
-use super::{Basics, ContextKey};
-use crate::version::Sealer;
+use super::{ClusterSettings, ContextKey};
+use crate::version::TokenSigner;
 
 impl ContextKey {
-    /// The one that a cluster has before it has any of its own.
+    /// Derives the key that a cluster uses until the catalog has context keys.
     pub fn of_secret(cluster_secret: &[u8]) -> ContextKey {
         ContextKey { id: 0, secret: blake3::derive_key("merganser 2026-11 context seal v1", cluster_secret) }
     }
 
-    /// What it keys seals with, in the cluster of this name.
-    fn seal_key(&self, cluster: &str) -> [u8; 32] {
+    /// Derives the MAC key for the cluster of this name.
+    fn mac_key(&self, cluster: &str) -> [u8; 32] {
         if self.id == 0 {
             return self.secret;
         }
@@ -22,19 +21,20 @@ impl ContextKey {
     }
 }
 
-impl Sealer {
-    /// With these keys, the newest first; the oldest of them seals, until all members know the newest.
+impl TokenSigner {
+    /// Creates a signer from keys that are ordered newest first. The oldest key signs until all members know
+    /// the newest.
     ///
-    /// Panics if there is none.
-    pub fn new(keys: &[ContextKey], cluster: &str) -> Sealer {
-        Sealer::with_keys(keys.iter().map(|key| (key.id, key.seal_key(cluster))).collect())
+    /// Panics if `keys` is empty.
+    pub fn new(keys: &[ContextKey], cluster: &str) -> TokenSigner {
+        TokenSigner::with_keys(keys.iter().map(|key| (key.id, key.mac_key(cluster))).collect())
     }
 
-    /// With the keys that a catalog says, or else with the one that follows from the cluster's secret.
-    pub fn of(basics: Option<&Basics>, cluster: &str, cluster_secret: &[u8]) -> Sealer {
+    /// Creates a signer from the catalog's keys or, if it has none, from the cluster secret.
+    pub fn of(basics: Option<&ClusterSettings>, cluster: &str, cluster_secret: &[u8]) -> TokenSigner {
         match basics {
-            Some(basics) => Sealer::new(&basics.context_keys, cluster),
-            None => Sealer::new(&[ContextKey::of_secret(cluster_secret)], cluster),
+            Some(basics) => TokenSigner::new(&basics.context_keys, cluster),
+            None => TokenSigner::new(&[ContextKey::of_secret(cluster_secret)], cluster),
         }
     }
 }

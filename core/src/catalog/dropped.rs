@@ -1,8 +1,7 @@
-//! Keyspaces that were dropped: until when each can be restored, and the ids that no other keyspace gets.
+//! Dropped keyspaces: how long each can be restored, and which ids must not be reused.
 //!
-//! One entry for each name under which something was dropped; it stays, also when there is a keyspace of that name again, so that a member that
-//! was away learns what it holds for nobody. In: entries of the catalog. Out: ids whose keys are to go, ids for new keyspaces. Absent: how the
-//! keys go (`purge`).
+//! The catalog keeps one entry for each name that was ever dropped, even after the name is reused, so that a
+//! member that was offline learns which of its data is obsolete. `purge` removes that data.
 
 use super::codec::{put_keyspace, put_revision, read_keyspace, read_revision};
 use super::{Catalog, KEYSPACES_MAX, KeyspaceEntry, Revision};
@@ -11,42 +10,43 @@ use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::BTreeSet;
 
-/// Names under which something was dropped.
+/// Maximum number of dropped names in the catalog.
 pub const DROPPED_MAX: usize = 2 * KEYSPACES_MAX;
-/// Ids of earlier keyspaces of one name that are remembered.
+/// Maximum number of earlier keyspace ids that are remembered for one name.
 const FORMER_IDS_MAX: usize = 1_024;
 
-/// The keyspace of a name that was dropped last.
+/// The most recently dropped keyspace of a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dropped {
-    /// As it was.
+    /// The keyspace's entry at the time of the drop.
     pub entry: KeyspaceEntry,
-    /// From then on it cannot be restored. 0: its keys go.
+    /// When the restore window ends. 0 means that it has been closed and the keys are to be purged.
     pub until: Millis,
-    /// Ids of those that had the name before it.
+    /// Ids of earlier keyspaces with this name.
     pub former_ids: Vec<KeyspaceId>,
-    /// Of the drop.
+    /// The change that dropped the keyspace.
     pub revision: Revision,
 }
 
 impl Catalog {
-    /// The keyspace of this name that can be restored at `now`.
+    /// Returns the dropped keyspace of this name, if it can be restored at `now`.
     pub fn restorable(&self, name: &str, now: Millis) -> Option<&Dropped> {
         self.dropped.get(name).filter(|dropped| dropped.until > now && !self.keyspaces.contains_key(name))
     }
 
-    /// Dropped keyspaces whose keys are still kept.
-    pub(crate) fn undecided(&self) -> impl Iterator<Item = &Dropped> {
+    /// Returns the dropped keyspaces whose keys are still kept.
+    pub(crate) fn awaiting_purge(&self) -> impl Iterator<Item = &Dropped> {
         self.dropped.keys().filter_map(|name| self.restorable(name, Millis(0)))
     }
 
-    /// Keyspaces whose keys are kept: those in use, and dropped ones that can be restored.
+    /// Returns the keyspaces whose keys are kept: those in use, and dropped ones that can be restored.
     pub(crate) fn stored(&self) -> impl Iterator<Item = &KeyspaceEntry> {
-        self.keyspaces.values().chain(self.undecided().map(|dropped| &dropped.entry))
+        self.keyspaces.values().chain(self.awaiting_purge().map(|dropped| &dropped.entry))
     }
 
-    /// Keyspaces of which nothing is to be left. No clock has a part in that: a decree ends the time to restore a keyspace.
-    pub(crate) fn gone(&self) -> BTreeSet<KeyspaceId> {
+    /// Returns the keyspaces whose data must be purged. This depends on no clock, because a decree ends the
+    /// restore window.
+    pub(crate) fn ids_to_purge(&self) -> BTreeSet<KeyspaceId> {
         let mut gone = BTreeSet::new();
         for (name, dropped) in &self.dropped {
             gone.extend(&dropped.former_ids);
@@ -58,19 +58,20 @@ impl Catalog {
         gone
     }
 
-    /// The id of a new keyspace: that of its name, or another one where that was used before. A recovery may discard versions whose
-    /// keyspaces have left keys on the disks, so each `generation` of the chain has ids of its own.
+    /// Chooses the id of a new keyspace: the one derived from its name, or another if that was used before. A
+    /// recovery may discard metadata versions whose keyspaces have left keys on disk, so each `generation` of
+    /// the metadata log has its own ids.
     pub(crate) fn new_id(&self, name: &str, revision: Revision, generation: u64) -> KeyspaceId {
-        // A counter comes once in a generation.
+        // A revision counter is unique within a generation.
         let others = (0u64..)
             .map(|nth| KeyspaceEntry::id_of(&format!("{name}/{generation}/{}/{nth}", revision.counter)));
         let of_name =
             (generation == 1 && !self.dropped.contains_key(name)).then(|| KeyspaceEntry::id_of(name));
         let mut ids = of_name.into_iter().chain(others);
-        ids.find(|id| self.user_of(*id).is_none()).expect("a catalog has far fewer ids than there are")
+        ids.find(|id| self.user_of(*id).is_none()).expect("a catalog uses only a small fraction of all ids")
     }
 
-    /// The name under which an id was used already.
+    /// Returns the name of the keyspace that has or had this id.
     pub(crate) fn user_of(&self, id: KeyspaceId) -> Option<&str> {
         let live = self.keyspaces.values().find(|entry| entry.id == id).map(|entry| &entry.name);
         let is_its = |dropped: &&Dropped| dropped.entry.id == id || dropped.former_ids.contains(&id);
@@ -78,7 +79,7 @@ impl Catalog {
             .map(String::as_str)
     }
 
-    /// What becomes of a keyspace's name when it is dropped.
+    /// Builds the entry that records the drop of a keyspace.
     pub(crate) fn dropping(&self, entry: KeyspaceEntry, until: Millis, revision: Revision) -> Dropped {
         let before = self.dropped.get(&entry.name);
         let ids = before
@@ -89,9 +90,9 @@ impl Catalog {
         Dropped { entry, until, former_ids, revision }
     }
 
-    /// Ids that do not follow from names, and what was dropped.
+    /// Encodes the ids that are not derived from names, and the dropped keyspaces.
     pub(super) fn put_dropped(&self, b: &mut BytesMut) {
-        let others: Vec<_> = self.with_ids_of_their_own().collect();
+        let others: Vec<_> = self.with_non_derived_ids().collect();
         b.varint(others.len() as u64);
         for entry in others {
             b.bytes(entry.name.as_bytes());
@@ -126,12 +127,12 @@ impl Catalog {
         Ok(())
     }
 
-    /// Whether there is anything that [`Catalog::put_dropped`] would say.
+    /// Returns whether [`Catalog::put_dropped`] has anything to encode.
     pub(super) fn has_dropped(&self) -> bool {
-        !self.dropped.is_empty() || self.with_ids_of_their_own().next().is_some()
+        !self.dropped.is_empty() || self.with_non_derived_ids().next().is_some()
     }
 
-    fn with_ids_of_their_own(&self) -> impl Iterator<Item = &KeyspaceEntry> {
+    fn with_non_derived_ids(&self) -> impl Iterator<Item = &KeyspaceEntry> {
         self.keyspaces.values().filter(|entry| entry.id != KeyspaceEntry::id_of(&entry.name))
     }
 }

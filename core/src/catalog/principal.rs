@@ -1,30 +1,30 @@
-//! Who may do what: principals, the hashes of their tokens, and their rights.
+//! Users (principals), the hashes of their access tokens, and their rights.
 //!
 //! ```text
-//!   read:carts    write:shop-*    admin:*        rights of keyspaces: one, those whose names begin so, all
-//!   publish       operator        metrics        rights of the whole cluster
+//!   read:carts    write:shop-*    admin:*        keyspace rights: one keyspace, a name prefix, all
+//!   publish       operator        metrics        cluster-wide rights
 //! ```
 //!
-//! In: what operators grant, as text. Out: a part of the catalog, which says whether somebody may do something. Absent: tokens
-//! themselves, of which nobody keeps more than a hash; who asks, and which right a call needs, which the shell knows.
+//! Only hashes of access tokens are ever stored. The server authenticates callers and decides which right
+//! each call needs.
 
 use super::{KeyspaceEntry, Revision};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// Principals of a cluster.
+/// Maximum number of users in a cluster.
 pub const PRINCIPALS_MAX: usize = 4_096;
-/// Rights of one principal, each keyspace or beginning of names counted.
+/// Maximum number of grants of one user. Each keyspace or prefix counts separately.
 pub const GRANTS_MAX: usize = 256;
-/// Tokens of one principal: the one in use, and the one before it.
+/// Maximum number of access tokens of one user: the current one and the previous one.
 pub const TOKENS_MAX: usize = 2;
-/// Its rights are everybody's, also of whoever shows nothing.
+/// The user whose rights apply to every caller, including those without credentials.
 pub const ANYONE: &str = "anyone";
-/// It comes with the first principal of a cluster and has every right.
+/// The user with all rights that is created together with a cluster's first user.
 pub const FIRST_OPERATOR: &str = "operator";
 
-/// What somebody may be allowed to do.
+/// An action that a user may be allowed to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Right {
     /// Read values of a keyspace.
@@ -33,22 +33,22 @@ pub enum Right {
     Write,
     /// Create a keyspace and change its settings.
     Admin,
-    /// Let a keyspace's conflicts be settled by a plugin.
+    /// Attach a plugin to a keyspace.
     Attach,
-    /// Follow the conflicts of a keyspace; their values need `Read` besides.
+    /// Follow a keyspace's conflict feed. Seeing the values also requires `Read`.
     Feed,
     /// Push and remove plugins.
     Publish,
     /// Approve plugins that others pushed.
     Approve,
-    /// See and change how the cluster works, its principals included.
+    /// Inspect and change the cluster, including its users.
     Operator,
-    /// Read figures.
+    /// Read metrics.
     Metrics,
 }
 
 impl Right {
-    /// All of them.
+    /// All rights.
     pub const ALL: [Right; 9] = [
         Right::Read,
         Right::Write,
@@ -61,7 +61,7 @@ impl Right {
         Right::Metrics,
     ];
 
-    /// As people write it.
+    /// Returns the name that is used in grants.
     pub fn name(self) -> &'static str {
         match self {
             Right::Read => "read",
@@ -76,51 +76,52 @@ impl Right {
         }
     }
 
-    /// Whether it is one of keyspaces, not of the whole cluster.
-    pub fn is_of_keyspaces(self) -> bool {
+    /// Returns whether the right applies to keyspaces rather than to the whole cluster.
+    pub fn is_keyspace_right(self) -> bool {
         matches!(self, Right::Read | Right::Write | Right::Admin | Right::Attach | Right::Feed)
     }
 }
 
-/// Where a right holds.
+/// Where a right applies.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
-    /// Everywhere: it is a right of the whole cluster.
+    /// The whole cluster.
     Cluster,
     /// In one keyspace.
     Keyspace(String),
-    /// In keyspaces whose names begin so; empty: in all.
+    /// Keyspaces whose names start with this prefix. The empty prefix matches all.
     Prefix(String),
 }
 
-/// A right, and where it holds. [`fmt::Display`] and [`FromStr`]: as operators write it.
+/// A right and its scope. [`fmt::Display`] and [`FromStr`] use the syntax that operators type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Grant {
-    /// What.
+    /// The right that is granted.
     pub right: Right,
-    /// Where.
+    /// Where the right applies.
     pub scope: Scope,
 }
 
-/// A text that grants nothing.
+/// The error for text that is not a valid grant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is no right; there are read, write, admin, attach and feed of keyspaces, such as read:carts, read:shop-* or read:*; \
-     and publish, approve, operator and metrics"
+    "{0:?} is not a valid right; keyspace rights are read, write, admin, attach and feed, such as \
+         read:carts, read:shop-* or read:*; cluster rights are publish, approve, operator and metrics"
 )]
-pub struct NoGrant(pub String);
+pub struct InvalidGrant(pub String);
 
 impl Grant {
-    /// Every right, everywhere.
+    /// Returns every right with the widest scope.
     pub fn all() -> BTreeSet<Grant> {
-        let everywhere = |right: Right| match right.is_of_keyspaces() {
+        let everywhere = |right: Right| match right.is_keyspace_right() {
             true => Scope::Prefix(String::new()),
             false => Scope::Cluster,
         };
         Right::ALL.into_iter().map(|right| Grant { right, scope: everywhere(right) }).collect()
     }
 
-    /// Whether it allows `right` in `keyspace`. Requires a keyspace for a right of keyspaces.
+    /// Returns whether this grant allows `right` in `keyspace`. A keyspace must be given for a keyspace
+    /// right.
     pub fn covers(&self, right: Right, keyspace: &str) -> bool {
         let is_right = self.right == right || (self.right == Right::Operator && right == Right::Metrics);
         is_right
@@ -144,13 +145,13 @@ impl fmt::Display for Grant {
 }
 
 impl FromStr for Grant {
-    type Err = NoGrant;
+    type Err = InvalidGrant;
 
-    fn from_str(text: &str) -> Result<Grant, NoGrant> {
-        let none = || NoGrant(text.to_owned());
+    fn from_str(text: &str) -> Result<Grant, InvalidGrant> {
+        let none = || InvalidGrant(text.to_owned());
         let (name, scope) = text.split_once(':').map_or((text, None), |(name, scope)| (name, Some(scope)));
         let right = Right::ALL.into_iter().find(|right| right.name() == name).ok_or_else(none)?;
-        let scope = match (right.is_of_keyspaces(), scope) {
+        let scope = match (right.is_keyspace_right(), scope) {
             (false, None) => Scope::Cluster,
             (true, Some("*")) => Scope::Prefix(String::new()),
             (true, Some(scope)) => {
@@ -166,34 +167,34 @@ impl FromStr for Grant {
     }
 }
 
-/// Somebody asked for what he may not do.
+/// The caller lacks a right that the request needs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} the right {}",
-    if principal.is_empty() { "whoever shows nothing that the cluster knows lacks".into() } else { format!("{principal} lacks") },
+    if principal.is_empty() { "an unauthenticated caller lacks".into() } else { format!("{principal} lacks") },
     if keyspace.is_empty() { right.name().to_owned() } else { format!("{}:{keyspace}", right.name()) }
 )]
 pub struct MissingRight {
-    /// Who; empty: nobody that is known.
+    /// The user, or empty if the caller is not authenticated.
     pub principal: String,
-    /// What he needs.
+    /// The right that is required.
     pub right: Right,
-    /// Of which keyspace; empty: none is named.
+    /// The keyspace, or empty if the request names none.
     pub keyspace: String,
 }
 
-/// BLAKE3 of a token's text: 256 random bits need no salt and no slow hash.
+/// BLAKE3 hash of an access token. With 256 random bits, the token needs no salt or slow hash.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TokenHash(pub [u8; 32]);
 
 impl TokenHash {
-    /// Of the token that somebody shows.
+    /// Hashes the access token that a caller presents.
     pub fn of(token: &[u8]) -> TokenHash {
         TokenHash(*blake3::hash(token).as_bytes())
     }
 }
 
-/// Its beginning, by which people tell tokens apart.
+/// Shows a short prefix of the hash, which identifies the token to operators.
 impl fmt::Display for TokenHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0[..4].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -206,45 +207,45 @@ impl fmt::Debug for TokenHash {
     }
 }
 
-/// By which somebody proves to be a principal.
+/// An access token, which authenticates a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Token {
-    /// Of its text.
+pub struct AccessToken {
+    /// Hash of the token's text.
     pub hash: TokenHash,
-    /// Milliseconds since 1970; from then on it proves nothing. None: never.
+    /// Expiry time in milliseconds since the Unix epoch, or `None` if the token never expires.
     pub expires_ms: Option<u64>,
 }
 
-impl Token {
-    /// Whether it proves something at this time.
-    pub fn holds(&self, now_ms: u64) -> bool {
+impl AccessToken {
+    /// Returns whether the token is valid at this time.
+    pub fn is_valid_at(&self, now_ms: u64) -> bool {
         self.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
     }
 }
 
-/// Somebody who may do something.
+/// A user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// Also that in his certificate, if he has one.
+    /// The user's name. A client certificate, if the user has one, carries the same name.
     pub name: String,
-    /// The one in use first.
-    pub tokens: Vec<Token>,
-    /// What he may do.
+    /// The user's access tokens, the current one first.
+    pub tokens: Vec<AccessToken>,
+    /// The user's rights.
     pub grants: BTreeSet<Grant>,
 }
 
-/// All principals, as one document: of two the later one holds, whole. So what a majority has agreed to holds together, above all
-/// that somebody is an operator.
+/// All users. A change replaces them as a whole, so the set that a majority accepted is always consistent; in
+/// particular, it always has an operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principals {
-    /// Of the whole.
+    /// The change that last wrote the users.
     pub revision: Revision,
-    /// Who there are.
+    /// Users by name.
     pub by_name: BTreeMap<String, Principal>,
 }
 
 impl Principal {
-    /// What is wrong with a name, if anything.
+    /// Validates a user name.
     pub fn check_name(name: &str) -> Result<(), String> {
         let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@');
         match name.is_empty() || name.len() > 64 || !name.chars().all(allowed) || name.starts_with('-') {
@@ -253,7 +254,7 @@ impl Principal {
         }
     }
 
-    /// Whether he may do this. `keyspace` says nothing where the right is not one of keyspaces.
+    /// Returns whether the user has this right. `keyspace` is ignored for cluster-wide rights.
     pub fn may(&self, right: Right, keyspace: &str) -> bool {
         self.grants.iter().any(|grant| grant.covers(right, keyspace))
     }
@@ -299,7 +300,11 @@ mod tests {
 
     #[test]
     fn a_token_proves_nothing_from_the_moment_it_expires() {
-        let token = |expires_ms| Token { hash: TokenHash::of(b"x"), expires_ms };
-        assert!(token(None).holds(u64::MAX) && token(Some(5)).holds(4) && !token(Some(5)).holds(5));
+        let token = |expires_ms| AccessToken { hash: TokenHash::of(b"x"), expires_ms };
+        assert!(
+            token(None).is_valid_at(u64::MAX)
+                && token(Some(5)).is_valid_at(4)
+                && !token(Some(5)).is_valid_at(5)
+        );
     }
 }

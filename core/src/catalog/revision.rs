@@ -1,21 +1,20 @@
-//! Which change wrote an entry last.
-//!
-//! In: the text that an operator gives back. Out: what a change compares before it sets. Absent: the order of changes (`layout`).
+//! Revisions, which identify the change that last wrote a catalog entry and serve for compare-and-set
+//! updates.
 
 use crate::id::NodeId;
 use crate::version::Stamp;
 use std::fmt;
 use std::str::FromStr;
 
-/// The change that wrote an entry last (R18). As text: four words
-/// with dots between them, which operators give back as they got them.
+/// The change that last wrote an entry (R18). Its text form has four dot-separated fields, and operators pass
+/// it back unmodified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Revision {
-    /// The version of the chain that the change made.
+    /// The metadata version that the change created.
     pub counter: u64,
-    /// When, by the clock of its node; for people.
+    /// When the change was made, by the proposing node's clock. Informational only.
     pub stamp: Stamp,
-    /// Through which node.
+    /// The node through which the change was made.
     pub node: NodeId,
 }
 
@@ -26,26 +25,26 @@ impl fmt::Display for Revision {
     }
 }
 
-/// A text that no revision has.
+/// The error for text that is not a valid revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("is no revision; say it as the keyspace's own was told")]
-pub struct NoRevision;
+#[error("is not a valid revision; pass the keyspace's revision exactly as it was reported")]
+pub struct InvalidRevision;
 
 impl FromStr for Revision {
-    type Err = NoRevision;
+    type Err = InvalidRevision;
 
-    fn from_str(text: &str) -> Result<Revision, NoRevision> {
+    fn from_str(text: &str) -> Result<Revision, InvalidRevision> {
         let mut words = text.split('.');
-        let mut word = || words.next().ok_or(NoRevision);
+        let mut word = || words.next().ok_or(InvalidRevision);
         let (counter, millis, logical, node) = (word()?, word()?, word()?, word()?);
         let revision = Revision {
-            counter: counter.parse().map_err(|_| NoRevision)?,
+            counter: counter.parse().map_err(|_| InvalidRevision)?,
             stamp: Stamp {
-                millis: millis.parse().map_err(|_| NoRevision)?,
-                logical: logical.parse().map_err(|_| NoRevision)?,
+                millis: millis.parse().map_err(|_| InvalidRevision)?,
+                logical: logical.parse().map_err(|_| InvalidRevision)?,
             },
-            node: NodeId(u64::from_str_radix(node, 16).map_err(|_| NoRevision)?),
+            node: NodeId(u64::from_str_radix(node, 16).map_err(|_| InvalidRevision)?),
         };
-        if revision.to_string() == text { Ok(revision) } else { Err(NoRevision) }
+        if revision.to_string() == text { Ok(revision) } else { Err(InvalidRevision) }
     }
 }

@@ -1,7 +1,6 @@
-//! What a keyspace is set to: replication, and how conflicts are settled.
+//! Keyspace settings (replication and conflict resolution) and their validation.
 //!
-//! In: what operators say. Out: settings that can be, or the field that cannot. Absent: whether the cluster
-//! has a plugin.
+//! Validation does not check that the cluster has the plugin that a policy names.
 
 use crate::id::PluginHash;
 use crate::record::Durability;
@@ -10,43 +9,43 @@ use bytes::Bytes;
 
 /// Largest plugin configuration of a keyspace in bytes.
 pub const PLUGIN_CONFIG_BYTES_MAX: usize = 64 << 10;
-/// Largest plugin budget: what the largest call may use at all.
+/// Maximum plugin budget, which equals the hard limit of any call.
 pub const PLUGIN_BUDGET_MAX: u32 = 200;
 /// Blind puts are refused at this many siblings unless the keyspace says otherwise (R12).
 pub const SIBLINGS_MAX_DEFAULT: u32 = 64;
-/// How long after the last client write an owner stores a resolution (R3).
+/// Default delay between the last client write and the owner's write-back (R3).
 pub const WRITE_BACK_DELAY_MS_DEFAULT: u32 = 5_000;
-/// Longest life of a value that is to expire: a hundred years.
+/// Maximum time to live: 100 years.
 pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
-/// Most replicas of a key.
+/// Maximum number of replicas of a key.
 pub const N_MAX: u32 = 32;
-/// Longest time for which an owner may wait with a resolution: a week.
+/// Maximum write-back delay: one week.
 pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
 
-/// How conflicts of a keyspace are settled.
+/// How a keyspace resolves conflicts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Policy {
-    /// Kept; the client settles them.
+    /// Siblings are kept, and the client resolves them.
     Siblings,
-    /// The highest stamp wins; concurrent writes may be lost.
+    /// The highest timestamp wins; concurrent writes may be lost.
     Lww,
-    /// By a module, as a view that an owner may store (R2, R3).
+    /// A plugin computes a view of the siblings, which the key's owner may write back (R2, R3).
     Resolver(PluginRef),
-    /// By a module, as a join (R5).
+    /// A plugin merges the values with a lattice join (R5).
     Lattice(PluginRef),
 }
 
-/// A module that a policy names, pinned to its bytes.
+/// A policy's reference to a plugin, pinned to a module hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PluginRef {
-    /// As the operator called it.
+    /// The name that the operator gave.
     pub name: String,
-    /// What it meant then.
+    /// The module that the name pointed to at that time.
     pub hash: PluginHash,
 }
 
 impl Policy {
-    /// Which kind of state its keys hold.
+    /// Returns the kind of state that keys hold under this policy.
     pub fn kind(&self) -> Kind {
         match self {
             Policy::Siblings | Policy::Resolver(_) => Kind::Causal,
@@ -55,7 +54,7 @@ impl Policy {
         }
     }
 
-    /// The module, if it names one.
+    /// Returns the policy's plugin, if it has one.
     pub fn plugin(&self) -> Option<&PluginRef> {
         match self {
             Policy::Resolver(plugin) | Policy::Lattice(plugin) => Some(plugin),
@@ -64,25 +63,25 @@ impl Policy {
     }
 }
 
-/// Who wins, a delete or a concurrent value (R8).
+/// Whether a delete or a concurrent value wins (R8).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DeleteSemantics {
-    /// The value.
+    /// The value wins.
     #[default]
     UpdateWins,
-    /// The delete.
+    /// The delete wins.
     DeleteWins,
     /// The resolver sees both.
     PluginDecides,
 }
 
-/// What becomes of a put whose value the plugin did not look at.
+/// How to handle a put whose value the plugin could not validate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OnUnvalidated {
-    /// Kept apart, joined with nothing until it is validated.
+    /// Store the value in quarantine: it is not merged until it is validated.
     #[default]
     Keep,
-    /// Refused, with nothing stored.
+    /// Refuse the put and store nothing.
     Refuse,
 }
 
@@ -95,32 +94,34 @@ pub struct Settings {
     pub r: u32,
     /// Replicas that must hold a write durably.
     pub w: u32,
-    /// How conflicts are settled.
+    /// How conflicts are resolved.
     pub policy: Policy,
-    /// Handed to the plugin.
+    /// Configuration that is passed to the plugin.
     pub plugin_config: Bytes,
-    /// How many times the standard amount of fuel and memory a call of the plugin may use. None: as the plugin says.
+    /// The fuel and memory that a plugin call may use, as a multiple of the standard amount. `None` uses the
+    /// budget that the plugin declares.
     pub plugin_budget: Option<u32>,
-    /// Who wins, a delete or a concurrent value.
+    /// Whether a delete or a concurrent value wins.
     pub delete_semantics: DeleteSemantics,
-    /// When a replica counts a write as held.
+    /// When a replica may acknowledge a write.
     pub durability: Durability,
-    /// Blind puts are refused from this many on.
+    /// The number of siblings at which blind puts are refused.
     pub siblings_max: u32,
-    /// None: resolutions are never stored, only shown.
+    /// The write-back delay. With `None`, resolutions are returned to readers but never stored.
     pub write_back_delay_ms: Option<u32>,
-    /// Values are gone so long after their put, unless the put says otherwise. None: never.
+    /// The time to live of values whose put does not set one. With `None`, they never expire.
     pub ttl_ms: Option<u64>,
-    /// Requests a second for one key that each of its coordinators takes. None: no limit.
+    /// Requests per second that each coordinator accepts for one key. `None` means no limit.
     pub key_rate_max: Option<u32>,
-    /// Stand-ins count for replicas that cannot be reached, unless a request says otherwise.
+    /// Whether fallback replicas count in place of unreachable primaries. A request can override this.
     pub sloppy: bool,
-    /// What becomes of a put whose value the plugin did not look at.
+    /// How to handle a put whose value the plugin could not validate.
     pub on_unvalidated: OnUnvalidated,
 }
 
 impl Settings {
-    /// Majorities of three, and this policy. A smaller cluster keeps as many copies as it can (E35).
+    /// Returns the default settings (N = 3, R = W = 2) with this policy. A cluster with fewer than N nodes
+    /// keeps as many copies as it can.
     pub fn new(policy: Policy) -> Settings {
         Settings {
             n: 3,
@@ -140,7 +141,7 @@ impl Settings {
         }
     }
 
-    /// What is wrong with them, if anything: the field, and why.
+    /// Validates the settings. An error names the field and the reason.
     pub fn check(&self) -> Result<(), (&'static str, String)> {
         if self.n == 0 || self.n > N_MAX {
             return Err(("n", format!("must be 1 to {N_MAX}, is {}", self.n)));

@@ -1,4 +1,4 @@
-//! Kept counts against those of an exact scan, told as stories of whole clusters.
+//! Scenario tests that compare the maintained counts with those of an exact scan.
 
 use crate::catalog::{KeyspaceEntry, Policy, Protocol};
 use crate::event::Event;
@@ -6,11 +6,11 @@ use crate::id::{ClientTicket, Millis, OpId, RequestId};
 use crate::key::{self, SortRange};
 use crate::leaf::{Change, LeafRecord, Share};
 use crate::message::Message;
-use crate::message::census::{CountWanted, Counted};
+use crate::message::census::{CountReply, CountRequest};
 use crate::request::{Basis, Counts, Level, Operation, Outcome, Problem, Request, Scan, Show, Sloppiness};
 use crate::ring::token;
+use crate::scenario::{Cluster, named};
 use crate::storage_key;
-use crate::story::{Cluster, named};
 use crate::version::codec;
 use bytes::Bytes;
 
@@ -33,7 +33,7 @@ fn filled(members: usize, policy: Policy) -> Cluster {
 fn delete(cluster: &mut Cluster) {
     let basis = Basis::Context(cluster.get(0, Level::All).context);
     let delete = Operation::Delete { basis, request_id: RequestId([cluster.next_ticket as u8; 16]) };
-    assert!(matches!(cluster.ask(0, Level::All, delete), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(0, Level::All, delete), Outcome::Wrote(_)));
 }
 
 fn replace(cluster: &mut Cluster, value: &str) {
@@ -41,13 +41,13 @@ fn replace(cluster: &mut Cluster, value: &str) {
     cluster.wrote(0, Level::All, value, basis);
 }
 
-/// All pages, and how many heads were read for them.
+/// Returns the counts of all pages, and how many heads were read for them.
 fn count(cluster: &mut Cluster, node: usize, partition: &[u8], mut scan: Scan) -> (Counts, usize) {
     cluster.key = Bytes::copy_from_slice(partition);
     cluster.heads_read.clear();
     let mut counts = Counts::default();
     loop {
-        let outcome = cluster.ask(node, Level::Quorum, Operation::Scan(scan.clone()));
+        let outcome = cluster.request(node, Level::Quorum, Operation::Scan(scan.clone()));
         let Outcome::Scanned(reply) = outcome else { panic!("{outcome:?}") };
         counts.join(reply.counts);
         scan.page = reply.next;
@@ -70,7 +70,7 @@ fn exact(cluster: &mut Cluster) -> Counts {
     count(cluster, 0, b"", showing(Show::Counts)).0
 }
 
-/// Each node says what a scan finds, and reads nothing for it.
+/// Asserts that every node reports the same counts as a scan, without reading any heads.
 #[track_caller]
 fn assert_kept(cluster: &mut Cluster) -> Counts {
     let found = exact(cluster);
@@ -96,7 +96,7 @@ fn kept_counts_follow_puts_siblings_deletes_collection_and_restarts() {
         let mut cluster = filled(members, Policy::Siblings);
         assert_eq!(assert_kept(&mut cluster).keys, KEYS as u64);
         for (number, value) in [(1, "beside"), (2, "vvv"), (1, "third")] {
-            cluster.pass(10);
+            cluster.advance(10);
             at(&mut cluster, number).wrote(members - 1, Level::All, value, Basis::Blind);
         }
         let found = assert_kept(&mut cluster);
@@ -105,12 +105,12 @@ fn kept_counts_follow_puts_siblings_deletes_collection_and_restarts() {
         delete(at(&mut cluster, 3));
         assert_eq!(assert_kept(&mut cluster).conflicts, 1);
         delete(at(&mut cluster, 2));
-        cluster.live(30_000);
+        cluster.run_for(30_000);
         let stored: usize = (0..members).map(|node| objects(&cluster, node)).sum();
         assert_eq!(stored, (KEYS - 2) * members.min(3), "the deletes were collected");
         assert_eq!(assert_kept(&mut cluster).oldest_conflict, None);
         (0..members).for_each(|node| cluster.boot(node));
-        cluster.live(3_000);
+        cluster.run_for(3_000);
         assert_eq!(assert_kept(&mut cluster).keys, KEYS as u64 - 2);
     }
 }
@@ -119,7 +119,7 @@ fn kept_counts_follow_puts_siblings_deletes_collection_and_restarts() {
 fn a_lattice_is_counted_as_a_scan_counts_it() {
     let mut cluster = filled(3, Policy::Lattice(named("join")));
     at(&mut cluster, 1).wrote(1, Level::All, "more", Basis::Blind);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     assert_eq!(assert_kept(&mut cluster).keys, KEYS as u64);
 }
 
@@ -131,8 +131,8 @@ fn registers_are_read_once_after_they_were_written() {
     at(&mut cluster, 5).wrote(0, Level::All, "another", Basis::Blind);
     let found = exact(&mut cluster);
     assert_eq!(kept(&mut cluster, 0), (found, 1));
-    // Repair reads the leaves of the others.
-    cluster.live(3 * cluster.nodes[0].desk.config.anti_entropy_period_ms);
+    // Anti-entropy rescans the leaves of the other nodes.
+    cluster.run_for(3 * cluster.nodes[0].node_services.config.anti_entropy_period_ms);
     assert_kept(&mut cluster);
 }
 
@@ -140,33 +140,33 @@ fn registers_are_read_once_after_they_were_written() {
 fn a_leaf_of_the_earlier_format_is_compared_as_ever_and_read_for_its_first_count() {
     let mut cluster = filled(3, Policy::Siblings);
     for (key, leaf) in leaves(&cluster, 0) {
-        cluster.disks[0].insert(key, LeafRecord { tally: None, ..leaf }.record());
+        cluster.disks[0].insert(key, LeafRecord { counts: None, ..leaf }.record());
     }
     cluster.boot(0);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     replace(at(&mut cluster, 1), "on top of the old record");
     assert_eq!(cluster.nodes[0].anti_entropy.stale_leaves(), 0);
     let found = exact(&mut cluster);
     assert_eq!(kept(&mut cluster, 0), (found, KEYS));
     cluster.boot(0);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     assert_kept(&mut cluster);
 }
 
 #[test]
 fn a_cluster_that_may_go_back_keeps_its_counts_off_the_disk() {
     let mut cluster = Cluster::new(3);
-    cluster.nodes.iter_mut().for_each(|node| node.desk.config.protocol = Protocol::OLDEST);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::OLDEST);
     cluster.keyspace("k", Policy::Siblings);
-    cluster.nodes.iter_mut().for_each(|node| node.desk.config.protocol = Protocol::NEWEST);
+    cluster.nodes.iter_mut().for_each(|node| node.node_services.config.protocol = Protocol::NEWEST);
     assert_eq!(cluster.nodes[0].catalog().protocol(), Protocol::OLDEST);
     cluster.wrote(0, Level::All, "v", Basis::Blind);
     assert_kept(&mut cluster);
     cluster.boot(0);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     let found = exact(&mut cluster);
     assert_eq!([kept(&mut cluster, 0), kept(&mut cluster, 0)], [(found, 1), (found, 0)]);
-    assert!(matches!(leaves(&cluster, 0)[..], [(_, LeafRecord { tally: None, stale: false, .. })]));
+    assert!(matches!(leaves(&cluster, 0)[..], [(_, LeafRecord { counts: None, stale: false, .. })]));
 }
 
 #[test]
@@ -176,25 +176,25 @@ fn what_has_expired_counts_until_it_is_collected_also_where_storage_let_go_of_it
     let (value, request_id) = ("short".into(), RequestId([8; 16]));
     let put =
         Operation::Put { value, content_type: None, basis: Basis::Blind, request_id, ttl_ms: Some(1_000) };
-    assert!(matches!(at(&mut cluster, KEYS).ask(0, Level::All, put), Outcome::Wrote(_)));
+    assert!(matches!(at(&mut cluster, KEYS).request(0, Level::All, put), Outcome::Wrote(_)));
     let place = storage_key::object(KeyspaceEntry::id_of("k"), &cluster.key);
-    // Nothing is collected while a member is away.
+    // Nothing is collected while a member is down.
     cluster.crash(2, true);
-    cluster.live(15_000);
+    cluster.run_for(15_000);
     assert_eq!((exact(&mut cluster), kept(&mut cluster, 0).0.keys), (before, before.keys + 1));
     let record = cluster.disks[0].get_mut(&place).unwrap();
     (record.head, record.body) = (crate::fold::expiry(&place, &record.head).unwrap().1, Bytes::new());
     let light = Share::of(b"key", &codec::state(record).unwrap(), 0);
-    assert_eq!(Change::between(light, Share::NONE).tally, None);
+    assert_eq!(Change::between(light, Share::NONE).counts, None);
     cluster.boot(2);
-    cluster.live(90_000);
+    cluster.run_for(90_000);
     assert_eq!(objects(&cluster, 0), KEYS);
     assert_eq!(kept(&mut cluster, 0).0, before);
     assert_kept(&mut cluster);
 }
 
 #[test]
-fn a_large_partition_is_its_slot_without_the_other_keys_and_a_stale_one_is_added_up_from_twigs() {
+fn a_large_partition_is_its_slot_without_the_other_keys_and_a_stale_one_is_added_up_from_range_digests() {
     const LARGE: usize = 1_500;
     let slot = |partition: &[u8]| token(KeyspaceEntry::id_of("k"), partition).slot();
     let beside =
@@ -238,7 +238,7 @@ fn another_replica_counts_for_one_that_is_silent_and_a_count_without_any_says_so
         cluster.stopped.remove(&silent);
     }
     [2, 3].into_iter().for_each(|node| cluster.crash(node, true));
-    let outcome = cluster.ask(0, Level::One, Operation::Scan(showing(Show::KeptCounts)));
+    let outcome = cluster.request(0, Level::One, Operation::Scan(showing(Show::KeptCounts)));
     assert!(matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { needed: 1, .. })), "{outcome:?}");
 }
 
@@ -249,8 +249,8 @@ fn not_held_by_the_first(cluster: &mut Cluster) -> Bytes {
     keys.into_iter().find(|key| !is_held(key)).unwrap()
 }
 
-/// The question that a peer is about to get.
-fn question(cluster: &Cluster) -> Option<(usize, CountWanted)> {
+/// Returns the count request that is queued for a peer.
+fn question(cluster: &Cluster) -> Option<(usize, CountRequest)> {
     cluster.queue.iter().find_map(|(to, event)| match event {
         Event::Message { message: Message::Count(_, wanted), .. } => Some((*to, wanted.clone())),
         _ => None,
@@ -260,11 +260,12 @@ fn question(cluster: &Cluster) -> Option<(usize, CountWanted)> {
 #[test]
 fn an_answer_that_gets_nowhere_or_too_far_counts_for_nothing_and_no_number_overflows() {
     let mut cluster = filled(4, Policy::Siblings);
-    let (key, plan, most) = (not_held_by_the_first(&mut cluster), cluster.nodes[0].desk.plan, u64::MAX);
+    let (key, plan, most) =
+        (not_held_by_the_first(&mut cluster), cluster.nodes[0].node_services.plan, u64::MAX);
     let oldest_conflict = Some(Millis(most));
     let counts =
         Counts { keys: most, versions: most, value_bytes: most, oldest_conflict, ..Counts::default() };
-    type Place = fn(&CountWanted) -> Bytes;
+    type Place = fn(&CountRequest) -> Bytes;
     let lies: [(Place, u64); 4] = [
         (|wanted| wanted.from.clone(), 1),
         (|_| Bytes::new(), 1),
@@ -286,7 +287,7 @@ fn an_answer_that_gets_nowhere_or_too_far_counts_for_nothing_and_no_number_overf
         cluster.queue.push_back((0, Event::Client { ticket, request }));
         cluster.run_until(|cluster| question(cluster).is_some());
         let (liar, wanted) = question(&cluster).unwrap();
-        let message = Message::Counted(plan, Counted::Upto { op: wanted.op, upto: upto(&wanted), counts });
+        let message = Message::Counted(plan, CountReply::Upto { op: wanted.op, upto: upto(&wanted), counts });
         cluster.queue.push_front((0, Event::Message { from: cluster.id(liar), message }));
         cluster.run();
         let Some(Outcome::Scanned(reply)) = cluster.outcomes.remove(&ticket) else { panic!("{nth}") };
@@ -302,8 +303,8 @@ fn no_range_that_a_peer_asks_for_does_harm() {
     let last = [&first[..4], &[0xff; 30]].concat().into();
     let places = [Bytes::new(), short(&first, 4), short(&first, 5), short(&end, 4), first, last, end];
     for (from, to) in places.iter().flat_map(|from| places.iter().map(move |to| (from.clone(), to.clone()))) {
-        let wanted = CountWanted { op: OpId(1), from, to, may_subtract: true };
-        let message = Message::Count(cluster.nodes[0].desk.plan, wanted);
+        let wanted = CountRequest { op: OpId(1), from, to, may_subtract: true };
+        let message = Message::Count(cluster.nodes[0].node_services.plan, wanted);
         cluster.queue.push_back((0, Event::Message { from: cluster.id(1), message }));
         cluster.run();
     }

@@ -1,150 +1,163 @@
-//! The counts that the write path has kept, of a keyspace or a partition: one replica's word for each stretch of slots.
+//! Approximate key counts of a keyspace or partition, from the counts that the write path maintains. One
+//! replica answers for each range of slots.
 //!
 //! ```text
-//!   what is left of the range ─▶ one primary, and the slots ahead that it holds ─▶ its counts, and how far they go ─┐
-//!    ▲                                                                                                             │
-//!    └──────────────────────── until the range ends, or half of the time is over ◀─────────────────────────────────┘
+//!   the rest of the range ─▶ one primary, for the next slots it holds ─▶ its counts, and how far they reach ─┐
+//!    ▲                                                                                                      │
+//!    └──────────────────────── until the range ends, or half of the timeout has passed ◀────────────────────┘
 //! ```
 //!
-//! The counts are approximate: that replica may be behind, and what has expired counts until it is collected. Pages are those of a
-//! `scan`. In: questions, answers of replicas. Out: pages of counts. Absent: how a replica counts (`anti_entropy::counting`).
+//! The counts are approximate because that replica may be behind, and because expired keys count until they
+//! are collected. Results are paged like those of a `scan`. `anti_entropy::counting` is the replica's side.
 
 use crate::id::{Millis, NodeId, OpId};
 use crate::message::Message;
-use crate::message::census::{CountWanted, Counted};
+use crate::message::census::{CountReply, CountRequest};
 use crate::placement::Placement;
 use crate::request::{Counts, Problem};
 use crate::ring::Slot;
-use crate::scan::{Ended, Wanted};
+use crate::scan::{Ended, ScanRequest};
+use crate::step::{StepContext, Timer};
 use crate::storage_key;
-use crate::turn::{Timer, Turn};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// After so long the other replicas are asked, too.
+/// The other replicas are also queried if the first has not replied after this long.
 const LATE_MS: u64 = 200;
 
-/// All counts that are under way at this node. The load that clients may bring bounds how many.
+/// The counts in progress on this node. The limit on client load bounds their number.
 #[derive(Default)]
 pub(crate) struct Census {
-    /// By the question that each waits for.
+    /// The counts by the id of their outstanding request.
     legs: BTreeMap<OpId, Leg>,
     ended: Vec<(OpId, Ended)>,
 }
 
-/// One page, at one stretch of slots.
+/// One page of a count, at its current range of slots.
 struct Leg {
     page: OpId,
-    wanted: Wanted,
+    wanted: ScanRequest,
     counts: Counts,
-    /// Some of the range has been counted.
+    /// Whether part of the range has been counted.
     has_moved: bool,
-    /// Those that were asked and have not answered, and where the range of each ends.
+    /// The replicas whose replies are outstanding, each with the end of its range.
     waiting: Vec<(NodeId, Bytes)>,
-    /// The last one is asked next.
+    /// The replicas not queried yet. The last one is next.
     unasked: Vec<NodeId>,
-    refilling: u32,
-    /// When it asks the others, or ends.
+    rebuilding: u32,
+    /// When to query the other replicas, or to time out.
     due: Millis,
-    /// From then on the page ends as it is.
+    /// After this time, the page ends with what has been counted so far.
     enough_at: Millis,
 }
 
 impl Census {
-    /// Pages that are ready, each by its number.
+    /// Takes the finished pages, each with its id.
     pub(crate) fn ended(&mut self) -> Vec<(OpId, Ended)> {
         std::mem::take(&mut self.ended)
     }
 
-    /// How many are under way.
+    /// Returns the number of counts in progress.
     pub(crate) fn len(&self) -> usize {
         self.legs.len()
     }
 
-    /// Somebody wants a page.
-    pub(crate) fn begin(&mut self, turn: &mut Turn, place: &Placement, page: OpId, wanted: Wanted) {
+    /// Starts counting a page.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        page: OpId,
+        wanted: ScanRequest,
+    ) {
         let leg = Leg {
             page,
             counts: Counts { is_approximate: true, ..Counts::default() },
             has_moved: false,
             waiting: Vec::new(),
             unasked: Vec::new(),
-            refilling: 0,
-            due: turn.now,
-            enough_at: turn.now.after(wanted.deadline.since(turn.now) / 2),
+            rebuilding: 0,
+            due: ctx.now,
+            enough_at: ctx.now.after(wanted.deadline.since(ctx.now) / 2),
             wanted,
         };
-        self.go_on(turn, place, leg);
+        self.advance(ctx, place, leg);
     }
 
-    /// The plan is another: each count asks anew for the slots that it has come to.
-    pub(crate) fn replan(&mut self, turn: &mut Turn, place: &Placement) {
+    /// Handles a plan change: each count repeats its request for its current slots.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, place: &Placement) {
         for (op, leg) in std::mem::take(&mut self.legs) {
-            turn.clear_timer(leg.due, Timer::Census(op));
-            self.go_on(turn, place, leg);
+            ctx.clear_timer(leg.due, Timer::Census(op));
+            self.advance(ctx, place, leg);
         }
     }
 
-    /// Asks a replica of the next slots, unless the page is done.
-    fn go_on(&mut self, turn: &mut Turn, place: &Placement, mut leg: Leg) {
-        if leg.wanted.range.is_empty() || leg.has_moved && turn.now >= leg.enough_at {
+    /// Queries a replica of the next slots, or ends the page if it is done.
+    fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut leg: Leg) {
+        if leg.wanted.range.is_empty() || leg.has_moved && ctx.now >= leg.enough_at {
             return self.end(leg);
         }
         let slot = storage_key::slot_at(&leg.wanted.range.from);
         let primaries = place.ring.primaries(slot.first_token(), leg.wanted.entry.settings.n as usize);
         leg.unasked = primaries.iter().rev().copied().collect();
-        // Its own costs no message.
+        // Prefer this node, which needs no network message.
         leg.unasked.sort_by_key(|node| *node == place.own);
         leg.waiting.clear();
-        leg.refilling = 0;
-        let op = turn.op();
-        if !leg.ask_next(turn, place, op) {
+        leg.rebuilding = 0;
+        let op = ctx.op();
+        if !leg.ask_next(ctx, place, op) {
             return self.end(leg);
         }
-        leg.due = turn.now.after(LATE_MS).min(leg.wanted.deadline);
-        turn.set_timer(leg.due, Timer::Census(op));
+        leg.due = ctx.now.after(LATE_MS).min(leg.wanted.deadline);
+        ctx.set_timer(leg.due, Timer::Census(op));
         self.legs.insert(op, leg);
     }
 
-    /// A replica is late, or somebody's patience is over.
-    pub(crate) fn woken(&mut self, turn: &mut Turn, place: &Placement, op: OpId) {
+    /// Handles a count's timer: ends the count at its deadline, or else queries the remaining replicas.
+    pub(crate) fn woken(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) {
         let Some(mut leg) = self.legs.remove(&op) else { return };
-        if turn.now >= leg.wanted.deadline {
+        if ctx.now >= leg.wanted.deadline {
             return self.end(leg);
         }
-        while leg.ask_next(turn, place, op) {}
+        while leg.ask_next(ctx, place, op) {}
         leg.due = leg.wanted.deadline;
-        turn.set_timer(leg.due, Timer::Census(op));
+        ctx.set_timer(leg.due, Timer::Census(op));
         self.legs.insert(op, leg);
     }
 
-    /// A replica has answered. The first answer that gets anywhere counts.
-    pub(crate) fn answered(&mut self, turn: &mut Turn, place: &Placement, by: NodeId, answer: Counted) {
-        let (Counted::Upto { op, .. } | Counted::Unable { op, .. }) = answer;
+    /// Handles a replica's reply. The first reply that makes progress is used.
+    pub(crate) fn answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        by: NodeId,
+        answer: CountReply,
+    ) {
+        let (CountReply::Upto { op, .. } | CountReply::Unable { op, .. }) = answer;
         let waits = |leg: &Leg| leg.waiting.iter().position(|(replica, _)| *replica == by);
         let Some(at) = self.legs.get(&op).and_then(waits) else { return };
         let Some(mut leg) = self.legs.remove(&op) else { return };
         let (_, end) = leg.waiting.swap_remove(at);
         match answer {
-            Counted::Upto { upto, counts, .. } if leg.is_ahead(&upto, &end) => {
-                turn.clear_timer(leg.due, Timer::Census(op));
+            CountReply::Upto { upto, counts, .. } if leg.is_ahead(&upto, &end) => {
+                ctx.clear_timer(leg.due, Timer::Census(op));
                 leg.counts.join(counts);
-                leg.wanted.range.go_to(upto);
+                leg.wanted.range.advance_to(upto);
                 leg.has_moved = true;
-                return self.go_on(turn, place, leg);
+                return self.advance(ctx, place, leg);
             }
-            Counted::Upto { .. } => {}
-            Counted::Unable { is_refilling, .. } => leg.refilling += u32::from(is_refilling),
+            CountReply::Upto { .. } => {}
+            CountReply::Unable { is_rebuilding, .. } => leg.rebuilding += u32::from(is_rebuilding),
         }
-        if leg.ask_next(turn, place, op) || !leg.waiting.is_empty() {
+        if leg.ask_next(ctx, place, op) || !leg.waiting.is_empty() {
             self.legs.insert(op, leg);
             return;
         }
-        turn.clear_timer(leg.due, Timer::Census(op));
+        ctx.clear_timer(leg.due, Timer::Census(op));
         self.end(leg);
     }
 
-    /// What was counted is told first; a page that got nowhere says why.
+    /// Ends a page with what was counted, or with an error if it made no progress.
     fn end(&mut self, leg: Leg) {
         let rest = Some(leg.wanted.range).filter(|range| !range.is_empty());
         let ended = match leg.has_moved || rest.is_none() {
@@ -152,7 +165,7 @@ impl Census {
             false => Ended::Failed(Problem::NotEnoughReplicas {
                 needed: 1,
                 reachable: 0,
-                refilling: leg.refilling,
+                rebuilding: leg.rebuilding,
             }),
         };
         self.ended.push((leg.page, ended));
@@ -160,22 +173,22 @@ impl Census {
 }
 
 impl Leg {
-    /// Asks one more replica, for all slots ahead that it holds; whether there was one.
-    fn ask_next(&mut self, turn: &mut Turn, place: &Placement, op: OpId) -> bool {
+    /// Queries one more replica for all the consecutive slots that it holds. Returns `false` if none is left.
+    fn ask_next(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) -> bool {
         self.unasked.retain(|replica| place.is_reachable(*replica));
         let Some(replica) = self.unasked.pop() else { return false };
-        let Wanted { entry, range, .. } = &self.wanted;
+        let ScanRequest { entry, range, .. } = &self.wanted;
         let slot = storage_key::slot_at(&range.from);
         let ahead = place.ring.overlaps_between(slot, Slot(u16::MAX), entry.settings.n as usize);
         let last = ahead.take_while(|it| it.read.contains(&replica)).last();
         let to = storage_key::object_range(entry.id, last.map_or(slot, |it| it.last)).1.min(range.to.clone());
         self.waiting.push((replica, to.clone()));
-        let wanted = CountWanted { op, from: range.from.clone(), to, may_subtract: !self.has_moved };
-        turn.send(replica, Message::Count(turn.plan, wanted));
+        let wanted = CountRequest { op, from: range.from.clone(), to, may_subtract: !self.has_moved };
+        ctx.send(replica, Message::Count(ctx.plan, wanted));
         true
     }
 
-    /// Whether a replica that was asked as far as `end` can have come to this place.
+    /// Returns whether `upto` is valid progress for a replica that was asked to count up to `end`.
     fn is_ahead(&self, upto: &Bytes, end: &Bytes) -> bool {
         let is_within = upto < end && storage_key::keyspace_of(upto) == self.wanted.entry.id;
         *upto > self.wanted.range.from && (upto == end || is_within)

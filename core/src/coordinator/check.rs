@@ -1,6 +1,4 @@
-//! What can be judged of a request alone: its sizes and counts. Pure.
-//!
-//! In: a request. Out: the first thing that is wrong with it. Absent: whatever depends on the keyspace.
+//! Validates the sizes and counts in a request. Checks that depend on the keyspace happen later.
 
 use super::scan;
 use crate::catalog::TTL_MS_MAX;
@@ -28,7 +26,7 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
             limit("content type", content_type.as_ref().map_or(0, Bytes::len), CONTENT_TYPE_BYTES_MAX)?;
             check_basis(basis)?;
             if let Some(ttl_ms) = ttl_ms.filter(|ttl_ms| *ttl_ms > TTL_MS_MAX) {
-                let reason = format!("must be at most {TTL_MS_MAX}, is {ttl_ms}");
+                let reason = format!("must be at most {TTL_MS_MAX}, got {ttl_ms}");
                 return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
             }
         }
@@ -47,7 +45,7 @@ pub(super) fn check(request: &Request) -> Result<(), Problem> {
 
 fn check_contexts(tokens: &[Bytes]) -> Result<(), Problem> {
     if tokens.len() > AT_LEAST_MAX {
-        let reason = format!("must be at most {AT_LEAST_MAX} contexts, are {}", tokens.len());
+        let reason = format!("must be at most {AT_LEAST_MAX} contexts, got {}", tokens.len());
         return Err(Problem::InvalidArgument { field: "at_least", reason });
     }
     tokens.iter().try_for_each(|token| limit("context", token.len(), CONTEXT_BYTES_MAX))

@@ -1,14 +1,14 @@
-//! The room where a client's request arrives: it is checked, weighed, and sent to whoever coordinates its key.
+//! Entry point for client requests: validation, admission control and routing.
 //!
 //! ```text
-//!   begin ─▶ checks ─▶ a primary of the key? ── no ─▶ forward, once, to one that can be reached
-//!                         │ yes                          └ none can: a stand-in coordinates, if sloppy
+//!   begin ─▶ checks ─▶ a primary of the key? ── no ─▶ forward, once, to a reachable primary
+//!                         │ yes                          └ none: a fallback replica coordinates, if sloppy
 //!                         ▼
-//!               `Ask::Read`, `Ask::Write`
+//!          `Action::Read`, `Action::Write`
 //! ```
 //!
-//! The coordinator is always a replica of the key, or stands in for one with its own actor. In: requests. Out: refusals,
-//! forwarded requests, admitted requests, pages of scans. Absent: what happens to an admitted request (`reads`, `writes`).
+//! A request is always coordinated by a primary of its key, or by a fallback replica that uses its own actor.
+//! `reads` and `writes` execute admitted requests. This component also assembles the pages of scans.
 
 mod check;
 mod forward;
@@ -16,6 +16,7 @@ mod scan;
 
 use crate::admitted::{Admitted, Goal};
 use crate::catalog::Protocol;
+use crate::cluster_view::ClusterView;
 use crate::hot_keys::{HotKeyView, HotKeys};
 use crate::id::{Millis, OpId};
 use crate::key;
@@ -24,87 +25,103 @@ use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::recent::ForwardedHere;
 use crate::request::{Operation, Outcome, Problem, Request, Sloppiness, WriteId};
-use crate::scan::Wanted;
-use crate::sight::Sight;
+use crate::scan::ScanRequest;
+use crate::step::load;
+use crate::step::{Actions, StepContext};
 use crate::target::Target;
-use crate::turn::load;
-use crate::turn::{Asks, Turn};
 use crate::version::{Context, Kind};
 use forward::Forwarding;
 use std::collections::BTreeMap;
 
-/// What the coordinator wants of other rooms.
-pub(crate) enum Ask {
-    /// Read a key until `at_least` is found. Reads of a hot key may share an answer.
+/// Follow-up actions that the node performs for the coordinator.
+pub(crate) enum Action {
+    /// Read a key until its state covers `at_least`. Reads of a hot key may share a result.
     Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
     /// Write a key.
     Write { admitted: Admitted, request: Request },
     /// Find the keys of a page, for [`Coordinator::page_found`].
-    Scan(OpId, Wanted),
-    /// Call [`Coordinator::coordinate`] for a get that a page needs, once the gets before it have begun.
+    Scan(OpId, ScanRequest),
+    /// Call [`Coordinator::coordinate`] for a get that a page needs, after the earlier gets have started.
     Get { origin: Origin, request: Request, deadline: Millis },
-    /// Call [`Coordinator::page_goes_on`] once all gets of the page have begun.
-    PageGoesOn(OpId),
+    /// Call [`Coordinator::poll_page`] after all gets of the page have started.
+    PollPage(OpId),
 }
 
-/// See the head of this file.
+/// Admits and routes client requests, and tracks forwarded requests and scan pages.
 #[derive(Default)]
 pub(crate) struct Coordinator {
     forwarding: BTreeMap<OpId, Forwarding>,
     forwarded_here: ForwardedHere,
     hot_keys: HotKeys,
     pages: scan::ScanPages,
-    pub(crate) asks: Asks<Ask>,
+    pub(crate) actions: Actions<Action>,
 }
 
 impl Coordinator {
-    /// A request arrives.
-    pub(crate) fn begin(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, request: Request) {
-        match take_on(turn, sight, &request) {
-            Ok((cost, deadline)) => self.coordinate(turn, sight, origin.costing(cost), request, deadline),
-            Err(problem) => self.refuse(turn, sight, origin, problem),
+    /// Handles a new request: admits and routes it, or rejects it.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        request: Request,
+    ) {
+        match check_admission(ctx, cluster_view, &request) {
+            Ok((cost, deadline)) => {
+                self.coordinate(ctx, cluster_view, origin.with_cost(cost), request, deadline)
+            }
+            Err(problem) => self.refuse(ctx, cluster_view, origin, problem),
         }
     }
 
-    /// A request that was taken on, or is a part of one.
+    /// Routes a request that has passed admission control, or is part of one that has.
     pub(crate) fn coordinate(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         origin: Origin,
         request: Request,
         deadline: Millis,
     ) {
-        if let Err(problem) = self.route(turn, sight, origin, request, deadline) {
-            self.refuse(turn, sight, origin, problem);
+        if let Err(problem) = self.route(ctx, cluster_view, origin, request, deadline) {
+            self.refuse(ctx, cluster_view, origin, problem);
         }
     }
 
     fn route(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         origin: Origin,
         request: Request,
         deadline: Millis,
     ) -> Result<(), Problem> {
-        let Some(entry) = sight.keyspaces.by_name(&request.keyspace) else {
-            return Err(sight.keyspaces.unknown(sight.config, sight.membership, request.keyspace));
+        let Some(entry) = cluster_view.keyspaces.by_name(&request.keyspace) else {
+            return Err(cluster_view.keyspaces.unknown_keyspace_problem(
+                cluster_view.config,
+                cluster_view.membership,
+                request.keyspace,
+            ));
         };
         let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
-        if !key::parts(&request.key).1.is_empty() && knows_older_member(sight) {
-            let reason =
-                "there is a member of an earlier release, which knows no sort keys; upgrade it first";
+        if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
+            let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";
             return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });
         }
         if let Operation::Scan(scan) = request.operation {
-            let asked =
-                scan::Asked { entry, partition: request.key, scan, level: request.level, need, deadline };
-            self.scan(turn, sight, origin, asked);
+            let asked = scan::ValidatedScan {
+                entry,
+                partition: request.key,
+                scan,
+                level: request.level,
+                need,
+                deadline,
+            };
+            self.scan(ctx, cluster_view, origin, asked);
             return Ok(());
         }
         let target = Target::new(entry, &request.key);
-        let primaries = sight.primaries(&target).clone();
+        let primaries = cluster_view.primaries(&target).clone();
         let origin = origin.with_copies(primaries.len(), target.n());
         let sloppy = match request.sloppiness {
             Sloppiness::Keyspace => target.entry.settings.sloppy,
@@ -112,47 +129,48 @@ impl Coordinator {
             Sloppiness::Sloppy => true,
         };
         let admitted = Admitted { origin, target, need, sloppy, deadline, primaries };
-        match forward::candidates(sight, &admitted, request.operation.is_write())? {
-            Some(candidates) => self.forward(turn, sight, &admitted, request, &candidates),
-            None => self.admit(turn, sight, admitted, request),
+        match forward::candidates(cluster_view, &admitted, request.operation.is_write())? {
+            Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates),
+            None => self.admit(ctx, cluster_view, admitted, request),
         }
     }
 
-    /// This node coordinates the request, unless its key is too hot.
+    /// Starts coordinating the request on this node, unless its key exceeds the rate limit.
     fn admit(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         admitted: Admitted,
         request: Request,
     ) -> Result<(), Problem> {
         let target = &admitted.target;
         debug_assert!(
-            admitted.sloppy || admitted.primaries.contains(&turn.config.node),
+            admitted.sloppy || admitted.primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict request"
         );
         self.hot_keys
-            .note(turn.now, target, request.operation.is_write())
-            .inspect_err(|_| turn.counters.too_hot += 1)?;
+            .note(ctx.now, target, request.operation.is_write())
+            .inspect_err(|_| ctx.counters.too_hot += 1)?;
         let (goal, tokens) = match request.operation {
             Operation::Get { want, at_least } => (Goal::Get(want), at_least),
             Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
             Operation::GetOutcome(WriteId::Request(_))
                 if target.entry.settings.policy.kind() == Kind::Lattice =>
             {
-                let reason =
-                    "a lattice is asked by the dot; or send the write again, it counts once".to_owned();
+                let reason = "in a lattice keyspace, look up a write by its dot, or resend the write, which \
+                         is idempotent"
+                    .to_owned();
                 return Err(Problem::InvalidArgument { field: "request_id", reason });
             }
             Operation::GetOutcome(write) => (Goal::Outcome(write), Vec::new()),
             _ => {
-                self.asks.push(Ask::Write { admitted, request });
+                self.actions.push(Action::Write { admitted, request });
                 return Ok(());
             }
         };
         let mut at_least = Context::default();
-        for token in tokens.iter().filter(|_| !turn.mutant(Mutant::SessionIgnored)) {
-            let context = sight.opened(target, token)?;
+        for token in tokens.iter().filter(|_| !ctx.mutant(Mutant::SessionIgnored)) {
+            let context = cluster_view.verify_context_token(target, token)?;
             at_least.seen.join(&context.seen);
             at_least.stamp = at_least.stamp.max(context.stamp);
         }
@@ -160,41 +178,60 @@ impl Coordinator {
             let reason = "queries need a lattice keyspace with a replicated type".to_owned();
             return Err(Problem::InvalidArgument { field: "path", reason });
         }
-        let is_hot = self.hot_keys.is_read_often(turn.now, target, turn.config.shared_reads_per_s);
-        self.asks.push(Ask::Read { admitted, goal, at_least, is_hot });
+        let is_hot = self.hot_keys.is_read_often(ctx.now, target, ctx.config.shared_reads_per_s);
+        self.actions.push(Action::Read { admitted, goal, at_least, is_hot });
         Ok(())
     }
 
-    /// Tells whoever asked, be it a page of a scan.
-    pub(crate) fn answer(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, outcome: Outcome) {
-        let Origin::Scan { page, place } = origin else { return origin.answer(turn, sight, outcome) };
-        turn.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
-        self.item_got(turn, sight, page, place, outcome);
+    /// Delivers the outcome to the request's origin, which may be a scan page.
+    pub(crate) fn answer(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        outcome: Outcome,
+    ) {
+        let Origin::Scan { page, place } = origin else { return origin.answer(ctx, cluster_view, outcome) };
+        ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
+        self.on_item_outcome(ctx, cluster_view, page, place, outcome);
     }
 
-    fn refuse(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, problem: Problem) {
-        self.answer(turn, sight, origin, Outcome::Failed(problem));
+    fn refuse(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        problem: Problem,
+    ) {
+        self.answer(ctx, cluster_view, origin, Outcome::Failed(problem));
     }
 
-    /// The keys that are asked for most, the hottest first.
+    /// Returns the most requested keys, hottest first.
     pub(crate) fn hot_keys(&self, now: Millis) -> Vec<HotKeyView> {
         self.hot_keys.top(now)
     }
 }
 
-/// Takes a request on if it is sound, in time, and there is room. Answers its cost and its deadline.
-fn take_on(turn: &mut Turn, sight: &Sight, request: &Request) -> Result<(u32, Millis), Problem> {
+/// Admits a request if it is valid, has not expired and the node has capacity. Returns its cost and deadline.
+fn check_admission(
+    ctx: &mut StepContext,
+    cluster_view: &ClusterView,
+    request: &Request,
+) -> Result<(u32, Millis), Problem> {
     check::check(request)?;
-    let (now, config) = (turn.now, turn.config);
-    let patience = request.timeout_ms.unwrap_or(config.timeout_ms).clamp(1, config.timeout_ms_max);
-    let patience =
-        sight.membership.patience_left(request.until, patience).inspect_err(|_| turn.counters.late += 1)?;
+    let (now, config) = (ctx.now, ctx.config);
+    let timeout = request.timeout_ms.unwrap_or(config.timeout_ms).clamp(1, config.timeout_ms_max);
+    let timeout = cluster_view
+        .membership
+        .timeout_left(request.until, timeout)
+        .inspect_err(|_| ctx.counters.late += 1)?;
     let cost = load::cost(&request.operation);
-    turn.load().admit(now, cost, config).inspect_err(|_| turn.counters.shed += 1)?;
-    Ok((cost, now.after(patience)))
+    ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
+    Ok((cost, now.after(timeout)))
 }
 
-/// Whether this node, or one that is linked, does not speak protocol 4.
-fn knows_older_member(sight: &Sight) -> bool {
-    sight.config.protocol < Protocol::V4 || sight.membership.linked().any(|node| !sight.speaks_v4(node))
+/// Returns whether this node or a connected peer does not support protocol version 4.
+fn has_pre_v4_member(cluster_view: &ClusterView) -> bool {
+    cluster_view.config.protocol < Protocol::V4
+        || cluster_view.membership.linked().any(|node| !cluster_view.speaks_v4(node))
 }

@@ -1,16 +1,16 @@
-//! What a reader of many keys is shown.
+//! Builds the pages that a scan returns to the client.
 //!
 //! ```text
 //!   request ─▶ checks ─▶ a range of storage keys ─▶ (scan) ─▶ states ─▶ views ────────────────────────▶ a page
-//!                                                                └ replicas differ, or a plugin is to be asked ─▶ a get of that key
+//!                                                                └ replicas differ, or a plugin is needed ─▶ a get of that key
 //! ```
 //!
-//! A page begins so many gets at most; it ends before the next key that would need one. Keys in which replicas differ are repaired
-//! behind the page. In: a checked request, what was found, outcomes of gets. Out: one
-//! page. Absent: which keys there are (`scan`).
+//! The `scan` component finds the keys. A page starts at most `GETS_MAX` gets, and ends before the next key
+//! that would need another. Keys on which replicas differ are repaired in the background.
 
-use super::{Ask, Coordinator};
+use super::{Action, Coordinator};
 use crate::catalog::KeyspaceEntry;
+use crate::cluster_view::ClusterView;
 use crate::id::{Millis, OpId};
 use crate::key::{self, SortRange};
 use crate::origin::Origin;
@@ -21,24 +21,23 @@ use crate::request::{
     Segment, Show, Sloppiness, Want,
 };
 use crate::ring::Slot;
-use crate::scan::{Ended, Found, Held, Range, Wanted};
-use crate::sight::Sight;
+use crate::scan::{Ended, Found, Held, Range, ScanRequest};
+use crate::step::StepContext;
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::Turn;
 use crate::version::{BadToken, KeyState};
-use crate::view::{self, Shown, View};
+use crate::view::{self, View, ViewStep};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Gets that one page may begin.
+/// The maximum number of gets that one page may start.
 const GETS_MAX: usize = 64;
 
-/// A scan that was checked.
-pub(super) struct Asked {
+/// A validated scan request.
+pub(super) struct ValidatedScan {
     pub(super) entry: Arc<KeyspaceEntry>,
-    /// Empty: the whole keyspace.
+    /// The partition key, or empty to scan the whole keyspace.
     pub(super) partition: Bytes,
     pub(super) scan: Scan,
     pub(super) level: Level,
@@ -46,72 +45,78 @@ pub(super) struct Asked {
     pub(super) deadline: Millis,
 }
 
-/// Pages that are being made.
+/// The pages in progress.
 pub(crate) type ScanPages = BTreeMap<OpId, Page>;
 
-/// One of them.
+/// A scan page in progress.
 pub(crate) struct Page {
     origin: Origin,
     entry: Arc<KeyspaceEntry>,
-    /// Where the partition key is; None: the whole keyspace is read.
-    alone: Option<Bytes>,
-    /// What was left of the scan when the page began.
+    /// The storage key of the bare partition key, or `None` when scanning the whole keyspace.
+    partition_start: Option<Bytes>,
+    /// The part of the scan that remained when this page started.
     range: Range,
     is_bare: bool,
     level: Level,
     wall: Millis,
     deadline: Millis,
-    /// What of the range comes after the page; None: nothing.
+    /// The part of the range that follows this page, if any.
     rest: Option<Range>,
-    /// Those that are being got say nothing yet.
+    /// The page's contents. An item has no result while its get is in flight.
     pieces: Vec<Piece>,
-    /// Gets that were begun and have not ended, and one for the page itself.
+    /// The number of gets in flight, plus one for the page itself.
     awaited: usize,
     counts: Counts,
 }
 
 impl Page {
-    /// The page ends before this key.
+    /// Ends the page before this key.
     fn end_before(&mut self, storage_key: &Bytes) {
         let mut rest = self.range.clone();
-        rest.go_to(if rest.backwards { storage_key::after(storage_key) } else { storage_key.clone() });
+        rest.advance_to(if rest.backwards { storage_key::after(storage_key) } else { storage_key.clone() });
         self.rest = Some(rest);
     }
 }
 
-/// What can be judged of a scan alone.
+/// Validates the parts of a scan that do not depend on the keyspace.
 pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     let invalid = |field, reason: String| Err(Problem::InvalidArgument { field, reason });
     if !(1..=SCAN_KEYS_MAX).contains(&scan.limit) {
-        return invalid("limit", format!("must be 1 to {SCAN_KEYS_MAX}, is {}", scan.limit));
+        return invalid("limit", format!("must be 1 to {SCAN_KEYS_MAX}, got {}", scan.limit));
     }
     if let Show::Values { bytes_max } = scan.show
         && !(1..=SCAN_BYTES_MAX).contains(&bytes_max)
     {
-        return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, is {bytes_max}"));
+        return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, got {bytes_max}"));
     }
     let Segment { index, count } = scan.segment;
     if index >= count || count > SCAN_SEGMENTS_MAX {
         return invalid(
             "segment",
-            format!("is {index} of {count}; they count from 0, {SCAN_SEGMENTS_MAX} at most"),
+            format!(
+                "got segment {index} of {count}; segments are numbered from 0, and there can be at most \
+                 {SCAN_SEGMENTS_MAX}"
+            ),
         );
     }
     if count > 1 && !partition.is_empty() {
         return invalid(
             "segments",
-            "only a whole keyspace has segments; divide a partition by sort keys".into(),
+            "only a whole-keyspace scan can be segmented; split a partition by sort key instead".into(),
         );
     }
     if scan.backwards && scan.show == Show::KeptCounts {
-        return invalid("backwards", "kept counts have no order".into());
+        return invalid("backwards", "stored counts have no order".into());
     }
     let is_whole = scan.sort == Default::default() && !scan.backwards;
     if partition.is_empty() && !is_whole {
-        return invalid("key", "say which partition: only in one there are sort keys and a way back".into());
+        return invalid("key", "sort keys and backward scans require a partition key".into());
     }
     if !key::parts(partition).1.is_empty() {
-        return invalid("key", "must be a partition key alone; say which sort keys beside it".into());
+        return invalid(
+            "key",
+            "must be a partition key without a sort key; give the sort key range separately".into(),
+        );
     }
     if scan.sort.is_empty() && scan.sort.from != scan.sort.to {
         return invalid("sort_to", "the range ends before it begins".into());
@@ -119,7 +124,7 @@ pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
     super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
 }
 
-/// The storage keys of a checked segment: from, inclusive, and to, exclusive.
+/// Returns the half-open range of storage keys for a validated segment.
 fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Bytes, Bytes) {
     let edge = |index: u32| u64::from(index) * u64::from(SCAN_SEGMENTS_MAX) / u64::from(count);
     let objects = |slot: u64| storage_key::object_range(entry.id, Slot(slot as u16));
@@ -127,32 +132,42 @@ fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Byte
 }
 
 impl Coordinator {
-    /// A checked scan.
-    pub(super) fn scan(&mut self, turn: &mut Turn, sight: &Sight, origin: Origin, asked: Asked) {
-        let Asked { entry, partition, scan, level, need, deadline } = asked;
+    /// Starts a page of a validated scan.
+    pub(super) fn scan(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        asked: ValidatedScan,
+    ) {
+        let ValidatedScan { entry, partition, scan, level, need, deadline } = asked;
         if scan.sort.is_empty() {
             let reply = ScanReply { sort: scan.sort, ..ScanReply::default() };
-            return self.answer(turn, sight, origin, Outcome::Scanned(reply));
+            return self.answer(ctx, cluster_view, origin, Outcome::Scanned(reply));
         }
-        let alone = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
-        let (from, to) = match &alone {
-            Some(alone) => scan.sort.storage_keys(alone),
+        let partition_start = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
+        let (from, to) = match &partition_start {
+            Some(partition_start) => scan.sort.storage_keys(partition_start),
             None => objects_of(&entry, scan.segment),
         };
         let mut range = Range { from, to, backwards: scan.backwards };
         if let Some(token) = &scan.page {
-            match sight.keyspaces.sealer().open_place(entry.id, token) {
-                Ok(place) if range.reaches(&place) => range.go_to(place),
-                Err(BadToken::UnknownSeal) => return self.refuse(turn, sight, origin, Problem::UnknownSeal),
+            match cluster_view.keyspaces.token_signer().verify_page_token(entry.id, token) {
+                Ok(place) if range.reaches(&place) => range.advance_to(place),
+                Err(BadToken::UnknownKey) => {
+                    return self.refuse(ctx, cluster_view, origin, Problem::UnknownSeal);
+                }
                 Ok(_) | Err(_) => {
-                    let reason = "is no page of this scan; give back what the page before it said".to_owned();
+                    let reason =
+                        "not a page token of this scan; pass the token that the previous page returned"
+                            .to_owned();
                     let problem = Problem::InvalidArgument { field: "page", reason };
-                    return self.refuse(turn, sight, origin, problem);
+                    return self.refuse(ctx, cluster_view, origin, problem);
                 }
             }
         }
-        let (wall, page) = (sight.membership.wall_time(turn.now), turn.op());
-        let wanted = Wanted {
+        let (wall, page) = (cluster_view.membership.wall_time(ctx.now), ctx.op());
+        let wanted = ScanRequest {
             entry: entry.clone(),
             range: range.clone(),
             limit: scan.limit as usize,
@@ -165,7 +180,7 @@ impl Coordinator {
         let made = Page {
             origin,
             entry,
-            alone,
+            partition_start,
             range,
             is_bare: scan.is_bare,
             level,
@@ -177,18 +192,24 @@ impl Coordinator {
             counts,
         };
         self.pages.insert(page, made);
-        self.asks.push(Ask::Scan(page, wanted));
+        self.actions.push(Action::Scan(page, wanted));
     }
 
-    /// Which keys there are is known.
-    pub(crate) fn page_found(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, ended: Ended) {
+    /// Handles the keys found for a page, and starts gets for those that need one.
+    pub(crate) fn page_found(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        ended: Ended,
+    ) {
         let Some(mut page) = self.pages.remove(&op) else { return };
         let (found, differing) = match ended {
             Ended::Page { found, counts, differing, rest } => {
                 (page.rest, page.counts) = (rest, counts);
                 (found, differing)
             }
-            Ended::Failed(problem) => return self.refuse(turn, sight, page.origin, problem),
+            Ended::Failed(problem) => return self.refuse(ctx, cluster_view, page.origin, problem),
         };
         let mut gets = Vec::new();
         page.pieces.reserve(found.len());
@@ -196,11 +217,12 @@ impl Coordinator {
             let (storage_key, held) = match found {
                 Found::Key(storage_key, held) => (storage_key, held),
                 Found::Values(rows) => {
-                    let (keyspace, seal_key) = (page.entry.id, sight.keyspaces.sealer().key());
+                    let (keyspace, signing_key) =
+                        (page.entry.id, cluster_view.keyspaces.token_signer().key());
                     page.pieces.push(Piece::Values(LoneValues {
                         rows,
                         keyspace,
-                        seal_key,
+                        signing_key,
                         is_bare: page.is_bare,
                     }));
                     continue;
@@ -209,10 +231,10 @@ impl Coordinator {
             let Some(key) = storage_key::into_key(storage_key) else { continue };
             let target = || Target::new(page.entry.clone(), &key);
             let reply = match &held {
-                Held::State(state) => Self::shown_at_once(sight, &target(), state, page.wall),
-                Held::Unsaid | Held::Apart => None,
+                Held::State(state) => Self::immediate_reply(cluster_view, &target(), state, page.wall),
+                Held::NotRequested | Held::NeedsGet => None,
             };
-            if reply.is_none() && !matches!(held, Held::Unsaid) {
+            if reply.is_none() && !matches!(held, Held::NotRequested) {
                 if gets.len() >= GETS_MAX {
                     page.end_before(&target().storage_key);
                     break;
@@ -231,21 +253,22 @@ impl Coordinator {
                 Want::Resolved,
             );
         }
-        self.asks.push(Ask::PageGoesOn(op));
+        self.actions.push(Action::PollPage(op));
         for target in
             differing.into_iter().filter_map(|storage_key| Target::at(page.entry.clone(), storage_key))
         {
             if gets.iter().all(|(_, key)| *key != target.key) {
-                self.repair(turn, sight, &page, target);
+                self.repair(ctx, cluster_view, &page, target);
             }
         }
         self.pages.insert(op, page);
     }
 
-    /// A get at all replicas within reach repairs those that lag. The get is of no page, so nobody waits for it.
-    fn repair(&mut self, turn: &mut Turn, sight: &Sight, page: &Page, target: Target) {
-        let level = Level::Count(sight.count_reachable(sight.primaries(&target)).max(1));
-        self.get(page, Origin::Scan { page: turn.op(), place: 0 }, target.key, level, Want::Siblings);
+    /// Triggers read repair with a get at all reachable replicas. The get belongs to no page, so its result
+    /// is discarded.
+    fn repair(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, page: &Page, target: Target) {
+        let level = Level::Count(cluster_view.count_reachable(cluster_view.primaries(&target)).max(1));
+        self.get(page, Origin::Scan { page: ctx.op(), place: 0 }, target.key, level, Want::Siblings);
     }
 
     fn get(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, want: Want) {
@@ -259,45 +282,53 @@ impl Coordinator {
             retry_of_ms_ago: None,
             operation: Operation::Get { want, at_least: Vec::new() },
         };
-        self.asks.push(Ask::Get { origin, request, deadline: page.deadline });
+        self.actions.push(Action::Get { origin, request, deadline: page.deadline });
     }
 
-    /// What a get would answer whose replicas hold this; None: it would ask a plugin, or have more to do.
-    fn shown_at_once(sight: &Sight, target: &Target, state: &KeyState, wall: Millis) -> Option<GetReply> {
+    /// Returns the reply that a get would give for this state, or `None` if it needs a plugin call or other
+    /// work.
+    fn immediate_reply(
+        cluster_view: &ClusterView,
+        target: &Target,
+        state: &KeyState,
+        wall: Millis,
+    ) -> Option<GetReply> {
         if matches!(state, KeyState::Lattice(fragments) if fragments.unjoined().next().is_some()) {
             return None;
         }
-        let Shown::Now(View { presence, siblings, resolution }) =
+        let ViewStep::Ready(View { presence, siblings, resolution }) =
             view::view(target, &state.live_at(wall), Want::Resolved)
         else {
             return None;
         };
-        let context = sight.token_of_all(target, state);
+        let context = cluster_view.context_token_for_state(target, state);
         Some(GetReply { presence, siblings, context, resolution, acks: Acks::default() })
     }
 
-    /// A get that a page has begun has ended.
-    pub(super) fn item_got(
+    /// Records the outcome of a get that a page started.
+    pub(super) fn on_item_outcome(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         op: OpId,
         place: usize,
         outcome: Outcome,
     ) {
         let Some(page) = self.pages.get_mut(&op) else { return };
-        let Piece::Item(item) = &mut page.pieces[place] else { unreachable!("only items are got") };
+        let Piece::Item(item) = &mut page.pieces[place] else {
+            unreachable!("gets are started only for items")
+        };
         item.got = match outcome {
             Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply }).into()),
             Outcome::Failed(problem) => Some(Err(problem).into()),
-            // Nothing else answers a get.
+            // A get has no other outcomes.
             Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
         };
-        self.page_goes_on(turn, sight, op);
+        self.poll_page(ctx, cluster_view, op);
     }
 
-    /// Answers once nothing of the page is awaited.
-    pub(crate) fn page_goes_on(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
+    /// Counts one pending step of the page as done, and replies after the last.
+    pub(crate) fn poll_page(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(page) = self.pages.get_mut(&op) else { return };
         page.awaited -= 1;
         if page.awaited > 0 {
@@ -328,13 +359,14 @@ impl Coordinator {
         }
         pieces.truncate(fitting);
         let mut reply = ScanReply { pieces, counts: page.counts, ..ScanReply::default() };
-        if let Some(alone) = &page.alone {
+        if let Some(alone) = &page.partition_start {
             let (first, end) =
                 (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));
             reply.sort = SortRange::of_storage_keys(alone, (first.min(end), first.max(end)));
         }
-        reply.next =
-            page.rest.map(|rest| sight.keyspaces.sealer().seal_place(page.entry.id, rest.beginning()));
-        self.answer(turn, sight, page.origin, Outcome::Scanned(reply));
+        reply.next = page.rest.map(|rest| {
+            cluster_view.keyspaces.token_signer().sign_page_token(page.entry.id, rest.beginning())
+        });
+        self.answer(ctx, cluster_view, page.origin, Outcome::Scanned(reply));
     }
 }

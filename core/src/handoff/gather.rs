@@ -1,21 +1,21 @@
-//! A stand-in's view of a key: the join of the hints that it keeps for the key's primaries.
+//! A fallback replica's state of a key, which is the join of the hints that it stores for the key's
+//! primaries.
 //!
-//! In: a key, and who wants to know. Out: that state, to a coordinator's read, a peer, or an active
-//! key. Absent: who asks a stand-in, and when.
+//! The result goes to a read that this node coordinates, to a peer's read, or to an active key.
 
-use super::{Ask, Hints, Task, record};
+use super::{Action, Hints, Task, record};
 use crate::event::{Effect, Record, StorageFailure};
 use crate::id::{NodeId, OpId};
 use crate::placement::Placement;
+use crate::step::StepContext;
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::Turn;
 use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
 
-/// Who wants the state.
+/// The recipient of a gathered state.
 pub(crate) enum Recipient {
-    /// An active key, by its name in that map.
+    /// An active key, by its key in the replica's map.
     Active(Bytes),
     /// A read that this node coordinates.
     Read(OpId),
@@ -23,7 +23,7 @@ pub(crate) enum Recipient {
     Peer { to: NodeId, op: OpId, unless: Option<Digest> },
 }
 
-/// Hints being read.
+/// The reads of one key's hints that are in progress.
 pub(super) struct Gather {
     left: usize,
     state: KeyState,
@@ -32,36 +32,42 @@ pub(super) struct Gather {
     object: Bytes,
 }
 
-/// The name under which a stand-in's copy of a key is active: no object's.
-pub(crate) fn stand_in_key(target: &Target, primaries: &[NodeId]) -> Bytes {
+/// Returns the key under which a fallback replica's copy is active. It never equals an object's storage key.
+pub(crate) fn fallback_key(target: &Target, primaries: &[NodeId]) -> Bytes {
     storage_key::hint(primaries.first().copied().unwrap_or(NodeId(0)), &target.storage_key)
 }
 
 impl Hints {
-    /// Reads what is kept of a key as hints.
-    pub(crate) fn gather(&mut self, turn: &mut Turn, place: &Placement, target: &Target, wanted: Recipient) {
+    /// Reads and joins the hints of a key.
+    pub(crate) fn gather(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        target: &Target,
+        wanted: Recipient,
+    ) {
         let primaries = place.ring.primaries(target.token, target.n());
-        let gather = turn.op();
+        let gather = ctx.op();
         let state = KeyState::empty(target.entry.settings.policy.kind());
         let object = target.storage_key.clone();
-        let active = stand_in_key(target, primaries);
+        let active = fallback_key(target, primaries);
         if !matches!(wanted, Recipient::Active(_))
             && let Some(loaded) = place.copies.state(&active).cloned()
         {
-            return self.asks.push(Ask::Gathered(wanted, Ok(loaded)));
+            return self.actions.push(Action::Gathered(wanted, Ok(loaded)));
         }
         let left = primaries.len();
         self.gathers.insert(gather, Gather { left, state, failed: None, wanted, object });
         for &primary in primaries.iter() {
-            let ticket = self.tasks.ticket(turn, Task::Part(gather));
-            turn.effects.push(Effect::Read { ticket, key: storage_key::hint(primary, &target.storage_key) });
+            let ticket = self.tasks.ticket(ctx, Task::Part(gather));
+            ctx.effects.push(Effect::Read { ticket, key: storage_key::hint(primary, &target.storage_key) });
         }
     }
 
-    /// A hint of them has been read.
+    /// Joins one hint that was read, and reports the result after the last one.
     pub(super) fn part_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         gather: OpId,
         result: Result<Option<Record>, StorageFailure>,
     ) {
@@ -77,9 +83,9 @@ impl Hints {
         };
         match part {
             Ok(None) => {}
-            // A reused dot is reported where it comes in.
+            // A reused dot is reported when the state is received.
             Ok(Some(state)) if state.kind() == entry.state.kind() => drop(entry.state.sync(&state)),
-            Ok(Some(_)) => entry.failed = Some("a hint is of another kind of keyspace".to_owned()),
+            Ok(Some(_)) => entry.failed = Some("hint does not match the keyspace's policy".to_owned()),
             Err(reason) => entry.failed = Some(reason),
         }
         if entry.left > 0 {
@@ -91,10 +97,10 @@ impl Hints {
         let result = match failed {
             None => Ok(state),
             Some(reason) => {
-                turn.corrupt_record(object, reason.clone());
+                ctx.corrupt_record(object, reason.clone());
                 Err(reason)
             }
         };
-        self.asks.push(Ask::Gathered(wanted, result));
+        self.actions.push(Action::Gathered(wanted, result));
     }
 }

@@ -1,4 +1,4 @@
-//! Hinted handoff, told through the door of a cluster of five: three primaries and two that stand in.
+//! Scenario tests of hinted handoff in a cluster of five: three primaries and two fallback replicas.
 
 use super::*;
 use crate::Node;
@@ -8,13 +8,13 @@ use crate::id::{ActorId, ClientTicket, Dot, KeyspaceId, RequestId, Ticket};
 use crate::message::{Message, Refusal};
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness, Want};
 use crate::ring::{PlanVersion, token};
-use crate::story::*;
+use crate::scenario::*;
 use crate::version::{KeyState, Register, Stamp, codec};
 use std::collections::BTreeSet;
 
 const KEY: &[u8] = b"key";
 
-/// A cluster, and its nodes in the order of the walk of the key.
+/// A cluster, and its nodes in the order of the key's preference list.
 pub(crate) struct Scene {
     pub(crate) cluster: Cluster,
     pub(crate) walk: Vec<usize>,
@@ -39,14 +39,14 @@ impl Scene {
     }
 
     pub(crate) fn id(&self, place: usize) -> NodeId {
-        self.cluster.nodes[self.walk[place]].desk.config.node
+        self.cluster.nodes[self.walk[place]].node_services.config.node
     }
 
     fn object() -> Bytes {
         storage_key::object(Scene::keyspace(), KEY)
     }
 
-    /// It hears nothing and says nothing.
+    /// Cuts a node off from the network without notifying its peers.
     fn silence(&mut self, place: usize) {
         self.cluster.isolate(self.walk[place]);
     }
@@ -55,14 +55,16 @@ impl Scene {
         let node = self.walk[place];
         let others: Vec<usize> = (0..self.cluster.nodes.len()).filter(|other| *other != node).collect();
         for other in others.into_iter().filter(|other| !self.down.contains(other)) {
-            let (peer, there) =
-                (self.cluster.nodes[node].desk.config.node, self.cluster.nodes[other].desk.config.node);
+            let (peer, there) = (
+                self.cluster.nodes[node].node_services.config.node,
+                self.cluster.nodes[other].node_services.config.node,
+            );
             self.cluster.queue.push_back((other, Event::Link { peer, up }));
             self.cluster.queue.push_back((node, Event::Link { peer: there, up }));
         }
     }
 
-    /// As [`Scene::silence`], and everybody knows.
+    /// Like [`Scene::silence`], but also takes the node's connections down.
     pub(crate) fn down(&mut self, place: usize) {
         self.silence(place);
         self.link(place, false);
@@ -75,14 +77,14 @@ impl Scene {
         self.down.remove(&node);
         let down = &self.down;
         let back = |a: usize, b: usize| a == node && !down.contains(&b);
-        self.cluster.cut.retain(|(from, to)| !(back(*from, *to) || back(*to, *from)));
+        self.cluster.blocked_links.retain(|(from, to)| !(back(*from, *to) || back(*to, *from)));
         self.link(place, true);
         self.cluster.run();
     }
 
-    /// Some seconds go by.
+    /// Advances time by four seconds.
     pub(crate) fn time(&mut self) {
-        (0..40).for_each(|_| self.cluster.pass(100));
+        (0..40).for_each(|_| self.cluster.advance(100));
     }
 
     fn put(&mut self, place: usize, level: Level, value: &str, basis: Basis) -> Outcome {
@@ -111,7 +113,7 @@ impl Scene {
         self.cluster.nodes.iter().map(|node| node.hints.totals().0).sum()
     }
 
-    /// What a primary's own disk holds.
+    /// Returns the state on a primary's own disk.
     fn copy(&self, place: usize) -> Option<KeyState> {
         let record = self.cluster.disks[self.walk[place]].get(&Scene::object())?;
         Some(codec::state(record).unwrap())
@@ -149,7 +151,7 @@ impl Scene {
         self.cluster.outcomes.remove(&ticket).expect("answered at once")
     }
 
-    /// The process of a node ends, and another begins on its disk.
+    /// Restarts a node on the same disk.
     pub(crate) fn restart(&mut self, place: usize) {
         self.cluster.boot(self.walk[place]);
     }
@@ -166,7 +168,7 @@ fn put(value: &'static str) -> Operation {
 }
 
 #[test]
-fn a_stand_in_keeps_it_for_a_primary_that_is_down_and_brings_it_home() {
+fn a_fallback_stores_a_hint_for_a_primary_that_is_down_and_replays_it() {
     for policy in [Policy::Siblings, Policy::Lww, Policy::Lattice(named("join"))] {
         let mut scene = Scene::new(5, policy);
         scene.down(2);
@@ -177,9 +179,9 @@ fn a_stand_in_keeps_it_for_a_primary_that_is_down_and_brings_it_home() {
         expected.sort();
         replicas.sort();
         assert_eq!(replicas, expected);
-        let stand_in = &scene.cluster.nodes[scene.walk[3]];
-        assert!(stand_in.hints.holds(&Scene::object()));
-        let view = stand_in.hints(scene.cluster.now).remove(0);
+        let fallback = &scene.cluster.nodes[scene.walk[3]];
+        assert!(fallback.hints.holds(&Scene::object()));
+        let view = fallback.hints(scene.cluster.now).remove(0);
         assert_eq!((view.target, view.count, view.state), (scene.id(2), 1, HintState::Waiting));
         scene.time();
         assert_eq!((scene.hints_on_disk(), scene.copy(2)), (1, None));
@@ -188,7 +190,7 @@ fn a_stand_in_keeps_it_for_a_primary_that_is_down_and_brings_it_home() {
         assert_eq!((scene.hints_on_disk(), scene.hints_held()), (0, 0));
         assert_eq!(scene.copy(2), scene.copy(0));
         assert!(!scene.cluster.nodes[scene.walk[3]].hints.holds(&Scene::object()));
-        assert!(scene.cluster.notices.contains(&Notice::HintsHome { target: scene.id(2) }));
+        assert!(scene.cluster.notices.contains(&Notice::HintsReplayed { target: scene.id(2) }));
     }
 }
 
@@ -211,9 +213,9 @@ fn a_silent_primary_is_given_up_on_after_a_while_and_counts_once_when_it_speaks_
     let ticket = ClientTicket(500);
     scene.cluster.queue.push_back((node, Event::Client { ticket, request }));
     scene.cluster.run();
-    scene.cluster.pass(150);
-    assert!(!scene.cluster.outcomes.contains_key(&ticket), "patience first");
-    scene.cluster.pass(100);
+    scene.cluster.advance(150);
+    assert!(!scene.cluster.outcomes.contains_key(&ticket), "the coordinator waits for the primaries first");
+    scene.cluster.advance(100);
     match scene.cluster.outcomes.remove(&ticket) {
         Some(Outcome::Wrote(reply)) => assert!(reply.acks.is_sloppy()),
         other => panic!("{other:?}"),
@@ -233,12 +235,12 @@ fn strict_requests_refuse_where_sloppy_ones_go_on() {
     let refused = scene.ask_strictly(0, put("v"));
     assert_eq!(
         refused,
-        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, refilling: 0 })
+        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, rebuilding: 0 })
     );
     let refused = scene.ask_strictly(0, Operation::Get { want: Want::Resolved, at_least: Vec::new() });
     assert_eq!(
         refused,
-        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, refilling: 0 })
+        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, rebuilding: 0 })
     );
     let strict = Settings { sloppy: false, ..Settings::new(Policy::Siblings) };
     let mut scene = Scene::with(5, strict);
@@ -246,14 +248,14 @@ fn strict_requests_refuse_where_sloppy_ones_go_on() {
     let refused = scene.put(0, Level::All, "v", Basis::Blind);
     assert_eq!(
         refused,
-        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, refilling: 0 })
+        Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, rebuilding: 0 })
     );
     let reply = scene.wrote(0, Level::Quorum, "v", Basis::Blind);
     assert!(!reply.acks.is_sloppy());
 }
 
 #[test]
-fn where_no_stand_in_is_left_a_marker_remembers_who_lacks_what() {
+fn where_no_fallback_is_left_a_marker_remembers_who_lacks_what() {
     for (policy, expected) in [
         (Policy::Siblings, vec!["one", "two"]),
         (Policy::Lww, vec!["two"]),
@@ -267,7 +269,7 @@ fn where_no_stand_in_is_left_a_marker_remembers_who_lacks_what() {
         let all = scene.put(0, Level::All, "three", Basis::Blind);
         assert_eq!(
             all,
-            Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, refilling: 0 })
+            Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 2, rebuilding: 0 })
         );
         scene.up(2);
         scene.time();
@@ -282,18 +284,18 @@ fn a_marker_is_kept_for_a_primary_that_does_not_acknowledge() {
     scene.silence(2);
     scene.wrote(0, Level::Quorum, "v", Basis::Blind);
     assert_eq!(scene.hints_on_disk(), 0);
-    scene.cluster.pass(250);
+    scene.cluster.advance(250);
     assert_eq!(scene.hints_on_disk(), 1);
-    // It is not known to be down: what is sent is lost, and tried again.
+    // The primary is not known to be down, so hints are sent, lost and retried.
     scene.time();
     assert_eq!(scene.hints_on_disk(), 1);
-    scene.cluster.cut.clear();
+    scene.cluster.blocked_links.clear();
     (0..4).for_each(|_| scene.time());
     assert_eq!((scene.hints_on_disk(), scene.values(2)), (0, vec!["v".to_owned()]));
 }
 
 #[test]
-fn with_no_primary_in_reach_a_stand_in_coordinates_and_sees_its_own_writes() {
+fn with_no_primary_in_reach_a_fallback_coordinates_and_sees_its_own_writes() {
     for (policy, expected) in [
         (Policy::Siblings, vec!["two"]),
         (Policy::Lww, vec!["two"]),
@@ -301,7 +303,7 @@ fn with_no_primary_in_reach_a_stand_in_coordinates_and_sees_its_own_writes() {
     ] {
         let mut scene = Scene::new(5, policy);
         (0..3).for_each(|place| scene.down(place));
-        // Through the last of the walk, which asks the first that can be reached.
+        // Write through the last node of the preference list, which forwards to the first reachable one.
         let first = scene.wrote(4, Level::Quorum, "one", Basis::Blind);
         assert!(first.acks.is_sloppy());
         assert_eq!(first.acks.replicas.len(), 2);
@@ -319,7 +321,7 @@ fn with_no_primary_in_reach_a_stand_in_coordinates_and_sees_its_own_writes() {
 }
 
 #[test]
-fn a_stand_in_that_has_forgotten_a_key_does_not_claim_its_earlier_writes_of_it() {
+fn a_fallback_that_has_forgotten_a_key_does_not_claim_its_earlier_writes_of_it() {
     let mut scene = Scene::new(5, Policy::Siblings);
     (0..3).for_each(|place| scene.down(place));
     scene.wrote(3, Level::Quorum, "before", Basis::Blind);
@@ -327,20 +329,20 @@ fn a_stand_in_that_has_forgotten_a_key_does_not_claim_its_earlier_writes_of_it()
     scene.time();
     assert_eq!(scene.hints_on_disk(), 0);
     (0..3).for_each(|place| scene.down(place));
-    let stand_in = scene.walk[3];
-    // Dots of other keys lie between.
+    let fallback = scene.walk[3];
+    // Issue dots for other keys in between.
     (0..3).for_each(|_| {
         assert!(
-            scene.cluster.nodes[stand_in]
-                .enter_membership(Millis(0), &mut Effects::new(), |room, turn| room.mint(turn))
+            scene.cluster.nodes[fallback]
+                .enter_membership(Millis(0), &mut Effects::new(), |component, ctx| component.issue_dot(ctx))
                 .is_some()
         )
     });
     scene.wrote(3, Level::Quorum, "after", Basis::Blind);
     (0..3).for_each(|_| {
         assert!(
-            scene.cluster.nodes[stand_in]
-                .enter_membership(Millis(0), &mut Effects::new(), |room, turn| room.mint(turn))
+            scene.cluster.nodes[fallback]
+                .enter_membership(Millis(0), &mut Effects::new(), |component, ctx| component.issue_dot(ctx))
                 .is_some()
         )
     });
@@ -351,14 +353,14 @@ fn a_stand_in_that_has_forgotten_a_key_does_not_claim_its_earlier_writes_of_it()
     for place in 0..3 {
         assert_eq!(scene.values(place), ["before", "after", "and after"]);
     }
-    // While they are held, its dots are one span: contexts stay short.
+    // While the hints are stored, the fallback's dots form one span, so contexts stay short.
     let Some(KeyState::Causal(siblings)) = scene.copy(0) else { panic!() };
     assert_eq!(siblings.seen().spans().len(), 2);
     assert!(scene.cluster.notices.iter().all(|notice| !matches!(notice, Notice::Amnesia { .. })));
 }
 
 #[test]
-fn a_hint_that_comes_home_late_does_not_undo_what_was_written_since() {
+fn a_late_hint_does_not_undo_what_was_written_since() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     let old = scene.wrote(0, Level::All, "old", Basis::Blind);
@@ -373,34 +375,34 @@ fn a_hint_that_comes_home_late_does_not_undo_what_was_written_since() {
 }
 
 #[test]
-fn what_is_stored_while_a_hint_is_on_its_way_home_keeps_it() {
+fn a_hint_that_is_updated_during_its_replay_is_not_removed() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     let first = scene.wrote(0, Level::All, "one", Basis::Blind);
-    // Only the stand-in reaches the primary again, and is not answered yet.
-    let (primary, stand_in) = (scene.walk[2], scene.walk[3]);
-    scene.cluster.cut.remove(&(stand_in, primary));
+    // Only the fallback replica reaches the primary again, and gets no reply yet.
+    let (primary, fallback) = (scene.walk[2], scene.walk[3]);
+    scene.cluster.blocked_links.remove(&(fallback, primary));
     let peer = scene.id(2);
-    scene.cluster.queue.push_back((stand_in, Event::Link { peer, up: true }));
+    scene.cluster.queue.push_back((fallback, Event::Link { peer, up: true }));
     scene.cluster.run();
-    scene.cluster.pass(10);
+    scene.cluster.advance(10);
     assert_eq!((scene.values(2), scene.hints_on_disk()), (vec!["one".to_owned()], 1));
     scene.wrote(0, Level::All, "two", Basis::Context(first.context));
-    // Who is at the other end says so first: nothing that it says of keys counts before.
+    // The primary must identify itself first. Until then its messages about keys are ignored.
     let mut said = Effects::new();
-    let to = scene.cluster.id(stand_in);
+    let to = scene.cluster.id(fallback);
     scene.cluster.nodes[primary]
-        .enter_membership(scene.cluster.now, &mut said, |room, turn| room.gossip_with(turn, to));
+        .enter_membership(scene.cluster.now, &mut said, |component, ctx| component.gossip_with(ctx, to));
     let said = said.into_iter().find_map(|effect| match effect {
         Effect::Send { message, .. } => Some(Event::Message { from: peer, message }),
         _ => None,
     });
-    scene.cluster.queue.push_back((stand_in, said.expect("a digest")));
+    scene.cluster.queue.push_back((fallback, said.expect("a digest")));
     scene.cluster.run();
-    // Now the answer to the first state arrives; the hint is more than that by now.
-    let op = *scene.cluster.nodes[stand_in].hints.leaving.keys().next().expect("one is under way");
+    // Now the reply to the first state arrives, but the hint has grown since.
+    let op = *scene.cluster.nodes[fallback].hints.sending.keys().next().expect("one is under way");
     let message = Message::Replicated { plan: PlanVersion::FIRST, op, result: Ok(()) };
-    scene.cluster.queue.push_back((stand_in, Event::Message { from: peer, message }));
+    scene.cluster.queue.push_back((fallback, Event::Message { from: peer, message }));
     scene.cluster.run();
     assert_eq!(scene.hints_on_disk(), 1);
     scene.up(2);
@@ -447,11 +449,11 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
             "{effects:?}"
         );
     };
-    let (primary, stand_in) = (scene.id(2), scene.id(4));
+    let (primary, fallback) = (scene.id(2), scene.id(4));
     let damaged = Record { head: record.head.slice(1..), body: record.body.clone() };
     refused(send(&mut scene, 3, hint(primary, &damaged)), Refusal::Malformed);
-    refused(send(&mut scene, 3, hint(stand_in, &record)), Refusal::NotStandIn);
-    refused(send(&mut scene, 1, hint(primary, &record)), Refusal::NotStandIn);
+    refused(send(&mut scene, 3, hint(fallback, &record)), Refusal::NotFallback);
+    refused(send(&mut scene, 1, hint(primary, &record)), Refusal::NotFallback);
     let effects = send(&mut scene, 3, hint(primary, &record));
     let (ticket, ops): (Ticket, Vec<WriteOp>) = match &effects[..] {
         [Effect::Write { ticket, ops, .. }] => (*ticket, ops.clone()),
@@ -466,24 +468,24 @@ fn a_hint_is_acknowledged_once_it_is_durable_and_refused_where_it_has_no_busines
         &effects[..],
         [Effect::Send { message: Message::Replicated { result: Ok(()), .. }, .. }]
     ));
-    // A node that has no room left says so, and the write asks the next one.
-    scene.cluster.nodes[scene.walk[4]].desk.config.hint_bytes_max = 10;
+    // A node whose hint storage is full rejects the hint, and the write tries the next one.
+    scene.cluster.nodes[scene.walk[4]].node_services.config.hint_bytes_max = 10;
     refused(send(&mut scene, 4, hint(primary, &record)), Refusal::HintsFull);
     let view = scene.cluster.nodes[scene.walk[4]].hints(now).remove(0);
     assert_eq!((view.count, view.dropped), (0, 1));
 }
 
 #[test]
-fn a_stand_in_without_room_is_passed_over_at_once() {
+fn a_fallback_without_capacity_is_skipped_at_once() {
     let mut scene = Scene::new(5, Policy::Siblings);
-    scene.cluster.nodes[scene.walk[3]].desk.config.hint_bytes_max = 10;
+    scene.cluster.nodes[scene.walk[3]].node_services.config.hint_bytes_max = 10;
     scene.down(2);
     let reply = scene.wrote(0, Level::All, "v", Basis::Blind);
     assert!(reply.acks.replicas.contains(&scene.id(4)));
 }
 
 #[test]
-fn hints_outlive_a_restart_and_go_home_after_it() {
+fn hints_survive_a_restart_and_are_replayed_after_it() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     scene.wrote(0, Level::All, "v", Basis::Blind);
@@ -501,15 +503,15 @@ fn hints_outlive_a_restart_and_go_home_after_it() {
 }
 
 #[test]
-fn hints_that_damage_hides_at_the_start_go_home_once_it_is_given_up() {
+fn hints_hidden_by_damage_at_startup_are_replayed_once_it_is_discarded() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     scene.wrote(0, Level::All, "v", Basis::Blind);
-    // It lies above the damaged block, so it is what remains.
+    // The hint is newer than the damaged block, so it survives.
     let keeper = scene.walk[3];
     scene.cluster.damage[keeper].push(storage_key::hints_all());
     scene.restart(3);
-    assert!(scene.cluster.nodes[keeper].hints.holds(&Scene::object()), "nobody knows");
+    assert!(scene.cluster.nodes[keeper].hints.holds(&Scene::object()), "unreadable hints may be of any key");
     scene.time();
     scene.up(2);
     scene.time();
@@ -520,10 +522,10 @@ fn hints_that_damage_hides_at_the_start_go_home_once_it_is_given_up() {
 #[test]
 fn a_hint_may_be_held_until_those_from_before_the_start_are_counted() {
     let mut scene = Scene::new(3, Policy::Siblings);
-    let config = scene.cluster.nodes[0].desk.config.clone();
+    let config = scene.cluster.nodes[0].node_services.config.clone();
     let ledger = scene.cluster.nodes[0].ledger().clone();
     let identity =
-        crate::boot::Identity::first(crate::boot::Owner::default(), ActorId(1), crate::id::DiskId(1));
+        crate::boot::Identity::first(crate::boot::DiskOwner::default(), ActorId(1), crate::id::DiskId(1));
     let mut node = Node::new(config, identity, ledger, 9);
     assert!(node.hints.holds(&Scene::object()));
     scene.cluster.run();
@@ -546,25 +548,26 @@ fn old_hints_are_given_to_the_other_primaries_and_never_just_dropped() {
     (0..3).for_each(|place| scene.down(place));
     scene.wrote(3, Level::Quorum, "v", Basis::Blind);
     let before = scene.hints_on_disk();
-    let age_ms = scene.cluster.nodes[0].desk.config.hint_age_ms_max;
-    scene.cluster.pass(age_ms + 120_000);
+    let age_ms = scene.cluster.nodes[0].node_services.config.hint_age_ms_max;
+    scene.cluster.advance(age_ms + 120_000);
     scene.time();
-    assert_eq!(scene.hints_on_disk(), before, "nobody else has it");
+    assert_eq!(scene.hints_on_disk(), before, "no other node has the state");
     scene.up(1);
-    scene.cluster.pass(120_000);
+    scene.cluster.advance(120_000);
     scene.time();
     assert!(scene.hints_on_disk() > 0, "one other primary is not all of them");
     scene.up(2);
     (0..30).for_each(|_| scene.time());
     assert_eq!(scene.hints_on_disk(), 0);
     assert_eq!((scene.values(1), scene.values(2)), (vec!["v".to_owned()], vec!["v".to_owned()]));
-    let given_up: u64 = scene.cluster.nodes.iter().map(|node| node.desk.counters.hints_given_up).sum();
+    let given_up: u64 =
+        scene.cluster.nodes.iter().map(|node| node.node_services.counters.hints_given_up).sum();
     assert!(given_up > 0);
-    // A marker's holder has it itself.
+    // The holder of a marker hint has the state itself.
     let mut scene = Scene::new(3, Policy::Siblings);
     scene.down(2);
     scene.wrote(0, Level::Quorum, "v", Basis::Blind);
-    scene.cluster.pass(age_ms + 120_000);
+    scene.cluster.advance(age_ms + 120_000);
     scene.time();
     assert_eq!((scene.hints_on_disk(), scene.values(0)), (0, vec!["v".to_owned()]));
 }
@@ -584,7 +587,7 @@ fn a_hint_that_does_not_decode_is_dropped_and_said_so() {
 }
 
 #[test]
-fn a_read_that_finds_too_few_primaries_asks_those_who_stand_in() {
+fn a_read_that_finds_too_few_primaries_asks_fallback_replicas() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(1);
     scene.down(2);
@@ -613,7 +616,7 @@ fn writes_under_way_are_told_until_every_primary_is_seen_to() {
     let coordinator = scene.walk[0];
     let (here, elsewhere) = (Scene::object(), storage_key::object(Scene::keyspace(), b"b"));
     let both = BTreeSet::from([here.clone(), elsewhere]);
-    assert_eq!(scene.cluster.nodes[coordinator].writes_under_way(&both), BTreeSet::from([here]));
+    assert_eq!(scene.cluster.nodes[coordinator].writes_in_flight(&both), BTreeSet::from([here]));
     scene.time();
-    assert!(scene.cluster.nodes[coordinator].writes_under_way(&both).is_empty());
+    assert!(scene.cluster.nodes[coordinator].writes_in_flight(&both).is_empty());
 }

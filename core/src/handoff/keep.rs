@@ -1,18 +1,18 @@
-//! Hints are kept: states for nodes that cannot be reached, and markers of this node's own copies.
+//! Stores hints: states for unreachable nodes, and marker hints that refer to this node's own copies.
 //!
-//! In: states for nodes that cannot be reached. Out: writes, counted in before they are durable and
-//! acknowledged after. Absent: deciding who needs one, and the writes' own tickets.
+//! These functions return write operations, which the caller submits under its own ticket. A hint is counted
+//! before it is durable, and acknowledged only afterwards.
 
 use super::Hints;
+use super::hint_store::HintId;
 use super::record::{self, Hint};
-use super::shelf::HintId;
 use crate::event::{Record, WriteOp};
 use crate::id::NodeId;
+use crate::step::StepContext;
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::Turn;
 
-/// A hint whose write is under way.
+/// A hint whose write is in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kept {
     target: NodeId,
@@ -20,47 +20,49 @@ pub(crate) struct Kept {
 }
 
 impl Hints {
-    /// Whether there is room for one more hint for `target`; if not, it is counted.
-    fn fits(&mut self, turn: &mut Turn, target: NodeId, of: &Target, size_bytes: u64) -> bool {
-        let shelf = self.shelves.entry(target).or_default();
-        let fits = shelf.has_room(HintId::of(&of.storage_key), size_bytes, turn.config.hint_bytes_max);
+    /// Returns whether one more hint for `target` fits within the size limit. If not, counts it as dropped.
+    fn fits(&mut self, ctx: &mut StepContext, target: NodeId, of: &Target, size_bytes: u64) -> bool {
+        let hint_store = self.stores.entry(target).or_default();
+        let fits =
+            hint_store.has_capacity(HintId::of(&of.storage_key), size_bytes, ctx.config.hint_bytes_max);
         if !fits {
-            shelf.dropped += 1;
-            turn.counters.hints_dropped += 1;
+            hint_store.dropped += 1;
+            ctx.counters.hints_dropped += 1;
         }
         fits
     }
 
-    /// Those of `targets` for which there is room for this state.
-    pub(crate) fn with_room(
+    /// Returns those of `targets` that have capacity for a hint with this state.
+    pub(crate) fn with_capacity_for(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         targets: &[NodeId],
         record: &Record,
     ) -> Vec<NodeId> {
         let size_bytes = size_bytes(of, Some(record));
-        targets.iter().copied().filter(|target| self.fits(turn, *target, of, size_bytes)).collect()
+        targets.iter().copied().filter(|target| self.fits(ctx, *target, of, size_bytes)).collect()
     }
 
-    /// The operations that keep a state for `targets`, and what [`Hints::stored`] is told when they are done.
+    /// Returns the operations that store a hint for each of `targets`, and the values to pass to
+    /// [`Hints::stored`] when they complete.
     pub(crate) fn keep(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         targets: &[NodeId],
         state: Option<&Record>,
     ) -> (Vec<WriteOp>, Vec<Kept>) {
         let id = HintId::of(&of.storage_key);
-        let record = record::record(&Hint { since: turn.now, state: state.cloned() });
+        let record = record::record(&Hint { since: ctx.now, state: state.cloned() });
         let size_bytes = size_bytes(of, state);
         for target in targets {
-            turn.counters.hints_stored += 1;
-            self.shelves.entry(*target).or_default().store(id, size_bytes, turn.now);
+            ctx.counters.hints_stored += 1;
+            self.stores.entry(*target).or_default().store(id, size_bytes, ctx.now);
         }
         if !targets.is_empty() {
-            let at = turn.now.after(turn.config.hint_period_ms);
-            self.wake(turn.timers(), at);
+            let at = ctx.now.after(ctx.config.hint_period_ms);
+            self.wake(ctx.timers(), at);
         }
         let merge = |target: &NodeId| WriteOp::Merge {
             key: storage_key::hint(*target, &of.storage_key),
@@ -70,29 +72,29 @@ impl Hints {
         (targets.iter().map(merge).collect(), targets.iter().map(stored).collect())
     }
 
-    /// The operations that keep markers of a key that this node itself is a primary of.
+    /// Like [`Hints::keep`], for marker hints of a key for which this node is a primary.
     pub(crate) fn keep_markers(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         targets: &[NodeId],
     ) -> (Vec<WriteOp>, Vec<Kept>) {
         let id = HintId::of(&of.storage_key);
         let mut wanted = Vec::new();
         for target in targets {
-            if self.shelves.entry(*target).or_default().wants_marker(id)
-                && self.fits(turn, *target, of, size_bytes(of, None))
+            if self.stores.entry(*target).or_default().wants_marker(id)
+                && self.fits(ctx, *target, of, size_bytes(of, None))
             {
                 wanted.push(*target);
             }
         }
-        self.keep(turn, of, &wanted, None)
+        self.keep(ctx, of, &wanted, None)
     }
 
-    /// A hint is durable, or has failed to be.
+    /// Records that the write of a hint is durable or has failed.
     pub(crate) fn stored(&mut self, Kept { target, id }: Kept) {
-        if let Some(shelf) = self.shelves.get_mut(&target) {
-            shelf.stored(id);
+        if let Some(hint_store) = self.stores.get_mut(&target) {
+            hint_store.stored(id);
         }
     }
 }

@@ -1,25 +1,23 @@
-//! Hinted handoff: what is kept for a node that cannot be reached, and brought home when it can be.
+//! Hinted handoff: stores writes for unreachable primaries, and replays them when those return.
 //!
 //! ```text
-//!   a primary is down or silent ─▶ its stand-in, the next node of the walk, keeps the whole raw
-//!                                  state for it as a hint, durable before it counts     keep
-//!   no stand-in is left         ─▶ the coordinator, a primary itself, keeps a marker
-//!   no primary is reachable     ─▶ a stand-in coordinates; its copy is its hints        gather
-//!   the primary is back         ─▶ hints go home, and are removed once they are durable there   home
+//!   a primary is down or silent ─▶ a fallback replica stores the whole raw state as a hint,
+//!                                  which counts once it is durable                          keep
+//!   no fallback replica is left ─▶ the coordinator, itself a primary, stores a marker hint  keep
+//!   no primary is reachable     ─▶ a fallback replica coordinates, using its hints as state gather
+//!   the primary is back         ─▶ hints are replayed, and removed once durable there       replay
 //! ```
 //!
-//! A hint is never the last word about a key and never older news that wins: it arrives as any
-//! replicated state does and is synced (riak_kv#847). In: states of coordinators, time, answers of
-//! storage and targets. Out: durable hints, and their way home. Absent: who stands in when; that is
-//! the coordinator's.
+//! A replayed hint is merged like any replicated state, so an old hint never overwrites newer data
+//! (riak_kv#847). The request's coordinator, not this module, decides when to use a fallback replica.
 
 mod gather;
-mod home;
+mod hint_store;
 mod keep;
 mod record;
-mod shelf;
+mod replay;
 
-pub(crate) use gather::{Recipient, stand_in_key};
+pub(crate) use gather::{Recipient, fallback_key};
 pub(crate) use keep::Kept;
 pub(crate) use record::fold;
 pub use record::{Hint, hint, record};
@@ -28,227 +26,231 @@ use crate::budget::Budget;
 use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{Millis, NodeId, OpId, Ticket};
 use crate::placement::Placement;
+use crate::step::{self, Component, PageSize, StepContext, Tasks};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{self, Owner, PageSize, Tasks, Turn};
 use crate::version::KeyState;
 use bytes::Bytes;
 use gather::Gather;
-use home::{Delivery, Leaving, PassOf};
-use shelf::{HintId, Shelves};
+use hint_store::{HintId, HintStores};
+use replay::{Delivery, PassId, SentHint};
 use std::collections::BTreeMap;
 
-/// Heads of a page while hints are counted at the start.
+/// The page size for counting the hints at startup.
 const COUNT_RECORDS_MAX: usize = 4_096;
 const COUNT_BYTES_MAX: usize = 4 << 20;
 
-/// All that a node knows of the hints it keeps.
+/// The hinted handoff component: tracks the hints that this node stores, and replays them.
 #[derive(Default)]
 pub(crate) struct Hints {
-    shelves: Shelves,
-    /// Those from before the start are counted.
+    stores: HintStores,
+    /// Whether the hints from before startup have been counted.
     counted: bool,
     is_counting: bool,
-    /// Of those that are being counted some cannot be read.
+    /// Whether some of the hints being counted are unreadable.
     is_damaged: bool,
     passes: BTreeMap<NodeId, Delivery>,
     passes_begun: u64,
-    /// When a target is next looked at.
-    rests: BTreeMap<NodeId, Millis>,
-    leaving: BTreeMap<OpId, Leaving>,
+    /// The earliest time of the next replay pass for each target.
+    next_pass_at: BTreeMap<NodeId, Millis>,
+    sending: BTreeMap<OpId, SentHint>,
     budget: Budget,
     wake_at: Option<Millis>,
     gathers: BTreeMap<OpId, Gather>,
-    /// Hints that their target cannot take in with what it holds, and until when they are not sent again.
+    /// Hints that would exceed the record limit when merged on their target, and the time until which they
+    /// are not resent.
     too_large: BTreeMap<(NodeId, HintId), Millis>,
-    /// What it waits for from storage.
+    /// Pending storage operations.
     tasks: Tasks<Task>,
-    asks: Vec<Ask>,
+    actions: Vec<Action>,
 }
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// Hints from before the start.
+    /// Counts the hints from before startup.
     Count,
-    /// Hints for a target that is back.
-    Page(PassOf),
-    /// One target's hint of a key, of those gathered.
+    /// Reads a page of hints to replay.
+    Page(PassId),
+    /// Reads one target's hint of a key that is being gathered.
     Part(OpId),
-    /// What a marker stands for.
+    /// Reads the local state that a marker hint refers to.
     Own(OpId, Box<Target>),
-    /// Hints that went home.
+    /// Removes hints that were delivered.
     Removed(NodeId, Vec<HintId>),
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Hints;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Hints;
 }
 
-/// What this room wants of others.
-#[expect(clippy::large_enum_variant, reason = "nearly all asks are of the large one")]
-pub(crate) enum Ask {
-    /// Tell whoever wanted to know what this node keeps of a key as hints.
+/// A follow-up action that `Node` carries out for hinted handoff.
+#[expect(clippy::large_enum_variant, reason = "nearly all actions are of the large variant")]
+pub(crate) enum Action {
+    /// Pass the join of this node's hints of a key to its recipient.
     Gathered(Recipient, Result<KeyState, String>),
-    /// These ranges cannot be read.
+    /// Report ranges that cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
-    /// Tell this member the catalog: it lacks a keyspace.
+    /// Send the catalog to this member, which lacks a keyspace.
     TellHead(NodeId),
-    /// All hints for this member were given away, or could not be.
-    LookedThrough(NodeId),
+    /// A replay pass over all hints for this member has finished, whether or not they could be delivered.
+    PassFinished(NodeId),
 }
 
-/// The hints kept for one node, for operators.
+/// The status of the hints stored for one node, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HintView {
-    /// For whom.
+    /// The node that the hints are for.
     pub target: NodeId,
-    /// Keys.
+    /// The number of keys with hints.
     pub count: u64,
-    /// About what they take, on disk and in memory.
+    /// The approximate size of the hints, on disk and in memory.
     pub bytes: u64,
-    /// Age of the oldest, to the minute.
+    /// The age of the oldest hint, to the minute.
     pub oldest_ms: Option<u64>,
-    /// What becomes of them.
+    /// Whether the hints are being replayed.
     pub state: HintState,
-    /// Hints that there was no room for since the start; repair takes over.
+    /// The number of hints dropped since startup because of the size limit. Anti-entropy repairs those keys.
     pub dropped: u64,
 }
 
-/// What becomes of hints.
+/// Whether a target's hints are being replayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HintState {
-    /// For the target to come back.
+    /// The hints are waiting for the target to return.
     Waiting,
-    /// They are on their way.
-    GoingHome,
+    /// The hints are being replayed.
+    Replaying,
 }
 
 impl Hints {
-    /// The hints that this node keeps, by target.
+    /// Returns the status of this node's hints, by target.
     pub(crate) fn views(&self, now: Millis, is_reachable: impl Fn(NodeId) -> bool) -> Vec<HintView> {
-        let view = |(target, shelf): (&NodeId, &shelf::Shelf)| HintView {
+        let view = |(target, hint_store): (&NodeId, &hint_store::HintStore)| HintView {
             target: *target,
-            count: shelf.count(),
-            bytes: shelf.bytes(),
-            oldest_ms: shelf.oldest().map(|oldest| now.since(oldest)),
+            count: hint_store.count(),
+            bytes: hint_store.bytes(),
+            oldest_ms: hint_store.oldest().map(|oldest| now.since(oldest)),
             state: match self.passes.contains_key(target) && is_reachable(*target) {
-                true => HintState::GoingHome,
+                true => HintState::Replaying,
                 false => HintState::Waiting,
             },
-            dropped: shelf.dropped,
+            dropped: hint_store.dropped,
         };
-        let told = |shelf: &shelf::Shelf| !shelf.is_empty() || shelf.dropped > 0;
-        self.shelves.iter().filter(|(_, shelf)| told(shelf)).map(view).collect()
+        let is_reported =
+            |hint_store: &hint_store::HintStore| !hint_store.is_empty() || hint_store.dropped > 0;
+        self.stores.iter().filter(|(_, hint_store)| is_reported(hint_store)).map(view).collect()
     }
 
-    /// Hints kept for all nodes together.
+    /// Returns the number and total size of the hints for all targets.
     pub(crate) fn totals(&self) -> (u64, u64) {
-        let shelves = self.shelves.values();
-        shelves.fold((0, 0), |(count, bytes), shelf| (count + shelf.count(), bytes + shelf.bytes()))
+        let stores = self.stores.values();
+        stores.fold((0, 0), |(count, bytes), hint_store| {
+            (count + hint_store.count(), bytes + hint_store.bytes())
+        })
     }
 
-    /// Whether this node may hold a hint of an object, for whomever. Never false while one is on disk
-    /// or on its way there; true for all until those from before the start are counted.
+    /// Returns whether this node may hold a hint of an object, for any target. Never `false` while one is on
+    /// disk or being written. Always `true` until the hints from before startup are counted.
     pub(crate) fn holds(&self, object: &Bytes) -> bool {
         let id = HintId::of(object);
-        !self.counted || self.shelves.values().any(|shelf| shelf.holds(id))
+        !self.counted || self.stores.values().any(|hint_store| hint_store.holds(id))
     }
 
-    /// Whether it may be keeping any hint at all.
+    /// Returns whether this node may hold any hint.
     pub(crate) fn keeps_any(&self) -> bool {
-        !self.counted || self.shelves.values().any(|shelf| !shelf.is_empty())
+        !self.counted || self.stores.values().any(|hint_store| !hint_store.is_empty())
     }
 
-    /// What it asks of others since this was last called.
-    pub(crate) fn asks(&mut self) -> Vec<Ask> {
-        std::mem::take(&mut self.asks)
+    /// Returns the actions queued since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
-    /// A record that this room had asked for has come, or why not.
+    /// Handles the result of a read that this component started.
     pub(crate) fn read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Part(gather)) => self.part_read(turn, gather, result),
-            Some(Task::Own(op, of)) => self.marker_read(turn, place, op, &of, result),
+            Some(Task::Part(gather)) => self.part_read(ctx, gather, result),
+            Some(Task::Own(op, of)) => self.marker_read(ctx, place, op, &of, result),
             Some(Task::Removed(..) | Task::Count | Task::Page(_)) | None => {}
         }
     }
 
-    /// A page that this room had asked for has come, or why there is none.
+    /// Handles the result of a scan that this component started.
     pub(crate) fn scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Count) => self.count_page(turn, result),
-            Some(Task::Page(pass)) => self.page_read(turn, place, pass, result),
+            Some(Task::Count) => self.count_page(ctx, result),
+            Some(Task::Page(pass)) => self.page_read(ctx, place, pass, result),
             Some(Task::Removed(..) | Task::Part(_) | Task::Own(..)) | None => {}
         }
     }
 
-    /// A write of this room's own is done.
-    pub(crate) fn written(&mut self, turn: &mut Turn, ticket: Ticket, is_ok: bool) {
+    /// Handles the completion of a write that this component submitted.
+    pub(crate) fn written(&mut self, ctx: &mut StepContext, ticket: Ticket, is_ok: bool) {
         if let Some(Task::Removed(target, ids)) = self.tasks.remove(ticket) {
-            self.removed(turn, target, &ids, is_ok);
+            self.removed(ctx, target, &ids, is_ok);
         }
     }
 
-    /// Counts what is kept from before the start; then hints may go home.
-    pub(crate) fn count(&mut self, turn: &mut Turn, from: Option<Bytes>) {
+    /// Counts the hints from before startup, continuing at `from`. Replay begins afterwards.
+    pub(crate) fn count(&mut self, ctx: &mut StepContext, from: Option<Bytes>) {
         let (first, to) = storage_key::hints_all();
         self.is_damaged &= from.is_some();
         let from = from.unwrap_or(first);
         self.is_counting = true;
         let page = PageSize::heads(COUNT_RECORDS_MAX, COUNT_BYTES_MAX);
-        self.tasks.scan(turn, Task::Count, (from, to), page);
+        self.tasks.scan(ctx, Task::Count, (from, to), page);
     }
 
-    /// A page of heads has come.
-    fn count_page(&mut self, turn: &mut Turn, result: Result<ScanPage, StorageFailure>) {
+    /// Counts a page of hint heads.
+    fn count_page(&mut self, ctx: &mut StepContext, result: Result<ScanPage, StorageFailure>) {
         self.is_counting = false;
         let Ok(page) = result else {
-            let at = turn.now.after(turn.config.hint_period_ms);
-            return self.wake(turn.timers(), at);
+            let at = ctx.now.after(ctx.config.hint_period_ms);
+            return self.wake(ctx.timers(), at);
         };
         for (storage_key, Record { head, .. }) in page.entries {
             let Some((target, object)) = storage_key::parse_hint(&storage_key) else { continue };
-            // What does not decode is counted too: it is dropped, and said so, on its way home.
+            // An undecodable hint is counted too. Replay drops and reports it.
             let (size_bytes, since) =
-                record::facts(&head).map_or((0, turn.now), |facts| (facts.size_bytes, facts.since));
-            let shelf = self.shelves.entry(target).or_default();
-            shelf.count_in(HintId::of(&object), size_bytes + object.len() as u64, since);
+                record::header(&head).map_or((0, ctx.now), |facts| (facts.size_bytes, facts.since));
+            let hint_store = self.stores.entry(target).or_default();
+            hint_store.count_in(HintId::of(&object), size_bytes + object.len() as u64, since);
         }
-        // Hints that are newer than the damage may be hidden by it: once it is given up, all are counted again.
+        // The damage may hide newer hints, so all are counted again once the damaged range is discarded.
         self.is_damaged |= !page.damaged.is_empty();
-        self.asks.push(Ask::Damaged(page.damaged.clone()));
-        report_damaged(turn, page.damaged);
+        self.actions.push(Action::Damaged(page.damaged.clone()));
+        report_damaged(ctx, page.damaged);
         match page.next {
-            Some(next) => self.count(turn, Some(next)),
+            Some(next) => self.count(ctx, Some(next)),
             None => {
                 self.counted = !self.is_damaged;
-                let at = if self.counted { turn.now } else { turn.now.after(turn.config.hint_period_ms) };
-                self.wake(turn.timers(), at);
+                let at = if self.counted { ctx.now } else { ctx.now.after(ctx.config.hint_period_ms) };
+                self.wake(ctx.timers(), at);
             }
         }
     }
 }
 
-/// Hints in a damaged range are gone; repair finds what they were for.
-pub(crate) fn report_damaged(turn: &mut Turn, damaged: Vec<(Bytes, Bytes)>) {
+/// Reports ranges of hints that are lost to damage. Anti-entropy repairs their keys.
+pub(crate) fn report_damaged(ctx: &mut StepContext, damaged: Vec<(Bytes, Bytes)>) {
     for (from, to) in damaged {
-        turn.corrupt_record(from, format!("hints up to {} cannot be read", to.escape_ascii()));
+        ctx.corrupt_record(from, format!("hints up to {} cannot be read", to.escape_ascii()));
     }
 }
 
 #[cfg(test)]
-mod door_test;
+mod component_test;
 #[cfg(test)]
 pub(crate) mod handoff_test;

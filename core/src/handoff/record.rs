@@ -1,14 +1,14 @@
-//! The bytes of a hint on disk, and how two of one key fold.
+//! The on-disk format of a hint, and how two hints of one key are merged.
 //!
 //! ```text
 //!   head  format 1 │ 0 marker, 1 state │ since, ms │ bytes of the body │ the state's head
 //!   body  the state's body
 //! ```
 //!
-//! A *marker* says that its holder, a primary itself, has something of a key that the target lacks;
-//! it stands for whatever the holder has when it goes home. So the head of a hint tells its whole
-//! size, and pages of heads are enough to know what is kept. In: states. Out: records, never
-//! trusted when they come back. Absent: for whom and of which key, which is in the storage key.
+//! A *marker* hint has no state. It records that its holder, itself a primary, has something of a key that
+//! the target lacks, and replay sends whatever the holder has by then. The head gives a hint's total size, so
+//! scanning heads is enough to account for all hints. The target and the key are in the storage key. Records
+//! read from disk are validated, never trusted.
 
 use crate::event::Record;
 use crate::id::Millis;
@@ -20,26 +20,26 @@ const FORMAT: u8 = 1;
 const MARKER: u8 = 0;
 const STATE: u8 = 1;
 
-/// A hint.
+/// A decoded hint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hint {
-    /// Since when something of the key has been kept here, by the holder's own clock: for bounds on
-    /// what is kept, never for correctness.
+    /// Since when a hint of the key has been stored here, by the holder's clock. Used only for limits, never
+    /// for correctness.
     pub since: Millis,
-    /// The whole raw state (see [`codec::state`]); None of a marker.
+    /// The whole raw state (see [`codec::state`]), or `None` for a marker hint.
     pub state: Option<Record>,
 }
 
-/// What the head of a hint tells.
+/// The metadata in the head of a hint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Facts {
+pub(super) struct HintHeader {
     pub(super) since: Millis,
     pub(super) is_marker: bool,
-    /// Of the state, head and body.
+    /// The size of the state, head and body together.
     pub(super) size_bytes: u64,
 }
 
-/// The record of a hint.
+/// Encodes a hint.
 pub fn record(hint: &Hint) -> Record {
     let state = hint.state.as_ref();
     let (head, body) = state.map(|state| (&state.head[..], state.body.clone())).unwrap_or_default();
@@ -52,28 +52,28 @@ pub fn record(hint: &Hint) -> Record {
     Record { head: buffer.freeze(), body }
 }
 
-/// The hint of a record.
+/// Decodes a hint.
 pub fn hint(record: &Record) -> Result<Hint, Malformed> {
     let mut reader = Reader::new(record.head.clone());
-    let facts = read_facts(&mut reader)?;
+    let header = read_header(&mut reader)?;
     let rest = reader.take(reader.remaining(), "hint state")?;
-    let body_bytes = facts.size_bytes - rest.len() as u64;
-    match (facts.is_marker, rest.is_empty()) {
-        (true, true) if record.body.is_empty() => Ok(Hint { since: facts.since, state: None }),
+    let body_bytes = header.size_bytes - rest.len() as u64;
+    match (header.is_marker, rest.is_empty()) {
+        (true, true) if record.body.is_empty() => Ok(Hint { since: header.since, state: None }),
         (false, false) if record.body.len() as u64 == body_bytes => {
             let state = Record { head: rest, body: record.body.clone() };
-            Ok(Hint { since: facts.since, state: Some(state) })
+            Ok(Hint { since: header.since, state: Some(state) })
         }
         _ => Err(Malformed("hint body")),
     }
 }
 
-/// What a head alone tells.
-pub(super) fn facts(head: &Bytes) -> Result<Facts, Malformed> {
-    read_facts(&mut Reader::new(head.clone()))
+/// Decodes the metadata of a hint from its head alone.
+pub(super) fn header(head: &Bytes) -> Result<HintHeader, Malformed> {
+    read_header(&mut Reader::new(head.clone()))
 }
 
-fn read_facts(reader: &mut Reader) -> Result<Facts, Malformed> {
+fn read_header(reader: &mut Reader) -> Result<HintHeader, Malformed> {
     if reader.u8("hint format")? != FORMAT {
         return Err(Malformed("hint format"));
     }
@@ -86,10 +86,10 @@ fn read_facts(reader: &mut Reader) -> Result<Facts, Malformed> {
     let body_bytes = reader.varint("hint body")?;
     let head_bytes = reader.remaining() as u64;
     let size_bytes = body_bytes.checked_add(head_bytes).ok_or(Malformed("hint body"))?;
-    Ok(Facts { since, is_marker, size_bytes })
+    Ok(HintHeader { since, is_marker, size_bytes })
 }
 
-/// The join of `fragments_newest_first`: a state beats a marker, states sync, the oldest time stays.
+/// Joins the fragments of a hint: a state wins over a marker, states are synced, and the oldest time is kept.
 pub(crate) fn fold(fragments_newest_first: &[Record]) -> Result<Record, Malformed> {
     let hints = fragments_newest_first.iter().map(hint).collect::<Result<Vec<_>, _>>()?;
     let since = hints.iter().map(|hint| hint.since).min().ok_or(Malformed("fold of nothing"))?;
@@ -105,7 +105,7 @@ pub(crate) fn fold(fragments_newest_first: &[Record]) -> Result<Record, Malforme
         if older.kind() != state.kind() {
             return Err(Malformed("fold of two kinds"));
         }
-        // A reused dot is reported where it comes in; here the newer bytes stay.
+        // A reused dot is reported when the state is received. Here the newer bytes win.
         let _ = state.sync(&older);
     }
     Ok(record(&Hint { since, state: Some(codec::record(&state)) }))
@@ -138,8 +138,8 @@ mod tests {
             let back = hint(&record).unwrap();
             assert_eq!((back.since, back.state.clone()), (Millis(77), state.map(codec::record)));
             let size = back.state.map_or(0, |state| state.head.len() + state.body.len()) as u64;
-            let told = facts(&record.head).unwrap();
-            assert_eq!((told.size_bytes, told.is_marker), (size, state.is_none()));
+            let decoded = header(&record.head).unwrap();
+            assert_eq!((decoded.size_bytes, decoded.is_marker), (size, state.is_none()));
         }
     }
 
@@ -147,8 +147,8 @@ mod tests {
     fn damaged_hints_are_refused() {
         let record = of(77, Some(&state(1)));
         for length in 0..5 {
-            let cut = Record { head: record.head.slice(..length), body: record.body.clone() };
-            assert!(hint(&cut).is_err(), "{length}");
+            let truncated = Record { head: record.head.slice(..length), body: record.body.clone() };
+            assert!(hint(&truncated).is_err(), "{length}");
         }
         assert!(hint(&Record { head: record.head.clone(), body: record.body.slice(1..) }).is_err());
         assert!(hint(&Record { head: of(1, None).head, body: record.body }).is_err());

@@ -1,11 +1,11 @@
-//! Hot keys, told through the node's door.
+//! Tests of hot key handling, driven through `Node::handle`.
 
 use super::*;
 use crate::catalog::{Policy, Settings};
 use crate::event::Event;
 use crate::id::ClientTicket;
 use crate::request::{Basis, Level, Operation, Outcome, Request, Want};
-use crate::story::*;
+use crate::scenario::*;
 
 fn get(level: Level, timeout_ms: u64) -> Request {
     Request {
@@ -20,7 +20,7 @@ fn get(level: Level, timeout_ms: u64) -> Request {
     }
 }
 
-fn ask(cluster: &mut Cluster, node: usize, request: Request) -> ClientTicket {
+fn submit(cluster: &mut Cluster, node: usize, request: Request) -> ClientTicket {
     let ticket = ClientTicket(cluster.next_ticket);
     cluster.next_ticket += 1;
     cluster.queue.push_back((node, Event::Client { ticket, request }));
@@ -38,7 +38,7 @@ fn sharing() -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
     for node in &mut cluster.nodes {
-        node.desk.config.shared_reads_per_s = 0;
+        node.node_services.config.shared_reads_per_s = 0;
     }
     cluster
 }
@@ -48,59 +48,59 @@ fn reads_that_come_together_share_one_flight_after_the_first() {
     let mut cluster = sharing();
     cluster.wrote(1, Level::All, "v", Basis::Blind);
     let tickets: Vec<ClientTicket> =
-        (0..50).map(|_| ask(&mut cluster, 0, get(Level::Quorum, 1_000))).collect();
-    let reads = |cluster: &Cluster| cluster.nodes[0].desk.counters.reads_shared;
+        (0..50).map(|_| submit(&mut cluster, 0, get(Level::Quorum, 1_000))).collect();
+    let reads = |cluster: &Cluster| cluster.nodes[0].node_services.counters.reads_shared;
     cluster.run();
     for ticket in tickets {
         assert_eq!(shown(&mut cluster, ticket), ["v"]);
     }
-    // One flew, one boarded, 48 went with it.
+    // The first read runs alone, the second leads the next flight, and 48 share its result.
     assert_eq!(reads(&cluster), 48);
-    assert_eq!(cluster.nodes[0].reads.under_way(), 0);
+    assert_eq!(cluster.nodes[0].reads.in_flight(), 0);
 }
 
 #[test]
 fn a_read_sees_a_write_that_was_acknowledged_while_an_older_read_was_under_way() {
     let mut cluster = sharing();
     cluster.wrote(1, Level::All, "old", Basis::Blind);
-    // A read looks at its own copy, and cannot reach the others.
+    // A read gets the local copy but cannot reach the other replicas.
     cluster.isolate(0);
-    let older = ask(&mut cluster, 0, get(Level::Quorum, 1_000));
+    let older = submit(&mut cluster, 0, get(Level::Quorum, 1_000));
     cluster.run();
     let context = cluster.get(1, Level::Quorum).context;
     cluster.wrote(1, Level::Quorum, "new", Basis::Context(context));
-    cluster.cut.clear();
-    let newer = ask(&mut cluster, 0, get(Level::Quorum, 1_000));
+    cluster.blocked_links.clear();
+    let newer = submit(&mut cluster, 0, get(Level::Quorum, 1_000));
     cluster.run();
     assert!(!cluster.outcomes.contains_key(&newer), "it waits for the older one");
-    cluster.pass(30);
-    cluster.pass(500);
+    cluster.advance(30);
+    cluster.advance(500);
     shown(&mut cluster, older);
     assert_eq!(shown(&mut cluster, newer), ["new"]);
 }
 
 #[test]
-fn who_waits_for_another_s_read_keeps_its_own_patience() {
+fn a_coalesced_read_keeps_its_own_timeout() {
     let mut cluster = sharing();
     cluster.isolate(0);
-    let flying = ask(&mut cluster, 0, get(Level::All, 5_000));
-    let hasty = ask(&mut cluster, 0, get(Level::All, 100));
-    let patient = ask(&mut cluster, 0, get(Level::All, 8_000));
+    let flying = submit(&mut cluster, 0, get(Level::All, 5_000));
+    let hasty = submit(&mut cluster, 0, get(Level::All, 100));
+    let patient = submit(&mut cluster, 0, get(Level::All, 8_000));
     cluster.run();
-    cluster.pass(100);
+    cluster.advance(100);
     assert!(matches!(
         cluster.outcomes.remove(&hasty),
-        Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 0, refilling: 0 }))
+        Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 0, rebuilding: 0 }))
     ));
     assert!(cluster.outcomes.is_empty());
-    cluster.cut.clear();
-    cluster.pass(4_900);
+    cluster.blocked_links.clear();
+    cluster.advance(4_900);
     assert!(matches!(
         cluster.outcomes.remove(&flying),
-        Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 1, refilling: 0 }))
+        Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 1, rebuilding: 0 }))
     ));
     assert_eq!(shown(&mut cluster, patient), Vec::<String>::new());
-    assert_eq!(cluster.nodes[0].reads.under_way(), 0);
+    assert_eq!(cluster.nodes[0].reads.in_flight(), 0);
 }
 
 #[test]
@@ -108,19 +108,19 @@ fn reads_at_other_levels_do_not_wait_for_one_another() {
     let mut cluster = sharing();
     cluster.wrote(0, Level::All, "v", Basis::Blind);
     cluster.isolate(0);
-    ask(&mut cluster, 0, get(Level::All, 5_000));
-    let one = ask(&mut cluster, 0, get(Level::One, 5_000));
+    submit(&mut cluster, 0, get(Level::All, 5_000));
+    let one = submit(&mut cluster, 0, get(Level::One, 5_000));
     cluster.run();
     assert_eq!(shown(&mut cluster, one), ["v"]);
 }
 
 #[test]
-fn the_hottest_keys_are_listed_with_their_rates_reads_and_writes_apart() {
+fn the_hottest_keys_are_listed_with_separate_read_and_write_rates() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Lww);
     for second in 0..10 {
         for i in 0..20 {
-            ask(&mut cluster, 0, get(Level::One, 100));
+            submit(&mut cluster, 0, get(Level::One, 100));
             if i < 5 {
                 cluster.put(0, Level::One, "v", Basis::Blind);
             }
@@ -144,7 +144,7 @@ fn beyond_the_keyspace_s_limit_a_key_is_refused_with_a_pause_and_others_are_not(
     cluster.keyspace_with("k", settings);
     let ask_20 = |cluster: &mut Cluster| {
         let tickets: Vec<ClientTicket> =
-            (0..20).map(|_| ask(cluster, 0, get(Level::Quorum, 1_000))).collect();
+            (0..20).map(|_| submit(cluster, 0, get(Level::Quorum, 1_000))).collect();
         cluster.run();
         let outcomes = tickets.iter().map(|ticket| cluster.outcomes.remove(ticket).unwrap());
         outcomes.collect::<Vec<Outcome>>()
@@ -158,7 +158,7 @@ fn beyond_the_keyspace_s_limit_a_key_is_refused_with_a_pause_and_others_are_not(
     };
     assert!(outcomes[10..].iter().all(|outcome| (100..=1_000).contains(&pause_ms(outcome))));
     let other = Request { key: Bytes::from_static(b"other"), ..get(Level::Quorum, 1_000) };
-    let ticket = ask(&mut cluster, 0, other);
+    let ticket = submit(&mut cluster, 0, other);
     cluster.run();
     assert!(matches!(cluster.outcomes.remove(&ticket), Some(Outcome::Got(_))));
     cluster.now = cluster.now.after(1_000);

@@ -1,25 +1,24 @@
-//! A bucket for each hot key of a keyspace that limits the rate of its keys.
+//! Per-key rate limiting with one token bucket for each hot key.
 //!
-//! A bucket holds a second's worth of requests and fills at the limit. One that has not been used
-//! for a second is full, as if it were not there, so that only those in use are kept. In: requests
-//! for keys at the top of the sketch. Out: room, or when to come back. Absent: all other keys; no
-//! bucket is needed for what is asked for rarely.
+//! A bucket holds one second of requests and is replenished at the limit. A bucket that was unused for a
+//! second is full, which is equivalent to having none, so only active buckets need to be kept. Only the keys
+//! at the top of the sketch get a bucket.
 
 use crate::id::Millis;
 use crate::request::Problem;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// A request, in the bucket's unit: a limit of one a second brings one unit a millisecond.
+/// The cost of one request, scaled so that a limit of one per second adds one unit per millisecond.
 const REQUEST: u64 = 1_000;
-/// A bucket is full after so long.
+/// The time for an empty bucket to fill.
 const FULL_MS: u64 = 1_000;
-/// Buckets kept; beyond, the one that was used longest ago goes.
+/// The maximum number of buckets. Beyond it, the least recently used one is evicted.
 const BUCKETS_MAX: usize = 256;
-/// The longest pause that a client is told.
+/// The longest retry delay returned to a client.
 const RETRY_MS_MAX: u64 = 1_000;
 
-/// See the head of this file.
+/// The token buckets, by storage key.
 #[derive(Default)]
 pub(super) struct Limits {
     buckets: BTreeMap<Bytes, Bucket>,
@@ -31,17 +30,18 @@ struct Bucket {
 }
 
 impl Limits {
-    /// Room for one request more for this key, of which `asked_per_s` come each second.
+    /// Takes one request from the key's bucket, or fails with a retry delay. `request_rate` is the key's
+    /// current requests per second.
     pub(super) fn take(
         &mut self,
         now: Millis,
         storage_key: &Bytes,
         limit_per_s: u32,
-        asked_per_s: f64,
+        request_rate: f64,
     ) -> Result<(), Problem> {
         let full = u64::from(limit_per_s) * REQUEST;
         if !self.buckets.contains_key(storage_key) {
-            self.make_room(now);
+            self.evict_if_full(now);
         }
         let fresh = || Bucket { level: full, at: now };
         let bucket = match self.buckets.get_mut(storage_key) {
@@ -55,14 +55,14 @@ impl Limits {
             bucket.level = left;
             return Ok(());
         }
-        // Until there is room for one; and as there are more who wait for it, so much the longer.
+        // The delay is the time until one request fits, multiplied by how far demand exceeds the limit.
         let one_ms = (REQUEST - bucket.level).div_ceil(u64::from(limit_per_s).max(1));
-        let crowd = (asked_per_s / f64::from(limit_per_s.max(1))).clamp(1.0, RETRY_MS_MAX as f64);
+        let crowd = (request_rate / f64::from(limit_per_s.max(1))).clamp(1.0, RETRY_MS_MAX as f64);
         let retry_after_ms = ((one_ms as f64 * crowd) as u64).clamp(1, RETRY_MS_MAX) as u32;
         Err(Problem::KeyTooHot { limit_per_s, retry_after_ms })
     }
 
-    fn make_room(&mut self, now: Millis) {
+    fn evict_if_full(&mut self, now: Millis) {
         if self.buckets.len() < BUCKETS_MAX {
             return;
         }
@@ -89,16 +89,16 @@ mod tests {
                 taken += u32::from(limits.take(Millis(ms), &key, 100, 10_000.0).is_ok());
             }
         }
-        // Ten seconds of it, and what the bucket held at first.
+        // Ten seconds at the limit, plus the bucket's initial contents.
         assert_eq!(taken, 100 * 10 + 100 - 1);
     }
 
     #[test]
-    fn the_pause_is_until_there_is_room_and_longer_the_more_wait() {
+    fn the_retry_delay_lasts_until_a_request_fits_and_grows_with_demand() {
         let (mut limits, key) = (Limits::default(), Bytes::from_static(b"key"));
         while limits.take(Millis(0), &key, 10, 10.0).is_ok() {}
-        for (asked_per_s, expected_ms) in [(1.0, 100), (10.0, 100), (50.0, 500), (1e9, 1_000)] {
-            match limits.take(Millis(0), &key, 10, asked_per_s) {
+        for (request_rate, expected_ms) in [(1.0, 100), (10.0, 100), (50.0, 500), (1e9, 1_000)] {
+            match limits.take(Millis(0), &key, 10, request_rate) {
                 Err(Problem::KeyTooHot { limit_per_s: 10, retry_after_ms }) => {
                     assert_eq!(retry_after_ms, expected_ms)
                 }

@@ -1,9 +1,8 @@
-//! Hot keys: which they are, and a limit for each where a keyspace sets one.
+//! Detects hot keys, and enforces a keyspace's per-key rate limit (`key_rate_max`).
 //!
-//! In: what clients ask this node to coordinate. Out: the keys that are asked for most, reads and
-//! writes apart; whether a key is so hot that its reads are worth sharing; refusals beyond
-//! `key_rate_max`. Absent: what sharing is (`reads::flights`). All of it is of bounded size, and
-//! of this node alone: a key has N coordinators.
+//! The coordinator reports every request here. Read and write rates are tracked separately, and decide
+//! whether reads of a key are coalesced (see `reads::flights`). Memory use is bounded. Rates and limits are
+//! per node, and a key has N coordinators.
 
 mod limit;
 mod sketch;
@@ -16,7 +15,7 @@ use limit::Limits;
 use sketch::Sketch;
 use std::collections::BTreeMap;
 
-/// See the head of this file.
+/// Request rates and rate limits for the hottest keys on this node.
 #[derive(Default)]
 pub(crate) struct HotKeys {
     reads: Sketch,
@@ -24,23 +23,23 @@ pub(crate) struct HotKeys {
     limits: Limits,
 }
 
-/// A key that is asked for much.
+/// The request rates of one hot key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HotKeyView {
-    /// Name of its keyspace.
+    /// The keyspace name.
     pub keyspace: String,
     /// The key.
     pub key: Bytes,
-    /// Reads a second that this node coordinates.
+    /// Reads per second that this node coordinates.
     pub reads_per_s: f64,
-    /// Writes a second that this node coordinates.
+    /// Writes per second that this node coordinates.
     pub writes_per_s: f64,
-    /// Its part of all that this node coordinates, 0 to 1.
+    /// The key's fraction of all requests that this node coordinates, from 0 to 1.
     pub share: f64,
 }
 
 impl HotKeys {
-    /// A client asks for a key: counted, refused or not.
+    /// Counts a request and applies the rate limit. Rejected requests count too.
     pub(crate) fn note(&mut self, now: Millis, target: &Target, is_write: bool) -> Result<(), Problem> {
         let sketch = if is_write { &mut self.writes } else { &mut self.reads };
         sketch.note(now, target);
@@ -52,12 +51,12 @@ impl HotKeys {
         self.limits.take(now, &target.storage_key, limit, reads.unwrap_or(0.0) + writes.unwrap_or(0.0))
     }
 
-    /// Whether a key is read at least so often; every key if that is 0.
+    /// Returns whether the key is read at least `per_s` times per second. Always true if `per_s` is 0.
     pub(crate) fn is_read_often(&self, now: Millis, target: &Target, per_s: u32) -> bool {
         per_s == 0 || self.reads.per_s(now, target).is_some_and(|reads| reads >= f64::from(per_s))
     }
 
-    /// The keys that are asked for most, the hottest first.
+    /// Returns the most requested keys, hottest first.
     pub(crate) fn top(&self, now: Millis) -> Vec<HotKeyView> {
         let HotKeys { reads, writes, .. } = self;
         let total = (reads.total_per_s(now) + writes.total_per_s(now)).max(f64::MIN_POSITIVE);

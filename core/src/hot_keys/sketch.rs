@@ -1,38 +1,36 @@
-//! Which keys are asked for most: a count-min sketch of all, and by name the few at the top.
+//! Estimates request rates with a count-min sketch of all keys, and tracks the hottest keys by name.
 //!
-//! Each key adds to one counter in each of four rows, chosen by bits of its token, which is a hash
-//! already; the least of the four is at most too high. A key whose estimate exceeds that of the last
-//! one at the top takes its place. Every second all counts are halved, so that a steady key's
-//! count stands between once and twice its rate. A cold key costs four additions and a comparison.
-//!
-//! In: accesses. Out: rates. Absent: what is done about a hot key.
+//! Each key has one counter in each of four rows, chosen by bits of its ring token, which is already a hash.
+//! The minimum of the four can overestimate but never underestimate. A key whose estimate exceeds that of the
+//! coldest tracked key replaces it. All counts are halved every second, so a steady key's count stays between
+//! one and two times its rate. A cold key costs four additions and a comparison.
 
 use crate::id::Millis;
 use crate::target::Target;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Rows, each with bits of the token of its own.
+/// The number of rows. Each uses different bits of the ring token.
 const ROWS: usize = 4;
-/// Counters of a row; a row takes this many of the token's bits.
+/// The base-2 logarithm of the counters per row, which is the number of token bits that a row uses.
 const COLUMNS_BITS: u32 = 12;
-/// Keys known by name.
+/// The maximum number of keys tracked by name.
 const TOP_MAX: usize = 64;
-/// Counts are halved so often.
+/// The interval at which counts are halved.
 pub(super) const HALVE_MS: u64 = 1_000;
 
-/// See the head of this file.
+/// A count-min sketch with a list of the hottest keys.
 pub(super) struct Sketch {
     rows: Vec<u32>,
-    /// By token; of two keys with one token the first is kept.
+    /// The tracked keys, by ring token. Of two keys with the same token, the first is kept.
     top: BTreeMap<u64, Top>,
-    /// No key at the top had less when this was worked out.
+    /// The lowest count among the tracked keys when it was last computed.
     least: u32,
     total: u64,
     halved_at: Millis,
 }
 
-/// A key at the top.
+/// A tracked key.
 struct Top {
     storage_key: Bytes,
     keyspace: String,
@@ -40,7 +38,7 @@ struct Top {
     count: u32,
 }
 
-/// A key at the top, for others.
+/// A tracked key and its rate.
 pub(super) struct Ranked<'a> {
     pub(super) storage_key: &'a Bytes,
     pub(super) keyspace: &'a str,
@@ -61,7 +59,7 @@ impl Default for Sketch {
 }
 
 impl Sketch {
-    /// One access.
+    /// Records one access.
     pub(super) fn note(&mut self, now: Millis, target: &Target) {
         self.halve(now);
         self.total += 1;
@@ -87,7 +85,7 @@ impl Sketch {
             self.top.remove(&last);
         }
         let top = Top {
-            // Copied, so that a key at the top pins no larger buffer.
+            // Copy, so that a tracked key does not pin a larger buffer.
             storage_key: Bytes::copy_from_slice(&target.storage_key),
             keyspace: target.entry.name.clone(),
             key: Bytes::copy_from_slice(&target.key),
@@ -96,7 +94,8 @@ impl Sketch {
         self.top.insert(token, top);
     }
 
-    /// Adds to the least counters alone: that suffices, and others of theirs stay exact.
+    /// Increments only the key's lowest counters (conservative update), which limits the error for other
+    /// keys. Returns the new estimate.
     fn add(&mut self, token: u64) -> u32 {
         let at: [usize; ROWS] = std::array::from_fn(|row| {
             let bits = (token >> (row as u32 * COLUMNS_BITS)) as usize & ((1 << COLUMNS_BITS) - 1);
@@ -109,7 +108,7 @@ impl Sketch {
         estimate
     }
 
-    /// How often counts are to be halved by now, and when they were if they had been.
+    /// Returns how many halvings are due, and the time of the last one.
     fn halvings(&self, now: Millis) -> (u32, Millis) {
         let periods = now.since(self.halved_at) / HALVE_MS;
         let at = Millis(self.halved_at.0.saturating_add(periods * HALVE_MS));
@@ -131,26 +130,27 @@ impl Sketch {
         }
     }
 
-    /// A steady key's count, some time after the last halving, for each of its accesses a second.
+    /// Returns the expected count of a key that is accessed once per second, given the time since the last
+    /// halving.
     fn count_per_rate(&self, now: Millis) -> f64 {
         let (_, halved_at) = self.halvings(now);
         1.0 + now.since(halved_at) as f64 / HALVE_MS as f64
     }
 
-    /// Accesses a second of a key at the top; None for others.
+    /// Returns a key's accesses per second, or `None` if it is not tracked.
     pub(super) fn per_s(&self, now: Millis, target: &Target) -> Option<f64> {
         let top = self.top.get(&target.token.0).filter(|top| top.storage_key == target.storage_key)?;
         let count = halved(top.count, self.halvings(now).0);
         (count > 0).then(|| f64::from(count) / self.count_per_rate(now))
     }
 
-    /// Accesses a second of all keys.
+    /// Returns the accesses per second of all keys.
     pub(super) fn total_per_s(&self, now: Millis) -> f64 {
         let total = self.total.checked_shr(self.halvings(now).0).unwrap_or(0);
         total as f64 / self.count_per_rate(now)
     }
 
-    /// The keys at the top, in no order of their rates.
+    /// Returns the tracked keys, not sorted by rate.
     pub(super) fn top(&self, now: Millis) -> impl Iterator<Item = Ranked<'_>> {
         let (per_rate, (halvings, _)) = (self.count_per_rate(now), self.halvings(now));
         self.top.values().map(move |top| Ranked {

@@ -1,32 +1,32 @@
-//! What holds for the cluster as a whole, changed by operators: the protocol that it is finalized for, and the keys of contexts.
+//! Changes to the cluster-wide settings: protocol finalization and rotation of context keys.
 //!
-//! ```text
-//!   the first change of an empty catalog   finalizes by itself: nobody has anything that an earlier release would have to read
-//!   finalize                               every member speaks the newest protocol, and promises; there is no way back
-//!   renew a context key                    the new key seals once all members know it; what the two before it sealed still opens
-//! ```
-//!
-//! In: wishes. Out: plans, or why they cannot be; the sealer that follows from the catalog. Absent: how a context is sealed.
+//! - The first change to an empty catalog finalizes the cluster automatically, because there is no data yet
+//!   that an older release would have to read.
+//! - Explicit finalization requires every member to speak the newest protocol and to vote. It cannot be
+//!   undone.
+//! - A new context key starts to sign once all members know it. Tokens signed with the two previous keys
+//!   still verify.
 
-use super::Keyspaces;
-use super::wish::Plan;
+use super::MetadataService;
+use super::change_request::Plan;
 use crate::admin::{AdminProblem, BasicsView};
-use crate::catalog::{Basics, CONTEXT_KEYS_MAX, Catalog, ContextKey, Protocol, Revision};
+use crate::catalog::{CONTEXT_KEYS_MAX, Catalog, ClusterSettings, ContextKey, Protocol, Revision};
 use crate::config::Config;
 use crate::id::NodeId;
 use crate::layout::Electorate;
 use crate::membership::Membership;
 use crate::mutant::Mutant;
-use crate::version::Sealer;
+use crate::version::TokenSigner;
 
-impl Keyspaces {
-    /// What the first change of all brings with it. An earlier release that is linked keeps the catalog in its words.
-    pub(super) fn founding(
+impl MetadataService {
+    /// Returns the settings that a cluster's first change also stores. Returns `None` while a node of an
+    /// older release is connected, so that the catalog stays readable for it.
+    pub(super) fn initial_cluster_settings(
         &self,
         config: &Config,
         membership: &Membership,
         revision: Revision,
-    ) -> Option<Basics> {
+    ) -> Option<ClusterSettings> {
         let speaks_newest = |node| {
             self.protocol_of(config, membership, node).is_some_and(|protocol| protocol >= Protocol::NEWEST)
         };
@@ -34,7 +34,7 @@ impl Keyspaces {
             && self.inherited.is_none()
             && config.protocol == Protocol::NEWEST
             && membership.linked().all(speaks_newest);
-        founds.then(|| Basics {
+        founds.then(|| ClusterSettings {
             revision,
             protocol: Protocol::NEWEST,
             context_keys: vec![self.new_context_key(config, 1, revision)],
@@ -49,7 +49,7 @@ impl Keyspaces {
     ) -> Result<Plan, AdminProblem> {
         let known = self.catalog().basics.as_ref();
         if known.is_some_and(|known| known.protocol >= Protocol::NEWEST) {
-            let reason = format!("the cluster is finalized for protocol {} already", Protocol::NEWEST);
+            let reason = format!("the cluster is already finalized for protocol {}", Protocol::NEWEST);
             return Err(AdminProblem::Refused(reason));
         }
         let (mut away, mut older) = (Vec::new(), Vec::new());
@@ -67,17 +67,18 @@ impl Keyspaces {
         };
         if let Some(todo) = todo.filter(|_| !config.has(Mutant::FinalizesTooEarly)) {
             let newest = Protocol::NEWEST;
-            let reason = format!("every node must be there and speak protocol {newest}; {todo} first");
+            let reason = format!("every node must be up and speak protocol {newest}; {todo} first");
             return Err(AdminProblem::Refused(reason));
         }
-        // What was sealed so far opens from now on with a key that the cluster's secret has no part in.
+        // Keep the former keys, so that existing tokens still verify once the key no longer depends on the
+        // cluster secret.
         let former = known.map_or_else(
             || vec![ContextKey::of_secret(&config.cluster_secret)],
             |known| known.context_keys.clone(),
         );
         let electorate =
             if config.has(Mutant::FinalizesTooEarly) { Electorate::Majority } else { Electorate::Everybody };
-        Ok(Plan { electorate, ..self.plan_basics(config, Protocol::NEWEST, former, revision) })
+        Ok(Plan { electorate, ..self.plan_cluster_settings(config, Protocol::NEWEST, former, revision) })
     }
 
     pub(super) fn plan_context_key(
@@ -87,18 +88,21 @@ impl Keyspaces {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let Some(known) = &self.catalog().basics else {
-            let reason = "contexts have no keys of their own until `cluster finalize`".to_owned();
+            let reason =
+                "there are no context keys to renew until `cluster finalize` has been run".to_owned();
             return Err(AdminProblem::Refused(reason));
         };
-        if !forget_former && known.context_keys.len() == CONTEXT_KEYS_MAX && !self.sealer.uses_newest() {
-            let reason = "not all nodes know the newest key yet, so that the oldest still seals; wait for them, or forget the former keys";
+        if !forget_former && known.context_keys.len() == CONTEXT_KEYS_MAX && !self.token_signer.uses_newest()
+        {
+            let reason = "not all nodes know the newest key yet, so the oldest key still signs contexts; wait for \
+                 them, or forget the former keys";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
         let former = if forget_former { Vec::new() } else { known.context_keys.clone() };
-        Ok(self.plan_basics(config, known.protocol, former, revision))
+        Ok(self.plan_cluster_settings(config, known.protocol, former, revision))
     }
 
-    fn plan_basics(
+    fn plan_cluster_settings(
         &self,
         config: &Config,
         protocol: Protocol,
@@ -110,17 +114,18 @@ impl Keyspaces {
         let mut context_keys = vec![self.new_context_key(config, latest.wrapping_add(1).max(1), revision)];
         context_keys.extend(former);
         context_keys.truncate(CONTEXT_KEYS_MAX);
-        let basics = Some(Basics { revision, protocol, context_keys });
+        let basics = Some(ClusterSettings { revision, protocol, context_keys });
         Plan::new(Catalog { basics, ..Catalog::default() })
     }
 
-    /// Random, for the shell's word is; and never the same twice.
+    /// Derives a new key. It is random because `fresh_secret` is, and unique because it depends on the
+    /// revision.
     fn new_context_key(&self, config: &Config, id: u32, revision: Revision) -> ContextKey {
         let material = [&config.fresh_secret[..], &revision.counter.to_be_bytes()].concat();
         ContextKey { id, secret: blake3::derive_key("merganser 2026-12 new context key", &material) }
     }
 
-    /// The newest protocol of a member that is linked, or of this node.
+    /// Returns the newest protocol of this node or of a connected member.
     fn protocol_of(&self, config: &Config, membership: &Membership, node: NodeId) -> Option<Protocol> {
         match node == config.node {
             true => Some(config.protocol),
@@ -128,31 +133,31 @@ impl Keyspaces {
         }
     }
 
-    /// The catalog may name other keys than before.
+    /// Updates the signer with the catalog's current keys.
     pub(super) fn follow_context_keys(&mut self, config: &Config) {
-        let basics = self.ledger.document().catalog.basics.as_ref();
-        self.sealer.follow(Sealer::of(basics, &config.cluster, &config.cluster_secret));
+        let basics = self.ledger.metadata().catalog.basics.as_ref();
+        self.token_signer.follow(TokenSigner::of(basics, &config.cluster, &config.cluster_secret));
     }
 
-    /// What the newest key seals opens everywhere, once every member knows it.
+    /// Starts signing with the newest key once every member knows it and can verify its tokens.
     pub(super) fn choose_context_key(&mut self, config: &Config, membership: &Membership) {
-        if self.sealer.uses_newest() {
+        if self.token_signer.uses_newest() {
             return;
         }
         let version = self.catalog().basics.as_ref().map_or(0, |basics| basics.revision.counter);
         let knows = |node| self.has_stored(membership, node, version) || self.layout().is_invited(node);
-        if config.has(Mutant::SealsWithUnknownKey)
+        if config.has(Mutant::SignsWithUnknownKey)
             || config.members.iter().all(|member| knows(member.ring.id))
         {
-            self.sealer.use_newest();
+            self.token_signer.use_newest();
         }
     }
 
-    pub(super) fn basics_view(
+    pub(super) fn cluster_settings_view(
         &self,
         config: &Config,
         membership: &Membership,
-        basics: &Basics,
+        basics: &ClusterSettings,
     ) -> BasicsView {
         let (ready, waiting) =
             self.readiness(config, |node| self.has_stored(membership, node, basics.revision.counter));

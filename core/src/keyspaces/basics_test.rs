@@ -1,23 +1,23 @@
-//! What holds for the cluster as a whole, as releases and keys change.
+//! Tests of protocol finalization and context key rotation.
 
 use super::keyspaces_test::{agreed, ask, create, is_done};
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, PrincipalChange};
-use crate::catalog::{Basics, Grant, Policy, Protocol, Settings};
+use crate::catalog::{ClusterSettings, Grant, Policy, Protocol, Settings};
 use crate::id::KeyspaceId;
-use crate::story::*;
+use crate::scenario::*;
 use crate::version::Context;
 use bytes::Bytes;
 
 const FORMER: AdminRequest = AdminRequest::RenewContextKey { forget_former: false };
 
-/// The node's process speaks no newer protocol than this from now on, and its links come up again.
+/// Limits a node to this protocol, and reconnects its links.
 fn speaks(cluster: &mut Cluster, node: usize, protocol: Protocol) {
-    cluster.nodes[node].desk.config.protocol = protocol;
-    let (id, session) = (cluster.id(node), cluster.nodes[node].moment().session);
+    cluster.nodes[node].node_services.config.protocol = protocol;
+    let (id, boot_id) = (cluster.id(node), cluster.nodes[node].uptime().boot_id);
     for other in (0..3).filter(|other| *other != node) {
         cluster.link(node, other, false);
         cluster.run();
-        assert!(cluster.nodes[other].may_link(id, session, protocol).is_ok());
+        assert!(cluster.nodes[other].may_link(id, boot_id, protocol).is_ok());
         cluster.link(node, other, true);
         cluster.run();
     }
@@ -27,7 +27,7 @@ fn keyspace(name: &str) -> AdminRequest {
     create(name, Settings::new(Policy::Siblings))
 }
 
-fn basics(cluster: &Cluster) -> Basics {
+fn basics(cluster: &Cluster) -> ClusterSettings {
     agreed(cluster).basics.clone().expect("the cluster was finalized")
 }
 
@@ -42,12 +42,12 @@ fn refused(reply: AdminReply) -> String {
     }
 }
 
-fn seal(cluster: &Cluster, node: usize) -> Bytes {
-    cluster.nodes[node].keyspaces.sealer().seal(KeyspaceId(7), b"k", &Context::default())
+fn sign(cluster: &Cluster, node: usize) -> Bytes {
+    cluster.nodes[node].keyspaces.token_signer().sign(KeyspaceId(7), b"k", &Context::default())
 }
 
-fn opens(cluster: &Cluster, token: &Bytes) -> bool {
-    cluster.nodes.iter().all(|node| node.keyspaces.sealer().open(KeyspaceId(7), b"k", token).is_ok())
+fn verifies(cluster: &Cluster, token: &Bytes) -> bool {
+    cluster.nodes.iter().all(|node| node.keyspaces.token_signer().open(KeyspaceId(7), b"k", token).is_ok())
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_new_cluster_has_a_key_for_contexts_from_its_first_change_on() {
     let founded = basics(&cluster);
     assert_eq!((founded.protocol, keys(&cluster)), (Protocol::NEWEST, vec![1]));
     assert!(is_done(&ask(&mut cluster, 1, keyspace("y"))));
-    assert_eq!(basics(&cluster), founded, "it is founded once");
+    assert_eq!(basics(&cluster), founded, "the initial settings are created only once");
 }
 
 #[test]
@@ -74,50 +74,50 @@ fn as_long_as_one_node_is_older_nothing_is_kept_that_it_does_not_read() {
     assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
     assert!(refused(ask(&mut cluster, 2, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
 
-    let before = seal(&cluster, 0);
+    let before = sign(&cluster, 0);
     speaks(&mut cluster, 2, Protocol::NEWEST);
     cluster.crash(1, true);
     assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("start n1 first"));
     cluster.boot(1);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     let AdminReply::Basics(view) = ask(&mut cluster, 2, AdminRequest::Finalize) else { panic!("refused") };
     let ready = (0..3).map(|node| cluster.id(node)).collect();
     let expected =
         BasicsView { protocol: Protocol::NEWEST, context_keys: vec![1, 0], ready, waiting: Vec::new() };
     assert_eq!(view, expected);
-    assert!(opens(&cluster, &before) && opens(&cluster, &seal(&cluster, 0)));
+    assert!(verifies(&cluster, &before) && verifies(&cluster, &sign(&cluster, 0)));
     assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).contains("already"));
     assert!(is_done(&ask(&mut cluster, 0, principal)));
 }
 
 #[test]
-fn a_new_key_seals_once_every_member_knows_it() {
+fn a_new_key_signs_once_every_member_knows_it() {
     let mut cluster = Cluster::new(3);
     assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
-    let first = seal(&cluster, 0);
+    let first = sign(&cluster, 0);
     cluster.crash(2, true);
     let AdminReply::Basics(view) = ask(&mut cluster, 0, FORMER) else { panic!("refused") };
     assert_eq!((view.context_keys, view.waiting), (vec![2, 1], vec![cluster.id(2)]));
-    cluster.live(2_000);
-    assert_eq!(seal(&cluster, 0), first, "the one that is away could not open another");
+    cluster.run_for(2_000);
+    assert_eq!(sign(&cluster, 0), first, "the offline node could not verify a token of the new key");
     cluster.boot(2);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     assert_eq!(keys(&cluster), [2, 1]);
     for node in 0..3 {
-        assert!(seal(&cluster, node) != first && opens(&cluster, &seal(&cluster, node)));
+        assert!(sign(&cluster, node) != first && verifies(&cluster, &sign(&cluster, node)));
     }
-    assert!(opens(&cluster, &first));
+    assert!(verifies(&cluster, &first));
 
     cluster.crash(2, true);
     assert!(
-        is_done(&ask(&mut cluster, 0, FORMER)) && opens(&cluster, &first),
-        "it sealed until a moment ago"
+        is_done(&ask(&mut cluster, 0, FORMER)) && verifies(&cluster, &first),
+        "the first key was signing until just now"
     );
     assert!(refused(ask(&mut cluster, 0, FORMER)).contains("not all nodes know the newest key"));
     cluster.boot(2);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
 
     let forget = AdminRequest::RenewContextKey { forget_former: true };
     assert!(is_done(&ask(&mut cluster, 1, forget)));
-    assert!(keys(&cluster) == [4] && !opens(&cluster, &first) && opens(&cluster, &seal(&cluster, 2)));
+    assert!(keys(&cluster) == [4] && !verifies(&cluster, &first) && verifies(&cluster, &sign(&cluster, 2)));
 }

@@ -1,47 +1,47 @@
-//! Keyspaces go, come back, and begin anew.
+//! Dropping, restoring and truncating keyspaces.
 //!
 //! ```text
-//!   drop ─▶ nobody reads or writes it any more ─▶ a decree ends its time to be restored ─▶ its keys go, on every node (`purge`)
-//!               └▶ restore: as it was
-//!   truncate ─▶ the same keyspace with another id, and nothing in it; the keys of the former id go at once
+//!   drop ─▶ reads and writes stop ─▶ a decree ends the restore window ─▶ every node purges the keys (`purge`)
+//!               └▶ restore: the keyspace is back, unchanged
+//!   truncate ─▶ the same keyspace, empty, with a new id; the keys of the old id are purged at once
 //! ```
-//!
-//! In: operators' wishes. Out: entries for the catalog. Absent: how its keys go.
 
-use super::Keyspaces;
-use super::wish::{Plan, within};
+use super::MetadataService;
+use super::change_request::{Plan, within};
 use crate::admin::AdminProblem;
 use crate::catalog::{Catalog, DROPPED_MAX, Dropped, KeyspaceEntry, Protocol, Revision};
 use crate::id::{KeyspaceId, Millis};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
-impl Keyspaces {
-    /// Whether nothing of a keyspace is to be left here.
-    pub(crate) fn is_gone(&self, id: KeyspaceId) -> bool {
-        self.gone.contains(&id)
+impl MetadataService {
+    /// Returns whether a keyspace's data must be purged.
+    pub(crate) fn is_to_be_purged(&self, id: KeyspaceId) -> bool {
+        self.ids_to_purge.contains(&id)
     }
 
-    /// The version that has last changed what is under a name, be it there or dropped.
+    /// Returns the metadata version that last changed the keyspace of this name, whether it is live or
+    /// dropped.
     pub(super) fn version_of_name(&self, name: &str) -> u64 {
         let live = self.catalog().keyspaces.get(name).map_or(0, |entry| entry.revision.counter);
         live.max(self.catalog().dropped.get(name).map_or(0, |dropped| dropped.revision.counter))
     }
 
-    /// Keyspaces of which nothing is to be left here.
-    pub(crate) fn gone_keyspaces(&self, turn: &Turn, membership: &Membership) -> Vec<KeyspaceId> {
+    /// Returns the keyspaces whose data must be purged.
+    pub(crate) fn keyspaces_to_purge(&self, ctx: &StepContext, membership: &Membership) -> Vec<KeyspaceId> {
         let by_time =
-            self.expired(membership.wall_time(turn.now)).take_while(|_| turn.mutant(Mutant::DropByTime));
-        self.gone.iter().copied().chain(by_time.map(|dropped| dropped.entry.id)).collect()
+            self.expired(membership.wall_time(ctx.now)).take_while(|_| ctx.mutant(Mutant::DropByTime));
+        self.ids_to_purge.iter().copied().chain(by_time.map(|dropped| dropped.entry.id)).collect()
     }
 
-    /// Dropped keyspaces whose time is over, and whose keys are still kept.
+    /// Returns the dropped keyspaces whose restore window has passed but whose keys are still kept.
     pub(super) fn expired(&self, at: Millis) -> impl Iterator<Item = &Dropped> {
-        self.catalog().undecided().filter(move |dropped| dropped.until <= at)
+        self.catalog().awaiting_purge().filter(move |dropped| dropped.until <= at)
     }
 
-    /// The chain orders this decree and a restoration, so no member removes keys of a keyspace that has come back.
+    /// Plans the decree that closes expired restore windows. The metadata log orders it against any restore,
+    /// so no member purges a keyspace that was restored.
     pub(super) fn plan_expiry(&self, at: Millis, revision: Revision) -> Plan {
         let ended = self.expired(at).map(|dropped| Dropped { until: Millis(0), revision, ..dropped.clone() });
         Plan::new(of_dropped(ended))
@@ -49,15 +49,15 @@ impl Keyspaces {
 
     fn live(&self, name: &str) -> Result<KeyspaceEntry, AdminProblem> {
         if self.catalog().protocol() < Protocol::V4 {
-            let reason = "dropped keyspaces are kept in words that earlier releases do not read; once no node will go back to one, \
-                          `merganser cluster finalize`";
+            let reason = "older releases cannot read dropped keyspaces; once no node will be rolled back, run \
+                 `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
         let entry = self.catalog().keyspaces.get(name);
         entry.cloned().ok_or_else(|| AdminProblem::NotFound { what: "keyspace", name: name.to_owned() })
     }
 
-    /// `until`: it can be restored before that.
+    /// Plans a drop. The keyspace can be restored before `until`.
     pub(super) fn plan_drop(
         &self,
         name: &str,
@@ -65,7 +65,7 @@ impl Keyspaces {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let catalog = self.catalog();
-        // Of one that is dropped already the time can be made shorter.
+        // Dropping a keyspace again can shorten its restore window.
         let entry = match self.live(name) {
             Err(problem @ AdminProblem::NotFound { .. }) => match catalog.dropped.get(name) {
                 Some(dropped) if dropped.until > until => dropped.entry.clone(),
@@ -85,7 +85,7 @@ impl Keyspaces {
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
         let Some(dropped) = self.catalog().restorable(name, now) else {
-            let what = "dropped keyspace that can be restored, by the name of";
+            let what = "restorable dropped keyspace";
             return Err(AdminProblem::NotFound { what, name: name.to_owned() });
         };
         let entry = KeyspaceEntry { revision, ..dropped.entry.clone() };
@@ -94,7 +94,7 @@ impl Keyspaces {
         Ok(Plan::new(Catalog { keyspaces, ..Catalog::default() }))
     }
 
-    /// The keys go at once, on every node that knows.
+    /// Plans a truncation. Each node purges the old keys as soon as it learns of it.
     pub(super) fn plan_truncation(&self, name: &str, revision: Revision) -> Result<Plan, AdminProblem> {
         let entry = self.live(name)?;
         let dropped = self.catalog().dropping(entry.clone(), Millis(0), revision);

@@ -1,12 +1,13 @@
-//! Keyspaces that are dropped, told as stories of whole clusters: nobody sees them, nothing of them is left, and they come back in time.
+//! Cluster scenario tests of dropped keyspaces: they disappear for clients, are purged from disk, and can be
+//! restored within their window.
 
 use super::keyspaces_test::{ask, create, is_done, one};
 use crate::admin::{AdminProblem, AdminReply, AdminRequest};
 use crate::catalog::{Policy, Settings};
 use crate::id::KeyspaceId;
 use crate::request::{Basis, Level, Outcome, Problem};
+use crate::scenario::{Cluster, values};
 use crate::storage_key;
-use crate::story::{Cluster, values};
 
 fn settings() -> Settings {
     Settings::new(Policy::Siblings)
@@ -16,7 +17,7 @@ fn dropping(keep_ms: u64) -> AdminRequest {
     AdminRequest::DropKeyspace { name: "k".into(), keep_ms }
 }
 
-/// A cluster with a keyspace `k`, a key in it, and the keyspace's id.
+/// Returns a cluster with one key in the keyspace `k`, and the keyspace's id.
 fn begin() -> (Cluster, KeyspaceId) {
     let mut cluster = Cluster::new(3);
     let view = one(ask(&mut cluster, 0, create("k", settings())));
@@ -42,11 +43,11 @@ fn a_dropped_keyspace_is_gone_for_clients_at_once_and_from_every_disk_soon_also_
     cluster.crash(2, true);
     assert!(is_done(&ask(&mut cluster, 0, dropping(0))));
     assert!((0..2).all(|node| is_unknown(&cluster.get_outcome(node, Level::One))));
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert_eq!([0, 1, 2].map(|node| holds(&cluster, node, id)), [false, false, true]);
     cluster.boot(2);
-    cluster.live(60_000);
-    assert!(!holds(&cluster, 2, id), "it learns what it holds for nobody");
+    cluster.run_for(60_000);
+    assert!(!holds(&cluster, 2, id), "the returning node purges the dropped keyspace");
     assert!(is_unknown(&cluster.get_outcome(2, Level::One)));
 }
 
@@ -61,9 +62,9 @@ fn a_keyspace_of_the_same_name_is_another_one() {
     let refused = cluster.put(0, Level::All, "late", Basis::Context(before));
     assert!(matches!(refused, Outcome::Failed(Problem::InvalidContext { .. })), "{refused:?}");
     cluster.wrote(0, Level::All, "after", Basis::Blind);
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     (0..3).for_each(|node| cluster.boot(node));
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert!((0..3).all(|node| !holds(&cluster, node, id) && holds(&cluster, node, again.entry.id)));
     assert_eq!(values(&cluster.get(1, Level::All)), ["after"]);
 }
@@ -81,33 +82,38 @@ fn within_its_time_a_keyspace_comes_back_as_it_was_and_later_it_does_not() {
     let taken = ask(&mut cluster, 2, create("k", settings()));
     assert!(matches!(&taken, AdminReply::Failed(AdminProblem::Refused(_))), "{taken:?}");
     assert_eq!(one(ask(&mut cluster, 1, restore())).entry.id, id);
-    cluster.live(200_000);
-    assert_eq!(values(&cluster.get(2, Level::All)), ["before"], "its time is over, and it is there");
+    cluster.run_for(200_000);
+    assert_eq!(
+        values(&cluster.get(2, Level::All)),
+        ["before"],
+        "a restored keyspace outlives its restore window"
+    );
 
     assert!(is_done(&ask(&mut cluster, 0, dropping(120_000))));
-    assert!(is_done(&ask(&mut cluster, 1, dropping(0))), "the time can be made shorter");
+    assert!(is_done(&ask(&mut cluster, 1, dropping(0))), "the restore window can be shortened");
     let late = ask(&mut cluster, 1, restore());
     assert!(matches!(&late, AdminReply::Failed(AdminProblem::NotFound { .. })), "{late:?}");
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert!((0..3).all(|node| !holds(&cluster, node, id)));
 }
 
-/// Node 2 hears that `k` is dropped, and not that it is restored. By what that node knows, the time is over long before the end.
-fn restore_behind_a_cut(cluster: &mut Cluster) {
+/// Node 2 learns that `k` was dropped, but not that it was restored. As far as it knows, the restore window
+/// ended long ago.
+fn restore_during_partition(cluster: &mut Cluster) {
     assert!(is_done(&ask(cluster, 0, dropping(60_000))));
     cluster.isolate(2);
     let restored = ask(cluster, 0, AdminRequest::RestoreKeyspace { name: "k".into() });
     assert!(is_done(&restored), "{restored:?}");
-    cluster.live(150_000);
+    cluster.run_for(150_000);
 }
 
 #[test]
 fn who_has_not_heard_that_a_keyspace_came_back_keeps_its_keys() {
     let (mut cluster, id) = begin();
-    restore_behind_a_cut(&mut cluster);
+    restore_during_partition(&mut cluster);
     assert!(holds(&cluster, 2, id));
-    cluster.cut.clear();
-    cluster.live(30_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(30_000);
     assert_eq!(values(&cluster.get(2, Level::One)), ["before"]);
 }
 
@@ -115,8 +121,8 @@ fn who_has_not_heard_that_a_keyspace_came_back_keeps_its_keys() {
 #[cfg(feature = "mutants")]
 fn a_node_that_drops_by_its_clock_loses_the_keys_of_a_keyspace_that_came_back() {
     let (mut cluster, id) = begin();
-    cluster.nodes[2].desk.config.mutant = Some(crate::mutant::Mutant::DropByTime);
-    restore_behind_a_cut(&mut cluster);
+    cluster.nodes[2].node_services.config.mutant = Some(crate::mutant::Mutant::DropByTime);
+    restore_during_partition(&mut cluster);
     assert!(!holds(&cluster, 2, id));
 }
 
@@ -125,7 +131,7 @@ fn the_keys_go_when_the_time_to_restore_them_is_over() {
     let (mut cluster, id) = begin();
     assert!(is_done(&ask(&mut cluster, 0, dropping(100_000))));
     for are_kept in [true, false] {
-        cluster.live(80_000);
+        cluster.run_for(80_000);
         assert_eq!([0, 1, 2].map(|node| holds(&cluster, node, id)), [are_kept; 3]);
     }
 }
@@ -137,7 +143,7 @@ fn a_truncated_keyspace_is_there_and_empty() {
     assert_ne!(truncated.id, id);
     assert!((0..3).all(|node| values(&cluster.get(node, Level::All)).is_empty()));
     cluster.wrote(1, Level::All, "after", Basis::Blind);
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert!((0..3).all(|node| !holds(&cluster, node, id) && holds(&cluster, node, truncated.id)));
 }
 
@@ -158,9 +164,9 @@ fn comparisons_of_a_dropped_keyspace_are_forgotten() {
     let (mut cluster, id) = begin();
     let remembering =
         |cluster: &Cluster| (0..3).filter(|node| cluster.nodes[*node].anti_entropy.has_proofs_of(id)).count();
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert_eq!(remembering(&cluster), 3);
     assert!(is_done(&ask(&mut cluster, 0, dropping(0))));
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert_eq!(remembering(&cluster), 0);
 }

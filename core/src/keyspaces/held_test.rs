@@ -1,4 +1,4 @@
-//! Modules come, are kept as long as somebody may need them, and go from every node.
+//! Tests that modules are kept as long as they may be needed, and then removed from every node.
 
 use super::keyspaces_test::*;
 use crate::admin::{AdminProblem, AdminReply, AdminRequest};
@@ -7,15 +7,15 @@ use crate::event::{Effect, Effects, Event};
 use crate::id::PluginHash;
 use crate::message::Message;
 use crate::plugin::{MODULE_BYTES_MAX, PluginFacts, World};
+use crate::scenario::*;
 use crate::storage_key;
-use crate::story::*;
 use bytes::Bytes;
 
 fn remove(plugin: impl Into<String>) -> AdminRequest {
     AdminRequest::RemovePlugin { plugin: plugin.into() }
 }
 
-/// Nodes that have a module on their disk, and those whose shell is to keep it compiled.
+/// Counts the nodes that have a module on disk, and those that keep it compiled.
 fn holders(cluster: &Cluster, hash: PluginHash) -> (usize, usize) {
     let on_disk = cluster.disks.iter().filter(|disk| disk.contains_key(&storage_key::module(hash)));
     (on_disk.count(), cluster.kept_plugins.values().filter(|kept| kept.contains(&hash)).count())
@@ -28,7 +28,7 @@ fn attach(cluster: &mut Cluster, keyspace: &str, hash: PluginHash) {
 
 /// Whether `node` has heard that a member holds a module.
 fn hears_of(node: &crate::Node, member: crate::id::NodeId, hash: PluginHash) -> bool {
-    node.keyspaces.holds(&node.desk.config, &node.membership, member, hash)
+    node.keyspaces.has_module(&node.node_services.config, &node.membership, member, hash)
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn at_a_start_the_module_of_a_keyspace_is_compiled_before_those_that_nothing_use
 #[test]
 fn a_module_that_was_refused_leaves_nothing_behind() {
     let mut cluster = Cluster::new(3);
-    cluster.module_says = Some(facts(World::Resolver));
+    cluster.module_facts = Some(facts(World::Resolver));
     let module = Bytes::from_static(b"v1");
     let hash = PluginHash(*blake3::hash(&module).as_bytes());
     let refused = ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "no good name".into(), module });
@@ -92,7 +92,7 @@ fn a_keyspace_can_go_back_to_its_last_modules_until_it_gives_that_up() {
     one(ask(&mut cluster, 0, create("k", Settings::new(resolver("cart", hashes[0])))));
     hashes[1..].iter().for_each(|hash| attach(&mut cluster, "k", *hash));
 
-    // The first is too long ago; the others stay, by whatever name they are meant.
+    // The first module has dropped off the rollback list. The others cannot be removed, even by hash.
     assert!(is_done(&ask(&mut cluster, 2, remove(hashes[0].to_string()))));
     for hash in &hashes[1..=FORMER_PLUGINS_MAX] {
         let refused = ask(&mut cluster, 2, remove(hash.to_string()));
@@ -134,7 +134,7 @@ fn a_module_that_a_keyspace_leaves_is_not_removed_at_the_same_moment() {
 #[test]
 fn where_plugins_weigh_too_much_together_those_that_nobody_uses_are_named() {
     let mut cluster = Cluster::new(1);
-    cluster.module_says = Some(PluginFacts { size_bytes: MODULE_BYTES_MAX, ..facts(World::Resolver) });
+    cluster.module_facts = Some(PluginFacts { size_bytes: MODULE_BYTES_MAX, ..facts(World::Resolver) });
     let push_large = |cluster: &mut Cluster, index: u64| {
         let module = Bytes::from(index.to_be_bytes().to_vec());
         let hash = PluginHash(*blake3::hash(&module).as_bytes());
@@ -174,12 +174,12 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
         catalog.plugins.insert((*hash, "junk".into()), entry);
     }
     cluster.decree(0, |decree| decree.entries = catalog);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     for (node, hash) in (0..2).flat_map(|node| hashes.iter().map(move |hash| (node, *hash))) {
         let result = Ok(facts(World::Resolver));
         cluster.queue.push_back((node, Event::PluginLoaded { hash, result }));
     }
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     for (node, other) in [(0, cluster.id(1)), (1, cluster.id(0))] {
         let known = hashes.iter().filter(|hash| hears_of(&cluster.nodes[node], other, **hash)).count();
         assert_eq!(known, hashes.len());
@@ -198,24 +198,24 @@ fn modules_are_announced_however_many_there_are_and_no_more_than_a_thousand_are_
 #[test]
 fn of_modules_that_become_ready_together_the_others_hear_together() {
     let mut cluster = Cluster::new(2);
-    cluster.module_says = Some(facts(World::Resolver));
+    cluster.module_facts = Some(facts(World::Resolver));
     let modules: Vec<&'static [u8]> = vec![b"0", b"1", b"2", b"3", b"4", b"5", b"6", b"7"];
     let hashes: Vec<PluginHash> = modules.iter().map(|module| push(&mut cluster, 0, "m", module)).collect();
-    // Node 1 starts again and compiles all of them; its heart beats once meanwhile.
-    cluster.module_says = None;
+    // Node 1 restarts and compiles all of them; one gossip period passes meanwhile.
+    cluster.module_facts = None;
     cluster.boot(1);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     let (other, mut lists) = (cluster.id(1), Vec::new());
     for (index, hash) in hashes.iter().enumerate() {
         let mut effects = Effects::new();
-        cluster.nodes[1].enter_keyspaces(cluster.now, &mut effects, |room, turn, membership| {
-            room.plugin_loaded(turn, membership, *hash, Ok(facts(World::Resolver)))
+        cluster.nodes[1].enter_metadata(cluster.now, &mut effects, |service, ctx, membership| {
+            service.on_plugin_loaded(ctx, membership, *hash, Ok(facts(World::Resolver)))
         });
         let is_list = |effect: &&Effect| matches!(effect, Effect::Send { message: Message::Gossip(_), .. });
         lists.push(effects.iter().filter(is_list).count());
         effects.into_iter().for_each(|effect| cluster.perform(1, effect));
         if index == 3 {
-            cluster.live(2_000);
+            cluster.run_for(2_000);
             let known = hashes.iter().filter(|hash| hears_of(&cluster.nodes[0], other, **hash)).count();
             assert_eq!(known, 4, "what is ready is not held back for what is not");
         }
@@ -229,14 +229,14 @@ fn of_modules_that_become_ready_together_the_others_hear_together() {
 fn a_module_that_does_not_compile_here_holds_back_no_news_of_others() {
     let mut cluster = Cluster::new(2);
     let (bad, good) = (push(&mut cluster, 0, "bad", b"1"), push(&mut cluster, 0, "good", b"2"));
-    cluster.module_says = None;
+    cluster.module_facts = None;
     cluster.boot(1);
     let other = cluster.id(1);
     // Whichever is done first.
     cluster.queue.push_back((1, Event::PluginLoaded { hash: good, result: Ok(facts(World::Resolver)) }));
     cluster.run();
     assert!(!hears_of(&cluster.nodes[0], other, good));
-    cluster.queue.push_back((1, Event::PluginLoaded { hash: bad, result: Err("no room".into()) }));
+    cluster.queue.push_back((1, Event::PluginLoaded { hash: bad, result: Err("out of memory".into()) }));
     cluster.run();
     assert!(hears_of(&cluster.nodes[0], other, good) && !hears_of(&cluster.nodes[0], other, bad));
     let next = PluginHash(*blake3::hash(b"3").as_bytes());
@@ -245,7 +245,7 @@ fn a_module_that_does_not_compile_here_holds_back_no_news_of_others() {
         0,
         AdminRequest::UploadPlugin { name: "next".into(), module: Bytes::from_static(b"3") },
     );
-    cluster.module_says = Some(facts(World::Resolver));
+    cluster.module_facts = Some(facts(World::Resolver));
     cluster.run();
     assert!(hears_of(&cluster.nodes[0], other, next), "at once, without a period");
 }

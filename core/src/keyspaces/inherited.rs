@@ -1,25 +1,26 @@
-//! Brings the catalog that this node had under release 7e2c27e into the chain.
+//! Merges the catalog of a migrated legacy node into the metadata log.
 //!
-//! In that release catalogs spread by gossip, so two stopped nodes may each hold entries that the other lacks. After `migrate` they
-//! have the same head and their own catalogs. Each node therefore proposes one decree with its entries, and the later revision of an
-//! entry wins, as it did in that release. Once all nodes have done so, their documents are equal.
-//! See `docs/decisions/migration.md`.
+//! Before the metadata log existed, catalogs spread by gossip, so two stopped nodes may each hold entries
+//! that the other lacks. After `migrate`, they have the same head but their own catalogs. Each node therefore
+//! proposes one decree with its entries, and the later revision of an entry wins, as it did under gossip.
+//! Once all nodes have done so, their metadata is equal. See `docs/decisions/migration.md`.
 
-use super::Keyspaces;
-use super::wish::Plan;
+use super::MetadataService;
+use super::change_request::Plan;
 use crate::catalog::{Catalog, Revision};
 use crate::event::{Durability, WriteOp};
-use crate::layout::Document;
+use crate::layout::Metadata;
 use crate::membership::Membership;
+use crate::step::StepContext;
 use crate::storage_key;
-use crate::turn::Turn;
 
-impl Keyspaces {
-    pub(crate) fn inherit(&mut self, document: Document) {
-        self.inherited = Some(Box::new(document));
+impl MetadataService {
+    pub(crate) fn inherit(&mut self, metadata: Metadata) {
+        self.inherited = Some(Box::new(metadata));
     }
 
-    /// The decree also names entries that this node's document has already, because another node's document may lack them.
+    /// Plans the decree with this node's legacy entries. It includes entries that this node's metadata
+    /// already has, because another node's may lack them.
     pub(super) fn plan_inheritance(&self, membership: &Membership) -> Plan {
         let mut plan = Plan::new(Catalog::default());
         let Some(inherited) = &self.inherited else { return plan };
@@ -37,21 +38,23 @@ impl Keyspaces {
             plan.entries.plugins.insert(key.clone(), later.unwrap_or(old).clone());
         }
         for (&node, &disk) in &inherited.layout.lost {
-            if membership.life_of(node).is_some_and(|life| life.disk == disk) {
+            if membership.boot_info_of(node).is_some_and(|boot_info| boot_info.disk == disk) {
                 plan.layout.get_or_insert_with(|| self.next_layout(membership)).lose(node, disk);
             }
         }
         plan
     }
 
-    /// The decree was chosen. If a crash undoes the removal, the node proposes again, which changes nothing.
-    pub(super) fn inheritance_chosen(&mut self, turn: &mut Turn) {
+    /// Discards the legacy metadata once its decree is chosen. If a crash undoes the removal, the node
+    /// proposes again, which changes nothing.
+    pub(super) fn inheritance_chosen(&mut self, ctx: &mut StepContext) {
         self.inherited = None;
-        turn.write(vec![WriteOp::Remove { key: storage_key::inherited() }], Durability::Interval);
+        ctx.write(vec![WriteOp::Remove { key: storage_key::inherited() }], Durability::Interval);
     }
 }
 
-/// A change by an operator of this release has a counter above 0, so it beats every inherited entry.
+/// Compares revisions. A change made after the migration has a counter above 0, so it beats every inherited
+/// entry.
 fn is_later(one: Revision, other: Revision) -> bool {
     (one.counter, one.stamp, one.node) > (other.counter, other.stamp, other.node)
 }

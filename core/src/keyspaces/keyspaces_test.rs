@@ -1,11 +1,11 @@
-//! What operators change, through several nodes at once.
+//! Tests of concurrent keyspace and plugin changes through several nodes.
 
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, KeyspaceView};
 use crate::catalog::{Catalog, Change, PLUGIN_BUDGET_MAX, PluginEntry, PluginRef, Policy, Settings};
 use crate::event::Event;
 use crate::id::{ClientTicket, PluginHash};
 use crate::plugin::{PluginFacts, World};
-use crate::story::*;
+use crate::scenario::*;
 use crate::target::Target;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub(super) fn send(cluster: &mut Cluster, node: usize, request: AdminRequest) {
 }
 
 pub(super) fn replies(cluster: &mut Cluster) -> Vec<AdminReply> {
-    cluster.live(12_000);
+    cluster.run_for(12_000);
     std::mem::take(&mut cluster.admin)
 }
 
@@ -51,9 +51,9 @@ pub(super) fn is_done(reply: &AdminReply) -> bool {
     !matches!(reply, AdminReply::Failed(_))
 }
 
-/// A module is pushed through a node, compiled on all.
+/// Pushes a module through a node, and waits until all nodes have compiled it.
 pub(super) fn push(cluster: &mut Cluster, node: usize, name: &str, module: &'static [u8]) -> PluginHash {
-    cluster.module_says = Some(facts(World::Resolver));
+    cluster.module_facts = Some(facts(World::Resolver));
     let hash = PluginHash(*blake3::hash(module).as_bytes());
     let module = Bytes::from_static(module);
     let reply = ask(cluster, node, AdminRequest::UploadPlugin { name: name.into(), module });
@@ -79,24 +79,24 @@ pub(super) fn agreed(cluster: &Cluster) -> &Catalog {
 fn what_a_lost_disk_had_agreed_to_is_not_undone_through_the_one_that_came_after() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Siblings);
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     cluster.isolate(2);
     // Nodes 0 and 1 agree.
     send(&mut cluster, 0, update("k", siblings_max(11)));
-    cluster.live(12_000);
+    cluster.run_for(12_000);
     cluster.admin.clear();
     let of = |node: &crate::node::Node| node.catalog().keyspaces["k"].settings.siblings_max;
     assert_eq!(cluster.nodes.iter().map(of).collect::<Vec<_>>()[..2], [11, 11]);
     // Node 1 loses its disk, and hears node 2 alone.
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.isolate(0);
     cluster.disks[1].clear();
     cluster.boot(1);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     let reply = ask(&mut cluster, 2, update("k", siblings_max(12)));
     assert!(matches!(&reply, AdminReply::Failed(_)), "{reply:?}");
-    cluster.cut.clear();
-    cluster.live(3_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(3_000);
     assert_eq!(agreed(&cluster).keyspaces["k"].settings.siblings_max, 11);
     one(ask(&mut cluster, 2, update("k", siblings_max(12))));
 }
@@ -180,8 +180,8 @@ fn a_minority_changes_nothing_and_says_so() {
         assert!(is_refused, "{reply:?}");
     }
     one(ask(&mut cluster, 1, update("x", siblings_max(12))));
-    cluster.cut.clear();
-    cluster.live(5_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(5_000);
     assert_eq!(agreed(&cluster).keyspaces["x"].settings.siblings_max, 12);
 }
 
@@ -189,10 +189,10 @@ fn a_minority_changes_nothing_and_says_so() {
 fn a_member_that_has_promised_and_fallen_silent_keeps_nobody_waiting_for_long() {
     let mut cluster = Cluster::new(5);
     cluster.keyspace("first", Policy::Siblings);
-    // Those whom it asks hear it, and it hears nobody.
-    cluster.cut.extend((1..5).map(|other| (other, 0)));
+    // The voters receive node 0's messages, but it receives none of theirs.
+    cluster.blocked_links.extend((1..5).map(|other| (other, 0)));
     send(&mut cluster, 0, create("x", Settings::new(Policy::Siblings)));
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     cluster.crash(0, true);
     let view = one(ask(&mut cluster, 1, create("x", Settings::new(Policy::Lww))));
     assert_eq!(view.entry.settings.policy, Policy::Lww);
@@ -206,7 +206,7 @@ fn no_change_of_a_keyspace_moves_its_plugin_and_going_back_is_attaching_the_old_
     let new = push(&mut cluster, 1, "cart", b"v2");
     let view = one(ask(&mut cluster, 2, update("k", siblings_max(11))));
     assert_eq!((view.entry.settings.policy, view.entry.epoch), (resolver("cart", old), 1));
-    // A name means its newest; a hash, whole or its beginning, what it is.
+    // A name selects its latest push; a hash or hash prefix selects exactly that module.
     for (said, hash) in [("cart", new), (&old.to_string()[..12], old), (&new.to_string()[..], new)] {
         match ask(&mut cluster, 1, AdminRequest::GetPlugin { plugin: said.into() }) {
             AdminReply::Plugins(views) => assert_eq!(views[0].entry.hash, hash, "{said}"),
@@ -227,20 +227,21 @@ fn the_beginning_of_a_hash_means_a_plugin_only_if_it_is_long_enough_and_begins_n
         for (name, fourth) in [("one", 0x10), ("other", 0x20)] {
             let mut hash = PluginHash([0xab; 32]);
             hash.0[3] = fourth;
-            let entry = PluginEntry { built_in: false, ..crate::story::plugin(hash, name, World::Resolver) };
+            let entry =
+                PluginEntry { built_in: false, ..crate::scenario::plugin(hash, name, World::Resolver) };
             decree.entries.plugins.insert((hash, name.to_owned()), entry);
         }
     });
     for (said, expected) in
-        [("ababa", "NotFound"), ("ababab", "begins several hashes"), ("ababab2", "\"other\"")]
+        [("ababa", "NotFound"), ("ababab", "matches several hashes"), ("ababab2", "\"other\"")]
     {
         let reply = format!("{:?}", ask(&mut cluster, 0, AdminRequest::GetPlugin { plugin: said.into() }));
         assert!(reply.contains(expected), "{said}: {reply}");
     }
 }
 
-/// P8: a call that ends for lack of fuel on one node ends so on all, and what was said of a value under one budget is asked
-/// again under another.
+/// P8: a call that runs out of fuel on one node does so on all, and a value that was validated under one
+/// budget is validated again under another.
 #[test]
 fn another_budget_is_another_policy_epoch_and_comes_with_every_call() {
     let mut cluster = Cluster::new(3);
@@ -272,7 +273,7 @@ fn the_same_bytes_under_a_second_name_rename_nothing() {
     let names: Vec<&str> = agreed(&cluster).names_of(hash).map(|entry| entry.name.as_str()).collect();
     assert_eq!(names, ["alias", "cart"]);
     one(ask(&mut cluster, 2, update("k", siblings_max(11))));
-    // Of a module in use a name may go, and the last one not.
+    // A module in use can lose a name, but not its last one.
     let gone = ask(&mut cluster, 2, AdminRequest::RemovePlugin { plugin: "alias".into() });
     assert!(is_done(&gone), "{gone:?}");
     let last = ask(&mut cluster, 2, AdminRequest::RemovePlugin { plugin: "cart".into() });
@@ -292,7 +293,11 @@ fn a_plugin_is_not_removed_while_a_keyspace_attaches_it() {
         assert_eq!(replies.iter().filter(|reply| is_done(reply)).count(), 1, "{replies:?}");
         let catalog = agreed(&cluster);
         let is_live = catalog.live_plugins().any(|plugin| plugin.hash == hash);
-        assert_eq!(is_live, catalog.keyspaces.contains_key("k"), "one of them came about");
+        assert_eq!(
+            is_live,
+            catalog.keyspaces.contains_key("k"),
+            "exactly one of the two changes took effect"
+        );
     }
 }
 
@@ -319,7 +324,7 @@ fn whoever_waits_for_a_plugin_that_vanishes_is_told() {
     // Compiled on one node alone: the operator waits for the others.
     let result = Ok(facts(World::Resolver));
     cluster.queue.push_back((0, Event::PluginLoaded { hash, result }));
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     assert!(cluster.admin.is_empty());
     send(&mut cluster, 1, AdminRequest::RemovePlugin { plugin: hash.to_string() });
     let replies = replies(&mut cluster);
@@ -332,7 +337,7 @@ fn whoever_waits_for_a_plugin_that_vanishes_is_told() {
 fn another_lattice_on_live_data_wants_to_be_forced() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("l", Policy::Lattice(named("join")));
-    cluster.module_says = Some(facts(World::Lattice));
+    cluster.module_facts = Some(facts(World::Lattice));
     let module = Bytes::from_static(b"l2");
     let hash = PluginHash(*blake3::hash(&module).as_bytes());
     let pushed = ask(&mut cluster, 0, AdminRequest::UploadPlugin { name: "other".into(), module });
@@ -349,13 +354,13 @@ fn another_lattice_on_live_data_wants_to_be_forced() {
 }
 
 #[cfg(feature = "mutants")]
-mod known_bugs {
+mod mutants {
     use super::*;
     use crate::mutant::Mutant;
 
     fn with(mutant: Mutant) -> Cluster {
         let mut cluster = Cluster::new(3);
-        cluster.nodes.iter_mut().for_each(|node| node.desk.config.mutant = Some(mutant));
+        cluster.nodes.iter_mut().for_each(|node| node.node_services.config.mutant = Some(mutant));
         cluster
     }
 

@@ -1,167 +1,191 @@
-//! How chosen documents come to this node, and from here to members that lack them.
+//! The Paxos learner: applies chosen decrees, and helps members that are behind to catch up.
 //!
-//! A chosen document holds wherever it is stored, so this node obeys it at once: a right is revoked on a full disk, too. Members
-//! hear that this node has a document only once the document is durable (`voting`). In: every message about the chain. Out: decrees or
-//! a document for a member that is behind; the notice of a fork. Absent: how a decree is chosen (`proposal`, `voting`).
+//! Chosen metadata is valid whether or not this node has stored it, so it takes effect immediately: a right
+//! can be revoked even on a full disk. A version is announced to the members only once it is durable. This
+//! module also dispatches all consensus messages and detects forks.
 
-use super::Keyspaces;
-use super::steward::Steward;
+use super::MetadataService;
+use super::rebalancer::Rebalancer;
 use crate::catalog::Catalog;
 use crate::config::Config;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
-use crate::layout::{Decree, Document, Head, Relation};
+use crate::layout::{Decree, Head, Metadata, Relation};
 use crate::membership::Membership;
-use crate::message::{Agreement, Message};
+use crate::message::{ConsensusMessage, Message};
 use crate::ring::PlanVersion;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use std::sync::Arc;
 
-/// A member beyond a fork is sent the whole document so often.
-const FORK_TOLD_MS: u64 = 60_000;
+/// How often the whole metadata is sent to a member on the other side of a fork.
+const FORK_RESEND_MS: u64 = 60_000;
 
-impl Keyspaces {
-    /// A member says something about the chain.
-    pub(crate) fn agreement(
+impl MetadataService {
+    /// Handles a consensus message from a peer.
+    pub(crate) fn on_consensus_message(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         from: NodeId,
-        message: Agreement,
+        message: ConsensusMessage,
     ) {
         let is_member = self.layout().has(from);
-        if !is_member && membership.strangers().all(|stranger| stranger != from) {
+        if !is_member && membership.linked_non_members().all(|unauthenticated| unauthenticated != from) {
             return;
         }
         match message {
-            Agreement::Ask(question, _) if !is_member => self.compare(turn, from, question.base),
-            Agreement::Reached(plan) => self.reached(membership, from, plan),
-            Agreement::Copied(plan, copied) => self.has_copied(membership, from, plan, *copied),
-            Agreement::Stored(head) => self.stored_at(turn, membership, from, head),
-            Agreement::Ask(question, terms) => self.asked(turn, membership, from, &question, terms),
-            Agreement::Vote { base, ballot, disk, vote } => {
-                if self.proposals.asks(base, ballot) {
-                    self.voted(turn, membership, from, disk, vote);
+            ConsensusMessage::Request(question, _) if !is_member => {
+                self.on_peer_head(ctx, from, question.base)
+            }
+            ConsensusMessage::Reached(plan) => self.on_reached(membership, from, plan),
+            ConsensusMessage::Copied(plan, copied) => self.on_copied(membership, from, plan, *copied),
+            ConsensusMessage::Stored(head) => self.on_peer_stored(ctx, membership, from, head),
+            ConsensusMessage::Request(question, terms) => {
+                self.on_vote_request(ctx, membership, from, &question, terms)
+            }
+            ConsensusMessage::Vote { base, ballot, disk, vote } => {
+                if self.proposals.is_current_attempt(base, ballot) {
+                    self.on_vote(ctx, membership, from, disk, vote);
                 }
             }
-            Agreement::At(head) => self.compare(turn, from, head),
-            Agreement::Chosen(decrees) => match decrees.first() {
-                Some(first) if self.document().relation(first.base) == Relation::Ahead => {
-                    self.tell_head(turn, from)
+            ConsensusMessage::At(head) => self.on_peer_head(ctx, from, head),
+            ConsensusMessage::Chosen(decrees) => match decrees.first() {
+                Some(first) if self.metadata().relation(first.base) == Relation::Ahead => {
+                    self.send_head(ctx, from)
                 }
-                _ => self.learn(turn, membership, &decrees),
+                _ => self.learn(ctx, membership, &decrees),
             },
-            Agreement::Document(document) => self.adopt(turn, membership, from, *document),
+            ConsensusMessage::Metadata(metadata) => self.adopt(ctx, membership, from, *metadata),
         }
     }
 
-    /// Tells a member which document this node has. Whichever of the two is behind then gets the other's.
-    pub(crate) fn tell_head(&self, turn: &mut Turn, to: NodeId) {
-        turn.send(to, Message::Agreement(Agreement::At(self.document().head)));
+    /// Sends this node's metadata head to a member. Whichever of the two is behind then catches up.
+    pub(crate) fn send_head(&self, ctx: &mut StepContext, to: NodeId) {
+        ctx.send(to, Message::Consensus(ConsensusMessage::At(self.metadata().head)));
     }
 
-    /// A member has this document.
-    pub(super) fn compare(&mut self, turn: &mut Turn, from: NodeId, theirs: Head) {
-        match self.document().relation(theirs) {
+    /// Compares a member's head with this node's, and starts the catch-up of whichever is behind.
+    pub(super) fn on_peer_head(&mut self, ctx: &mut StepContext, from: NodeId, theirs: Head) {
+        match self.metadata().relation(theirs) {
             Relation::Same => return,
-            Relation::Ahead => return self.tell_head(turn, from),
+            Relation::Ahead => return self.send_head(ctx, from),
             Relation::Forked
-                if self.forked.get(&from).is_some_and(|at| turn.now.since(*at) < FORK_TOLD_MS) =>
+                if self.forked.get(&from).is_some_and(|at| ctx.now.since(*at) < FORK_RESEND_MS) =>
             {
                 return;
             }
-            // The member needs the later document to see the fork, too.
-            Relation::Forked => self.note_fork(turn, from, theirs.version),
+            // The member needs the later metadata to detect the fork too.
+            Relation::Forked => self.note_fork(ctx, from, theirs.version),
             Relation::Behind => {}
         }
         let lacking = match self.ledger.decrees_since(theirs) {
-            Some(decrees) => Agreement::Chosen(decrees.to_vec()),
-            None => Agreement::Document(Box::new(self.document().clone())),
+            Some(decrees) => ConsensusMessage::Chosen(decrees.to_vec()),
+            None => ConsensusMessage::Metadata(Box::new(self.metadata().clone())),
         };
-        turn.send(from, Message::Agreement(lacking));
+        ctx.send(from, Message::Consensus(lacking));
     }
 
-    fn note_fork(&mut self, turn: &mut Turn, node: NodeId, version: u64) {
-        if self.forked.insert(node, turn.now).is_none() {
-            turn.effects.push(Effect::Notice(Notice::Forked { node, version }));
+    fn note_fork(&mut self, ctx: &mut StepContext, node: NodeId, version: u64) {
+        if self.forked.insert(node, ctx.now).is_none() {
+            ctx.effects.push(Effect::Notice(Notice::Forked { node, version }));
         }
     }
 
-    /// Whether this release can obey these entries.
+    /// Returns whether this release supports the protocol of these entries.
     pub(super) fn can_follow(&self, config: &Config, entries: &Catalog) -> bool {
         entries.protocol() <= config.protocol
     }
 
-    /// Takes in those of the chosen decrees that follow this node's document.
-    pub(super) fn learn(&mut self, turn: &mut Turn, membership: &mut Membership, decrees: &[Arc<Decree>]) {
-        let (before, had_keyspaces) = (self.document().head, !self.by_id.is_empty());
+    /// Applies those of the chosen decrees that extend this node's metadata.
+    pub(super) fn learn(
+        &mut self,
+        ctx: &mut StepContext,
+        membership: &mut Membership,
+        decrees: &[Arc<Decree>],
+    ) {
+        let (before, had_keyspaces) = (self.metadata().head, !self.by_id.is_empty());
         for decree in decrees {
-            if self.can_follow(turn.config, &decree.entries) && self.ledger.learn(decree) {
+            if self.can_follow(ctx.config, &decree.entries) && self.ledger.learn(decree) {
                 if decree.recovers {
-                    // The new generation replaces what is beyond a fork.
+                    // The new generation supersedes both sides of a fork.
                     self.forked.clear();
                 }
                 self.index(decree.entries.keyspaces.keys().chain(decree.entries.dropped.keys()));
             }
         }
-        if self.document().head != before {
-            self.document_changed(turn, membership, had_keyspaces);
+        if self.metadata().head != before {
+            self.on_metadata_changed(ctx, membership, had_keyspaces);
         }
     }
 
-    fn adopt(&mut self, turn: &mut Turn, membership: &mut Membership, from: NodeId, document: Document) {
-        let (own, had_keyspaces) = (self.document().head, !self.by_id.is_empty());
-        if document.relation(own) == Relation::Forked {
-            return self.note_fork(turn, from, own.version);
+    fn adopt(
+        &mut self,
+        ctx: &mut StepContext,
+        membership: &mut Membership,
+        from: NodeId,
+        metadata: Metadata,
+    ) {
+        let (own, had_keyspaces) = (self.metadata().head, !self.by_id.is_empty());
+        if metadata.relation(own) == Relation::Forked {
+            return self.note_fork(ctx, from, own.version);
         }
-        let has_other_tokens = document.layout.tokens != self.layout().tokens;
-        // An empty disk takes no document of founders that are not those of its configuration, and none from before its invitation.
-        let is_its = match turn.config.invited_at {
-            Some(version) => document.head.version >= version || document.head.generation > own.generation,
+        let has_other_tokens = metadata.layout.tokens != self.layout().tokens;
+        // A node with an empty disk rejects metadata whose founders differ from its configuration, or that
+        // predates its invitation.
+        let is_its = match ctx.config.invited_at {
+            Some(version) => metadata.head.version >= version || metadata.head.generation > own.generation,
             None => {
-                document.layout.plan != PlanVersion::FIRST || document.layout.members == self.layout().members
+                metadata.layout.plan != PlanVersion::FIRST || metadata.layout.members == self.layout().members
             }
         };
-        if !is_its || !self.can_follow(turn.config, &document.catalog) || !self.ledger.adopt(document) {
+        if !is_its || !self.can_follow(ctx.config, &metadata.catalog) || !self.ledger.adopt(metadata) {
             return;
         }
         if has_other_tokens {
-            // An empty disk has derived the layout of a new cluster, and has met an old cluster.
-            self.ring = self.layout().ring().with_stand_ins(turn.config.stand_ins_max);
+            // The empty disk had derived the layout of a new cluster, but the existing cluster uses another
+            // token function.
+            self.ring = self.layout().ring().with_fallbacks(ctx.config.fallbacks_max);
         }
         self.index_all();
-        self.document_changed(turn, membership, had_keyspaces);
+        self.on_metadata_changed(ctx, membership, had_keyspaces);
     }
 
-    /// The ring follows the plan. A new generation may have given one number to another plan.
+    /// Rebuilds the ring if the plan has changed. A new generation may reuse a plan number for a different
+    /// plan.
     fn follow_layout(&mut self, config: &Config) {
-        let Document { head, layout, .. } = self.ledger.document();
+        let Metadata { head, layout, .. } = self.ledger.metadata();
         let placed = (head.generation, layout.placed);
         let has_other_holders =
             placed != self.placed && (placed.1, self.placed.1) != (PlanVersion::FIRST, PlanVersion::FIRST);
         if has_other_holders || layout.plan != self.ring.version() {
-            self.ring = layout.ring_after(&self.ring).with_stand_ins(config.stand_ins_max);
-            self.steward = Steward::default();
+            self.ring = layout.ring_after(&self.ring).with_fallbacks(config.fallbacks_max);
+            self.rebalancer = Rebalancer::default();
             self.replanning = Some(has_other_holders || self.replanning == Some(true));
             self.forked.retain(|node, _| layout.has(*node));
         }
         self.placed = placed;
     }
 
-    fn document_changed(&mut self, turn: &mut Turn, membership: &mut Membership, had_keyspaces: bool) {
-        self.follow_layout(turn.config);
-        membership.follow(turn, self.document());
+    fn on_metadata_changed(
+        &mut self,
+        ctx: &mut StepContext,
+        membership: &mut Membership,
+        had_keyspaces: bool,
+    ) {
+        self.follow_layout(ctx.config);
+        membership.follow(ctx, self.metadata());
         if !had_keyspaces && !self.by_id.is_empty() {
-            membership.learns_first_keyspaces(turn);
+            membership.learns_first_keyspaces(ctx);
         }
-        (self.gone, self.kept) = (self.catalog().gone(), self.catalog().kept());
-        self.copies = super::copies_of(self.catalog());
-        self.follow_context_keys(turn.config);
-        self.forget_modules(turn);
-        self.write_ledger(turn, membership);
-        turn.effects.push(Effect::Notice(Notice::CatalogChanged));
-        self.load_plugins(turn);
-        self.version_is_decided(turn, membership);
-        membership.try_to_join(turn);
+        (self.ids_to_purge, self.retained_modules) =
+            (self.catalog().ids_to_purge(), self.catalog().retained_modules());
+        self.replication_factors = super::replication_factors_of(self.catalog());
+        self.follow_context_keys(ctx.config);
+        self.remove_unused_modules(ctx);
+        self.write_ledger(ctx, membership);
+        ctx.effects.push(Effect::Notice(Notice::CatalogChanged));
+        self.load_plugins(ctx);
+        self.on_version_decided(ctx, membership);
+        membership.try_to_join(ctx);
     }
 }

@@ -1,27 +1,28 @@
-//! A member that was away for too long is forgotten: a decree says that its disk may not come back (R16).
+//! Forgets a member that was offline for too long: a decree bars its disk from returning (R16).
 //!
-//! A voter that hears the member does not promise. No second disk is given up before the first one is replaced and refilled: two disks
-//! together may hold what no other does. In: who is away, by `membership`. Out: a layout. Absent: what a member does whose disk is lost
-//! (`membership::own_disk`).
+//! A voter that still hears from the member does not promise. No second disk is given up until the first has
+//! been replaced and rebuilt, because two disks together may hold the only copies of a key.
+//! `membership::own_disk` handles the member's side.
 
-use super::Keyspaces;
-use super::wish::{Plan, Wish};
+use super::MetadataService;
+use super::change_request::{ChangeRequest, Plan};
 use crate::admin::AdminProblem;
 use crate::catalog::Protocol;
 use crate::config::Config;
 use crate::id::{DiskId, NodeId};
-use crate::layout::{Away, Terms};
+use crate::layout::{Away, VoteConditions};
 use crate::membership::Membership;
 use crate::mutant::Mutant;
 
-impl Keyspaces {
-    /// The wish to forget a member, if one was away for too long. An earlier release would not obey it.
-    pub(super) fn forgetting(&self, config: &Config, membership: &Membership) -> Option<Wish> {
+impl MetadataService {
+    /// Returns the request to forget a member that was offline for too long. Requires protocol 4, because
+    /// older releases would ignore it.
+    pub(super) fn forget_request(&self, config: &Config, membership: &Membership) -> Option<ChangeRequest> {
         let is_obeyed = self.catalog().protocol() >= Protocol::V4;
-        self.to_forget(config, membership).filter(|_| is_obeyed).map(|_| Wish::Forget)
+        self.to_forget(config, membership).filter(|_| is_obeyed).map(|_| ChangeRequest::Forget)
     }
 
-    /// Whose disk may not come back, if anybody's.
+    /// Returns the next member and disk to forget, if any.
     fn to_forget(&self, config: &Config, membership: &Membership) -> Option<(NodeId, DiskId)> {
         let mut away = membership.away_for(config.forget_ms);
         if config.has(Mutant::ForgetsSeveral) {
@@ -32,7 +33,7 @@ impl Keyspaces {
             .lost
             .iter()
             .all(|(node, disk)| membership.has_replaced(*node, *disk) || self.layout().is_invited(*node));
-        away.find(|(node, _)| all_replaced && !membership.has_new_disk_beside(*node))
+        away.find(|(node, _)| all_replaced && !membership.other_member_has_new_disk(*node))
     }
 
     pub(super) fn plan_forgetting(
@@ -41,10 +42,15 @@ impl Keyspaces {
         membership: &Membership,
     ) -> Result<Plan, AdminProblem> {
         let Some((node, disk)) = self.to_forget(config, membership) else {
-            return Err(AdminProblem::Refused("it is there again, or another one is forgotten".to_owned()));
+            return Err(AdminProblem::Refused(
+                "the member is back, or another member has been forgotten".to_owned(),
+            ));
         };
         let mut layout = self.next_layout(membership);
         layout.lose(node, disk);
-        Ok(Plan::of_layout(layout, Terms { away: Some(Away::Down(node)), ..Terms::default() }))
+        Ok(Plan::of_layout(
+            layout,
+            VoteConditions { away: Some(Away::Down(node)), ..VoteConditions::default() },
+        ))
     }
 }

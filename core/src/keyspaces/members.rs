@@ -1,37 +1,39 @@
-//! What operators want of the members: invite one, preview edits, commit them, and steer the change.
+//! Operators' membership requests: invite a node, preview edits, commit them, and pause, resume or abort the
+//! change.
 //!
-//! In: wishes. Out: plans and previews, or why they cannot be, with the way out (E47). Absent: what edits come to (`layout`); how a change
-//! goes on (`steward`).
+//! Every refusal gives its reason and what to do about it. `layout` computes the effect of edits, and the
+//! rebalancer drives a committed change.
 
-use super::Keyspaces;
-use super::wish::{Plan, within};
-use crate::admin::{AdminProblem, Invitation, Preview, Steer, When};
+use super::MetadataService;
+use super::change_request::{Plan, within};
+use crate::admin::{AdminProblem, ChangeControl, Invitation, Preview, When};
+use crate::boot_info::ADDRESS_BYTES_MAX;
 use crate::catalog::{Catalog, KeyspaceEntry, Protocol, Revision};
 use crate::config::Config;
 use crate::id::{Millis, NodeId};
 use crate::layout::{
-    Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, Terms, ZONE_BYTES_MAX,
+    Admission, Away, Edit, Layout, MEMBERS_MAX, Newcomer, Phase, PlanDigest, VoteConditions, ZONE_BYTES_MAX,
 };
-use crate::life::ADDRESS_BYTES_MAX;
 use crate::membership::Membership;
 use crate::ring::Arcs;
 
-/// The copies for which a cluster without keyspaces is previewed.
+/// The replication factor that a preview assumes if the cluster has no keyspaces.
 const COPIES_DEFAULT: u32 = 3;
 
-/// Edits that can be made.
-struct Feasible {
-    /// All of them, spelled out.
+/// Edits that have been validated.
+struct ValidatedEdits {
+    /// All edits, including implied ones.
     edits: Vec<Edit>,
     digest: PlanDigest,
-    /// The layout in which they have begun.
+    /// The layout once the change has begun.
     begun: Layout,
-    /// The layout in which they wait for that; None: they need not.
+    /// The layout with the change queued, or `None` if it can begin at once.
     queued: Option<Layout>,
 }
 
-impl Keyspaces {
-    /// The plan for a layout with other members. Only a finalized cluster has one; a cluster without settings is finalized by it.
+impl MetadataService {
+    /// Plans a layout with different members. The cluster must be finalized; one with an empty catalog is
+    /// finalized by this change.
     fn plan_members(
         &self,
         config: &Config,
@@ -39,14 +41,15 @@ impl Keyspaces {
         layout: Layout,
         revision: Revision,
     ) -> Result<Plan, AdminProblem> {
-        let basics = self.founding(config, membership, revision);
+        let basics = self.initial_cluster_settings(config, membership, revision);
         if basics.is_none() && self.catalog().protocol() < Protocol::V4 {
-            let reason = "earlier releases know no change of members; once no node will go back to one, `merganser cluster finalize`";
+            let reason = "older releases do not support membership changes; once no node will be rolled back, run \
+                 `merganser cluster finalize`";
             return Err(AdminProblem::Refused(reason.to_owned()));
         }
         Ok(Plan {
             entries: Catalog { basics, ..Catalog::default() },
-            ..Plan::of_layout(layout, Terms::default())
+            ..Plan::of_layout(layout, VoteConditions::default())
         })
     }
 
@@ -70,7 +73,8 @@ impl Keyspaces {
         }
         let (mut layout, node) = (self.next_layout(membership), NodeId::from_name(&name));
         if layout.has(node) && !layout.is_invited(node) {
-            let reason = format!("{name} is a member already; take another name, or let {name} leave first");
+            let reason =
+                format!("{name} is a member already; choose another name, or let {name} leave first");
             return Err(AdminProblem::Refused(reason));
         }
         if layout.moving.as_ref().is_some_and(|moving| moving.leavers.contains(&node)) {
@@ -88,7 +92,7 @@ impl Keyspaces {
         self.plan_members(config, membership, layout, revision)
     }
 
-    /// What these edits make of `base` when they begin, if they can.
+    /// Returns `base` with these edits begun, or the reason why they cannot begin.
     fn edited(
         &self,
         membership: &Membership,
@@ -96,12 +100,13 @@ impl Keyspaces {
         edits: &[Edit],
         at: Millis,
     ) -> Result<Layout, String> {
-        let disk_of = |node| membership.life_of(node).map(|life| life.disk);
+        let disk_of = |node| membership.boot_info_of(node).map(|boot_info| boot_info.disk);
         let layout = base.edited(edits, at, disk_of)?;
         let heard = self.names(self.losses(edits).filter(|node| !membership.is_down(*node)));
         if !heard.is_empty() {
             return Err(format!(
-                "{heard} is not lost: it was heard a moment ago; stop it, or let it leave with its keys"
+                "{heard} is not lost: it was heard from recently; stop it, or let it leave so that \
+                     it hands over its keys"
             ));
         }
         Ok(layout)
@@ -114,38 +119,38 @@ impl Keyspaces {
         })
     }
 
-    /// What these edits come to, if they can be made. Without any, all candidates are added.
-    fn draft(
+    /// Validates edits and computes their layouts. An empty list adds all candidates.
+    fn validate_edits(
         &self,
         membership: &Membership,
         edits: &[Edit],
         when: When,
         at: Millis,
-    ) -> Result<Feasible, String> {
+    ) -> Result<ValidatedEdits, String> {
         let present = self.next_layout(membership);
-        let waits = when == When::InTurn && present.pending().next().is_some();
+        let waits = when == When::Queued && present.pending().next().is_some();
         let base = if waits { &present.projected() } else { &present };
-        let edits = if edits.is_empty() { base.obvious_edits() } else { edits.to_vec() };
+        let edits = if edits.is_empty() { base.default_edits() } else { edits.to_vec() };
         let queued = waits.then(|| present.with_queued(&edits, at)).transpose()?;
         let begun = self.edited(membership, base, &edits, at)?;
         let digest = if waits { present.digest_behind(&edits) } else { self.layout().digest_of(&edits) };
-        Ok(Feasible { edits, digest, begun, queued })
+        Ok(ValidatedEdits { edits, digest, begun, queued })
     }
 
-    /// What these edits would do.
+    /// Returns what these edits would do, without changing anything.
     pub(super) fn preview(
         &self,
         membership: &Membership,
         edits: Vec<Edit>,
         when: When,
     ) -> Result<Preview, AdminProblem> {
-        let Feasible { edits, digest, begun: layout, queued } =
-            self.draft(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
+        let ValidatedEdits { edits, digest, begun: layout, queued } =
+            self.validate_edits(membership, &edits, when, Millis(0)).map_err(AdminProblem::Refused)?;
         let behind = self.layout().pending().filter(|_| queued.is_some());
         let copies = || self.all().map(|entry| entry.settings.n);
         let forecast = layout.forecast(copies().max().unwrap_or(COPIES_DEFAULT) as usize);
         let holders = forecast.shares.values().filter(|(_, after)| *after > 0.0).count() as u32;
-        let thin = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);
+        let under_replicated = self.catalog().keyspaces.values().filter(|entry| entry.settings.n > holders);
         let lost_share = match copies().min().map(|fewest| fewest as usize) {
             None => 0.0,
             Some(fewest) if fewest == forecast.copies => forecast.lost_share,
@@ -154,7 +159,7 @@ impl Keyspaces {
         Ok(Preview {
             digest,
             behind: behind.map(|record| record.summary.clone()).collect(),
-            thin: thin.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
+            under_replicated: under_replicated.map(|entry| (entry.name.clone(), entry.settings.n)).collect(),
             lost_share,
             away: layout.involved().into_iter().filter(|node| !membership.is_reachable(*node)).collect(),
             edits,
@@ -163,7 +168,8 @@ impl Keyspaces {
         })
     }
 
-    /// Whether the change of this digest is pending, or has ended lately. Then the same commit again does nothing (E6).
+    /// Returns whether the change with this digest is pending or ended recently. Repeating its commit then
+    /// has no effect.
     fn was_committed(&self, digest: PlanDigest) -> bool {
         let layout = self.layout();
         layout.pending().chain(&layout.ended).any(|record| record.digest == digest)
@@ -180,20 +186,23 @@ impl Keyspaces {
             return Ok(Plan::new(Catalog::default()));
         }
         let draft = self
-            .draft(membership, edits, when, Millis(revision.stamp.millis))
+            .validate_edits(membership, edits, when, Millis(revision.stamp.millis))
             .map_err(AdminProblem::Refused)?;
         if draft.digest != digest {
-            let reason = format!(
-                "{digest} is not the plan of these edits on the members as they are now; preview again"
-            );
+            let reason =
+                format!("plan {digest} does not match these edits on the current members; preview again");
             return Err(AdminProblem::Refused(reason));
         }
-        let terms = Terms { away: self.losses(&draft.edits).next().map(Away::Down), ..Terms::default() };
+        let terms = VoteConditions {
+            away: self.losses(&draft.edits).next().map(Away::Down),
+            ..VoteConditions::default()
+        };
         let layout = draft.queued.unwrap_or(draft.begun);
         Ok(Plan { terms, ..self.plan_members(config, membership, layout, revision)? })
     }
 
-    /// The change of this digest has waited: it begins on the members as they are now, or is refused.
+    /// Plans the start of a queued change. It is validated again against the current members, and may be
+    /// refused.
     pub(super) fn plan_queued(
         &self,
         membership: &Membership,
@@ -202,45 +211,47 @@ impl Keyspaces {
     ) -> Result<Plan, AdminProblem> {
         let mut layout = self.next_layout(membership);
         if layout.moving.is_some() || layout.pending().next().is_none_or(|next| next.digest != digest) {
-            return Err(AdminProblem::Refused("the change waits no more".to_owned()));
+            return Err(AdminProblem::Refused("the change is no longer queued".to_owned()));
         }
         layout.begin_queued(at, |base, edits| self.edited(membership, base, edits, at));
-        Ok(Plan::of_layout(layout, Terms::default()))
+        Ok(Plan::of_layout(layout, VoteConditions::default()))
     }
 
-    pub(super) fn plan_steering(&self, steer: Steer, at: Millis) -> Result<Plan, AdminProblem> {
+    pub(super) fn plan_control(&self, steer: ChangeControl, at: Millis) -> Result<Plan, AdminProblem> {
         let refused = |reason: &str| Err(AdminProblem::Refused(reason.to_owned()));
         let mut layout = self.layout().clone();
-        let clears = matches!(steer, Steer::Abort | Steer::ClearQueue) && !layout.queued.is_empty();
+        let clears =
+            matches!(steer, ChangeControl::Abort | ChangeControl::ClearQueue) && !layout.queued.is_empty();
         if clears {
             layout.clear_queue(at);
         }
         let Some(moving) = &mut layout.moving else {
             return if clears {
-                Ok(Plan::of_layout(layout, Terms::default()))
+                Ok(Plan::of_layout(layout, VoteConditions::default()))
             } else {
-                refused("no change of members is under way")
+                refused("no membership change is in progress")
             };
         };
         match (steer, moving.phase) {
-            (Steer::ClearQueue, _) if clears => {}
-            (Steer::ClearQueue, _) => return refused("no change waits"),
-            (Steer::Resume, _) => moving.is_paused = false,
-            (Steer::Pause, Phase::Copy) => moving.is_paused = true,
-            (Steer::Pause, Phase::Join) => {
+            (ChangeControl::ClearQueue, _) if clears => {}
+            (ChangeControl::ClearQueue, _) => return refused("no change is queued"),
+            (ChangeControl::Resume, _) => moving.is_paused = false,
+            (ChangeControl::Pause, Phase::Copy) => moving.is_paused = true,
+            (ChangeControl::Pause, Phase::Join) => {
                 moving.is_paused = true;
                 layout.enter(Phase::Copy, at);
             }
-            (Steer::Pause, _) if moving.waiting() != Arcs::NONE => moving.is_paused = true,
-            (Steer::Pause, _) => return refused("all keys are copied, and nothing is left to pause"),
-            (Steer::Abort, _) => {
+            (ChangeControl::Pause, _) if moving.waiting() != Arcs::NONE => moving.is_paused = true,
+            (ChangeControl::Pause, _) => return refused("all keys are copied, and nothing is left to pause"),
+            (ChangeControl::Abort, _) => {
                 if !layout.abort(at) {
                     return refused(
-                        "the keys have moved already; wait for the end, then commit the way back; --queued aborts only what waits",
+                        "the keys have moved already; wait for the change to end, then commit the \
+                             reverse change; --queued aborts only queued changes",
                     );
                 }
             }
         }
-        Ok(Plan::of_layout(layout, Terms::default()))
+        Ok(Plan::of_layout(layout, VoteConditions::default()))
     }
 }

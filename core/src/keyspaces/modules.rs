@@ -1,33 +1,31 @@
-//! Modules on their way: from the disk or from a peer to the compiler, and who uploaded them.
-//!
-//! In: modules that the catalog names, chunks of peers, what became of a compilation. Out: loads, requests for chunks. Absent:
-//! which modules there should be.
+//! Loads plugin modules: reads them from disk or fetches them from peers in chunks, has the server compile
+//! them, and proposes uploaded ones for the catalog.
 
-use super::wish::Wish;
-use super::{Keyspaces, Task};
+use super::change_request::ChangeRequest;
+use super::{MetadataService, Task};
 use crate::admin::{AdminProblem, AdminReply};
 use crate::event::{Durability, Effect, Record, StorageFailure, WriteOp};
 use crate::id::{ClientTicket, NodeId, PluginHash};
 use crate::membership::Membership;
 use crate::message::Message;
 use crate::plugin::{MODULE_BYTES_MAX, PluginFacts};
+use crate::step::StepContext;
 use crate::storage_key;
-use crate::turn::Turn;
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeSet;
 
-/// Bytes of a module in one message.
+/// Maximum bytes of a module in one message.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// A module that is not ready here yet.
+/// The loading state of a module.
 pub(super) struct Loading {
-    /// Read from the disk, or compiling; otherwise it is fetched from peers.
+    /// Whether the module is being read from disk or compiled. If not, it is fetched from peers.
     pub(super) local: bool,
     bytes: BytesMut,
-    /// Operators who uploaded it, and under which name.
+    /// The operators' pending uploads of the module, each with its name.
     pub(super) uploads: Vec<(ClientTicket, String)>,
     pub(super) module: Option<Bytes>,
-    /// It does not compile here: it is not tried again, unless it is uploaded again.
+    /// Whether compilation failed on this node. It is not retried unless the module is uploaded again.
     pub(super) refused: bool,
 }
 
@@ -36,17 +34,17 @@ impl Loading {
         Loading { local, bytes: BytesMut::new(), uploads: Vec::new(), module: None, refused: false }
     }
 
-    /// An operator waits for it, and no name may point to it yet.
+    /// Returns whether an operator is waiting for this module, which may not be in the catalog yet.
     pub(super) fn is_upload(&self) -> bool {
         !self.uploads.is_empty()
     }
 }
 
-impl Keyspaces {
-    /// Modules of the catalog that are not at hand yet are read from the disk.
-    pub(super) fn load_plugins(&mut self, turn: &mut Turn) {
+impl MetadataService {
+    /// Starts reading the catalog's modules that are not loaded yet.
+    pub(super) fn load_plugins(&mut self, ctx: &mut StepContext) {
         let missing = |hash: &&PluginHash| !self.loading.contains_key(*hash);
-        // What keyspaces ask is compiled before what nothing uses yet.
+        // Modules that keyspaces use are compiled first.
         let used = self.catalog().keyspaces.values().filter_map(|entry| entry.settings.policy.plugin());
         let used = used.map(|plugin| &plugin.hash).filter(|hash| !self.is_built_in(**hash));
         let live = used.chain(self.catalog().live_plugins().map(|plugin| &plugin.hash));
@@ -55,15 +53,15 @@ impl Keyspaces {
             live.filter(missing).filter(|hash| seen.insert(**hash)).copied().collect();
         for hash in hashes {
             self.loading.insert(hash, Loading::new(true));
-            let ticket = self.tasks.ticket(turn, Task::Module(hash));
-            turn.effects.push(Effect::Read { ticket, key: storage_key::module(hash) });
+            let ticket = self.tasks.ticket(ctx, Task::Module(hash));
+            ctx.effects.push(Effect::Read { ticket, key: storage_key::module(hash) });
         }
     }
 
-    /// A module has been read from the disk, or is not there.
-    pub(super) fn module_read(
+    /// Handles the result of reading a module from disk.
+    pub(super) fn on_module_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &Membership,
         hash: PluginHash,
         result: Result<Option<Record>, StorageFailure>,
@@ -72,28 +70,34 @@ impl Keyspaces {
         match result {
             Ok(Some(record)) if blake3::hash(&record.body).as_bytes() == &hash.0 => {
                 loading.module = Some(record.body.clone());
-                turn.effects.push(Effect::LoadPlugin { hash, module: record.body });
+                ctx.effects.push(Effect::LoadPlugin { hash, module: record.body });
             }
             _ => {
                 loading.local = false;
-                self.fetch(turn, membership, hash);
+                self.fetch(ctx, membership, hash);
             }
         }
     }
 
-    /// Asks the peers that have a module for its next bytes.
-    pub(super) fn fetch(&mut self, turn: &mut Turn, membership: &Membership, hash: PluginHash) {
+    /// Requests the next chunk of a module from a peer that has it.
+    pub(super) fn fetch(&mut self, ctx: &mut StepContext, membership: &Membership, hash: PluginHash) {
         let Some(loading) = self.loading.get(&hash).filter(|loading| !loading.local) else {
             return;
         };
         let offset = loading.bytes.len() as u64;
         if let Some(to) = membership.linked().find(|node| membership.has_ready(*node, hash)) {
-            turn.send(to, Message::PluginFetch { hash, offset });
+            ctx.send(to, Message::PluginFetch { hash, offset });
         }
     }
 
-    /// A peer lacks a module.
-    pub(crate) fn plugin_fetch(&mut self, turn: &mut Turn, from: NodeId, hash: PluginHash, offset: u64) {
+    /// Sends a chunk of a module to a peer that requested it.
+    pub(crate) fn on_plugin_fetch(
+        &mut self,
+        ctx: &mut StepContext,
+        from: NodeId,
+        hash: PluginHash,
+        offset: u64,
+    ) {
         let Some(module) = self.loading.get(&hash).and_then(|loading| loading.module.clone()) else {
             return;
         };
@@ -101,13 +105,13 @@ impl Keyspaces {
         let end = module.len().min(start + CHUNK_BYTES);
         let size_bytes = module.len() as u64;
         let message = Message::PluginChunk { hash, offset, size_bytes, bytes: module.slice(start..end) };
-        turn.send(from, message);
+        ctx.send(from, message);
     }
 
-    /// Some bytes of a module that this node lacks.
-    pub(crate) fn plugin_chunk(
+    /// Handles a chunk of a module that this node is fetching.
+    pub(crate) fn on_plugin_chunk(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &Membership,
         hash: PluginHash,
         offset: u64,
@@ -122,23 +126,23 @@ impl Keyspaces {
         }
         loading.bytes.extend_from_slice(&bytes);
         if (loading.bytes.len() as u64) < size_bytes {
-            return self.fetch(turn, membership, hash);
+            return self.fetch(ctx, membership, hash);
         }
         let module = std::mem::take(&mut loading.bytes).freeze();
         if blake3::hash(&module).as_bytes() != &hash.0 {
-            // Somebody sent other bytes: from the start, at the next period.
+            // The hash does not match. The fetch restarts in the next period.
             return;
         }
         loading.local = true;
         loading.module = Some(module.clone());
-        turn.write(vec![module_op(hash, &module)], Durability::Sync);
-        turn.effects.push(Effect::LoadPlugin { hash, module });
+        ctx.write(vec![module_op(hash, &module)], Durability::Sync);
+        ctx.effects.push(Effect::LoadPlugin { hash, module });
     }
 
-    /// A module was compiled here, or refused.
-    pub(crate) fn plugin_loaded(
+    /// Handles the result of compiling a module.
+    pub(crate) fn on_plugin_loaded(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         hash: PluginHash,
         result: Result<PluginFacts, String>,
@@ -148,20 +152,21 @@ impl Keyspaces {
             Ok(facts) => {
                 let is_new = self.ready.insert(hash);
                 // It may have been removed meanwhile, or be refused now.
-                self.untidy = true;
+                self.may_have_unused_modules = true;
                 for (ticket, name) in uploads.unwrap_or_default() {
-                    self.uploaded(turn, membership, ticket, hash, name, &facts);
+                    self.uploaded(ctx, membership, ticket, hash, name, &facts);
                 }
                 if is_new {
-                    // What is said is the whole list. While more is to come, as at a start, a period's news go together.
+                    // An announcement carries the whole list. While more modules are loading, as at startup,
+                    // leave it to the next period.
                     if !self.is_loading() {
-                        self.own_catalog_changed(turn, membership);
+                        self.announce_catalog(ctx, membership);
                     }
-                    self.end_waits(turn, membership);
+                    self.poll_waiting_operators(ctx, membership);
                 }
             }
             Err(reason) => {
-                // A module that is built in, or that the catalog names, stays among the loading ones as refused.
+                // A module that is built in or in the catalog stays in `loading`, marked as refused.
                 if self.is_built_in(hash) {
                     self.loading.insert(hash, Loading { refused: true, ..Loading::new(true) });
                 } else if self.catalog().names_of(hash).next().is_none() {
@@ -169,13 +174,13 @@ impl Keyspaces {
                 } else if let Some(loading) = self.loading.get_mut(&hash) {
                     loading.refused = true;
                 }
-                // Others may have waited for it to be said.
+                // The announcement of other modules may have been waiting for this one.
                 if !self.is_loading() {
-                    self.own_catalog_changed(turn, membership);
+                    self.announce_catalog(ctx, membership);
                 }
                 for (ticket, _) in uploads.unwrap_or_default() {
                     let problem = AdminProblem::InvalidArgument { field: "module", reason: reason.clone() };
-                    turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
+                    ctx.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
                 }
             }
         }
@@ -183,7 +188,7 @@ impl Keyspaces {
 
     fn uploaded(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         ticket: ClientTicket,
         hash: PluginHash,
@@ -191,15 +196,15 @@ impl Keyspaces {
         facts: &PluginFacts,
     ) {
         let name = if name.is_empty() { facts.name.clone() } else { name };
-        let wish = Wish::Push { hash, name, facts: facts.clone() };
+        let change_request = ChangeRequest::Push { hash, name, facts: facts.clone() };
         if let Some(module) = self.loading.get(&hash).and_then(|loading| loading.module.clone()) {
-            turn.write(vec![module_op(hash, &module)], Durability::Sync);
+            ctx.write(vec![module_op(hash, &module)], Durability::Sync);
         }
-        self.propose(turn, membership, Some(ticket), wish);
+        self.propose(ctx, membership, Some(ticket), change_request);
     }
 }
 
-/// The write that keeps a module.
+/// Returns the write that stores a module.
 pub(super) fn module_op(hash: PluginHash, module: &Bytes) -> WriteOp {
     WriteOp::Put {
         key: storage_key::module(hash),

@@ -1,87 +1,99 @@
-//! What operators ask of the catalog, and when they are told that all nodes are ready for it.
+//! Handles admin requests.
 //!
-//! In: admin requests. Out: wishes, replies that name who is ready. Absent: what a wish comes to, how a change travels.
+//! Queries are answered from the local metadata, and changes are proposed as change requests. The reply to a
+//! catalog change waits until every reachable node is ready for it, or until a timeout, and lists the nodes
+//! that are not.
 
-use super::Keyspaces;
+use super::MetadataService;
+use super::change_request::ChangeRequest;
 use super::modules::Loading;
-use super::wish::Wish;
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, KeyspaceView, PluginView, PrincipalsView};
-use crate::catalog::{Basics, Catalog, KeyspaceEntry, PluginEntry, Principals};
+use crate::catalog::{Catalog, ClusterSettings, KeyspaceEntry, PluginEntry, Principals};
 use crate::config::Config;
 use crate::event::Effect;
 use crate::id::{ClientTicket, Millis, NodeId, PluginHash};
 use crate::layout::{ChangeId, HISTORY_MAX};
 use crate::membership::Membership;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use bytes::Bytes;
 
 /// How long an operator's reply waits for the other nodes.
-const READY_PATIENCE_MS: u64 = 25_000;
-/// Longest that a dropped keyspace can be restored: a year.
+const READY_TIMEOUT_MS: u64 = 25_000;
+/// Maximum restore window of a dropped keyspace: one year.
 const KEEP_MS_MAX: u64 = 365 * 24 * 3_600_000;
-/// Operators who wait; beyond, the one who came first is told how far it has come.
+/// Maximum number of waiting replies. Beyond it, the oldest is sent with the progress so far.
 const WAITS_MAX: usize = 256;
 
-/// An operator who waits for the other nodes.
+/// An admin reply that waits for the other nodes to be ready.
 pub(super) struct WaitingOperator {
     ticket: ClientTicket,
     until: Millis,
     what: Awaited,
 }
 
-/// What everybody is to be ready for.
+/// The change that the nodes must be ready for.
 enum Awaited {
-    /// A keyspace as a majority has stored it for this operator.
+    /// A keyspace, as the operator's decree left it.
     Keyspace(Box<KeyspaceEntry>),
     /// A module.
     Plugin(PluginHash),
-    /// Principals as a majority has stored them.
+    /// The users, as the operator's decree left them.
     Principals(Principals),
-    /// The same of what holds for the cluster as a whole.
-    Basics(Basics),
+    /// The cluster-wide settings, as the operator's decree left them.
+    Basics(ClusterSettings),
 }
 
-impl Keyspaces {
-    /// An operator asks.
+impl MetadataService {
+    /// Handles an admin request.
     pub(crate) fn admin(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         ticket: ClientTicket,
         request: AdminRequest,
     ) {
         let reply = match request {
             AdminRequest::CreateKeyspace { name, settings } => {
-                let at = membership.wall_time(turn.now);
-                return self.propose(turn, membership, Some(ticket), Wish::Create { name, settings, at });
+                let at = membership.wall_time(ctx.now);
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::Create { name, settings, at },
+                );
             }
             AdminRequest::UpdateKeyspace { name, change, if_revision } => {
                 let known = self.catalog().keyspaces.get(&name).map(|entry| entry.revision);
                 let seen = if_revision.or(known);
-                return self.propose(turn, membership, Some(ticket), Wish::Update { name, change, seen });
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::Update { name, change, seen },
+                );
             }
             AdminRequest::DropKeyspace { name, keep_ms } => {
                 let until = match keep_ms {
                     0 => Millis(0),
-                    _ => membership.wall_time(turn.now).after(keep_ms.min(KEEP_MS_MAX)),
+                    _ => membership.wall_time(ctx.now).after(keep_ms.min(KEEP_MS_MAX)),
                 };
-                return self.propose(turn, membership, Some(ticket), Wish::Drop { name, until });
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Drop { name, until });
             }
             AdminRequest::RestoreKeyspace { name } => {
-                let at = membership.wall_time(turn.now);
-                return self.propose(turn, membership, Some(ticket), Wish::Restore { name, at });
+                let at = membership.wall_time(ctx.now);
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Restore { name, at });
             }
             AdminRequest::TruncateKeyspace { name } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Truncate { name });
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Truncate { name });
             }
             AdminRequest::ListDropped => {
-                let (catalog, at) = (self.catalog(), membership.wall_time(turn.now));
+                let (catalog, at) = (self.catalog(), membership.wall_time(ctx.now));
                 let restorable = catalog.dropped.keys().filter_map(|name| catalog.restorable(name, at));
                 AdminReply::Dropped(restorable.cloned().collect())
             }
             AdminRequest::GetKeyspace { name } => match self.catalog().keyspaces.get(&name) {
                 Some(entry) => {
-                    AdminReply::Keyspaces(vec![self.keyspace_view(turn.config, membership, entry.clone())])
+                    AdminReply::Keyspaces(vec![self.keyspace_view(ctx.config, membership, entry.clone())])
                 }
                 None => AdminReply::Failed(AdminProblem::NotFound { what: "keyspace", name }),
             },
@@ -90,16 +102,16 @@ impl Keyspaces {
                 AdminReply::Keyspaces(
                     entries
                         .into_iter()
-                        .map(|entry| self.keyspace_view(turn.config, membership, entry))
+                        .map(|entry| self.keyspace_view(ctx.config, membership, entry))
                         .collect(),
                 )
             }
             AdminRequest::UploadPlugin { name, module } => {
-                return self.upload(turn, membership, ticket, name, module);
+                return self.upload(ctx, membership, ticket, name, module);
             }
             AdminRequest::GetPlugin { plugin } => match self.plugin(&plugin) {
                 Ok(entry) => {
-                    AdminReply::Plugins(vec![self.plugin_view(turn.config, membership, entry.clone())])
+                    AdminReply::Plugins(vec![self.plugin_view(ctx.config, membership, entry.clone())])
                 }
                 Err(problem) => AdminReply::Failed(problem),
             },
@@ -108,51 +120,68 @@ impl Keyspaces {
                 AdminReply::Plugins(
                     entries
                         .into_iter()
-                        .map(|entry| self.plugin_view(turn.config, membership, entry))
+                        .map(|entry| self.plugin_view(ctx.config, membership, entry))
                         .collect(),
                 )
             }
             AdminRequest::RemovePlugin { plugin } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Remove { plugin });
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Remove { plugin });
             }
             AdminRequest::ChangePrincipal { name, change } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Principal { name, change });
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::Principal { name, change },
+                );
             }
             AdminRequest::ListPrincipals => AdminReply::Principals(self.principals_view(
-                turn.config,
+                ctx.config,
                 membership,
                 self.catalog().principals.clone(),
             )),
             AdminRequest::Recover { lost } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Recover { lost });
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Recover { lost });
             }
-            AdminRequest::GetOutcome { change } if change.version > self.document().head.version => {
-                return self.propose(turn, membership, Some(ticket), Wish::Decide(change));
+            AdminRequest::GetOutcome { change } if change.version > self.metadata().head.version => {
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Decide(change));
             }
             AdminRequest::GetOutcome { change } => self.outcome_of(change),
             AdminRequest::Invite(invitation) => {
-                return self.propose(turn, membership, Some(ticket), Wish::Invite(invitation));
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Invite(invitation));
             }
             AdminRequest::Preview(edits, when) => self
                 .preview(membership, edits, when)
                 .map_or_else(AdminReply::Failed, |preview| AdminReply::Preview(Box::new(preview))),
             AdminRequest::Commit { edits, digest, when } => {
-                return self.propose(turn, membership, Some(ticket), Wish::Commit { edits, digest, when });
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::Commit { edits, digest, when },
+                );
             }
-            AdminRequest::Steer(steer) => {
-                return self.propose(turn, membership, Some(ticket), Wish::Steer(steer));
+            AdminRequest::Control(steer) => {
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Control(steer));
             }
-            AdminRequest::Finalize => return self.propose(turn, membership, Some(ticket), Wish::Finalize),
+            AdminRequest::Finalize => {
+                return self.propose(ctx, membership, Some(ticket), ChangeRequest::Finalize);
+            }
             AdminRequest::RenewContextKey { forget_former } => {
-                return self.propose(turn, membership, Some(ticket), Wish::RenewContextKey { forget_former });
+                return self.propose(
+                    ctx,
+                    membership,
+                    Some(ticket),
+                    ChangeRequest::RenewContextKey { forget_former },
+                );
             }
         };
-        turn.effects.push(Effect::AdminReply { ticket, reply });
+        ctx.effects.push(Effect::AdminReply { ticket, reply });
     }
 
     fn upload(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &Membership,
         ticket: ClientTicket,
         name: String,
@@ -164,41 +193,43 @@ impl Keyspaces {
         let means_it = |plugin: &PluginEntry| plugin.hash == hash;
         let is_latest = name.is_empty() || self.plugin(&name).is_ok_and(means_it);
         if is_named && is_latest && self.ready.contains(&hash) {
-            // The same bytes under the same name: done before.
-            return self.wait(turn, membership, ticket, Awaited::Plugin(hash));
+            // The same module was already pushed under this name.
+            return self.wait(ctx, membership, ticket, Awaited::Plugin(hash));
         }
-        if let Err(problem) = self.check_room(hash, module.len() as u64) {
-            return turn.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
+        if let Err(problem) = self.check_plugin_capacity(hash, module.len() as u64) {
+            return ctx.effects.push(Effect::AdminReply { ticket, reply: AdminReply::Failed(problem) });
         }
         let loading = self.loading.entry(hash).or_insert_with(|| Loading::new(true));
         loading.module = Some(module.clone());
         (loading.local, loading.refused) = (true, false);
         loading.uploads.push((ticket, name));
-        turn.effects.push(Effect::LoadPlugin { hash, module });
+        ctx.effects.push(Effect::LoadPlugin { hash, module });
     }
 
     fn outcome_of(&self, change: ChangeId) -> AdminReply {
-        let Some(holds) = self.document().holds(change) else {
-            let version = self.document().head.version;
+        let Some(holds) = self.metadata().contains(change) else {
+            let version = self.metadata().head.version;
             let reason = format!(
-                "is of none of the {HISTORY_MAX} versions up to {version}; look at what it was to change"
+                "is not among the {HISTORY_MAX} versions up to {version}; inspect the settings that \
+                     it was meant to change"
             );
             return AdminReply::Failed(AdminProblem::InvalidArgument { field: "change", reason });
         };
         AdminReply::Outcome { holds }
     }
 
-    /// The decree of a wish was chosen; the operator is told once the members are ready.
-    pub(super) fn agreed(
+    /// Completes a change request whose decree was chosen. The operator gets the reply once the members are
+    /// ready.
+    pub(super) fn on_change_chosen(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &Membership,
         ticket: Option<ClientTicket>,
-        wish: &Wish,
+        change_request: &ChangeRequest,
         entries: &Catalog,
     ) {
-        if let Wish::Inherit = wish {
-            self.inheritance_chosen(turn);
+        if let ChangeRequest::Inherit = change_request {
+            self.inheritance_chosen(ctx);
         }
         let Some(ticket) = ticket else { return };
         let dropped = entries.dropped.values().map(|dropped| &dropped.entry);
@@ -208,56 +239,59 @@ impl Keyspaces {
             .or_else(|| entries.principals.clone().map(Awaited::Principals))
             .or_else(|| entries.live_plugins().next().map(|plugin| Awaited::Plugin(plugin.hash)))
             .or_else(|| entries.basics.clone().map(Awaited::Basics));
-        let reply = match (awaited, wish) {
-            (_, Wish::Invite(_) | Wish::Commit { .. } | Wish::Steer(_)) => {
+        let reply = match (awaited, change_request) {
+            (_, ChangeRequest::Invite(_) | ChangeRequest::Commit { .. } | ChangeRequest::Control(_)) => {
                 AdminReply::Layout(Box::new(self.layout().clone()))
             }
-            (Some(awaited), _) => return self.wait(turn, membership, ticket, awaited),
-            (None, Wish::Decide(change)) => self.outcome_of(*change),
-            (None, Wish::Recover { .. }) => AdminReply::Chain(self.chain_view(turn.config, membership)),
+            (Some(awaited), _) => return self.wait(ctx, membership, ticket, awaited),
+            (None, ChangeRequest::Decide(change)) => self.outcome_of(*change),
+            (None, ChangeRequest::Recover { .. }) => {
+                AdminReply::MetadataLog(self.metadata_log_view(ctx.config, membership))
+            }
             (None, _) => {
                 let removed = entries.plugins.values().cloned();
                 AdminReply::Plugins(
-                    removed.map(|entry| self.plugin_view(turn.config, membership, entry)).collect(),
+                    removed.map(|entry| self.plugin_view(ctx.config, membership, entry)).collect(),
                 )
             }
         };
-        turn.effects.push(Effect::AdminReply { ticket, reply });
+        ctx.effects.push(Effect::AdminReply { ticket, reply });
     }
 
-    fn wait(&mut self, turn: &mut Turn, membership: &Membership, ticket: ClientTicket, what: Awaited) {
-        self.waits.push(WaitingOperator { ticket, until: turn.now.after(READY_PATIENCE_MS), what });
+    fn wait(&mut self, ctx: &mut StepContext, membership: &Membership, ticket: ClientTicket, what: Awaited) {
+        self.waits.push(WaitingOperator { ticket, until: ctx.now.after(READY_TIMEOUT_MS), what });
         if self.waits.len() > WAITS_MAX
             && let Some(first) = self.waits.first_mut()
         {
-            first.until = turn.now;
+            first.until = ctx.now;
         }
-        self.end_waits(turn, membership);
+        self.poll_waiting_operators(ctx, membership);
     }
 
-    /// Answers operators whose change every node in reach is ready for, or who have waited long enough.
-    pub(super) fn end_waits(&mut self, turn: &mut Turn, membership: &Membership) {
+    /// Replies to operators whose change is ready on every reachable node, or whose wait has timed out.
+    pub(super) fn poll_waiting_operators(&mut self, ctx: &mut StepContext, membership: &Membership) {
         for wait in std::mem::take(&mut self.waits) {
             let reply = match &wait.what {
                 Awaited::Plugin(hash) => match self.plugin_of_hash(*hash).cloned() {
                     Some(entry) => {
-                        Ok(AdminReply::Plugins(vec![self.plugin_view(turn.config, membership, entry)]))
+                        Ok(AdminReply::Plugins(vec![self.plugin_view(ctx.config, membership, entry)]))
                     }
                     None => Err(("plugin", hash.to_string())),
                 },
-                // As it was agreed, whatever others have changed since: that is what this operator asked for.
+                // Report the entry that this operator's change produced, even if others have changed it
+                // since.
                 Awaited::Keyspace(entry) => Ok(AdminReply::Keyspaces(vec![self.keyspace_view(
-                    turn.config,
+                    ctx.config,
                     membership,
                     KeyspaceEntry::clone(entry),
                 )])),
                 Awaited::Principals(principals) => Ok(AdminReply::Principals(self.principals_view(
-                    turn.config,
+                    ctx.config,
                     membership,
                     Some(principals.clone()),
                 ))),
                 Awaited::Basics(basics) => {
-                    Ok(AdminReply::Basics(self.basics_view(turn.config, membership, basics)))
+                    Ok(AdminReply::Basics(self.cluster_settings_view(ctx.config, membership, basics)))
                 }
             };
             let all_ready = match &reply {
@@ -269,20 +303,21 @@ impl Keyspaces {
                 }
                 Ok(AdminReply::Principals(view)) => !self.any_reachable(membership, &view.waiting),
                 Ok(AdminReply::Basics(view)) => !self.any_reachable(membership, &view.waiting),
-                // What was waited for is gone: whoever waits hears so at once.
+                // The awaited plugin was removed, so reply at once.
                 Ok(_) | Err(_) => true,
             };
             let reply = reply
                 .unwrap_or_else(|(what, name)| AdminReply::Failed(AdminProblem::NotFound { what, name }));
-            if all_ready || wait.until <= turn.now {
-                turn.effects.push(Effect::AdminReply { ticket: wait.ticket, reply });
+            if all_ready || wait.until <= ctx.now {
+                ctx.effects.push(Effect::AdminReply { ticket: wait.ticket, reply });
             } else {
                 self.waits.push(wait);
             }
         }
     }
 
-    /// Nobody waits for nodes that are out of reach, or beyond a fork; the reply names them.
+    /// Returns whether any of these nodes is worth waiting for. Unreachable and forked nodes are not; the
+    /// reply lists them.
     fn any_reachable(&self, membership: &Membership, nodes: &[NodeId]) -> bool {
         nodes.iter().any(|node| membership.is_reachable(*node) && !self.forked.contains_key(node))
     }
@@ -296,7 +331,7 @@ impl Keyspaces {
         let plugin = entry.settings.policy.plugin().map(|plugin| plugin.hash);
         let version = self.version_of_name(&entry.name);
         let (ready, waiting) = self.readiness(config, |node| {
-            let holds = plugin.is_none_or(|hash| self.holds(config, membership, node, hash));
+            let holds = plugin.is_none_or(|hash| self.has_module(config, membership, node, hash));
             holds && self.has_stored(membership, node, version)
         });
         KeyspaceView { entry, ready, waiting }
@@ -311,7 +346,7 @@ impl Keyspaces {
         let keyspaces = self.users(entry.hash);
         let former_keyspaces = self.former_users(entry.hash);
         let (ready, waiting) =
-            self.readiness(config, |node| self.holds(config, membership, node, entry.hash));
+            self.readiness(config, |node| self.has_module(config, membership, node, entry.hash));
         PluginView { entry, keyspaces, former_keyspaces, ready, waiting }
     }
 

@@ -1,11 +1,11 @@
-//! What an operator's wish about a principal comes to.
+//! Validates and plans changes to users.
 //!
-//! The first principal closes a cluster in which everybody might do everything, and an operator with every right comes with him.
-//! From then on there is always an operator: whoever removes the last one would lock everybody out. In: a change. Out: a plan, or
-//! why it cannot be. Absent: tokens, which the shell makes; requests, which it judges.
+//! Creating the first user turns on access control, and also creates an operator with all rights. From then
+//! on there is always an operator, because removing the last one would lock everybody out. The server
+//! generates access tokens and authorizes requests.
 
-use super::Keyspaces;
-use super::wish::{Plan, within};
+use super::MetadataService;
+use super::change_request::{Plan, within};
 use crate::admin::{AdminProblem, PrincipalChange};
 use crate::catalog::{
     ANYONE, CATALOG_BYTES_MAX, Catalog, FIRST_OPERATOR, GRANTS_MAX, Grant, PRINCIPALS_MAX, Principal,
@@ -13,12 +13,12 @@ use crate::catalog::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a principal takes besides its name and rights, about.
+/// Approximate encoded size of a user, without its name and grants.
 const PRINCIPAL_BYTES: usize = 128;
-/// The same of a right: its word, and the name of a keyspace.
+/// Approximate encoded size of a grant: the right's name and a keyspace name.
 const GRANT_BYTES: usize = 74;
 
-impl Keyspaces {
+impl MetadataService {
     pub(super) fn plan_principal(
         &self,
         name: &str,
@@ -36,12 +36,15 @@ impl Keyspaces {
         }
         let is_operator = |principal: &Principal| principal.may(Right::Operator, "");
         if by_name.get(ANYONE).is_some_and(|anyone| is_operator(anyone) || !anyone.tokens.is_empty()) {
-            let reason = format!("{ANYONE:?} is everybody, and so has no token and is no operator");
+            let reason =
+                format!("{ANYONE:?} is everybody, so it cannot have an access token or be an operator");
             return Err(AdminProblem::Refused(reason));
         }
         if !by_name.values().any(is_operator) {
-            let reason =
-                format!("{name:?} is the last operator; make another one first, or nobody could ever again");
+            let reason = format!(
+                "{name:?} is the last operator; create another one first, or nobody could administer \
+                     the cluster"
+            );
             return Err(AdminProblem::Refused(reason));
         }
         let principals = Some(Principals { revision, by_name });
@@ -67,7 +70,7 @@ fn apply(
                     Principal { name: FIRST_OPERATOR.into(), tokens: vec![token], grants: Grant::all() };
                 by_name.insert(operator.name.clone(), operator);
             }
-            // It may be called as the first operator is.
+            // The new user may have the same name as the first operator.
             let principal = by_name.entry(name.to_owned()).or_insert_with(|| Principal {
                 name: name.to_owned(),
                 tokens: Vec::new(),
@@ -78,10 +81,11 @@ fn apply(
         }
         PrincipalChange::Set { grant, revoke } => {
             let principal = by_name.get_mut(name).ok_or_else(not_found)?;
-            // Whoever takes `read:carts` from somebody who has `read:*` would think that it was gone.
+            // Revoking `read:carts` from a user who has `read:*` must not appear to succeed.
             if let Some(missing) = revoke.iter().find(|grant| !principal.grants.contains(grant)) {
                 let grants: Vec<String> = principal.grants.iter().map(Grant::to_string).collect();
-                let reason = format!("{name:?} was not granted {missing}, but: {}", grants.join(", "));
+                let reason =
+                    format!("{name:?} was not granted {missing}; its grants are: {}", grants.join(", "));
                 return Err(AdminProblem::InvalidArgument { field: "revoke", reason });
             }
             principal.grants.retain(|grant| !revoke.contains(grant));

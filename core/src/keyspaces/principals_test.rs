@@ -1,13 +1,15 @@
-//! Principals, changed through several nodes at once.
+//! Tests of concurrent changes to users through several nodes.
 
 use super::keyspaces_test::{agreed, ask, create, is_done, one, replies, send};
 use crate::admin::{AdminProblem, AdminReply, AdminRequest, PrincipalChange};
-use crate::catalog::{ANYONE, FIRST_OPERATOR, Grant, Policy, Principal, Right, Settings, Token, TokenHash};
-use crate::story::*;
+use crate::catalog::{
+    ANYONE, AccessToken, FIRST_OPERATOR, Grant, Policy, Principal, Right, Settings, TokenHash,
+};
+use crate::scenario::*;
 use std::collections::{BTreeMap, BTreeSet};
 
-fn token(text: &str) -> Token {
-    Token { hash: TokenHash::of(text.as_bytes()), expires_ms: None }
+fn token(text: &str) -> AccessToken {
+    AccessToken { hash: TokenHash::of(text.as_bytes()), expires_ms: None }
 }
 
 fn grants(rights: &[&str]) -> BTreeSet<Grant> {
@@ -63,14 +65,14 @@ fn with_the_first_principal_comes_an_operator_and_with_the_second_none() {
 }
 
 #[test]
-fn of_two_first_principals_at_once_one_is_told_that_nobody_judged_it() {
+fn of_two_concurrent_first_principals_one_is_refused_as_unverified() {
     for (a, b) in [(0, 1), (2, 0), (1, 1)] {
         let mut cluster = Cluster::new(3);
         send(&mut cluster, a, add("ada", &["read:*"]));
         send(&mut cluster, b, add("eve", &["operator"]));
         let replies = replies(&mut cluster);
         assert_eq!(replies.iter().filter(|reply| is_done(reply)).count(), 1, "{replies:?}");
-        assert!(replies.contains(&AdminReply::Failed(AdminProblem::Unjudged)), "{replies:?}");
+        assert!(replies.contains(&AdminReply::Failed(AdminProblem::Unverified)), "{replies:?}");
         assert_eq!(principals(&cluster).len(), 2);
     }
 }
@@ -82,7 +84,7 @@ fn through_a_node_that_has_not_heard_of_principals_nobody_changes_anything() {
         cluster.keyspace("first", Policy::Siblings);
         cluster.isolate(2);
         assert!(is_done(&ask(&mut cluster, 0, add("ada", &["read:*"]))));
-        cluster.cut.clear();
+        cluster.blocked_links.clear();
         send(&mut cluster, 2, request);
         let replies = replies(&mut cluster);
         assert!(!replies.iter().any(is_done), "{replies:?}");
@@ -111,11 +113,11 @@ fn changes_that_cannot_be_say_why() {
     let nobody = PrincipalChange::Add { grants: grants(&["read:public"]), token: None, first_operator: None };
     assert!(is_done(&ask(&mut cluster, 0, change(ANYONE, nobody))));
     let rows = [
-        (add("ada", &[]), "exists already"),
+        (add("ada", &[]), "already exists"),
         (add("-x", &[]), "must be 1 to 64 letters"),
         (remove("eve"), "there is no principal"),
         (change("eve", renewal(None)), "there is no principal"),
-        (set("ada", &[], &["read:carts"]), "was not granted read:carts, but: read:*"),
+        (set("ada", &[], &["read:carts"]), "was not granted read:carts; its grants are: read:*"),
         (remove(FIRST_OPERATOR), "the last operator"),
         (set(ANYONE, &["operator"], &[]), "is everybody"),
         (change(ANYONE, renewal(None)), "is everybody"),
@@ -137,8 +139,8 @@ fn a_new_token_ends_the_former_at_once_or_in_a_while() {
         assert!(is_done(&ask(&mut cluster, 0, change("ada", renewal))));
         principals(&cluster)["ada"].tokens.clone()
     };
-    assert_eq!(renew("2", Some(7)), [token("2"), Token { expires_ms: Some(7), ..token("ada") }]);
-    assert_eq!(renew("3", Some(9)), [token("3"), Token { expires_ms: Some(9), ..token("2") }]);
+    assert_eq!(renew("2", Some(7)), [token("2"), AccessToken { expires_ms: Some(7), ..token("ada") }]);
+    assert_eq!(renew("3", Some(9)), [token("3"), AccessToken { expires_ms: Some(9), ..token("2") }]);
     assert_eq!(renew("4", None), [token("4")]);
 }
 

@@ -1,33 +1,33 @@
-//! This node as an acceptor: it votes, writes its ledger, and says a vote only once the vote is durable.
+//! The Paxos acceptor: votes, writes the ledger, and sends each vote only once it is durable.
 //!
 //! ```text
-//!   Ask ─▶ the same document, a judged disk, the terms hold ─▶ vote ─▶ ledger synced ─▶ tick synced ─▶ Vote
+//!   request ─▶ same metadata, verified disk, conditions met ─▶ vote ─▶ ledger synced ─▶ tick synced ─▶ Vote
 //! ```
 //!
-//! The tick makes every image of this disk from before the vote an old one to the members (R16). In: questions, answers of storage.
-//! Out: votes; the digest that gossip tells, which is that of the durable document. Absent: what a vote is (`layout`).
+//! Raising the tick lets the members recognize any image of this disk from before the vote as outdated (R16).
+//! Gossip announces only the digest of the durable metadata.
 
-use super::{Keyspaces, Task};
+use super::{MetadataService, Task};
 use crate::event::{Durability, Effect};
 use crate::id::NodeId;
-use crate::layout::{Away, Head, Question, Terms};
+use crate::layout::{Away, Head, VoteConditions, VoteRequest};
 use crate::membership::Membership;
-use crate::message::{Agreement, Message};
-use crate::turn::Turn;
+use crate::message::{ConsensusMessage, Message};
+use crate::step::StepContext;
 use std::collections::BTreeMap;
 
 /// The latest vote for each proposer.
-type Votes = BTreeMap<NodeId, Agreement>;
+type Votes = BTreeMap<NodeId, ConsensusMessage>;
 
-/// How far the ledger is on the disk, and the votes that wait for it.
+/// The ledger's write progress, and the votes that wait for it.
 pub(super) struct Voting {
-    /// The document that this node finds again after a crash.
+    /// The head of the metadata that would survive a crash.
     pub(super) durable: Head,
     /// Votes that wait for the next write.
     unwritten: Votes,
-    /// The document of the write under way, and the votes in it.
+    /// The head and the votes of the write in progress.
     writing: Option<(Head, Votes)>,
-    /// Durable votes that wait for `tick`.
+    /// Durable votes that wait for `tick` to be durable too.
     written: Votes,
     tick: u64,
 }
@@ -38,91 +38,100 @@ impl Voting {
     }
 }
 
-impl Keyspaces {
-    /// A proposer asks, which may be this node.
-    pub(super) fn asked(
+impl MetadataService {
+    /// Handles a Paxos request from a proposer, which may be this node.
+    pub(super) fn on_vote_request(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         membership: &mut Membership,
         from: NodeId,
-        question: &Question,
-        terms: Terms,
+        question: &VoteRequest,
+        terms: VoteConditions,
     ) {
-        if question.base != self.document().head {
-            return self.compare(turn, from, question.base);
+        if question.base != self.metadata().head {
+            return self.on_peer_head(ctx, from, question.base);
         }
-        let is_judged = membership.is_judged(turn.config) || (terms.recovers && membership.is_serving());
+        let is_verified = membership.is_verified(ctx.config) || (terms.recovers && membership.is_serving());
         let agrees = match &question.decree {
-            Some(decree) => self.can_follow(turn.config, &decree.entries),
+            Some(decree) => self.can_follow(ctx.config, &decree.entries),
             None => {
-                terms.protocol <= Some(turn.config.protocol)
+                terms.protocol <= Some(ctx.config.protocol)
                     && terms.away.is_none_or(|away| match away {
                         Away::Down(node) => membership.is_down(node),
-                        Away::Silent(node) => membership.is_silent(turn.config, node),
+                        Away::Silent(node) => membership.is_silent(ctx.config, node),
                     })
             }
         };
         // A migrated node may not know that its disk was forgotten. Its decree would list that disk again.
         let would_return = self.inherited.is_some() && membership.is_forgotten(from);
-        if !is_judged || !agrees || would_return {
+        if !is_verified || !agrees || would_return {
             return;
         }
-        let Some(vote) = self.ledger.answer(question, turn.config.planted()) else { return };
-        self.proposals.somebody_is_at_work(membership);
+        let Some(vote) = self.ledger.answer(question, ctx.config.active_mutant()) else { return };
+        self.proposals.record_vote(membership);
         let disk = self.ledger.disk();
         let waiting = match &mut self.voting.writing {
             _ if self.ledger.is_unwritten() => &mut self.voting.unwritten,
             Some((_, votes)) => votes,
             None => &mut self.voting.written,
         };
-        waiting.insert(from, Agreement::Vote { base: question.base, ballot: question.ballot, disk, vote });
-        self.write_ledger(turn, membership);
-        self.say_votes(turn, membership);
+        waiting.insert(
+            from,
+            ConsensusMessage::Vote { base: question.base, ballot: question.ballot, disk, vote },
+        );
+        self.write_ledger(ctx, membership);
+        self.send_votes(ctx, membership);
     }
 
-    /// Writes what the disk lacks, unless a write is under way: its end begins the next one.
-    pub(super) fn write_ledger(&mut self, turn: &mut Turn, membership: &mut Membership) {
+    /// Writes the unwritten parts of the ledger. If a write is in progress, its completion starts the next
+    /// one.
+    pub(super) fn write_ledger(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
         if self.voting.writing.is_some() {
             return;
         }
         let Some(ops) = self.ledger.take_write() else { return };
-        let ticket = self.tasks.ticket(turn, Task::Ledger);
-        turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+        let ticket = self.tasks.ticket(ctx, Task::Ledger);
+        ctx.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
         let votes = std::mem::take(&mut self.voting.unwritten);
-        if !votes.is_empty() && membership.is_kept() {
-            self.voting.tick = membership.bump_tick(turn);
+        if !votes.is_empty() && membership.is_boot_stored() {
+            self.voting.tick = membership.bump_tick(ctx);
         }
-        self.voting.writing = Some((self.document().head, votes));
+        self.voting.writing = Some((self.metadata().head, votes));
     }
 
-    /// Storage is done with the ledger. What it has refused is written again in the next period.
-    pub(super) fn ledger_written(&mut self, turn: &mut Turn, membership: &mut Membership, is_ok: bool) {
-        debug_assert!(self.voting.writing.is_some(), "a ticket of the ledger has its write");
+    /// Handles the completion of a ledger write. A failed write is retried in the next period.
+    pub(super) fn on_ledger_written(
+        &mut self,
+        ctx: &mut StepContext,
+        membership: &mut Membership,
+        is_ok: bool,
+    ) {
+        debug_assert!(self.voting.writing.is_some(), "a ledger ticket has a write in progress");
         let Some((head, mut votes)) = self.voting.writing.take() else { return };
         if !is_ok {
             votes.append(&mut self.voting.unwritten);
             self.voting.unwritten = votes;
-            return self.ledger.doubt_disk();
+            return self.ledger.require_full_write();
         }
         self.voting.written.extend(votes);
         if std::mem::replace(&mut self.voting.durable, head) != head {
-            self.own_catalog_changed(turn, membership);
-            self.end_waits(turn, membership);
+            self.announce_catalog(ctx, membership);
+            self.poll_waiting_operators(ctx, membership);
         }
-        self.say_votes(turn, membership);
-        self.write_ledger(turn, membership);
+        self.send_votes(ctx, membership);
+        self.write_ledger(ctx, membership);
     }
 
-    /// Says the votes that are durable, if their tick is.
-    pub(crate) fn say_votes(&mut self, turn: &mut Turn, membership: &mut Membership) {
+    /// Sends the durable votes, once their tick is durable too.
+    pub(crate) fn send_votes(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
         if self.voting.written.is_empty() || membership.identity().durable().tick < self.voting.tick {
             return;
         }
-        membership.linked().for_each(|peer| membership.tell_own(turn, peer));
+        membership.linked().for_each(|peer| membership.send_own_entry(ctx, peer));
         for (to, vote) in std::mem::take(&mut self.voting.written) {
-            match to == turn.config.node {
-                true => self.agreement(turn, membership, to, vote),
-                false => turn.send(to, Message::Agreement(vote)),
+            match to == ctx.config.node {
+                true => self.on_consensus_message(ctx, membership, to, vote),
+                false => ctx.send(to, Message::Consensus(vote)),
             }
         }
     }

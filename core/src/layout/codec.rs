@@ -1,10 +1,12 @@
-//! The bytes of documents, decrees and votes, for disks and peers (docs/internals/formats.md).
+//! Binary encoding of metadata, decrees and votes, for disks and peers (docs/internals/formats.md).
 //!
-//! In: bytes that are never trusted. Out: values of which the rest of `layout` may assume that their numbers can be raised, their voters
-//! are members, and their decrees have the base that is named beside them. Absent: the bytes of the catalog's entries.
+//! Input is never trusted. After decoding, the rest of `layout` may assume that counters can be incremented,
+//! that voters are members, and that a decree has the base that its message names.
 
-use super::chain::Acceptor;
-use super::{Away, Ballot, Decree, Document, HISTORY_MAX, Head, Layout, Offer, Question, Terms, Vote};
+use super::metadata_log::Acceptor;
+use super::{
+    Away, Ballot, Decree, HISTORY_MAX, Head, Layout, Metadata, Offer, Vote, VoteConditions, VoteRequest,
+};
 use crate::catalog::{COUNTER_MAX, Catalog, CatalogDigest, Protocol};
 use crate::config::Member;
 use crate::id::{DiskId, Millis, NodeId};
@@ -14,15 +16,15 @@ use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Follows the formats of a catalog that stood alone under the same storage key.
-pub(super) const DOCUMENT_FORMAT: u8 = 5;
-/// Beside the token function: the members have changed, and more follows them (`moving_codec`).
+/// Continues the format numbers of the legacy catalog, which used the same storage key.
+pub(super) const METADATA_FORMAT: u8 = 5;
+/// Flag in the token function byte: the members have changed, and more data follows them (`moving_codec`).
 const HAS_CHANGED: u8 = 0x80;
-/// Beside that: changes wait, and follow at the end.
+/// Flag in the token function byte: queued changes follow.
 const HAS_QUEUE: u8 = 0x40;
-/// Beside that: some role is trimmed, and the trims of all follow the queue.
+/// Flag in the token function byte: some role is trimmed, and all trims follow the queue.
 const HAS_TRIMS: u8 = 0x20;
-/// Beside that: the change goes by several arcs, which follow the trims.
+/// Flag in the token function byte: the change has several arcs, which follow the trims.
 const HAS_ARCS: u8 = 0x10;
 
 pub(super) fn read_number(r: &mut Reader, what: &'static str) -> Result<u64, Malformed> {
@@ -135,7 +137,7 @@ impl Layout {
     }
 }
 
-impl Document {
+impl Metadata {
     pub(super) fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         self.put(&mut bytes);
@@ -143,7 +145,7 @@ impl Document {
     }
 
     pub(crate) fn put(&self, b: &mut BytesMut) {
-        b.put_u8(DOCUMENT_FORMAT);
+        b.put_u8(METADATA_FORMAT);
         self.head.put(b);
         b.varint(self.history.len() as u64);
         self.history.iter().for_each(|digest| b.put_slice(&digest.0));
@@ -151,15 +153,15 @@ impl Document {
         self.catalog.put(b);
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Document, Malformed> {
-        if r.u8("document format")? != DOCUMENT_FORMAT {
-            return Err(Malformed("document format"));
+    pub(crate) fn read(r: &mut Reader) -> Result<Metadata, Malformed> {
+        if r.u8("metadata format")? != METADATA_FORMAT {
+            return Err(Malformed("metadata format"));
         }
         let head = Head::read(r)?;
         let count = Some(r.count(16, "history")?).filter(|count| *count <= HISTORY_MAX);
         let history = (0..count.ok_or(Malformed("history"))?).map(|_| r.array("history").map(CatalogDigest));
         let history = history.collect::<Result<_, _>>()?;
-        Ok(Document { head, history, layout: Layout::read(r)?, catalog: Catalog::read(r)? })
+        Ok(Metadata { head, history, layout: Layout::read(r)?, catalog: Catalog::read(r)? })
     }
 }
 
@@ -203,11 +205,11 @@ impl Decree {
 impl Ballot {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         b.varint(self.number);
-        b.put_u64(self.session);
+        b.put_u64(self.boot_id);
     }
 
     pub(crate) fn read(r: &mut Reader) -> Result<Ballot, Malformed> {
-        Ok(Ballot { number: read_number(r, "ballot")?, session: r.u64("ballot")? })
+        Ok(Ballot { number: read_number(r, "ballot")?, boot_id: r.u64("ballot")? })
     }
 }
 
@@ -233,20 +235,20 @@ impl Acceptor {
     }
 }
 
-impl Question {
+impl VoteRequest {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         self.base.put(b);
         self.ballot.put(b);
         put_option(b, self.decree.as_deref(), Decree::put);
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Question, Malformed> {
+    pub(crate) fn read(r: &mut Reader) -> Result<VoteRequest, Malformed> {
         let (base, ballot) = (Head::read(r)?, Ballot::read(r)?);
-        Ok(Question { base, ballot, decree: read_option(r, |r| Decree::read_on(r, base))? })
+        Ok(VoteRequest { base, ballot, decree: read_option(r, |r| Decree::read_on(r, base))? })
     }
 }
 
-impl Terms {
+impl VoteConditions {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         put_option(b, self.protocol, |protocol, b| b.varint(u64::from(protocol.0)));
         let (kind, node) = match self.away {
@@ -259,8 +261,8 @@ impl Terms {
         b.put_u8(u8::from(self.recovers));
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Terms, Malformed> {
-        Ok(Terms {
+    pub(crate) fn read(r: &mut Reader) -> Result<VoteConditions, Malformed> {
+        Ok(VoteConditions {
             protocol: read_option(r, |r| r.varint_u32("protocol"))?.map(Protocol),
             away: match r.u8("absence")? {
                 0 => None,

@@ -1,8 +1,8 @@
-//! A version of the chain, and the decree that leads to the next version.
+//! A version of the cluster metadata, and the decree that leads to the next version.
 //!
-//! A document is whole. A decree holds only what changes, so that a change costs the same with ten keyspaces as with ten thousand. The
-//! digest of a version covers its decree, and the decree names the digest before: equal digests mean equal histories. In: decrees.
-//! Out: documents, and how two versions stand to one another. Absent: who chooses a decree (`chain`); bytes (`codec`).
+//! [`Metadata`] is complete, while a [`Decree`] holds only what changes, so a change costs the same with ten
+//! keyspaces as with ten thousand. A version's digest covers its decree, which includes the previous digest,
+//! so equal digests mean equal histories.
 
 use super::Layout;
 use crate::catalog::{Catalog, CatalogDigest};
@@ -13,26 +13,27 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::str::FromStr;
 
-/// Earlier versions whose digests a document keeps.
+/// The number of earlier versions whose digests the metadata keeps.
 pub const HISTORY_MAX: usize = 1_024;
 
-/// Names one document.
+/// Identifies one version of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Each recovery raises it. A later generation replaces every version of an earlier one.
+    /// Incremented by each recovery. A later generation supersedes every version of an earlier one.
     pub generation: u64,
-    /// Each decree raises it.
+    /// Incremented by each decree.
     pub version: u64,
-    /// Of this version and all before it.
+    /// A hash of this version and all earlier ones.
     pub digest: CatalogDigest,
 }
 
-/// Names a change whose outcome an operator does not know. As text: the version, a hyphen, 32 hexadecimal digits.
+/// Identifies a change whose outcome is uncertain. Its text form is the version, a hyphen and 32 hexadecimal
+/// digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeId {
-    /// The version that the change is, if the change was chosen.
+    /// The version that the change creates if it is chosen.
     pub version: u64,
-    /// The digest of that version then.
+    /// The digest that this version then has.
     pub digest: CatalogDigest,
 }
 
@@ -42,43 +43,47 @@ impl fmt::Display for ChangeId {
     }
 }
 
-/// A text that names no change.
+/// The error for text that is not a valid change id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("names no change; say it as the uncertain answer did: a number, a hyphen and 32 hexadecimal digits")]
-pub struct NoChangeId;
+#[error(
+    "is not a valid change id; pass it as the uncertain reply reported it: a number, a hyphen and 32 \
+     hexadecimal digits"
+)]
+pub struct InvalidChangeId;
 
 impl FromStr for ChangeId {
-    type Err = NoChangeId;
+    type Err = InvalidChangeId;
 
-    fn from_str(text: &str) -> Result<ChangeId, NoChangeId> {
-        let (version, digest) = text.split_once('-').ok_or(NoChangeId)?;
-        let digest = CatalogDigest(u128::from_str_radix(digest, 16).map_err(|_| NoChangeId)?.to_be_bytes());
-        let id = ChangeId { version: version.parse().map_err(|_| NoChangeId)?, digest };
-        if id.to_string() == text { Ok(id) } else { Err(NoChangeId) }
+    fn from_str(text: &str) -> Result<ChangeId, InvalidChangeId> {
+        let (version, digest) = text.split_once('-').ok_or(InvalidChangeId)?;
+        let digest =
+            CatalogDigest(u128::from_str_radix(digest, 16).map_err(|_| InvalidChangeId)?.to_be_bytes());
+        let id = ChangeId { version: version.parse().map_err(|_| InvalidChangeId)?, digest };
+        if id.to_string() == text { Ok(id) } else { Err(InvalidChangeId) }
     }
 }
 
-/// One change.
+/// One change to the metadata: the value that a Paxos instance chooses.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decree {
-    /// The only document to which the decree applies.
+    /// The only version to which the decree applies.
     pub base: Head,
     /// The node that made the decree.
     pub by: NodeId,
-    /// When, by that node's clock. For people: it orders nothing.
+    /// When the decree was made, by that node's clock. Informational only; it orders nothing.
     pub at: Millis,
-    /// Tells two wishes for the same change apart.
+    /// Distinguishes two requests for the same change.
     pub nonce: u64,
-    /// The decree begins a generation.
+    /// Whether the decree is a recovery, which starts a new generation.
     pub recovers: bool,
-    /// None: the layout stays.
+    /// The new layout, or `None` if it is unchanged.
     pub layout: Option<Layout>,
     /// The entries that are added or replaced.
     pub entries: Catalog,
 }
 
 impl Decree {
-    /// A decree that changes nothing but the version.
+    /// Returns a decree that changes nothing but the version.
     pub fn empty(base: Head, by: NodeId) -> Decree {
         Decree {
             base,
@@ -91,7 +96,7 @@ impl Decree {
         }
     }
 
-    /// The version to which the decree leads.
+    /// Returns the version and digest that the decree leads to.
     pub fn id(&self) -> ChangeId {
         let mut bytes = BytesMut::new();
         self.put(&mut bytes);
@@ -99,25 +104,25 @@ impl Decree {
     }
 }
 
-/// Where another document stands, seen from this one.
+/// How another metadata version relates to this one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Relation {
-    /// The other document is earlier.
+    /// The other version is earlier.
     Behind,
-    /// The other document is this one.
+    /// The versions are the same.
     Same,
-    /// The other document is later.
+    /// The other version is later.
     Ahead,
-    /// This chain has another document of that version: a voter has forgotten its vote.
+    /// This log has different content for that version, which means that a voter has forgotten its vote.
     Forked,
 }
 
-/// All that the members have agreed on, up to one version.
+/// The cluster metadata: everything that the members have agreed on, up to one version.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Document {
-    /// Which version.
+pub struct Metadata {
+    /// Identifies this version.
     pub head: Head,
-    /// The digests of the versions before, newest first.
+    /// The digests of earlier versions, newest first.
     pub(super) history: VecDeque<CatalogDigest>,
     /// Members and voters.
     pub layout: Layout,
@@ -125,27 +130,29 @@ pub struct Document {
     pub catalog: Catalog,
 }
 
-impl Document {
-    /// The document with which a chain begins: version 1, or above all revisions of a catalog that is older than the chain.
-    pub fn first(layout: Layout, catalog: Catalog) -> Document {
+impl Metadata {
+    /// Returns the metadata that starts a log. Its version is 1, or higher than all revisions of a legacy
+    /// catalog.
+    pub fn first(layout: Layout, catalog: Catalog) -> Metadata {
         let mut bytes = BytesMut::new();
         layout.put(&mut bytes);
         catalog.put(&mut bytes);
         let version = 1 + catalog.counter();
         let head = Head { generation: 1, version, digest: CatalogDigest::of(&bytes) };
-        Document { head, history: VecDeque::new(), layout, catalog }
+        Metadata { head, history: VecDeque::new(), layout, catalog }
     }
 
-    /// Whether this is what any empty disk derives from the configuration: the document of a new cluster, or of a wiped node.
+    /// Returns whether this is the metadata that any empty disk derives from the configuration, as in a new
+    /// cluster or on a wiped node.
     pub(crate) fn is_blank(&self) -> bool {
         self.head.version == 1 && self.catalog.keyspaces.is_empty()
     }
 
-    /// Becomes the next version.
+    /// Applies a decree, which advances to the next version.
     ///
-    /// Panics if the decree was made for another document.
+    /// Panics if the decree has a different base.
     pub fn apply(&mut self, decree: &Decree) {
-        assert_eq!(decree.base, self.head, "R18: a decree applies to the document that its maker saw");
+        assert_eq!(decree.base, self.head, "R18: a decree applies only to its base version");
         self.history.truncate(HISTORY_MAX - 1);
         self.history.push_front(self.head.digest);
         let ChangeId { version, digest } = decree.id();
@@ -156,18 +163,19 @@ impl Document {
         self.catalog.apply(&decree.entries);
     }
 
-    /// Whether a change is part of this document. None: its version is yet to come, or older than [`HISTORY_MAX`] versions.
-    pub fn holds(&self, change: ChangeId) -> Option<bool> {
+    /// Returns whether a change is part of this metadata, or `None` if its version is in the future or more
+    /// than [`HISTORY_MAX`] versions old.
+    pub fn contains(&self, change: ChangeId) -> Option<bool> {
         let age = usize::try_from(self.head.version.checked_sub(change.version)?).ok()?;
         self.digests().nth(age).map(|digest| digest == change.digest)
     }
 
-    /// The version that had this digest, if the document remembers it.
+    /// Returns the version that had this digest, if it is still in the history.
     pub(crate) fn version_of(&self, digest: CatalogDigest) -> Option<u64> {
         self.head.version.checked_sub(self.digests().position(|known| known == digest)? as u64)
     }
 
-    /// See [`Relation`]. Only the later of two documents can tell a fork.
+    /// Compares another version with this one. Only the later of the two can detect a fork.
     pub fn relation(&self, other: Head) -> Relation {
         let Head { generation, version, digest } = other;
         if other == self.head {
@@ -175,10 +183,10 @@ impl Document {
         } else if (generation, version) > (self.head.generation, self.head.version) {
             Relation::Ahead
         } else if (version, generation) == (1, 1) && self.layout.plan != PlanVersion::FIRST {
-            // An empty disk has derived that document from the members that its configuration names.
+            // An empty disk derived that version from the members in its configuration.
             Relation::Behind
         } else if generation == self.head.generation
-            && self.holds(ChangeId { version, digest }) == Some(false)
+            && self.contains(ChangeId { version, digest }) == Some(false)
         {
             Relation::Forked
         } else {

@@ -1,7 +1,8 @@
-//! What an operator wants of the members, and the change that it comes to.
+//! Membership edits, and the change that results from them.
 //!
-//! In: edits, in their order. Out: the layout in which the change has begun, with a digest that names it; or why it cannot be, with the
-//! way out (E47). Absent: who is up, and what the change would move (`preview`).
+//! Edits are applied in order. The result is either the layout in which the change has begun, with a digest
+//! that identifies it, or a refusal that gives the reason and what to do. Liveness is not considered here,
+//! and `preview` computes what the change would move.
 
 use super::members::Admission;
 use super::{Layout, Move, MoveRecord, Phase};
@@ -11,25 +12,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
-/// Longest name of a zone.
+/// Maximum length of a zone name.
 pub const ZONE_BYTES_MAX: usize = 64;
-/// Longest summary of a change that is kept.
+/// Maximum length of the stored summary of a change.
 const SUMMARY_CHARS_MAX: usize = 400;
 
-/// One thing that is to change. Each names members by their names.
+/// One edit of the membership. Members are identified by name.
+///
+/// The `Debug` output is hashed into [`PlanDigest`], so renaming a variant changes digests.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Edit {
-    /// A candidate becomes a member, of weight 1 unless another edit says otherwise.
+    /// Makes a candidate a member, with weight 1 unless another edit sets it.
     Add(String),
-    /// A member gives its keys away, and is none afterwards.
+    /// Decommissions a member: it hands over its keys and then leaves the cluster.
     Leave(String),
-    /// A member's share of the keys, relative to the others. With 0 it is a witness.
+    /// Sets a member's share of the keys, relative to the others. With weight 0 it is a witness.
     Weight(String, f64),
-    /// Where a member stands.
+    /// Sets a member's zone.
     Zone(String, String),
-    /// The second one, a candidate, takes the place of the first: no other keys move.
+    /// Replaces the first member with the second, a candidate. No other keys move.
     Replace(String, String),
-    /// A member is stopped, and its disk never comes back (E31). Nobody waits for it any more.
+    /// Declares that a member is stopped and its disk will never return. Changes no longer wait for it.
     Lose(String),
 }
 
@@ -46,7 +49,8 @@ impl fmt::Display for Edit {
     }
 }
 
-/// Names what some edits come to on one plan. An operator commits what was previewed by it (E6). As text: 8 hexadecimal digits.
+/// Identifies a list of edits on one plan. A commit must present the digest of its preview, so that only what
+/// was previewed is applied. Its text form is 8 hexadecimal digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PlanDigest(pub u32);
 
@@ -58,7 +62,7 @@ impl PlanDigest {
 }
 
 impl MoveRecord {
-    /// Of edits that are committed `at` that time.
+    /// Creates the record of edits that are committed at time `at`.
     pub(super) fn new(digest: PlanDigest, edits: &[Edit], at: Millis) -> MoveRecord {
         let summary = edits.iter().map(Edit::to_string).collect::<Vec<_>>().join(", ");
         let summary = if edits.is_empty() { "even the shares" } else { &summary };
@@ -66,7 +70,7 @@ impl MoveRecord {
         MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
     }
 
-    /// Of a change that has waited, and will not begin for this reason.
+    /// Marks a queued change as refused for this reason.
     pub(super) fn refused(self, reason: &str) -> MoveRecord {
         MoveRecord {
             is_aborted: true,
@@ -93,8 +97,8 @@ impl FromStr for PlanDigest {
     }
 }
 
-/// The roles as the edits so far leave them.
-struct Draft<'a> {
+/// The members' roles after the edits that have been applied so far.
+struct RoleDraft<'a> {
     layout: &'a Layout,
     roles: BTreeMap<NodeId, RingNode>,
     joiners: BTreeSet<NodeId>,
@@ -102,19 +106,20 @@ struct Draft<'a> {
 }
 
 impl Layout {
-    /// The edits that nobody has to spell out: all candidates are added.
-    pub fn obvious_edits(&self) -> Vec<Edit> {
+    /// Returns the default edits, which add all candidates.
+    pub fn default_edits(&self) -> Vec<Edit> {
         let candidates =
             self.members.iter().filter(|member| self.admission(member.ring.id) == Admission::Candidate);
         candidates.map(|member| Edit::Add(member.name.clone())).collect()
     }
 
-    /// Names these edits on this layout.
+    /// Returns the digest of these edits on this layout.
     pub fn digest_of(&self, edits: &[Edit]) -> PlanDigest {
         PlanDigest::of(&format!("{} {:?} {edits:?}", self.plan.0, self.lost))
     }
 
-    /// The layout after these edits were committed `at` that time. `disk_of`: the disk that a member was last heard with.
+    /// Returns the layout after these edits are committed at time `at`. `disk_of` returns a member's last
+    /// known disk.
     pub(crate) fn edited(
         &self,
         edits: &[Edit],
@@ -138,17 +143,18 @@ impl Layout {
         }
         if let Some(MoveRecord { summary, .. }) = self.pending().next() {
             return Err(format!(
-                "another change is under way ({summary}); wait for its end, say --queue, or `merganser cluster abort`"
+                "another change is under way ({summary}); wait for it to end, pass --queue, or run \
+                     `merganser cluster abort`"
             ));
         }
-        let mut draft = Draft {
+        let mut draft = RoleDraft {
             layout: &next,
             roles: BTreeMap::new(),
             joiners: BTreeSet::new(),
             leavers: BTreeSet::new(),
         };
         edits.iter().try_for_each(|edit| draft.apply(edit))?;
-        // A replacement moves no other keys, and neither does an edit of a member without any.
+        // A replacement moves no other keys, and neither does an edit of a member that has no keys.
         let has_keys = |role: &RingNode| role.weight > 0.0;
         let moves_keys = draft.roles.values().any(has_keys)
             || next.members.iter().any(|it| has_keys(&it.ring) && draft.roles.contains_key(&it.ring.id));
@@ -157,7 +163,7 @@ impl Layout {
             draft.balance();
         }
         draft.check()?;
-        let Draft { roles, joiners, leavers, .. } = draft;
+        let RoleDraft { roles, joiners, leavers, .. } = draft;
         let record = MoveRecord::new(self.digest_of(edits), edits, at);
         let (phase, arc, moved) = (Phase::Copy, RingArc::WHOLE, Arcs::NONE);
         next.moving = Some(Move { phase, arc, moved, roles, joiners, leavers, is_paused: false, record });
@@ -165,12 +171,13 @@ impl Layout {
     }
 
     fn role_of(&self, name: &str) -> Result<&RingNode, String> {
-        let missing = || format!("there is no member {name:?}; `merganser cluster invite {name}` makes one");
+        let missing =
+            || format!("there is no member {name:?}; invite it with `merganser cluster invite {name}`");
         self.member(name).map(|member| &member.ring).ok_or_else(missing)
     }
 }
 
-impl Draft<'_> {
+impl RoleDraft<'_> {
     fn apply(&mut self, edit: &Edit) -> Result<(), String> {
         match edit {
             Edit::Add(name) => self.join(name)?.weight = 1.0,
@@ -202,11 +209,11 @@ impl Draft<'_> {
         Ok(self.roles.entry(role.id).or_insert_with(|| role.clone()))
     }
 
-    /// The role of one that is a member, or becomes one.
+    /// Returns the role of a node that is a member or becomes one.
     fn member(&mut self, name: &str) -> Result<&mut RingNode, String> {
         let node = self.layout.role_of(name)?.id;
         if self.layout.admission(node) != Admission::Member && !self.joiners.contains(&node) {
-            return Err(format!("{name} is no member yet; add it, too"));
+            return Err(format!("{name} is not a member yet; add it too"));
         }
         self.role(name)
     }
@@ -215,7 +222,7 @@ impl Draft<'_> {
         let node = self.layout.role_of(name)?.id;
         match self.layout.admission(node) {
             Admission::Invited => {
-                Err(format!("{name} has not come yet; start it with `merganser serve --join TOKEN`"))
+                Err(format!("{name} has not joined yet; start it with `merganser serve --join TOKEN`"))
             }
             Admission::Candidate if self.joiners.insert(node) => self.role(name),
             Admission::Candidate => Err(format!("{name} is added twice")),
@@ -229,13 +236,14 @@ impl Draft<'_> {
         let node = role.id;
         self.leavers.insert(node);
         if self.joiners.contains(&node) {
-            Err(format!("{name} cannot come and leave at once"))
+            Err(format!("{name} cannot be added and leave in the same change"))
         } else {
             Ok(())
         }
     }
 
-    /// Members whose shares would be uneven are trimmed. Where another weight moves every token, nobody is.
+    /// Trims members whose shares would be uneven. Does nothing under the token function in which a new
+    /// weight moves every ring token.
     fn balance(&mut self) {
         if self.layout.tokens == TokenFunction::Nested {
             let present = self.layout.members.iter().map(|member| &member.ring);
@@ -245,21 +253,22 @@ impl Draft<'_> {
         }
     }
 
-    /// What is wrong with the change as a whole.
+    /// Validates the change as a whole.
     fn check(&mut self) -> Result<(), String> {
         let layout = self.layout;
         self.roles.retain(|_, role| layout.members.iter().all(|member| member.ring != *role));
         if self.roles.is_empty() && self.joiners.is_empty() && self.leavers.is_empty() {
-            return Err("nothing would change; say what is to, or invite a node and start it".into());
+            return Err("nothing would change; specify an edit, or invite a node and start it".into());
         }
         let weighs = |role: &RingNode| self.roles.get(&role.id).unwrap_or(role).weight > 0.0;
         let holders = || layout.members.iter().filter(|member| weighs(&member.ring));
         if holders().next().is_none() {
-            return Err("no member would be left that holds keys".into());
+            return Err("no member would be left to hold keys".into());
         }
         match holders().find(|member| layout.is_absent(member.ring.id)) {
             Some(lost) => Err(format!(
-                "{0} is lost, and could be given no keys; start {0} with an empty directory, or let it leave or be replaced, too",
+                "{0} is lost and cannot receive keys; start {0} with an empty directory, or let it \
+                     leave or replace it in the same change",
                 lost.name
             )),
             None => Ok(()),

@@ -1,16 +1,17 @@
-//! Voters, the ledger's records, and the bytes of messages. The rules of Paxos are searched in `tests/simulation/chain_model.rs`.
+//! Tests of voter selection, ledger records and message encoding. `tests/simulation/chain_model.rs`
+//! model-checks the Paxos rules.
 
 use super::*;
 use crate::catalog::{Catalog, KeyspaceEntry, Protocol};
-use crate::message::{Agreement, Message};
+use crate::message::{ConsensusMessage, Message};
 use crate::record::WriteOp;
 use crate::ring::RingNode;
+use crate::step::Fixture;
 use crate::storage_key;
-use crate::turn::Alone;
 use bytes::{BufMut, Bytes, BytesMut};
 use std::sync::Arc;
 
-const BALLOT: Ballot = Ballot { number: 7, session: 9 };
+const BALLOT: Ballot = Ballot { number: 7, boot_id: 9 };
 
 /// The first letter of a name is its zone.
 fn members(names: &str) -> Vec<Member> {
@@ -19,12 +20,12 @@ fn members(names: &str) -> Vec<Member> {
 }
 
 fn open(disk: &BTreeMap<Bytes, Bytes>, names: &str) -> Ledger {
-    let [document, journal] =
-        [storage_key::document(), storage_key::journal()].map(|key| disk.get(&key).cloned());
-    Ledger::open(document, journal, &members(names), DiskId(1)).expect("it opens")
+    let [metadata, journal] =
+        [storage_key::metadata(), storage_key::journal()].map(|key| disk.get(&key).cloned());
+    Ledger::open(metadata, journal, &members(names), DiskId(1)).expect("it opens")
 }
 
-/// How many bytes were written.
+/// Performs the ledger's pending write, and returns its size in bytes.
 fn store(ledger: &mut Ledger, disk: &mut BTreeMap<Bytes, Bytes>) -> usize {
     let put = |op| {
         let WriteOp::Put { key, record } = op else { unreachable!("a ledger is put") };
@@ -39,7 +40,7 @@ fn creation(base: Head) -> Arc<Decree> {
     let entry = KeyspaceEntry {
         id: KeyspaceEntry::id_of(&name),
         name: name.clone(),
-        ..(*Alone::target("").entry).clone()
+        ..(*Fixture::target("").entry).clone()
     };
     let entries = Catalog { keyspaces: [(name, entry)].into(), ..Catalog::default() };
     Arc::new(Decree { entries, ..Decree::empty(base, NodeId(1)) })
@@ -70,49 +71,49 @@ fn a_spare_member_takes_the_place_of_a_voter_that_is_lost() {
 }
 
 #[test]
-fn members_come_from_the_configuration_only_until_a_document_is_stored() {
+fn members_come_from_the_configuration_only_until_metadata_is_stored() {
     let mut disk = BTreeMap::new();
     let mut ledger = open(&disk, "a b c");
-    assert_eq!(ledger.document(), open(&disk, "c a b").document());
-    assert_ne!(ledger.document().head, open(&disk, "a b").document().head);
-    assert!(ledger.learn(&creation(ledger.document().head)));
+    assert_eq!(ledger.metadata(), open(&disk, "c a b").metadata());
+    assert_ne!(ledger.metadata().head, open(&disk, "a b").metadata().head);
+    assert!(ledger.learn(&creation(ledger.metadata().head)));
     store(&mut ledger, &mut disk);
-    assert_eq!(ledger.document(), open(&disk, "a b").document());
+    assert_eq!(ledger.metadata(), open(&disk, "a b").metadata());
 }
 
 #[test]
-fn a_ledger_opens_as_it_was_written_and_a_change_writes_a_small_part_of_the_document() {
+fn a_ledger_opens_as_it_was_written_and_a_change_writes_a_small_part_of_the_metadata() {
     let mut disk = BTreeMap::new();
     let (mut ledger, mut written_bytes) = (open(&disk, "a b c"), 0);
-    let first = creation(ledger.document().head).id();
+    let first = creation(ledger.metadata().head).id();
     for version in 1..=1_100 {
-        let (base, decree) = (ledger.document().head, creation(ledger.document().head));
-        ledger.answer(&Question { base, ballot: BALLOT, decree: Some(decree.clone()) }, None);
+        let (base, decree) = (ledger.metadata().head, creation(ledger.metadata().head));
+        ledger.answer(&VoteRequest { base, ballot: BALLOT, decree: Some(decree.clone()) }, None);
         if version % 400 == 0 {
             ledger.take_write();
-            ledger.doubt_disk();
+            ledger.require_full_write();
         }
         written_bytes += store(&mut ledger, &mut disk);
         if version % 50 == 0 {
             let mut again = open(&disk, "a b c");
-            assert_eq!((again.document(), again.accepted()), (ledger.document(), Some(&*decree)));
-            let lower = Question { base, ballot: Ballot { number: 6, ..BALLOT }, decree: None };
+            assert_eq!((again.metadata(), again.accepted()), (ledger.metadata(), Some(&*decree)));
+            let lower = VoteRequest { base, ballot: Ballot { number: 6, ..BALLOT }, decree: None };
             assert_eq!(again.answer(&lower, None), Some(Vote::Outbid(7)));
         }
         assert!(ledger.learn(&decree) && !ledger.learn(&decree));
-        assert_eq!(ledger.document().holds(first), (version <= HISTORY_MAX + 1).then_some(true));
+        assert_eq!(ledger.metadata().contains(first), (version <= HISTORY_MAX + 1).then_some(true));
     }
     assert!(written_bytes / 1_100 < ledger.size_bytes() / 10, "{written_bytes}");
 }
 
 #[test]
-fn a_catalog_from_before_the_chain_keeps_its_tokens_and_its_lost_disk() {
+fn a_catalog_from_before_the_metadata_log_keeps_its_tokens_and_its_lost_disk() {
     let mut old = BytesMut::from(&[4, 0, 0, 4, 9, 0, 0][..]);
     [1, NodeId::from_name("b").0, 77].into_iter().for_each(|word| old.put_u64(word));
     old.put_u8(1);
-    let mut disk = [(storage_key::document(), old.freeze())].into();
+    let mut disk = [(storage_key::metadata(), old.freeze())].into();
     assert!(store(&mut open(&disk, "a b c"), &mut disk) > 0);
-    let Document { head, layout, .. } = open(&disk, "a").document().clone();
+    let Metadata { head, layout, .. } = open(&disk, "a").metadata().clone();
     assert_eq!(head.version, 10, "above the catalog of the member that was forgotten");
     assert_eq!(
         (layout.tokens, layout.lost),
@@ -122,35 +123,40 @@ fn a_catalog_from_before_the_chain_keeps_its_tokens_and_its_lost_disk() {
 
 #[test]
 fn each_message_comes_back_and_no_damage_to_it_is_a_panic() {
-    let mut document = open(&BTreeMap::new(), "a b c").document().clone();
-    document.layout.admit(NodeId::from_name("a"), DiskId(4));
-    document.layout.lose(NodeId::from_name("b"), DiskId(5));
-    let base = document.head;
+    let mut metadata = open(&BTreeMap::new(), "a b c").metadata().clone();
+    metadata.layout.admit(NodeId::from_name("a"), DiskId(4));
+    metadata.layout.lose(NodeId::from_name("b"), DiskId(5));
+    let base = metadata.head;
     let decree = Arc::new(Decree {
-        layout: Some(document.layout.clone()),
+        layout: Some(metadata.layout.clone()),
         recovers: true,
         ..(*creation(base)).clone()
     });
-    document.apply(&decree);
-    let terms =
-        Terms { protocol: Some(Protocol::NEWEST), away: Some(Away::Silent(NodeId(3))), recovers: true };
-    let vote = |vote| Agreement::Vote { base, ballot: BALLOT, disk: DiskId(2), vote };
-    let misplaced = Question { base: document.head, ballot: BALLOT, decree: Some(decree.clone()) };
-    assert!(Message::decode(Message::Agreement(Agreement::Ask(misplaced, terms)).encode()).is_err());
+    metadata.apply(&decree);
+    let terms = VoteConditions {
+        protocol: Some(Protocol::NEWEST),
+        away: Some(Away::Silent(NodeId(3))),
+        recovers: true,
+    };
+    let vote = |vote| ConsensusMessage::Vote { base, ballot: BALLOT, disk: DiskId(2), vote };
+    let misplaced = VoteRequest { base: metadata.head, ballot: BALLOT, decree: Some(decree.clone()) };
+    assert!(
+        Message::decode(Message::Consensus(ConsensusMessage::Request(misplaced, terms)).encode()).is_err()
+    );
     for agreement in [
-        Agreement::Ask(Question { base, ballot: BALLOT, decree: Some(decree.clone()) }, terms),
-        Agreement::Ask(
-            Question { base, ballot: BALLOT, decree: None },
-            Terms { away: Some(Away::Down(NodeId(3))), ..terms },
+        ConsensusMessage::Request(VoteRequest { base, ballot: BALLOT, decree: Some(decree.clone()) }, terms),
+        ConsensusMessage::Request(
+            VoteRequest { base, ballot: BALLOT, decree: None },
+            VoteConditions { away: Some(Away::Down(NodeId(3))), ..terms },
         ),
         vote(Vote::Promised(Some((BALLOT, decree.clone())))),
         vote(Vote::Accepted),
         vote(Vote::Outbid(8)),
-        Agreement::At(base),
-        Agreement::Chosen(vec![Decree::empty(base, NodeId(1)).into()]),
-        Agreement::Document(Box::new(document)),
+        ConsensusMessage::At(base),
+        ConsensusMessage::Chosen(vec![Decree::empty(base, NodeId(1)).into()]),
+        ConsensusMessage::Metadata(Box::new(metadata)),
     ] {
-        let message = Message::Agreement(agreement);
+        let message = Message::Consensus(agreement);
         let bytes = message.encode();
         assert_eq!(Message::decode(bytes.clone()).as_ref(), Ok(&message));
         for at in 0..bytes.len() {
@@ -164,9 +170,9 @@ fn each_message_comes_back_and_no_damage_to_it_is_a_panic() {
 
 #[test]
 fn a_change_has_one_text() {
-    let id = creation(open(&BTreeMap::new(), "a").document().head).id();
+    let id = creation(open(&BTreeMap::new(), "a").metadata().head).id();
     assert_eq!(id.to_string().parse(), Ok(id));
     for wrong in ["", "2", "2-", "2-ff", &format!("0{id}"), &format!("{id}0")] {
-        assert_eq!(wrong.parse::<ChangeId>(), Err(NoChangeId), "{wrong}");
+        assert_eq!(wrong.parse::<ChangeId>(), Err(InvalidChangeId), "{wrong}");
     }
 }

@@ -1,58 +1,59 @@
-//! Members that came after the founders, and members that have left.
+//! Members that joined after the founders, and members that have left.
 //!
 //! ```text
 //!   invite ─▶ Invited ─ its disk is listed ─▶ Candidate ─ a change that adds it ends ─▶ Member ─ leaves ─▶ departed
 //! ```
 //!
-//! In: an invitation. Out: a layout with one more member, of weight 0. Absent: tokens and certificates, which are the shell's; how a
-//! member comes to hold keys (`edits`, `moving`).
+//! An invitation adds a member with weight 0; `edits` and `moving` later give it keys. Invitation tokens and
+//! certificates are handled by the server.
 
 use super::Layout;
 use crate::config::Member;
 use crate::id::{ActorId, DiskId, NodeId};
 use crate::ring::RingNode;
 
-/// Most members of a cluster.
+/// Maximum number of members in a cluster.
 pub const MEMBERS_MAX: usize = 1_024;
-/// Members that are remembered after they have left.
+/// The number of departed members that are remembered.
 pub(super) const DEPARTED_MAX: usize = 64;
-/// Actors that are remembered of each.
+/// The number of actors that are remembered for each departed member.
 pub(super) const DEPARTED_ACTORS_MAX: usize = 64;
 
-/// How far a member has come that was invited.
+/// How far an invited node has progressed towards full membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It has not come yet. Nobody waits for it.
+    /// The node has not joined yet. Nothing waits for it.
     Invited = 1,
-    /// It is linked, holds nothing, and does not vote.
+    /// The node has joined, but holds no keys and does not vote.
     Candidate = 2,
-    /// It is as any founder.
+    /// The node is a full member, like a founder.
     Member = 3,
 }
 
-/// A member that no founder's configuration names.
+/// A member that is not in the founders' configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Newcomer {
-    /// The version that has invited it. Of two members the later one dials: only that one knows the other for certain.
+    /// The metadata version that invited it. Of two members, the later one dials, because only it is certain
+    /// to know the other.
     pub since: u64,
-    /// How far it has come.
+    /// Its progress towards full membership.
     pub admission: Admission,
-    /// Where clients find it.
+    /// The address for clients.
     pub client_address: String,
-    /// Where members find it.
+    /// The address for peers.
     pub peer_address: String,
 }
 
 /// A member that has left.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Departed {
-    /// Its name, which may be given again.
+    /// Its name, which may be reused.
     pub name: String,
     /// Its id.
     pub node: NodeId,
-    /// Its last disk, which may not come back under that name.
+    /// Its last disk, which may not return under that name.
     pub disk: Option<DiskId>,
-    /// They never issue a dot again, and may leave contexts (E29).
+    /// Its actors. They never issue a dot again, so they may be retired from contexts.
     pub actors: Vec<ActorId>,
 }
 
@@ -69,29 +70,29 @@ impl Departed {
 }
 
 impl Layout {
-    /// The member of this name.
+    /// Returns the member of this name.
     pub fn member(&self, name: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// How far a member has come.
+    /// Returns a member's admission stage.
     pub fn admission(&self, node: NodeId) -> Admission {
         self.newcomers.get(&node).map_or(Admission::Member, |newcomer| newcomer.admission)
     }
 
-    /// Whether a member was invited and has not come.
+    /// Returns whether a member was invited and has not joined yet.
     pub fn is_invited(&self, node: NodeId) -> bool {
         self.admission(node) == Admission::Invited
     }
 
-    /// Adds a member that holds nothing, or gives one that has not come another zone and other addresses.
+    /// Adds a member without keys, or updates the zone and addresses of one that has not joined yet.
     pub(crate) fn invite(&mut self, name: &str, zone: &str, newcomer: Newcomer) {
         let id = NodeId::from_name(name);
         self.members.retain(|member| member.ring.id != id);
         let future = self.moving.iter().flat_map(|moving| moving.roles.values());
         let seeds: Vec<u64> =
             self.members.iter().map(|member| &member.ring).chain(future).map(|role| role.seed).collect();
-        // The replacement of an earlier member of this name has that member's tokens.
+        // The replacement of an earlier member of this name has that member's ring tokens.
         let mut seed = id.0;
         while seeds.contains(&seed) {
             seed = seed.wrapping_add(1);

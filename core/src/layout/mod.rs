@@ -1,30 +1,34 @@
-//! One chain of documents: who the members are, who of them votes, and all that operators have set (R18).
+//! The cluster metadata and its log: the members, the voters, and everything that operators have configured
+//! (R18).
 //!
 //! ```text
 //!   version 1 ── decree ─▶ version 2 ── decree ─▶ version 3 …
-//!   follows from the       a majority of the voters that a version names
+//!   derived from the       a majority of the voters that a version names
 //!   configuration          chooses the decree that leads to the next version
 //! ```
 //!
-//! Read in this order: this file (members and voters), `document` (versions and decrees), `chain` (how one decree is chosen), `ledger`
-//! (what a node keeps of both); then `members`, `edits`, `moving` and `queue` (how members change). All of it is pure. Absent: time, messages and wishes, which are `keyspaces`'.
+//! This file defines members and voters. Read it first, then [`Metadata`] and [`Decree`], [`Proposer`] (how
+//! one decree is chosen) and [`Ledger`] (what a node stores). `members`, `edits`, `moving` and `queue` cover
+//! membership changes. All of it is pure: timeouts, messages and change requests belong to `MetadataService`.
 
-mod chain;
 mod codec;
 mod document;
 mod edits;
 mod ledger;
 mod members;
+mod metadata_log;
 mod moving;
 mod moving_codec;
 mod preview;
 mod queue;
 
-pub use chain::{Away, Ballot, Electorate, Offer, Progress, Proposer, Question, Terms, Vote};
-pub use document::{ChangeId, Decree, Document, HISTORY_MAX, Head, NoChangeId, Relation};
+pub use document::{ChangeId, Decree, HISTORY_MAX, Head, InvalidChangeId, Metadata, Relation};
 pub use edits::{Edit, PlanDigest, ZONE_BYTES_MAX};
 pub use ledger::Ledger;
 pub use members::{Admission, Departed, MEMBERS_MAX, Newcomer};
+pub use metadata_log::{
+    Away, Ballot, Electorate, Offer, Progress, Proposer, Vote, VoteConditions, VoteRequest,
+};
 pub use moving::{Move, MoveRecord, Phase};
 pub use preview::Forecast;
 pub use queue::Queued;
@@ -34,40 +38,41 @@ use crate::id::{DiskId, NodeId};
 use crate::ring::{PlanVersion, TokenFunction};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Five voters outlast the loss of two; more would only make each change slower.
+/// Five voters tolerate the loss of two; more would only slow down each change.
 const VOTERS_MAX: usize = 5;
 
-/// The members of a cluster, and who of them decides.
+/// The members of a cluster, its voters, and the state of membership changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Layout {
-    /// How tokens follow from members.
+    /// The function that derives ring tokens from members.
     pub tokens: TokenFunction,
-    /// By name.
+    /// The members, sorted by name.
     pub members: Vec<Member>,
-    /// An odd number of members.
+    /// The members that vote. Their number is odd.
     pub voters: BTreeSet<NodeId>,
-    /// The one disk of each member whose votes count. Empty before the first decree.
+    /// For each member, the one disk whose votes count. Empty before the first decree.
     pub disks: BTreeMap<NodeId, DiskId>,
-    /// The disk of each member that was given up last. Such a disk may not come back (R16).
+    /// For each member, the disk that was most recently given up. Such a disk may not return (R16).
     pub lost: BTreeMap<NodeId, DiskId>,
-    /// The version that last changed the members, or the phase of an arc.
+    /// The version that last changed the members or the phase of an arc.
     pub plan: PlanVersion,
-    /// The version that last began, aborted or settled a change: a member may gain keys, or stand in for those that it has lost.
+    /// The version that last began, aborted or settled a change. At such a version a member may gain keys, or
+    /// become a fallback replica for keys that it gave up.
     pub placed: PlanVersion,
-    /// The members that are no founders.
+    /// The members that are not founders.
     pub newcomers: BTreeMap<NodeId, Newcomer>,
-    /// The change under way.
+    /// The membership change in progress.
     pub moving: Option<Move>,
-    /// Changes that wait for it, the next one first.
+    /// Queued changes, the next one first.
     pub queued: Vec<Queued>,
-    /// Members that have left, the last one first.
+    /// Members that have left, most recent first.
     pub departed: Vec<Departed>,
-    /// Changes that have ended, the last one first.
+    /// Changes that have ended, most recent first.
     pub ended: Vec<MoveRecord>,
 }
 
 impl Layout {
-    /// The layout that every node derives from the same members, in whatever order they are given.
+    /// Returns the initial layout. Every node derives the same one from the same members, in any order.
     pub fn first(members: &[Member], tokens: TokenFunction) -> Layout {
         let mut members = members.to_vec();
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -90,24 +95,25 @@ impl Layout {
         }
     }
 
-    /// The ids of the members.
+    /// Returns the ids of the members.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.iter().map(|member| member.ring.id)
     }
 
-    /// Whether the layout names this node, also as one that is only invited.
+    /// Returns whether the layout names this node, even if it is only invited.
     pub fn has(&self, node: NodeId) -> bool {
         self.nodes().any(|member| member == node)
     }
 
-    /// How many voters choose a decree: a majority. The first decree needs all, since it lists no disks yet: otherwise a majority that
-    /// was wiped would begin a second chain while the last voter of the first one is away.
+    /// Returns the number of votes that choose a decree: a majority. The first decree needs all voters,
+    /// because no disks are listed yet. Otherwise a wiped majority could start a second log while the last
+    /// voter of the first one is offline.
     pub fn votes_needed(&self) -> usize {
         let present = self.voters.iter().filter(|node| !self.is_absent(**node)).count();
         (self.voters.len() / 2 + 1).max(if self.disks.is_empty() { present } else { 0 })
     }
 
-    /// Whether a vote counts that a member has on this disk.
+    /// Returns whether a member's vote counts when cast from this disk.
     pub fn counts(&self, node: NodeId, disk: DiskId) -> bool {
         let is_listed = match self.disks.is_empty() {
             true => !self.is_absent(node),
@@ -116,19 +122,19 @@ impl Layout {
         is_listed && self.voters.contains(&node)
     }
 
-    /// Whether a member has lost its disk, and no other disk of the member was listed since.
+    /// Returns whether a member has lost its disk and has no new one listed yet.
     pub fn is_absent(&self, node: NodeId) -> bool {
         self.lost.contains_key(&node) && !self.disks.contains_key(&node)
     }
 
-    /// Gives a disk up. A member that was no voter takes the place of a voter.
+    /// Marks a disk as lost. If its member was a voter, a non-voter takes its place where possible.
     pub fn lose(&mut self, node: NodeId, disk: DiskId) {
         self.disks.remove(&node);
         self.lost.insert(node, disk);
         self.renew_voters();
     }
 
-    /// Lists a member's disk. Voters that were left out come back this way.
+    /// Lists a member's disk. This is also how a former voter becomes a voter again.
     pub fn admit(&mut self, node: NodeId, disk: DiskId) {
         self.disks.insert(node, disk);
         if let Some(newcomer) =
@@ -139,7 +145,8 @@ impl Layout {
         self.renew_voters();
     }
 
-    /// Only a recovery, or the end of a change of members, makes the voters fewer.
+    /// Chooses the voters again, unless that would reduce their number. Only a recovery or the end of a
+    /// membership change does that.
     fn renew_voters(&mut self) {
         let voters = self.voters_among_listed();
         if voters.len() >= self.voters.len() {
@@ -147,7 +154,8 @@ impl Layout {
         }
     }
 
-    /// The voters of a layout that has only the members with a listed disk. A candidate votes only where nobody else can.
+    /// Chooses voters among the members with a listed disk. Candidates are chosen only if there is no such
+    /// full member.
     fn voters_among_listed(&self) -> BTreeSet<NodeId> {
         let listed = self.members.iter().filter(|member| self.disks.contains_key(&member.ring.id));
         let (members, candidates): (Vec<&Member>, _) =
@@ -156,7 +164,8 @@ impl Layout {
     }
 }
 
-/// The largest odd number of candidates up to [`VOTERS_MAX`]: one of each zone, then a second one of each, and so on.
+/// Chooses the largest odd number of voters up to [`VOTERS_MAX`]: one from each zone, then a second from
+/// each, and so on.
 fn choose_voters(candidates: Vec<&Member>) -> BTreeSet<NodeId> {
     let mut of_zone: BTreeMap<&str, usize> = BTreeMap::new();
     let mut ranked = Vec::new();

@@ -1,98 +1,103 @@
-//! A change of members or weights, arc by arc and phase by phase (E15, E16). P and Q are a key's primaries before and after the change.
+//! The phases of a membership or weight change.
+//!
+//! The ring is divided into arcs, which move one at a time. P and Q are a key's primaries before and after
+//! the change.
 //!
 //! ```text
-//!   an arc    reads   a write needs        goes on when each of its holders has
-//!   waits     P       w of P               sent its keys to who gains them
-//!   Join      P       w of P and w of Q    compared them once more, and sent what came meanwhile
-//!   Switch    Q       w of P and w of Q    stored this document: nobody reads P any more
+//!   an arc    reads   a write needs        advances when each of its holders has
+//!   waiting   P       w of P               sent its keys to the nodes that gain them
+//!   Join      P       w of P and w of Q    compared them once more, and sent what was written meanwhile
+//!   Switch    Q       w of P and w of Q    stored this version, so that nobody reads P any more
 //!   moved     Q       w of Q
 //!
-//!   the change   Copy ─▶ Join ─▶ Switch ─▶ (Copy) ─▶ Join of the next arc … ─▶ Settled: members remove what they hold no more
+//!   the change   Copy ─▶ Join ─▶ Switch ─▶ (Copy) ─▶ Join of the next arc … ─▶ Settled: members remove keys they gave up
 //!   abort        Switch ─▶ Back (as Join);  each moved arc: Join (reads Q) ─▶ Back;  then Settled at P
 //! ```
 //!
-//! Each phase is a version of the chain. In: a layout. Out: its ring, and the layout of the next phase. Absent: who reports and who
-//! proposes (`keyspaces::steward`); how keys travel (`transfer`).
+//! Each phase is a metadata version. This module computes a layout's ring and its next phase. The rebalancer
+//! collects reports and proposes phases, and `transfer` moves the keys.
 
 use super::members::{Admission, DEPARTED_MAX, Departed};
 use super::{Layout, PlanDigest};
 use crate::id::{ActorId, Millis, NodeId};
-use crate::ring::{Arcs, Passage, PlanVersion, Ring, RingArc, RingNode, SECTORS};
+use crate::ring::{Arcs, PlanVersion, Ring, RingArc, RingNode, SECTORS, Transition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Changes that are remembered after their end.
+/// The number of ended changes that are remembered.
 pub(super) const ENDED_MAX: usize = 10;
 
-/// See the head of this file.
+/// The phase of a membership change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Keys are copied, and no arc is in another phase. This phase takes the time, and costs no availability.
+    /// Keys are being copied, and no arc is in another phase. This phase takes most of the time, and does not
+    /// affect availability.
     Copy = 1,
-    /// Writes of one arc need both sets of primaries.
+    /// Writes to one arc need a quorum of both the old and the new primaries.
     Join = 2,
-    /// Reads of that arc ask the new set.
+    /// Reads of that arc use the new primaries.
     Switch = 3,
-    /// An aborted change reads the old set of that arc again, and still writes both.
+    /// After an abort, reads of that arc use the old primaries again, while writes still need both.
     Back = 4,
-    /// One set is left. Members remove what they hold no more.
+    /// Only one set of primaries is left. Members remove the keys that they gave up.
     Settled = 5,
 }
 
-/// A change under way.
+/// A membership change in progress.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Move {
-    /// How far it is.
+    /// The current phase.
     pub phase: Phase,
-    /// The arc that is in Join, Switch or Back; in other phases, the circle.
+    /// The arc that is in Join, Switch or Back. In other phases, the whole ring.
     pub arc: RingArc,
     /// Until Settled: the arcs that have been through Switch, and not through Back since.
     pub moved: Arcs,
-    /// Of each member that changes, the role that is not in [`Layout::members`]: the future one, and from Settled on the former one.
+    /// For each member that changes, the role that is not in [`Layout::members`]: the future one or, from
+    /// Settled on, the former one.
     pub roles: BTreeMap<NodeId, RingNode>,
     /// Candidates that become members.
     pub joiners: BTreeSet<NodeId>,
-    /// Members that are none after the end.
+    /// Members that leave the cluster when the change ends.
     pub leavers: BTreeSet<NodeId>,
-    /// Nothing is copied, and no further arc begins.
+    /// While paused, nothing is copied and no further arc begins.
     pub is_paused: bool,
-    /// What was committed, and what became of it so far.
+    /// The description and status of the change.
     pub record: MoveRecord,
 }
 
-/// What operators are told of a change, also after its end. Times are for people: they order nothing.
+/// What operators see of a change, even after it has ended. The times are informational and order nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveRecord {
-    /// Of the preview.
+    /// The digest from the preview.
     pub digest: PlanDigest,
-    /// The edits in words.
+    /// The edits as text.
     pub summary: String,
-    /// The change leads back to where it began.
+    /// Whether the change was aborted, and so leads back to the original members.
     pub is_aborted: bool,
-    /// Why a change that has waited never began. Such a change counts as aborted.
+    /// Why a queued change never began. Such a change counts as aborted.
     pub refusal: Option<String>,
-    /// When it was committed; of one that has waited, when it began.
+    /// When the change was committed or, if it was queued, when it began.
     pub began: Millis,
-    /// When its phase began; of a change that has ended, when it did.
+    /// When the current phase began, or when the change ended.
     pub since: Millis,
 }
 
 impl Move {
-    /// The arc whose writes need both sets of primaries.
+    /// Returns the arc whose writes need both sets of primaries.
     pub fn joint(&self) -> Option<RingArc> {
         matches!(self.phase, Phase::Join | Phase::Switch | Phase::Back).then_some(self.arc)
     }
 
-    /// The arcs that are where the change leads.
+    /// Returns the arcs that have reached their final placement.
     pub fn arrived(&self) -> Arcs {
         Arcs::ALL.without(self.waiting()).without(self.joint().map_or(Arcs::NONE, Arcs::from))
     }
 
-    /// Whether copies may still be wanted: an arc waits, or may fall back to waiting.
+    /// Returns whether copying may still be needed, because an arc is waiting or may fall back to waiting.
     pub(crate) fn needs_copies(&self) -> bool {
         self.waiting() != Arcs::NONE || self.phase == Phase::Join
     }
 
-    /// The arcs whose turn is yet to come.
+    /// Returns the arcs that have yet to move.
     pub fn waiting(&self) -> Arcs {
         let left = match self.phase {
             Phase::Settled => Arcs::NONE,
@@ -102,43 +107,44 @@ impl Move {
         self.joint().map_or(left, |arc| left.without(arc))
     }
 
-    fn passage(&self) -> Passage {
+    fn passage(&self) -> Transition {
         let reads_next = match self.phase {
             Phase::Switch => self.moved.with(self.arc),
             Phase::Back => self.moved.without(self.arc),
             Phase::Copy | Phase::Join | Phase::Settled => self.moved,
         };
-        Passage { reads_next, joint: self.joint(), leads_back: self.record.is_aborted }
+        Transition { reads_next, joint: self.joint(), leads_back: self.record.is_aborted }
     }
 }
 
 impl Layout {
-    /// Which members hold which keys.
+    /// Builds the ring, which assigns keys to members.
     pub fn ring(&self) -> Ring {
         self.ring_after(&Ring::new(Vec::new()))
     }
 
-    /// The same, with all that still holds of an earlier ring.
+    /// Builds the ring, reusing the parts of an earlier one that are still valid.
     pub fn ring_after(&self, earlier: &Ring) -> Ring {
         let ring_with = |roles: &BTreeMap<NodeId, RingNode>| {
             let roles = self.members.iter().map(|member| roles.get(&member.ring.id).unwrap_or(&member.ring));
-            earlier.anew(roles.map(|role| self.tokens.apply(role)).collect())
+            earlier.rebuild(roles.map(|role| self.tokens.apply(role)).collect())
         };
         let present = ring_with(&BTreeMap::new());
         let ring = match &self.moving {
             None | Some(Move { phase: Phase::Settled, .. }) => present,
-            Some(moving) => present.beside(ring_with(&moving.roles), moving.passage()),
+            Some(moving) => present.with_next(ring_with(&moving.roles), moving.passage()),
         };
-        ring.of_plan(self.plan)
+        ring.with_version(self.plan)
     }
 
-    /// The phase of the change under way.
+    /// Returns the phase of the change in progress.
     pub fn phase(&self) -> Option<Phase> {
         self.moving.as_ref().map(|moving| moving.phase)
     }
 
-    /// The members without whose report the change does not end: those that hold keys before or after, and those that leave. A member that is
-    /// down is waited for, and only a lost disk is an excuse (E19).
+    /// Returns the members that must report before the change can end: those that hold keys before or after
+    /// it, and those that leave. A member that is down is waited for, unless its disk is declared lost.
+    /// Otherwise it could return with old metadata and give answers that are no longer right.
     pub fn involved(&self) -> Vec<NodeId> {
         let Some(moving) = &self.moving else { return Vec::new() };
         let is_involved = |role: &&RingNode| {
@@ -150,19 +156,20 @@ impl Layout {
         involved.filter(|node| !self.is_absent(*node) && !self.is_invited(*node)).collect()
     }
 
-    /// Whether a member holds no keys any more, and will be none once it has given away what it has.
+    /// Returns whether a member has no share of the ring any more, and departs once it has handed over its
+    /// data.
     pub fn is_leaving(&self, node: NodeId) -> bool {
         self.moving
             .as_ref()
             .is_some_and(|moving| moving.phase == Phase::Settled && moving.leavers.contains(&node))
     }
 
-    /// The members have done their part of the phase. Copy goes on with as much as it can. `actors`: those that a member has been, as
-    /// far as they are known.
+    /// Advances to the next phase. From Copy, the widest possible arc begins. `actors` returns a member's
+    /// known actors, current and former.
     pub(crate) fn advance(&mut self, at: Millis, actors: impl Fn(NodeId) -> Vec<ActorId>) {
         let Some(moving) = &mut self.moving else { return };
         match moving.phase {
-            Phase::Copy => moving.waiting().cut(SECTORS).take(1).for_each(|arc| self.begin_arc(arc, at)),
+            Phase::Copy => moving.waiting().split(SECTORS).take(1).for_each(|arc| self.begin_arc(arc, at)),
             Phase::Join if moving.record.is_aborted => self.enter(Phase::Back, at),
             Phase::Join => self.enter(Phase::Switch, at),
             Phase::Switch | Phase::Back => {
@@ -174,7 +181,7 @@ impl Layout {
         }
     }
 
-    /// An arc that waits enters Join, if no other arc is under way.
+    /// Moves a waiting arc to Join, unless another arc is in progress.
     pub(crate) fn begin_arc(&mut self, arc: RingArc, at: Millis) {
         let may_begin = |it: &&mut Move| it.phase == Phase::Copy && it.waiting().cover(arc);
         if let Some(moving) = self.moving.as_mut().filter(may_begin) {
@@ -183,7 +190,8 @@ impl Layout {
         }
     }
 
-    /// Turns the change round (E32). False: no change is under way, or it is past its point of no return.
+    /// Reverses the change, which then runs through the same phases back to the original members. Returns
+    /// false if there is no change or it is past the point of no return.
     pub(crate) fn abort(&mut self, at: Millis) -> bool {
         let Some(moving) = &mut self.moving else { return false };
         let next = match moving.phase {
@@ -217,7 +225,7 @@ impl Layout {
         }
     }
 
-    /// Leavers go, joiners may vote (E3).
+    /// Ends the change: leavers are removed, joiners become members, and the voters are chosen again.
     fn end(&mut self, at: Millis, actors: impl Fn(NodeId) -> Vec<ActorId>) {
         let Some(Move { joiners, leavers, record, .. }) = self.moving.take() else { return };
         for (_, newcomer) in self.newcomers.iter_mut().filter(|(node, _)| joiners.contains(node)) {
@@ -233,20 +241,21 @@ impl Layout {
         self.departed.truncate(DEPARTED_MAX);
         self.voters = self.voters_among_listed();
         if self.voters.is_empty() {
-            // Every member that stays has lost its disk. The chain waits for a recovery.
+            // Every remaining member has lost its disk. The metadata log needs a recovery.
             self.voters.extend(self.members.first().map(|member| member.ring.id));
         }
         self.remember(MoveRecord { since: at, ..record });
     }
 
-    /// A change has ended.
+    /// Records a change that has ended.
     pub(super) fn remember(&mut self, record: MoveRecord) {
         self.ended.insert(0, record);
         self.ended.truncate(ENDED_MAX);
     }
 
-    /// This layout follows `before` as `version`. The plan is another whenever a message of before must not count.
-    pub(crate) fn number(&mut self, before: &Layout, version: u64) {
+    /// Updates `plan` and `placed` for this layout, which follows `before` as `version`. The plan version
+    /// changes whenever earlier messages must no longer count.
+    pub(crate) fn assign_versions(&mut self, before: &Layout, version: u64) {
         let has_other_disks = (&self.disks, &self.lost) != (&before.disks, &before.lost);
         let stage = |layout: &Layout| layout.moving.as_ref().map(|it| (it.phase, it.passage()));
         if stage(self) != stage(before)
@@ -255,7 +264,7 @@ impl Layout {
         {
             self.plan = PlanVersion(version);
         }
-        // A change begins, is turned round, or is settled.
+        // `placed` changes when a change begins, is aborted, or is settled.
         let course = |layout: &Layout| {
             layout.moving.as_ref().map(|it| (it.record.is_aborted, it.phase == Phase::Settled))
         };

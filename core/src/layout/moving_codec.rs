@@ -1,21 +1,21 @@
-//! The bytes of what a layout holds once its members have changed (docs/internals/formats.md). A layout of founders has none of them.
+//! Binary encoding of the parts of a layout that exist only once its members have changed
+//! (docs/internals/formats.md).
 //!
-//! In: bytes that are never trusted. Out: a layout whose change names only members, and leaves somebody who holds keys. Absent: the bytes
-//! of members and voters (`codec`).
+//! Input is never trusted. A decoded change names only members, and leaves at least one that holds keys.
 
 use super::codec::{put_option, read_number, read_option};
 use super::members::{DEPARTED_ACTORS_MAX, DEPARTED_MAX};
 use super::moving::ENDED_MAX;
 use super::queue::{QUEUED_EDITS_MAX, QUEUED_MAX};
 use super::{Admission, Departed, Edit, Layout, Move, MoveRecord, Newcomer, Phase, PlanDigest, Queued};
-use crate::boot::words;
+use crate::boot::read_u64s;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
 use crate::ring::{Arcs, PlanVersion, RingArc, RingNode, Trim};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// In place of a record's flag of an abort: a refusal follows.
+/// A value of a record's abort flag: a refusal follows.
 const REFUSED: u8 = 2;
 
 impl Layout {
@@ -42,7 +42,7 @@ impl Layout {
         self.ended.iter().for_each(|record| record.put(b));
     }
 
-    /// Reads on behind the members.
+    /// Decodes the part that follows the members.
     pub(super) fn read_changes(&mut self, r: &mut Reader) -> Result<(), Malformed> {
         (self.plan, self.placed) =
             (PlanVersion(read_number(r, "plan")?), PlanVersion(read_number(r, "plan")?));
@@ -70,7 +70,7 @@ impl Layout {
         }
     }
 
-    /// Reads on behind the changes.
+    /// Decodes the part that follows the changes.
     pub(super) fn read_queue(&mut self, r: &mut Reader) -> Result<(), Malformed> {
         self.queued = read_list(r, QUEUED_MAX, |r| {
             Ok(Queued { record: MoveRecord::read(r)?, edits: read_list(r, QUEUED_EDITS_MAX, Edit::read)? })
@@ -82,13 +82,13 @@ impl Layout {
         }
     }
 
-    /// Of the members, then of their other roles.
+    /// Returns the trims of the members, then those of their other roles.
     pub(super) fn trims(&self) -> impl Iterator<Item = Trim> {
         let others = self.moving.iter().flat_map(|moving| moving.roles.values());
         self.members.iter().map(|member| &member.ring).chain(others).map(|role| role.trim)
     }
 
-    /// Reads on behind the queue.
+    /// Decodes the part that follows the queue.
     pub(super) fn read_trims(&mut self, r: &mut Reader) -> Result<(), Malformed> {
         let others = self.moving.iter_mut().flat_map(|moving| moving.roles.values_mut());
         for role in self.members.iter_mut().map(|member| &mut member.ring).chain(others) {
@@ -98,12 +98,12 @@ impl Layout {
         if is_needed { Ok(()) } else { Err(Malformed("trim")) }
     }
 
-    /// The change under way, if it goes by several arcs.
+    /// Returns the change in progress, if it is divided into several arcs.
     pub(super) fn divided(&self) -> Option<&Move> {
         self.moving.as_ref().filter(|moving| (moving.arc, moving.moved) != (RingArc::WHOLE, Arcs::NONE))
     }
 
-    /// Reads on behind the trims.
+    /// Decodes the part that follows the trims.
     pub(super) fn read_arcs(&mut self, r: &mut Reader) -> Result<(), Malformed> {
         let moving = self.moving.as_mut().ok_or(Malformed("arcs"))?;
         (moving.arc, moving.moved) = (RingArc::read(r)?, Arcs::read(r)?);
@@ -173,7 +173,7 @@ impl Edit {
         }
     }
 
-    /// A loss never waits.
+    /// Decodes a queued edit. `Lose` is never queued.
     fn read(r: &mut Reader) -> Result<Edit, Malformed> {
         match (r.u8("edit")?, r.string("member")?) {
             (1, name) => Ok(Edit::Add(name)),
@@ -222,7 +222,7 @@ impl Departed {
             name: r.string("member")?,
             node: NodeId(r.u64("member")?),
             disk: read_option(r, |r| r.u64("disk"))?.map(DiskId),
-            actors: words(r, DEPARTED_ACTORS_MAX, "actors")?.into_iter().map(ActorId).collect(),
+            actors: read_u64s(r, DEPARTED_ACTORS_MAX, "actors")?.into_iter().map(ActorId).collect(),
         })
     }
 }

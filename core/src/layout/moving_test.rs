@@ -1,4 +1,5 @@
-//! Edits, phases and forecasts, as pure functions of a layout. Stories with keys are in `transfer`.
+//! Tests of edits, phases and forecasts, as pure functions of a layout. Scenario tests with data are in
+//! `transfer`.
 
 use super::*;
 use crate::catalog::Catalog;
@@ -12,7 +13,7 @@ fn id(name: &str) -> NodeId {
     NodeId::from_name(name)
 }
 
-/// Founders with listed disks, and candidates.
+/// Returns a layout of founders and candidates, all with listed disks.
 fn layout(founders: &[&str], candidates: &[&str]) -> Layout {
     let member =
         |name: &&str| Member { name: (*name).into(), ring: RingNode::new(id(name), "", 1.0, VNODES_DEFAULT) };
@@ -31,7 +32,7 @@ fn invite(layout: &mut Layout, name: &str) {
     );
 }
 
-/// Edits as they are printed, with commas between them.
+/// Applies comma-separated edits in their `Display` syntax.
 fn edited(layout: &Layout, edits: &str) -> Result<Layout, String> {
     let edit = |text: &str| match text.split([' ', '=']).collect::<Vec<_>>()[..] {
         ["add", name] => Edit::Add(name.into()),
@@ -45,7 +46,7 @@ fn edited(layout: &Layout, edits: &str) -> Result<Layout, String> {
     layout.edited(&edits.split(", ").map(edit).collect::<Vec<_>>(), AT, |_| None)
 }
 
-/// The phases that a change goes through from here.
+/// Runs a change to its end, and returns the phases that it went through.
 fn finish(layout: &mut Layout) -> Vec<Phase> {
     let mut phases = Vec::new();
     while let Some(phase) = layout.phase() {
@@ -64,8 +65,8 @@ fn edits_that_cannot_be_are_refused_with_the_way_out() {
         ("add e", "serve --join"),
         ("add a", "a member already"),
         ("add d, add d", "twice"),
-        ("add d, leave d", "come and leave"),
-        ("weight d=2", "add it, too"),
+        ("add d, leave d", "added and leave"),
+        ("weight d=2", "add it too"),
         ("weight a=-1", "0 to 1024"),
         ("weight a=NaN", "0 to 1024"),
         ("weight a=1", "nothing would change"),
@@ -73,7 +74,7 @@ fn edits_that_cannot_be_are_refused_with_the_way_out() {
         ("leave a, leave b, weight c=0", "no member would be left"),
         ("lose e", "let it leave"),
         ("lose a, lose b", "cluster recover"),
-        ("lose a, add d", "let it leave or be replaced"),
+        ("lose a, add d", "let it leave or replace it"),
     ];
     for (edits, said) in rows {
         let refusal = edited(&layout, edits).expect_err(edits);
@@ -130,11 +131,11 @@ fn a_layout_in_any_phase_is_read_as_it_was_written_and_never_in_part() {
     for version in 3..8 {
         let before = layout.clone();
         layout.advance(AT, |node| vec![crate::id::ActorId(node.0)]);
-        layout.number(&before, version);
-        let bytes = Document::first(layout.clone(), Catalog::default()).encode();
-        assert_eq!(Document::read(&mut Reader::new(bytes.clone())).unwrap().layout, layout);
+        layout.assign_versions(&before, version);
+        let bytes = Metadata::first(layout.clone(), Catalog::default()).encode();
+        assert_eq!(Metadata::read(&mut Reader::new(bytes.clone())).unwrap().layout, layout);
         assert!(
-            (0..bytes.len()).all(|length| Document::read(&mut Reader::new(bytes.slice(..length))).is_err())
+            (0..bytes.len()).all(|length| Metadata::read(&mut Reader::new(bytes.slice(..length))).is_err())
         );
     }
 }
@@ -146,13 +147,13 @@ fn the_queue_is_bounded_takes_no_loss_and_lets_no_change_pass_it() {
     assert!(layout.with_queued(&[Edit::Lose("a".into())], AT).unwrap_err().contains("without --queue"));
     assert!(layout.with_queued(&vec![weight(2); 129], AT).unwrap_err().contains("divide"));
     (2..10).for_each(|new| layout = layout.with_queued(&[weight(new)], AT).unwrap());
-    assert!(layout.with_queued(&[weight(1)], AT).unwrap_err().contains("8 changes wait"));
+    assert!(layout.with_queued(&[weight(1)], AT).unwrap_err().contains("8 changes are queued"));
     assert_eq!(layout.projected().member("d").unwrap().ring.weight, 9.0);
     finish(&mut layout);
     assert!(edited(&layout, "weight a=2").unwrap_err().contains("--queue"));
 }
 
-/// E36. The least possible is what the members gain in all.
+/// A change moves at most 15% more than the minimum, which is the total share that members gain.
 #[test]
 fn a_member_that_comes_or_goes_moves_little_more_than_its_own_share() {
     for cluster in 0..40 {
@@ -181,9 +182,9 @@ fn a_change_without_edits_evens_the_shares_of_founders_once_and_a_replacement_tr
     assert_eq!(edited(&founded, "leave x").unwrap().forecast(3).flows.len(), 0);
 
     let mut layout = founded.edited(&[], AT, |_| None).unwrap();
-    layout.number(&founded, 3);
-    let bytes = Document::first(layout.clone(), Catalog::default()).encode();
-    assert_eq!(Document::read(&mut Reader::new(bytes)).unwrap().layout, layout);
+    layout.assign_versions(&founded, 3);
+    let bytes = Metadata::first(layout.clone(), Catalog::default()).encode();
+    assert_eq!(Metadata::read(&mut Reader::new(bytes)).unwrap().layout, layout);
     finish(&mut layout);
     assert!(is_even(&layout) && layout.members.iter().all(|it| it.ring.weight == 1.0 || it.name == "x"));
     assert!(layout.edited(&[], AT, |_| None).unwrap_err().contains("nothing would change"));

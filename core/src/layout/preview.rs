@@ -1,33 +1,38 @@
-//! What a change would move, before anybody commits it (E46). Pure.
+//! Computes what a membership change would move, before it is committed.
 //!
-//! Shares are parts of all keys of a keyspace with so many copies, 0 to 1. In: a layout in which a change has begun. Out: shares before and
-//! after, and who sends how much to whom. Absent: bytes and times, which follow from what the disks hold.
+//! A share is a fraction, from 0 to 1, of all keys of a keyspace with a given replication factor. Sizes and
+//! durations depend on the stored data, and are not estimated here.
 
 use super::{Layout, Phase};
 use crate::id::{Millis, NodeId};
 use crate::ring::{Overlap, RingArc, SLOT_BITS};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the head of this file.
+/// The predicted effect of a membership change, in fractions of all keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Forecast {
-    /// The copies of a key for which the shares hold.
+    /// The replication factor that the shares assume.
     pub copies: usize,
-    /// What each member holds before and after.
+    /// Each member's share before and after the change.
     pub shares: BTreeMap<NodeId, (f64, f64)>,
-    /// What one member sends to another that gains it.
+    /// The share that each member sends to each member that gains it.
     pub flows: BTreeMap<(NodeId, NodeId), f64>,
-    /// The keys of which every copy is on a lost disk.
+    /// The share of keys that have every copy on a lost disk.
     pub lost_share: f64,
-    /// The most copies of a key that lie in one zone afterwards, if there are zones: the loss of that zone takes so many.
+    /// If there are zones, the most copies of any key that one zone holds afterwards, and that its failure
+    /// would take.
     pub copies_in_one_zone: Option<usize>,
-    /// Who votes afterwards.
+    /// The voters after the change.
     pub voters: BTreeSet<NodeId>,
 }
 
 impl Layout {
-    /// The members to which `source` must give the keys whose primaries change from `before` to `after` (E18). Afterwards as many
-    /// of the new primaries hold each write as old ones had acknowledged it; "any replica will do" is CASSANDRA-2434.
+    /// Returns the members to which `source` must send the keys whose primaries change from `before` to
+    /// `after`.
+    ///
+    /// Each leaver is paired with a joiner; a joiner without a partner receives from all old primaries, and a
+    /// leaver without one sends to all new ones. Afterwards, each write is on as many new primaries as old
+    /// ones acknowledged it. Copying from an arbitrary replica would lose writes (CASSANDRA-2434).
     pub(crate) fn receivers(&self, source: NodeId, before: &[NodeId], after: &[NodeId]) -> Vec<NodeId> {
         let only_in = |some: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
             some.iter().copied().filter(|node| !others.contains(node)).collect()
@@ -39,12 +44,14 @@ impl Layout {
         let place = leavers.iter().position(|node| *node == source);
         let is_newcomer = |node: &NodeId| self.moving.as_ref().is_some_and(|it| it.joiners.contains(node));
         if joiners.iter().any(|node| self.is_absent(*node) && !is_newcomer(node)) {
-            // A lost member that only gains some keys refills if it ever returns. The others have every write meanwhile.
+            // A lost member that only gains some keys is rebuilt if it ever returns. Until then, the others
+            // get every write.
             return only_in(&self.present_or_all(after), &[source]);
         }
         let lacks_partner = place.is_some_and(|place| place >= joiners.len());
         if lacks_partner || before.iter().any(|node| self.is_absent(*node)) {
-            // A lost member that stays refills from the others. A lost newcomer is waited for: the change is there for its sake.
+            // A lost member that stays is rebuilt from the others. A lost newcomer is waited for, because the
+            // change exists to add it.
             let needs = |node: &NodeId| *node != source && (joiners.contains(node) || !self.is_absent(*node));
             return after.iter().copied().filter(needs).collect();
         }
@@ -52,13 +59,14 @@ impl Layout {
         partner.into_iter().chain(joiners.iter().copied().skip(leavers.len())).collect()
     }
 
-    /// Those of a key's primaries that are not lost. The last copy of a key is never given up: if all are lost, they are waited for.
+    /// Returns the primaries that are not lost. If all are lost, it returns all, so that they are waited for
+    /// and the last copy of a key is never given up.
     pub(crate) fn present_or_all(&self, primaries: &[NodeId]) -> Vec<NodeId> {
         let present: Vec<NodeId> = primaries.iter().copied().filter(|node| !self.is_absent(*node)).collect();
         if present.is_empty() { primaries.to_vec() } else { present }
     }
 
-    /// What the change that has begun in this layout does to keys of so many copies.
+    /// Predicts the effect of this layout's change on keys with this replication factor.
     pub fn forecast(&self, copies: usize) -> Forecast {
         let mut after = self.clone();
         after.enter(Phase::Settled, Millis(0));

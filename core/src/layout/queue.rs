@@ -1,36 +1,36 @@
-//! Changes that wait for the one under way (E34).
+//! The queue of membership changes that wait for the one in progress.
 //!
 //! ```text
-//!   commit --queue ─▶ checked on the members as they will be ─▶ waits ─▶ no change is under way ─▶ checked anew ─▶ begins, or is refused
+//!   commit --queue ─▶ validated on the projected members ─▶ waits ─▶ validated again ─▶ begins, or is refused
 //! ```
 //!
-//! The queue holds edits, and no layouts: a disk may be lost or a candidate may go before their turn. In: edits. Out: layouts with a longer
-//! or a shorter queue. Absent: who begins the next change (`keyspaces::steward`).
+//! The queue holds edits rather than layouts, because a disk may be lost or a candidate may leave while they
+//! wait. The rebalancer starts the next change.
 
 use super::{Edit, Layout, MoveRecord, PlanDigest};
 use crate::id::Millis;
 
-/// Changes that wait at a time.
+/// Maximum number of queued changes.
 pub(super) const QUEUED_MAX: usize = 8;
-/// Edits of one of them: every member keeps the queue in its document.
+/// Maximum number of edits in a queued change. The queue is part of every member's metadata.
 pub(super) const QUEUED_EDITS_MAX: usize = 128;
 
-/// A change that waits.
+/// A queued membership change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queued {
-    /// As they were previewed.
+    /// The edits, as they were previewed.
     pub edits: Vec<Edit>,
     /// The change keeps this record when it begins.
     pub record: MoveRecord,
 }
 
 impl Layout {
-    /// The changes that are under way or wait, in their order.
+    /// Returns the change in progress and then the queued ones.
     pub fn pending(&self) -> impl Iterator<Item = &MoveRecord> {
         self.moving.iter().map(|moving| &moving.record).chain(self.queued.iter().map(|queued| &queued.record))
     }
 
-    /// The members as they will be when all pending changes have ended.
+    /// Returns the layout as it will be when all pending changes have ended.
     pub fn projected(&self) -> Layout {
         let mut layout = self.clone();
         while layout.pending().next().is_some() {
@@ -44,25 +44,28 @@ impl Layout {
         layout
     }
 
-    /// Names these edits behind the pending changes. The name outlasts their phases, which [`Layout::digest_of`] does not.
+    /// Returns the digest of these edits when queued after the pending changes. Unlike [`Layout::digest_of`],
+    /// it stays the same while those advance.
     pub fn digest_behind(&self, edits: &[Edit]) -> PlanDigest {
         let before: Vec<_> = self.pending().map(|record| (record.digest, record.is_aborted)).collect();
-        // Edits that were aborted and are queued again are another change, and no repeat of the first commit.
+        // Edits that are queued again after an abort are a new change, not a retry of the first commit.
         let last = self.ended.first().map(|record| record.digest);
         PlanDigest::of(&format!("{last:?} {before:?} {:?} {edits:?}", self.lost))
     }
 
-    /// The layout in which these edits wait. Requires that they can be made on the projected members.
+    /// Returns the layout with these edits queued. They must be valid on the projected members.
     pub(crate) fn with_queued(&self, edits: &[Edit], at: Millis) -> Result<Layout, String> {
         if edits.iter().any(|edit| matches!(edit, Edit::Lose(_))) {
-            return Err("a loss waits for nothing; commit it alone and without --queue".into());
+            return Err("`lose` cannot be queued; commit it alone and without --queue".into());
         }
         if edits.len() > QUEUED_EDITS_MAX {
-            return Err(format!("a change that waits has at most {QUEUED_EDITS_MAX} edits; divide this one"));
+            return Err(format!(
+                "a queued change can have at most {QUEUED_EDITS_MAX} edits; divide this one"
+            ));
         }
         if self.queued.len() >= QUEUED_MAX {
             return Err(format!(
-                "{QUEUED_MAX} changes wait already; commit this one when the next has begun"
+                "{QUEUED_MAX} changes are queued already; commit this one when the next has begun"
             ));
         }
         let mut next = self.clone();
@@ -73,7 +76,8 @@ impl Layout {
         Ok(next)
     }
 
-    /// The first change that waits begins, as `edited` makes it of a layout without a queue; or it ends as refused.
+    /// Starts the first queued change, or records it as refused. `edited` applies its edits to the layout
+    /// without the queue.
     pub(crate) fn begin_queued(
         &mut self,
         at: Millis,
@@ -93,7 +97,7 @@ impl Layout {
         self.queued = queued.collect();
     }
 
-    /// No change waits any more.
+    /// Aborts all queued changes.
     pub(crate) fn clear_queue(&mut self, at: Millis) {
         for Queued { record, .. } in std::mem::take(&mut self.queued) {
             self.remember(

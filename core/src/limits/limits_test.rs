@@ -1,4 +1,4 @@
-//! Keys as large as they get, told as stories.
+//! Scenario tests for keys at the size limits.
 
 use super::*;
 use crate::anti_entropy::Exchange;
@@ -8,11 +8,11 @@ use crate::id::{Millis, OpId};
 use crate::message::{Message, ReadAnswer, Refusal};
 use crate::request::{Basis, GetReply, Level, Operation, Outcome, Problem, Want};
 use crate::ring::PlanVersion;
-use crate::story::{Cluster, values};
+use crate::scenario::{Cluster, values};
 use crate::version::codec;
 use bytes::Bytes;
 
-/// Other bytes for each number, all equally long.
+/// Returns a value of the maximum size that is distinct for each number.
 fn large(number: usize) -> String {
     format!("{number:08}{}", "x".repeat(VALUE_BYTES_MAX - 8))
 }
@@ -24,7 +24,7 @@ fn cluster(nodes: usize) -> Cluster {
     cluster
 }
 
-/// Blind puts at a node that is alone, until it takes no more.
+/// Makes blind puts at one node until it rejects them. Returns how many it accepted.
 fn fill(cluster: &mut Cluster, node: usize) -> usize {
     for number in 0.. {
         match cluster.put(node, Level::One, &large(100 * node + number), Basis::Blind) {
@@ -41,13 +41,13 @@ fn fill(cluster: &mut Cluster, node: usize) -> usize {
 }
 
 fn siblings(cluster: &mut Cluster, node: usize, level: Level) -> GetReply {
-    match cluster.ask(node, level, Operation::Get { want: Want::Siblings, at_least: Vec::new() }) {
+    match cluster.request(node, level, Operation::Get { want: Want::Siblings, at_least: Vec::new() }) {
         Outcome::Got(reply) => reply,
         other => panic!("{other:?}"),
     }
 }
 
-/// How many siblings of the only key each disk holds.
+/// Returns how many siblings of the only key each disk holds.
 fn held(cluster: &Cluster) -> Vec<usize> {
     let count = |record: &crate::event::Record| codec::state(record).expect("it decodes").live_dots().len();
     let object = |disk: &std::collections::BTreeMap<Bytes, crate::event::Record>| {
@@ -76,7 +76,7 @@ fn a_put_whose_context_covers_nothing_live_is_as_blind_as_one_without() {
             Outcome::Failed(Problem::SiblingLimit { siblings: 3, limit: 3, context, .. }) => {
                 let all = Basis::Context(context);
                 let delete = Operation::Delete { basis: all, request_id: crate::id::RequestId([3; 16]) };
-                assert!(matches!(cluster.ask(0, Level::All, delete), Outcome::Wrote(_)));
+                assert!(matches!(cluster.request(0, Level::All, delete), Outcome::Wrote(_)));
                 for i in 0..3 {
                     cluster.put(0, Level::All, &format!("again {i}"), Basis::Blind);
                 }
@@ -90,7 +90,7 @@ fn a_put_whose_context_covers_nothing_live_is_as_blind_as_one_without() {
 fn clients_are_refused_by_bytes_with_a_context_that_settles_the_key() {
     let mut cluster = cluster(3);
     assert_eq!(fill(&mut cluster, 0), CLIENT_STATE_BYTES_MAX / VALUE_BYTES_MAX);
-    // Bytes that are there are counted once.
+    // Identical values are counted once.
     let again = cluster.wrote(0, Level::All, &large(3), Basis::Blind);
     assert_eq!(again.siblings as usize, CLIENT_STATE_BYTES_MAX / VALUE_BYTES_MAX);
     let Outcome::Failed(Problem::SiblingLimit { context, .. }) =
@@ -107,47 +107,51 @@ fn what_two_sides_of_a_partition_took_becomes_one_record_on_all_by_repair() {
     let mut cluster = cluster(3);
     cluster.isolate(0);
     let all = fill(&mut cluster, 0) + fill(&mut cluster, 1);
-    cluster.cut.clear();
-    cluster.live(40_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(40_000);
     assert_eq!(held(&cluster), [all; 3]);
     let sent = states_sent(&cluster);
-    cluster.live(40_000);
+    cluster.run_for(40_000);
     assert_eq!(states_sent(&cluster), sent, "and then nothing more is sent");
     assert_eq!(siblings(&mut cluster, 2, Level::All).siblings.len(), all);
 }
 
 #[test]
-fn what_no_record_holds_is_refused_said_and_not_sent_again_and_a_client_can_settle_it() {
+fn an_oversized_state_is_rejected_reported_and_not_resent_and_a_client_can_resolve_it() {
     let mut cluster = cluster(4);
     (0..4).for_each(|node| cluster.isolate(node));
     let each = fill(&mut cluster, 0);
     let taken: usize = (1..4).map(|node| fill(&mut cluster, node)).sum();
     assert_eq!(taken, 3 * each);
-    cluster.cut.clear();
-    cluster.live(60_000);
+    cluster.blocked_links.clear();
+    cluster.run_for(60_000);
     assert!(
         held(&cluster).iter().all(|count| *count >= 2 * each && count * VALUE_BYTES_MAX <= RECORD_BYTES_MAX)
     );
     let is_told = |notice: &Notice| matches!(notice, Notice::KeyTooLarge { .. });
-    assert!(cluster.notices.iter().filter(|notice| is_told(notice)).count() <= 4, "each says so once");
+    assert!(
+        cluster.notices.iter().filter(|notice| is_told(notice)).count() <= 4,
+        "each node reports it at most once"
+    );
     assert!(cluster.notices.iter().any(is_told));
     let sent = states_sent(&cluster);
-    cluster.live(60_000);
-    assert_eq!(states_sent(&cluster), sent, "what cannot be taken in is not sent again");
+    cluster.run_for(60_000);
+    assert_eq!(states_sent(&cluster), sent, "a rejected state is not sent again");
     let read = siblings(&mut cluster, 0, Level::All);
     assert_eq!(read.siblings.len(), 4 * each);
     cluster.wrote(0, Level::All, "settled", Basis::Context(read.context));
-    cluster.live(60_000);
+    cluster.run_for(60_000);
     assert_eq!(held(&cluster), [1; 4]);
 }
 
 #[test]
-fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
+fn an_oversized_message_is_not_sent_and_its_waiter_gets_an_error() {
     let mut cluster = Cluster::new(4);
     cluster.keyspace("k", Policy::Siblings);
     let target = crate::target::Target::new(cluster.nodes[0].keyspaces.by_name("k").unwrap(), b"key");
     let primaries = cluster.nodes[0].ring().primaries(target.token, 3);
-    let outside = (0..4).find(|node| !primaries.contains(&cluster.id(*node))).expect("one is none");
+    let outside =
+        (0..4).find(|node| !primaries.contains(&cluster.id(*node))).expect("one node is not a primary");
     let inside = cluster.index(primaries[0]);
     let sibling = |i: u8| crate::request::SiblingView {
         content: Some(Bytes::from(vec![i; MESSAGE_BYTES_MAX / 2])),
@@ -170,7 +174,7 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
     let op = OpId(5);
     let mut effects =
         vec![Effect::Send { to, message: Message::Forwarded { op, outcome: Outcome::Got(reply) } }];
-    cluster.nodes[inside].keep_to_frames(Millis(0), 0, &mut effects);
+    cluster.nodes[inside].enforce_message_limit(Millis(0), 0, &mut effects);
     let [Effect::Send { message: Message::Forwarded { outcome, .. }, .. }] = &effects[..] else {
         panic!("{} effects", effects.len());
     };
@@ -190,12 +194,12 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
             },
         },
     ];
-    cluster.nodes[inside].keep_to_frames(Millis(0), 0, &mut effects);
+    cluster.nodes[inside].enforce_message_limit(Millis(0), 0, &mut effects);
     let told = ReadAnswer::Refused(Refusal::TooLarge);
     assert!(
         matches!(&effects[..], [Effect::Send { message: Message::ReadReply { answer, .. }, .. }] if *answer == told)
     );
-    assert_eq!(cluster.nodes[inside].desk.counters.messages_too_large, 3);
+    assert_eq!(cluster.nodes[inside].node_services.counters.messages_too_large, 3);
     cluster.queue.push_back((inside, Event::TimerFired));
     cluster.run();
 }
@@ -204,16 +208,16 @@ fn a_message_that_no_frame_holds_is_not_sent_and_who_waits_for_it_is_told() {
 #[test]
 fn a_limit_that_does_not_bind_is_noticed() {
     use crate::mutant::Mutant::{KeyOutgrowsRecord, StaleContextPassesLimit};
-    for (mutant, siblings_max, room) in [(KeyOutgrowsRecord, 64, 16), (StaleContextPassesLimit, 3, 3)] {
-        for (planted, expected) in [(None, room), (Some(mutant), room + 1)] {
+    for (mutant, siblings_max, capacity) in [(KeyOutgrowsRecord, 64, 16), (StaleContextPassesLimit, 3, 3)] {
+        for (mutant, expected) in [(None, capacity), (Some(mutant), capacity + 1)] {
             let mut cluster = Cluster::new(1);
             cluster.keyspace_with("k", Settings { siblings_max, ..Settings::new(Policy::Siblings) });
-            cluster.nodes[0].desk.config.mutant = planted;
+            cluster.nodes[0].node_services.config.mutant = mutant;
             let first = cluster.wrote(0, Level::One, "first", Basis::Blind).context;
-            for number in 0..=room {
+            for number in 0..=capacity {
                 cluster.put(0, Level::One, &large(number), Basis::Context(first.clone()));
             }
-            assert_eq!(held(&cluster), [expected], "{planted:?}");
+            assert_eq!(held(&cluster), [expected], "{mutant:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Orders of operators, told through the door.
+//! Cluster tests of maintenance orders.
 
 use super::*;
 use crate::catalog::Policy;
@@ -6,8 +6,8 @@ use crate::event::{Event, Notice};
 use crate::handoff::handoff_test::Scene;
 use crate::id::Dot;
 use crate::request::{Basis, Level};
+use crate::scenario::*;
 use crate::storage_key;
-use crate::story::*;
 use crate::version::{KeyState, Receipt, Siblings, Version, codec};
 
 fn order(cluster: &mut Cluster, node: usize, order: Order) {
@@ -21,9 +21,9 @@ fn a_drained_node_forwards_requests_and_stays_a_replica() {
     cluster.keyspace("k", Policy::Siblings);
     assert_eq!(cluster.nodes[0].drain(cluster.now), None);
     order(&mut cluster, 0, Order::Drain);
-    assert!(cluster.nodes[0].is_drained() && !cluster.nodes[0].takes_requests());
-    // Gossip tells the others' running time, without which no write is forwarded.
-    cluster.live(2_000);
+    assert!(cluster.nodes[0].is_drained() && !cluster.nodes[0].accepts_requests());
+    // Writes are only forwarded once gossip has reported the other nodes' uptime.
+    cluster.run_for(2_000);
     let wrote = cluster.wrote(0, Level::All, "v", Basis::Blind);
     assert_eq!(wrote.acks.replicas.len(), 3);
     assert_ne!(wrote.dot.actor, cluster.nodes[0].last_dot().actor);
@@ -48,25 +48,25 @@ fn what_a_drained_node_keeps_for_one_that_is_away_goes_to_the_other_primaries() 
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     scene.wrote(0, Level::All, "v", Basis::Blind);
-    let (stand_in, now) = (scene.walk[3], scene.cluster.now);
-    assert_eq!(scene.cluster.nodes[stand_in].hints(now)[0].count, 1);
-    order(&mut scene.cluster, stand_in, Order::Drain);
+    let (fallback, now) = (scene.walk[3], scene.cluster.now);
+    assert_eq!(scene.cluster.nodes[fallback].hints(now)[0].count, 1);
+    order(&mut scene.cluster, fallback, Order::Drain);
     scene.time();
-    let drain = scene.cluster.nodes[stand_in].drain(scene.cluster.now);
+    let drain = scene.cluster.nodes[fallback].drain(scene.cluster.now);
     assert_eq!(drain, Some(DrainView { hints: 0, hints_for: Vec::new(), settled: true }));
     assert_eq!((scene.hints_on_disk(), scene.values(1)), (0, vec!["v".to_owned()]));
 }
 
 #[test]
-fn what_nobody_can_take_stays_and_goes_home_after_the_next_start() {
+fn hints_that_nobody_can_take_are_replayed_after_the_next_start() {
     let mut scene = Scene::new(5, Policy::Siblings);
     scene.down(2);
     scene.wrote(0, Level::All, "v", Basis::Blind);
     scene.down(1);
-    let stand_in = scene.walk[3];
-    order(&mut scene.cluster, stand_in, Order::Drain);
+    let fallback = scene.walk[3];
+    order(&mut scene.cluster, fallback, Order::Drain);
     scene.time();
-    let drain = scene.cluster.nodes[stand_in].drain(scene.cluster.now);
+    let drain = scene.cluster.nodes[fallback].drain(scene.cluster.now);
     assert_eq!(drain, Some(DrainView { hints: 1, hints_for: vec![scene.id(2)], settled: true }));
     scene.restart(3);
     scene.up(1);
@@ -85,18 +85,18 @@ fn all_replicas_are_compared_at_once_when_an_operator_wants_it() {
         let views = cluster.nodes[0].repair_views(now);
         views.iter().filter(|view| view.proven_equal_ms_ago.is_some_and(|ago_ms| ago_ms <= ms)).count()
     };
-    // Three others in turn, every ten seconds.
-    cluster.live(4_000);
+    // Normally the node compares with one of the three others every ten seconds.
+    cluster.run_for(4_000);
     assert!(proven_within(&mut cluster, 4_000) < 3);
     order(&mut cluster, 0, Order::Repair);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     assert_eq!(proven_within(&mut cluster, 2_000), 3);
-    // And then it is at rest again.
-    cluster.live(5_000);
+    // Afterwards it returns to the normal pace.
+    cluster.run_for(5_000);
     assert!(proven_within(&mut cluster, 2_000) < 3);
 }
 
-/// R11: a resolver that never settled was stopped, and is mended.
+/// R11: a resolver that never converged was stopped, and has been fixed.
 #[test]
 fn conflicts_that_were_given_up_are_settled_after_an_operator_says_so() {
     let mut cluster = Cluster::new(3);
@@ -118,10 +118,10 @@ fn conflicts_that_were_given_up_are_settled_after_an_operator_says_so() {
         cluster.disks[node].insert(key.clone(), codec::record(&state));
     }
     (0..3).for_each(|node| cluster.boot(node));
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     cluster.plugin_works = true;
     (0..3).for_each(|node| drop(cluster.get(node, Level::All)));
-    cluster.live(20_000);
+    cluster.run_for(20_000);
     let stopped =
         cluster.notices.iter().filter(|notice| matches!(notice, Notice::BreakerTripped { .. })).count();
     let is_stored =
@@ -129,7 +129,7 @@ fn conflicts_that_were_given_up_are_settled_after_an_operator_says_so() {
     assert!(stopped == 1 && !is_stored(&cluster));
     assert_eq!((0..3).map(|node| cluster.nodes[node].stopped_resolutions("k")).sum::<usize>(), 1);
     (0..3).for_each(|node| order(&mut cluster, node, Order::Rearm { keyspace: "k".into() }));
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     assert!(is_stored(&cluster));
     assert_eq!(values(&cluster.get(0, Level::All)), ["eggs milk"]);
 }

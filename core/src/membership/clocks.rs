@@ -1,34 +1,35 @@
-//! Whose wall clock is right: that of the majority (R15).
+//! Clock skew detection: a node's wall clock is checked against the majority's (R15).
 //!
 //! ```text
-//!   this node, at its own 70,000 ms ── "what does your clock say?" ─▶ member            (a round of gossip)
-//!                    at    70,004 ms ◀── "W" ── member:  W is between W − 70,004 and W − 70,000 ahead of own time
-//!   all members' clocks, each between two such numbers ─▶ the median of all, between two numbers
-//!   this node's clock is more than 500 ms outside of them ─▶ it is off: see `may_order`
+//!   this node, at uptime 70,000 ms ── gossip digest ─▶ member
+//!              at uptime 70,004 ms ◀── wall clock W ── member:  its lead over our uptime is W − 70,004 to W − 70,000
+//!   one such interval for each member ─▶ an interval for the median of all clocks
+//!   this node's clock is more than 500 ms outside of it ─▶ it is skewed: see `may_order`
 //! ```
 //!
-//! Everything is held against own time, by a clock that nobody sets (see [`crate::moment`]): that the own wall clock has jumped is known
-//! with the next event. A member of which nothing is known may have any clock, so nobody is called wrong unless
-//! more than half of all members' clocks say so: of two that differ nobody can say which is right. What was heard
-//! counts until something else is heard, ever less exactly, for clocks drift; so a node that is alone judges by what it last knew.
+//! All measurements are relative to the monotonic uptime, so a jump of the local wall clock is noticed at the
+//! next event. A member without a measurement may have any time, so a clock counts as skewed only if more
+//! than half of all members' clocks contradict it; of two clocks that differ, neither does. A measurement
+//! stays valid until the next one, and its interval widens to allow for drift. An isolated node therefore
+//! relies on its last measurements.
 //!
-//! In: the shell's clocks, what members say of theirs. Out: offsets with their errors, the time by which versions are stamped and expire,
-//! notices. Absent: what is refused (`writes::begin`), stamps (`version::stamp`).
+//! The result is the time that is used for timestamps and expiry. `writes` decides which requests a skewed
+//! node refuses.
 
 use super::Membership;
 use crate::event::{Effect, Notice};
 use crate::id::{Millis, NodeId};
-use crate::moment::{DRIFT_ONE_IN, Moment};
 use crate::mutant::Mutant;
-use crate::turn::Turn;
+use crate::step::StepContext;
+use crate::uptime::{DRIFT_ONE_IN, Uptime};
 use crate::version::SKEW_MS_MAX;
 
-/// A clock that was off is called right again below this, so that one at the edge is not spoken of all the time.
-const RIGHT_AGAIN_MS: u64 = 400;
+/// A skewed clock counts as correct again below this offset. The hysteresis avoids repeated notices.
+const SKEW_CLEARED_MS: u64 = 400;
 /// More than any two clocks can differ.
-const ANYTHING_MS: i128 = 1 << 65;
+const UNBOUNDED_MS: i128 = 1 << 65;
 
-/// By how much a wall clock is ahead of this node's own time: between two numbers, both inclusive.
+/// An inclusive interval for how far a wall clock is ahead of this node's uptime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Lead {
     least_ms: i128,
@@ -36,21 +37,22 @@ struct Lead {
 }
 
 impl Lead {
-    const UNKNOWN: Lead = Lead { least_ms: -ANYTHING_MS, most_ms: ANYTHING_MS };
+    const UNKNOWN: Lead = Lead { least_ms: -UNBOUNDED_MS, most_ms: UNBOUNDED_MS };
 
-    /// Of a clock that said `wall` at some moment between two of own time. All of them tell whole milliseconds that have begun.
+    /// Returns the lead of a clock that read `wall` at some point between two uptimes. All values are rounded
+    /// down to milliseconds.
     fn of(wall: Millis, from_ms: u64, to_ms: u64) -> Lead {
         let wall = i128::from(wall.0);
         Lead { least_ms: wall - i128::from(to_ms) - 1, most_ms: wall - i128::from(from_ms) + 1 }
     }
 
-    /// After so long without a word.
+    /// Widens the interval by the possible drift during `since_ms`.
     fn later(self, since_ms: u64) -> Lead {
         let drift_ms = i128::from(since_ms.div_ceil(DRIFT_ONE_IN));
         Lead { least_ms: self.least_ms - drift_ms, most_ms: self.most_ms + drift_ms }
     }
 
-    /// The median of many. Of an even number it is anywhere between the two in the middle.
+    /// Returns the median. For an even count, it spans the two middle values.
     fn median(leads: &[Lead]) -> Lead {
         let mut least: Vec<i128> = leads.iter().map(|lead| lead.least_ms).collect();
         let mut most: Vec<i128> = leads.iter().map(|lead| lead.most_ms).collect();
@@ -62,25 +64,27 @@ impl Lead {
         }
     }
 
-    /// By how much a clock that is `own_ms` ahead of own time is ahead of one of these, at least; negative: behind.
+    /// Returns the minimum by which a clock with the lead `own_ms` is ahead of this interval. Negative means
+    /// behind.
     fn surely_ahead_ms(self, own_ms: i128) -> i128 {
         (own_ms - self.most_ms).max(0) + (own_ms - self.least_ms).min(0)
     }
 }
 
-/// What is known of a clock since some moment of own time.
+/// A measurement of a wall clock, and the uptime at which it was taken.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct HeardClock {
+pub(super) struct ClockEstimate {
     lead: Lead,
     at_ms: u64,
-    /// When that was asked for.
+    /// When the request for the measurement was sent.
     asked_ms: u64,
 }
 
-impl HeardClock {
-    /// A member's clock says `wall`, as this node hears at its own `at_ms`, having asked at `asked_ms`. What was known before makes it more
-    /// exact, unless the two exclude one another: then one of the clocks was set meanwhile.
-    fn hear(known: &mut Option<HeardClock>, wall: Millis, asked_ms: u64, at_ms: u64) {
+impl ClockEstimate {
+    /// Records a reading that was requested at uptime `asked_ms` and received at `at_ms`. It is intersected
+    /// with the previous estimate. If the two are disjoint, a clock was set in between, and the new reading
+    /// replaces the estimate.
+    fn update(known: &mut Option<ClockEstimate>, wall: Millis, asked_ms: u64, at_ms: u64) {
         if asked_ms > at_ms || known.is_some_and(|known| asked_ms < known.asked_ms) {
             return;
         }
@@ -91,7 +95,7 @@ impl HeardClock {
             most_ms: heard.most_ms.min(before.most_ms),
         };
         let lead = if both.least_ms <= both.most_ms { both } else { heard };
-        *known = Some(HeardClock { lead, at_ms, asked_ms });
+        *known = Some(ClockEstimate { lead, at_ms, asked_ms });
     }
 
     fn at(&self, at_ms: u64) -> Lead {
@@ -99,26 +103,26 @@ impl HeardClock {
     }
 }
 
-/// What this node makes of all members' clocks.
+/// This node's summary of all members' clocks.
 #[derive(Default)]
 pub(super) struct Clocks {
-    /// Their median, whatever the own clock says.
-    majority: Option<HeardClock>,
-    /// It was said that the own clock is off.
-    is_told_off: bool,
+    /// The median, with this node's own clock treated as unknown.
+    majority: Option<ClockEstimate>,
+    /// Whether this node's clock was last reported as skewed.
+    is_reported_skewed: bool,
 }
 
-/// A clock beside another, as an operator sees it.
+/// The offset between two clocks, for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockOffset {
-    /// Negative: behind.
+    /// How far the clock is ahead. Negative means behind.
     pub ahead_ms: i64,
-    /// By how much that may be wrong, in both directions.
+    /// The maximum error, in either direction.
     pub error_ms: u64,
 }
 
 impl ClockOffset {
-    /// By how much a clock between the two numbers is ahead of one at `base_ms`.
+    /// Returns the offset of a clock with this lead from one with the lead `base_ms`.
     fn of(lead: Lead, base_ms: i128) -> ClockOffset {
         let ahead_ms = (lead.least_ms + lead.most_ms) / 2 - base_ms;
         let error_ms = (lead.most_ms - lead.least_ms + 1) / 2;
@@ -131,62 +135,70 @@ fn clamped(ms: i128) -> i64 {
 }
 
 impl Membership {
-    /// Takes the median of all members' clocks anew. The own one may say anything: it is the one that is judged.
-    fn take_majority(&mut self, at_ms: u64) {
-        let lead = self.median_beside(Lead::UNKNOWN, at_ms);
-        self.clocks.majority = Some(HeardClock { lead, at_ms, asked_ms: at_ms });
+    /// Recomputes the median of all clocks. This node's clock counts as unknown, because it is the one being
+    /// checked.
+    fn update_majority(&mut self, at_ms: u64) {
+        let lead = self.median_with(Lead::UNKNOWN, at_ms);
+        self.clocks.majority = Some(ClockEstimate { lead, at_ms, asked_ms: at_ms });
     }
 
-    /// The median of the own clock, which says `own`, and all others.
-    fn median_beside(&self, own: Lead, at_ms: u64) -> Lead {
+    /// Returns the median of the other members' clocks and `own`.
+    fn median_with(&self, own: Lead, at_ms: u64) -> Lead {
         let of_peer = |peer: &super::Peer| peer.clock.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
         let leads: Vec<Lead> = self.present().map(of_peer).chain([own]).collect();
         Lead::median(&leads)
     }
 
-    /// What this node's wall clock says, right or wrong.
+    /// Returns this node's wall clock, uncorrected.
     pub(super) fn wall(&self, now: Millis) -> Millis {
         self.wall.unwrap_or(now)
     }
 
-    /// By how much that is ahead of this node's own time.
+    /// Returns how far this node's wall clock is ahead of its uptime.
     fn own_lead_ms(&self, now: Millis) -> i128 {
         i128::from(self.wall(now).0) - i128::from(self.running_ms)
     }
 
-    /// A member says what its wall clock says, since this node has asked.
-    pub(super) fn hear_clock(&mut self, turn: &mut Turn, from: NodeId, wall: Millis, asked: Option<Moment>) {
-        let (session, at_ms) = (self.session(), self.running_ms);
-        let Some(asked) = asked.filter(|asked| asked.session == session) else { return };
+    /// Records the wall clock in a member's answer to a digest that was sent at `asked`.
+    pub(super) fn on_peer_clock(
+        &mut self,
+        ctx: &mut StepContext,
+        from: NodeId,
+        wall: Millis,
+        asked: Option<Uptime>,
+    ) {
+        let (boot_id, at_ms) = (self.boot_id(), self.running_ms);
+        let Some(asked) = asked.filter(|asked| asked.boot_id == boot_id) else { return };
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        HeardClock::hear(&mut peer.clock, wall, asked.running_ms, at_ms);
-        self.judge_clocks(turn);
+        ClockEstimate::update(&mut peer.clock, wall, asked.running_ms, at_ms);
+        self.check_clock_skew(ctx);
     }
 
-    /// With each period, and with each word: is the own clock right? Says so when that changes.
-    pub(super) fn judge_clocks(&mut self, turn: &mut Turn) {
-        self.take_majority(self.running_ms);
-        let ahead_ms = self.surely_ahead_ms(turn.now);
-        let limit_ms = if self.clocks.is_told_off { RIGHT_AGAIN_MS } else { SKEW_MS_MAX };
+    /// Checks this node's clock for skew, and emits a notice if the result changed. Runs in each period and
+    /// for each measurement.
+    pub(super) fn check_clock_skew(&mut self, ctx: &mut StepContext) {
+        self.update_majority(self.running_ms);
+        let ahead_ms = self.surely_ahead_ms(ctx.now);
+        let limit_ms = if self.clocks.is_reported_skewed { SKEW_CLEARED_MS } else { SKEW_MS_MAX };
         let is_off = ahead_ms.unsigned_abs() > limit_ms.into();
-        if std::mem::replace(&mut self.clocks.is_told_off, is_off) != is_off {
+        if std::mem::replace(&mut self.clocks.is_reported_skewed, is_off) != is_off {
             let notice = match is_off {
                 true => Notice::ClockOff {
-                    ahead_ms: self.own_offset(turn.now).map_or(0, |offset| offset.ahead_ms),
+                    ahead_ms: self.own_offset(ctx.now).map_or(0, |offset| offset.ahead_ms),
                 },
                 false => Notice::ClockRight,
             };
-            turn.effects.push(Effect::Notice(notice));
+            ctx.effects.push(Effect::Notice(notice));
         }
     }
 
-    /// By how much this node's clock is ahead of the majority's, at least; negative: behind.
+    /// Returns the minimum by which this node's clock is ahead of the majority's. Negative means behind.
     fn surely_ahead_ms(&self, now: Millis) -> i128 {
         let majority = self.clocks.majority.filter(|_| !self.mutant(Mutant::ClockUnchecked));
         majority.map_or(0, |known| known.at(self.running_ms).surely_ahead_ms(self.own_lead_ms(now)))
     }
 
-    /// Whether this node's clock may order writes and end them; if not, by how much it is ahead, as far as that is known.
+    /// Checks whether this node's clock may order and expire writes. The error is its estimated offset.
     pub(crate) fn may_order(&self, now: Millis) -> Result<(), i64> {
         match self.surely_ahead_ms(now).unsigned_abs() <= SKEW_MS_MAX.into() {
             true => Ok(()),
@@ -194,11 +206,12 @@ impl Membership {
         }
     }
 
-    /// By how much this node's clock is ahead of the slowest that it knows, where too few are known to say whether it is off.
+    /// Returns how far this node's clock is ahead of the slowest known one, if too few are known to tell
+    /// whether it is skewed.
     fn ahead_in_doubt_ms(&self, now: Millis) -> i128 {
         let at_ms = self.running_ms;
         let majority = self.clocks.majority.map_or(Lead::UNKNOWN, |known| known.at(at_ms));
-        if majority.most_ms < ANYTHING_MS / 2 || self.mutant(Mutant::ClockUnchecked) {
+        if majority.most_ms < UNBOUNDED_MS / 2 || self.mutant(Mutant::ClockUnchecked) {
             return 0;
         }
         let known = self.peers.values().filter_map(|peer| peer.clock);
@@ -206,9 +219,11 @@ impl Membership {
         slowest_ms.map_or(0, |most_ms| (self.own_lead_ms(now) - most_ms).max(0))
     }
 
-    /// The time by which versions are stamped and have expired: that of this node's wall clock; where that is off, the nearest that would
-    /// not be. So a clock that is wrong brings nothing back that is gone, and takes nothing away. While nobody can say which of two clocks
-    /// is off, the slower one counts: what was stamped too late can be followed, and what was stamped too early ends all that has an age.
+    /// Returns the time for timestamps and expiry: this node's wall clock or, if that is skewed, the nearest
+    /// time within the limit. A wrong clock therefore neither revives expired values nor expires live ones.
+    ///
+    /// While it is unknown which of two clocks is wrong, the slower one is used: a timestamp that is too low
+    /// can be superseded, but one that is too high would expire everything that has a time to live.
     pub(crate) fn wall_time(&self, now: Millis) -> Millis {
         let wall = self.wall(now);
         let ahead_ms = match self.surely_ahead_ms(now) {
@@ -222,17 +237,17 @@ impl Membership {
         Millis(right.clamp(0, u64::MAX.into()) as u64)
     }
 
-    /// This node's own clock beside the median of all; None: of too few others is anything known.
+    /// Returns the offset of this node's clock from the median of all, or `None` if too few are known.
     pub(crate) fn own_offset(&self, now: Millis) -> Option<ClockOffset> {
         let own_ms = self.own_lead_ms(now);
-        let median = self.median_beside(Lead { least_ms: own_ms, most_ms: own_ms }, self.running_ms);
-        let is_known = median.least_ms > -ANYTHING_MS / 2 && median.most_ms < ANYTHING_MS / 2;
+        let median = self.median_with(Lead { least_ms: own_ms, most_ms: own_ms }, self.running_ms);
+        let is_known = median.least_ms > -UNBOUNDED_MS / 2 && median.most_ms < UNBOUNDED_MS / 2;
         let of_median = ClockOffset::of(median, own_ms);
         let offset = ClockOffset { ahead_ms: of_median.ahead_ms.saturating_neg(), ..of_median };
         (is_known && !self.peers.is_empty()).then_some(offset)
     }
 
-    /// A member's clock beside this node's own.
+    /// Returns the offset of a member's clock from this node's.
     pub(super) fn offset_of(&self, now: Millis, node: NodeId) -> Option<ClockOffset> {
         let known = self.peers.get(&node)?.clock?;
         Some(ClockOffset::of(known.at(self.running_ms), self.own_lead_ms(now)))

@@ -1,91 +1,91 @@
-//! Is a member there? Phi-accrual (Hayashibara et al. 2004), in Cassandra's form, and a node's
-//! doubt in itself (Lifeguard, Dadgar et al. 2018).
+//! The phi-accrual failure detector (Hayashibara et al. 2004) in Cassandra's form, with a local health
+//! multiplier (Lifeguard, Dadgar et al. 2018).
 //!
 //! ```text
-//!   phi = time since the last heartbeat ÷ (mean spacing × ln 10)    suspicion: 1 ≙ wrong once in 10
+//!   phi = time since the last heartbeat ÷ (mean interval × ln 10)    phi 1 ≙ wrong once in 10
 //!   up ──phi ≥ suspect──▶ suspect ──phi ≥ down × multiplier──▶ down ──two heartbeats in a row──▶ up
 //! ```
 //!
-//! A heartbeat that is lost makes spacings geometric, whose tail is the exponential one assumed
-//! here; a normal one would call three lost heartbeats in a row death. And it needs divisions
-//! only, so that every machine comes to the same bit.
+//! Lost heartbeats make the intervals geometric, which has the exponential tail assumed here; a normal
+//! distribution would treat three lost heartbeats in a row as a failure. The formula also needs only
+//! division, so every machine computes the same bits.
 //!
-//! Time is the node's *own time* ([`OwnTime`]): it passes while the node looks, at most two periods
-//! between two looks. A node that stood still, or whose clock jumped, has not seen its peers be
-//! silent meanwhile; instead it doubts itself, and is slower to call others down for a while.
-//! In: heartbeats, own time. Out: a state. Absent: who says that a heartbeat came.
+//! Time is the node's *local time* ([`LocalTime`]), which advances by at most two periods between two
+//! observations of the clock. A node that was paused, or whose clock jumped, therefore does not count that
+//! time as its peers' silence. Instead it lowers its own health, and is slower to mark others down for a
+//! while.
 
 use crate::id::Millis;
 use crate::presence::MemberState;
 
-/// Spacings remembered of each member.
-const SPACINGS: usize = 64;
-/// A longer silence says nothing of the usual spacing.
-const SPACING_PERIODS_MAX: u64 = 8;
-/// Most that a node doubts itself.
-const DOUBT_MAX: u32 = 8;
-/// Own time passes at most so many periods between two looks.
+/// The number of heartbeat intervals that are remembered for each member.
+const INTERVALS: usize = 64;
+/// Intervals are capped at this many periods, because a longer silence is not representative.
+const INTERVAL_PERIODS_MAX: u64 = 8;
+/// The maximum local health penalty.
+const PENALTY_MAX: u32 = 8;
+/// Local time advances by at most this many periods between two observations.
 const GAP_PERIODS_MAX: u64 = 2;
 
-/// Time as this node has lived it.
+/// The time that this node has been running and responsive, and its local health.
 #[derive(Debug, Default)]
-pub(crate) struct OwnTime {
-    lived_ms: u64,
-    looked: Option<Millis>,
-    doubt: u32,
-    /// Nothing was late in this period.
-    calm: bool,
+pub(crate) struct LocalTime {
+    local_ms: u64,
+    last_observed: Option<Millis>,
+    penalty: u32,
+    /// Whether nothing was late in this period.
+    was_on_time: bool,
 }
 
-impl OwnTime {
-    /// The node looks at its clock; true if that was put back since.
-    pub(crate) fn look(&mut self, now: Millis, period_ms: u64) -> bool {
-        let Some(looked) = self.looked.replace(now) else { return false };
+impl LocalTime {
+    /// Advances local time to an observation of the clock. Returns true if the clock went backwards.
+    pub(crate) fn observe(&mut self, now: Millis, period_ms: u64) -> bool {
+        let Some(looked) = self.last_observed.replace(now) else { return false };
         if now < looked {
-            self.doubt(1);
+            self.penalize(1);
             return true;
         }
         let (gap, most) = (now.since(looked), period_ms.saturating_mul(GAP_PERIODS_MAX).max(1));
         if gap > most {
-            self.doubt(u32::try_from(gap / most).unwrap_or(DOUBT_MAX));
+            self.penalize(u32::try_from(gap / most).unwrap_or(PENALTY_MAX));
         }
-        self.lived_ms += gap.min(most);
+        self.local_ms += gap.min(most);
         false
     }
 
-    /// Takes the clock's word for how much time has passed: [`crate::mutant::Mutant::FlapsOnOwnPause`].
+    /// Advances by the clock's full difference. Only for [`crate::mutant::Mutant::FlapsOnOwnPause`].
     pub(crate) fn trust_clock(&mut self, now: Millis) {
-        self.lived_ms += self.looked.replace(now).map_or(0, |looked| now.since(looked));
+        self.local_ms += self.last_observed.replace(now).map_or(0, |looked| now.since(looked));
     }
 
-    fn doubt(&mut self, more: u32) {
-        self.doubt = self.doubt.saturating_add(more).min(DOUBT_MAX);
-        self.calm = false;
+    fn penalize(&mut self, more: u32) {
+        self.penalty = self.penalty.saturating_add(more).min(PENALTY_MAX);
+        self.was_on_time = false;
     }
 
-    /// A period is over: doubt goes where nothing was late in that period.
-    pub(crate) fn period_is_over(&mut self) {
-        if self.calm {
-            self.doubt = self.doubt.saturating_sub(1);
+    /// Ends a period, and lowers the penalty if nothing was late in it.
+    pub(crate) fn end_period(&mut self) {
+        if self.was_on_time {
+            self.penalty = self.penalty.saturating_sub(1);
         }
-        self.calm = true;
+        self.was_on_time = true;
     }
 
-    /// Milliseconds lived since the boot.
-    pub(crate) fn lived_ms(&self) -> u64 {
-        self.lived_ms
+    /// Returns the local time since the boot, in milliseconds.
+    pub(crate) fn local_ms(&self) -> u64 {
+        self.local_ms
     }
 
-    /// By which patience is multiplied; 1 in good health.
+    /// Returns the factor by which the threshold for down is raised. It is 1 on a healthy node.
     pub(crate) fn multiplier(&self) -> u32 {
-        1 + self.doubt
+        1 + self.penalty
     }
 }
 
-/// The thresholds.
+/// The failure detector's thresholds.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
-    /// Shortest mean spacing assumed.
+pub(crate) struct Thresholds {
+    /// The gossip period, which is the lowest mean interval that is assumed.
     pub(crate) period_ms: u64,
     /// See [`crate::config::Config`].
     pub(crate) phi_suspect: f64,
@@ -93,44 +93,44 @@ pub(crate) struct Patience {
     pub(crate) phi_down: f64,
 }
 
-impl Patience {
-    /// How long a member that beats as often as it should is silent before it counts as down.
+impl Thresholds {
+    /// Returns how long a member with regular heartbeats must be silent to count as down.
     pub(crate) fn silence_ms(&self) -> u64 {
         (self.phi_down * std::f64::consts::LN_10 * self.period_ms as f64) as u64
     }
 }
 
-/// What is known of one member's heart.
+/// The failure detector for one member.
 #[derive(Debug, Default)]
 pub(crate) struct Detector {
-    /// A ring of the latest spacings.
-    spacings: Vec<u32>,
+    /// A ring buffer of the latest intervals.
+    intervals: Vec<u32>,
     next: usize,
     sum_ms: u64,
-    /// When a heartbeat came last; the boot, if none has.
+    /// When the last heartbeat arrived, or when detection began if none has.
     last_ms: u64,
     heard: bool,
     state: Option<MemberState>,
-    /// A first heartbeat since it was down.
+    /// Whether one heartbeat has arrived since the member went down.
     returning: bool,
 }
 
 impl Detector {
-    /// Of a member that is one from this own time on.
-    pub(crate) fn since(lived_ms: u64) -> Detector {
-        Detector { last_ms: lived_ms, ..Detector::default() }
+    /// Creates a detector for a node that became a member at this local time.
+    pub(crate) fn since(local_ms: u64) -> Detector {
+        Detector { last_ms: local_ms, ..Detector::default() }
     }
 
-    /// A newer heartbeat has come, by whatever way.
-    pub(crate) fn heard(&mut self, lived_ms: u64, patience: &Patience) {
-        let spacing = self.silence_ms(lived_ms);
+    /// Records a new heartbeat, whether it came directly or was relayed.
+    pub(crate) fn on_heartbeat(&mut self, local_ms: u64, timeout: &Thresholds) {
+        let spacing = self.silence_ms(local_ms);
         let is_down = self.state() == MemberState::Down;
         let in_a_row =
-            spacing as f64 / (self.mean_ms(patience) * std::f64::consts::LN_10) < patience.phi_suspect;
+            spacing as f64 / (self.mean_ms(timeout) * std::f64::consts::LN_10) < timeout.phi_suspect;
         if self.heard && !is_down {
-            self.remember(spacing.min(patience.period_ms.saturating_mul(SPACING_PERIODS_MAX)));
+            self.remember(spacing.min(timeout.period_ms.saturating_mul(INTERVAL_PERIODS_MAX)));
         }
-        self.last_ms = lived_ms;
+        self.last_ms = local_ms;
         self.heard = true;
         if !is_down || (self.returning && in_a_row) {
             self.state = Some(MemberState::Up);
@@ -143,58 +143,59 @@ impl Detector {
     fn remember(&mut self, spacing_ms: u64) {
         let spacing = u32::try_from(spacing_ms).unwrap_or(u32::MAX);
         self.sum_ms += u64::from(spacing);
-        if self.spacings.len() < SPACINGS {
-            self.spacings.push(spacing);
+        if self.intervals.len() < INTERVALS {
+            self.intervals.push(spacing);
         } else {
-            let oldest = std::mem::replace(&mut self.spacings[self.next], spacing);
+            let oldest = std::mem::replace(&mut self.intervals[self.next], spacing);
             self.sum_ms -= u64::from(oldest);
-            self.next = (self.next + 1) % SPACINGS;
+            self.next = (self.next + 1) % INTERVALS;
         }
     }
 
-    /// Mean spacing; never below the period, or a burst of late ones would make it impatient.
-    fn mean_ms(&self, patience: &Patience) -> f64 {
-        let mean = match self.spacings.len() {
+    /// Returns the mean interval. It is at least the period, or a burst of delayed heartbeats would make the
+    /// detector too sensitive.
+    fn mean_ms(&self, timeout: &Thresholds) -> f64 {
+        let mean = match self.intervals.len() {
             0 => 0.0,
             count => self.sum_ms as f64 / count as f64,
         };
-        mean.max(patience.period_ms as f64).max(1.0)
+        mean.max(timeout.period_ms as f64).max(1.0)
     }
 
-    /// Own time since the last heartbeat, or since the boot.
-    pub(crate) fn silence_ms(&self, lived_ms: u64) -> u64 {
-        lived_ms.saturating_sub(self.last_ms)
+    /// Returns the local time since the last heartbeat, or since detection began.
+    pub(crate) fn silence_ms(&self, local_ms: u64) -> u64 {
+        local_ms.saturating_sub(self.last_ms)
     }
 
-    /// Suspicion now.
-    pub(crate) fn phi(&self, lived_ms: u64, patience: &Patience) -> f64 {
-        self.silence_ms(lived_ms) as f64 / (self.mean_ms(patience) * std::f64::consts::LN_10)
+    /// Returns the current suspicion level.
+    pub(crate) fn phi(&self, local_ms: u64, timeout: &Thresholds) -> f64 {
+        self.silence_ms(local_ms) as f64 / (self.mean_ms(timeout) * std::f64::consts::LN_10)
     }
 
-    /// Looks again; true if it is down as of now.
-    pub(crate) fn look(&mut self, lived_ms: u64, patience: &Patience, multiplier: u32) -> bool {
+    /// Updates the state. Returns true if the member has just gone down.
+    pub(crate) fn poll(&mut self, local_ms: u64, timeout: &Thresholds, multiplier: u32) -> bool {
         if self.state() == MemberState::Down {
             return false;
         }
-        let phi = self.phi(lived_ms, patience);
-        if phi >= patience.phi_down * f64::from(multiplier) {
-            // Its rhythm may be another when it comes back.
+        let phi = self.phi(local_ms, timeout);
+        if phi >= timeout.phi_down * f64::from(multiplier) {
+            // The intervals may be different when the member returns.
             *self = Detector { last_ms: self.last_ms, heard: self.heard, ..Detector::default() };
             self.state = Some(MemberState::Down);
             return true;
         }
         // A member that has not been heard of since this node's boot is no better than suspect.
-        let late = !self.heard || phi >= patience.phi_suspect;
+        let late = !self.heard || phi >= timeout.phi_suspect;
         self.state = Some(if late { MemberState::Suspect } else { MemberState::Up });
         false
     }
 
-    /// As of the last look or heartbeat.
+    /// Returns the state as of the last poll or heartbeat.
     pub(crate) fn state(&self) -> MemberState {
         self.state.unwrap_or(MemberState::Suspect)
     }
 
-    /// In own time; None if never since the boot.
+    /// Returns the local time of the last heartbeat, or `None` if there was none since the boot.
     pub(crate) fn last_heard_ms(&self) -> Option<u64> {
         self.heard.then_some(self.last_ms)
     }

@@ -1,38 +1,40 @@
-//! Whether an operator or its own leave has drained this node, and how far the node has given its hints away.
+//! Tracks whether this node is drained, by an operator or because it is leaving, and how far it has handed
+//! off its hints.
 //!
-//! In: orders; members whose hints were looked through. Out: answers. Absent: what a drain means ([`crate::maintenance`]).
+//! [`crate::maintenance`] describes what a drain does.
 
 use crate::id::NodeId;
 use std::collections::BTreeSet;
 
-/// See the head of this file.
+/// The drain state of this node.
 #[derive(Default)]
 pub(crate) struct Drain {
-    /// Of a node that is drained: the members whose hints were all looked through since.
-    looked: Option<BTreeSet<NodeId>>,
-    /// No operator has asked for the drain: it lasts no longer than the node's leave.
+    /// While the node is drained, the members whose hints have all been processed since.
+    processed: Option<BTreeSet<NodeId>>,
+    /// Whether the drain is only due to the node's leaving, and so ends if it stays.
     is_for_leave: bool,
 }
 
 impl Drain {
-    /// An operator asks for a drain, which outlasts a leave. Whether the drain begins now.
+    /// Starts a drain on an operator's order, which persists even if the node stops leaving. Returns whether
+    /// it began now.
     pub(crate) fn order(&mut self) -> bool {
         self.is_for_leave = false;
         let begins = !self.is_on();
-        self.looked.get_or_insert_default();
+        self.processed.get_or_insert_default();
         begins
     }
 
-    /// The node leaves the cluster. Whether a drain begins now.
+    /// Starts a drain because the node is leaving the cluster. Returns whether it began now.
     pub(crate) fn leave(&mut self) -> bool {
         let begins = !self.is_on();
         if begins {
-            *self = Drain { looked: Some(BTreeSet::new()), is_for_leave: true };
+            *self = Drain { processed: Some(BTreeSet::new()), is_for_leave: true };
         }
         begins
     }
 
-    /// The node is a member that does not leave.
+    /// Ends a drain that was only due to leaving.
     pub(crate) fn stay(&mut self) {
         if self.is_for_leave {
             self.end();
@@ -44,17 +46,17 @@ impl Drain {
     }
 
     pub(crate) fn is_on(&self) -> bool {
-        self.looked.is_some()
+        self.processed.is_some()
     }
 
-    /// All hints for `target` were given away, or could not be.
-    pub(crate) fn looked_through(&mut self, target: NodeId) {
-        if let Some(looked) = &mut self.looked {
+    /// Records that each hint for `target` has been handed off or found no taker.
+    pub(crate) fn mark_processed(&mut self, target: NodeId) {
+        if let Some(looked) = &mut self.processed {
             looked.insert(target);
         }
     }
 
-    pub(crate) fn has_looked_through(&self, target: NodeId) -> bool {
-        self.looked.as_ref().is_some_and(|looked| looked.contains(&target))
+    pub(crate) fn is_processed(&self, target: NodeId) -> bool {
+        self.processed.as_ref().is_some_and(|looked| looked.contains(&target))
     }
 }

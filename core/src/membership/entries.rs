@@ -1,39 +1,36 @@
-//! What this node says of itself, and what it keeps of the entries of others.
-//!
-//! In: a durable identity, another catalog, boots of members. Out: the own entry, told to the members; boots that are kept.
-//! Absent: which entry is believed (`life`, `exchange`); what is written (`records`).
+//! Maintains and announces this node's own entry, and stores the boots of other members.
 
 use super::{Gossip, Membership};
 use crate::catalog::CatalogDigest;
 use crate::event::Durability;
 use crate::id::{NodeId, PluginHash};
 use crate::message::Message;
-use crate::turn::{Owner, Turn};
+use crate::step::{Component, StepContext};
 
 impl Membership {
-    /// What of this node's life is durable is another than it told.
-    pub(super) fn own_life_changed(&mut self, turn: &mut Turn) {
+    /// Updates the own entry after the durable identity has changed.
+    pub(super) fn own_boot_info_changed(&mut self, ctx: &mut StepContext) {
         let durable = self.identity.durable();
-        let life = &mut self.own.life;
+        let boot_info = &mut self.own.boot_info;
         assert!(
-            life.boots <= durable.boots && life.tick <= durable.tick,
-            "R16: members never hear of a step back"
+            boot_info.boots <= durable.boots && boot_info.tick <= durable.tick,
+            "R16: the announced boots and tick never decrease"
         );
-        life.boots = durable.boots;
-        life.tick = durable.tick;
-        life.actor = durable.incarnation.actor;
-        life.former_actors = durable.former_actors.clone();
-        life.former_disks = durable.former_disks.clone();
+        boot_info.boots = durable.boots;
+        boot_info.tick = durable.tick;
+        boot_info.actor = durable.incarnation.actor;
+        boot_info.former_actors = durable.former_actors.clone();
+        boot_info.former_disks = durable.former_disks.clone();
         self.own.revision += 1;
         self.index_dead_actors();
-        self.try_to_join(turn);
+        self.try_to_join(ctx);
     }
 
-    /// What this node says of its catalog and plugins may be another: then every member that is linked hears all of it at once,
-    /// the others by gossip.
-    pub(crate) fn own_catalog_changed(
+    /// Updates the metadata digest and plugins in the own entry. If they changed, connected members are sent
+    /// the entry immediately, and the others learn it by gossip.
+    pub(crate) fn announce_catalog(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         catalog: CatalogDigest,
         ready: Vec<PluginHash>,
     ) {
@@ -43,47 +40,50 @@ impl Membership {
         }
         (own.catalog, own.ready) = (catalog, ready);
         own.revision += 1;
-        self.linked().for_each(|peer| self.tell_own(turn, peer));
-        self.compare_with_answers(turn);
+        self.linked().for_each(|peer| self.send_own_entry(ctx, peer));
+        self.compare_with_answers(ctx);
     }
 
-    /// Tells a member what this node says of itself.
-    pub(crate) fn tell_own(&self, turn: &mut Turn, to: NodeId) {
-        if self.arrival.has_read() {
+    /// Sends this node's entry to a member.
+    pub(crate) fn send_own_entry(&self, ctx: &mut StepContext, to: NodeId) {
+        if self.join_state.has_read_records() {
             let gossip = Gossip::News { news: vec![self.own.clone()] };
-            turn.send(to, Message::Gossip(gossip));
+            ctx.send(to, Message::Gossip(gossip));
         }
     }
 
-    /// Boots that have been heard of are kept at once: should that member come back with an older image of its disk,
-    /// and this node have been started again meanwhile, it is still told.
-    pub(super) fn keep_boots(&mut self, turn: &mut Turn) {
-        assert!(self.arrival.has_read(), "R16: the records of the members are read before they are replaced");
+    /// Durably stores newly learned boots of members. If a member later returns with an older disk image,
+    /// this node then detects it even after its own restart.
+    pub(super) fn store_boots(&mut self, ctx: &mut StepContext) {
+        assert!(
+            self.join_state.has_read_records(),
+            "R16: the records of the members are read before they are replaced"
+        );
         let mut boots = Vec::new();
         for (node, peer) in &mut self.peers {
-            let session = peer.entry.as_ref().map(|entry| entry.life.session);
-            if session.is_some() && session != peer.kept_session && session != peer.keeping {
-                peer.keeping = session;
-                boots.extend(session.map(|session| (*node, session)));
+            let boot_id = peer.entry.as_ref().map(|entry| entry.boot_info.boot_id);
+            if boot_id.is_some() && boot_id != peer.stored_boot_id && boot_id != peer.storing_boot_id {
+                peer.storing_boot_id = boot_id;
+                boots.extend(boot_id.map(|boot_id| (*node, boot_id)));
             }
         }
         if !boots.is_empty() {
-            let ticket = turn.ticket(Owner::Membership);
-            self.write_records(turn, ticket, boots, Durability::Sync);
+            let ticket = ctx.ticket(Component::Membership);
+            self.write_records(ctx, ticket, boots, Durability::Sync);
         }
     }
 
-    /// Storage is done with boots of members; those that wait for it are told.
-    pub(super) fn boots_kept(&mut self, turn: &mut Turn, boots: Vec<(NodeId, u64)>, is_ok: bool) {
-        for (node, session) in boots {
+    /// Handles the completed write of members' boots, and confirms it to those members.
+    pub(super) fn on_boots_stored(&mut self, ctx: &mut StepContext, boots: Vec<(NodeId, u64)>, is_ok: bool) {
+        for (node, boot_id) in boots {
             let Some(peer) = self.peers.get_mut(&node) else { continue };
-            if peer.keeping == Some(session) {
-                peer.keeping = None;
+            if peer.storing_boot_id == Some(boot_id) {
+                peer.storing_boot_id = None;
             }
             // If it could not be written, the member asks again.
             if is_ok {
-                peer.kept_session = Some(session);
-                self.tell_that_it_is_kept(turn, node);
+                peer.stored_boot_id = Some(boot_id);
+                self.confirm_boot_stored(ctx, node);
             }
         }
     }

@@ -1,32 +1,31 @@
-//! A round of gossip: what is asked, answered and believed.
+//! One round of gossip: the digest, its answer, and which entries are accepted.
 //!
-//! In: [`Gossip`] of members, by links that prove who speaks. Out: answers, heartbeats for the
-//! detector, entries. A member passes on what others said of themselves; of itself it believes only
-//! itself (`own_disk` judges what others know of this node). What is said of nodes that are no members
-//! is dropped. Absent: bytes (`message::gossip`), how new an entry is (`life`).
+//! Links authenticate the sender. A member relays the entries of others, but never accepts an entry about
+//! itself; `own_disk` evaluates what others know of this node. Entries about non-members are dropped.
 
-use super::{Ask, Membership};
+use super::{Action, Membership};
+use crate::boot_info::{Entry, EntryComparison};
 use crate::catalog::CatalogDigest;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
-use crate::life::{Entry, Novelty};
 use crate::message::Message;
 use crate::message::gossip::{Beat, Gossip};
-use crate::moment::{Moment, Told};
-use crate::turn::Turn;
+use crate::step::StepContext;
+use crate::uptime::{Uptime, UptimeEstimate};
 use std::collections::BTreeMap;
 
-/// Entries in one message; those that did not fit follow with the next round.
+/// Maximum number of entries in one message. The rest follow in later rounds.
 const NEWS_MAX: usize = 64;
-/// A member whose catalog differs is told this node's head at most so often, unless either changes.
+/// Minimum interval between sending the metadata head to a member whose digest differs, unless either digest
+/// changes.
 const PUSH_AGAIN_MS: u64 = 1_000;
 
-/// What an answer says beside its entries. The other rooms hear of the entries first.
+/// The part of an answer that is handled only after other components have reacted to its entries.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RestOfAnswer {
     from: NodeId,
     catalog: CatalogDigest,
-    asked: Option<Moment>,
+    asked: Option<Uptime>,
     knows_you: bool,
     keeps_you: bool,
     beats: Vec<Beat>,
@@ -35,11 +34,11 @@ pub(crate) struct RestOfAnswer {
 
 impl Membership {
     fn own_beat(&self) -> Beat {
-        let (told, durable) = (&self.own.life, self.identity.durable());
+        let (told, durable) = (&self.own.boot_info, self.identity.durable());
         assert_eq!(
             (told.boots, told.tick),
             (durable.boots, durable.tick),
-            "R16: members hear only what is durable"
+            "R16: only durable boot info is announced"
         );
         beat_of(&self.own, self.beat)
     }
@@ -57,31 +56,31 @@ impl Membership {
         peer.entry.as_ref().map(|entry| beat_of(entry, peer.beat))
     }
 
-    /// Whether a member's boot is on this node's disk.
-    fn keeps(&self, node: NodeId, session: u64) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.kept_session == Some(session))
+    /// Returns whether a member's boot is stored on this node's disk.
+    fn has_stored_boot(&self, node: NodeId, boot_id: u64) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.stored_boot_id == Some(boot_id))
     }
 }
 
 fn beat_of(entry: &Entry, beat: u64) -> Beat {
-    let Entry { node, revision, life, .. } = entry;
-    Beat { node: *node, boots: life.boots, session: life.session, revision: *revision, beat }
+    let Entry { node, revision, boot_info, .. } = entry;
+    Beat { node: *node, boots: boot_info.boots, boot_id: boot_info.boot_id, revision: *revision, beat }
 }
 
 impl Membership {
-    /// Tells a few members, at random, how far it knows all of them.
-    pub(super) fn gossip_with_some(&mut self, turn: &mut Turn) {
+    /// Sends a digest to a few random members.
+    pub(super) fn gossip_with_some(&mut self, ctx: &mut StepContext) {
         let mut peers: Vec<NodeId> = self.linked().collect();
-        for index in 0..peers.len().min(turn.config.fanout) {
-            let other = index + (turn.random() % (peers.len() - index) as u64) as usize;
+        for index in 0..peers.len().min(ctx.config.fanout) {
+            let other = index + (ctx.random() % (peers.len() - index) as u64) as usize;
             peers.swap(index, other);
-            self.gossip_with(turn, peers[index]);
+            self.gossip_with(ctx, peers[index]);
         }
     }
 
-    /// Tells one member how far it knows all of them.
-    pub(crate) fn gossip_with(&mut self, turn: &mut Turn, to: NodeId) {
-        if !self.arrival.has_read() {
+    /// Sends a digest to one member.
+    pub(crate) fn gossip_with(&mut self, ctx: &mut StepContext, to: NodeId) {
+        if !self.join_state.has_read_records() {
             return;
         }
         self.counters.rounds += 1;
@@ -92,33 +91,33 @@ impl Membership {
             catalog: self.own.catalog,
             beats: self.beats(),
         };
-        turn.send(to, Message::Gossip(gossip));
+        ctx.send(to, Message::Gossip(gossip));
     }
 
-    /// A member gossips.
-    pub(crate) fn gossip(&mut self, turn: &mut Turn, from: NodeId, gossip: Gossip) {
+    /// Handles a gossip message.
+    pub(crate) fn on_gossip(&mut self, ctx: &mut StepContext, from: NodeId, gossip: Gossip) {
         if let Gossip::InUse(rival) = gossip {
-            return self.told_of_rival(turn, from, rival);
+            return self.on_rival_reported(ctx, from, rival);
         }
-        // Until it has read what it knew before its boot, a node has nothing to compare with.
-        if !self.arrival.has_read() || !self.peers.contains_key(&from) {
+        // Until the member records are read, there is nothing to compare with.
+        if !self.join_state.has_read_records() || !self.peers.contains_key(&from) {
             return;
         }
-        if self.is_spoken_for(turn, from, &gossip) {
+        if self.reject_duplicate_process(ctx, from, &gossip) {
             return;
         }
         match gossip {
             Gossip::InUse(_) => {}
             Gossip::Digest { joining, running_ms, stamped_ms, catalog, beats } => {
-                let asked = self.hear_time(from, running_ms, stamped_ms, &beats);
-                let message = self.answer_to(turn, from, asked, joining, &beats);
-                self.hear_who_speaks(from, &beats);
-                self.hear_intact(from, !joining);
-                self.hear_of_myself(turn, from, &beats);
+                let asked = self.on_peer_time(from, running_ms, stamped_ms, &beats);
+                let message = self.answer_to(ctx, from, asked, joining, &beats);
+                self.verify_sender(from, &beats);
+                self.on_intact_report(from, !joining);
+                self.on_own_heartbeat(ctx, from, &beats);
                 if self.is_leaving() {
                     return;
                 }
-                turn.send(from, Message::Gossip(message));
+                ctx.send(from, Message::Gossip(message));
                 self.compare_catalogs(from, catalog);
             }
             Gossip::Answer {
@@ -128,41 +127,41 @@ impl Membership {
                 asked,
                 catalog,
                 knows_you,
-                keeps_you,
+                stores_your_boot,
                 beats,
                 news,
                 want,
             } => {
-                self.hear_time(from, running_ms, stamped_ms, &beats);
-                self.hear_clock(turn, from, wall, asked);
-                self.arrival.rivals.word_is_over(from);
-                self.learn_all(turn, from, news);
-                self.asks.push(Ask::GoOn(RestOfAnswer {
+                self.on_peer_time(from, running_ms, stamped_ms, &beats);
+                self.on_peer_clock(ctx, from, wall, asked);
+                self.join_state.rivals.clear_report(from);
+                self.learn_all(ctx, from, news);
+                self.actions.push(Action::FinishAnswer(RestOfAnswer {
                     from,
                     asked,
                     catalog,
                     knows_you,
-                    keeps_you,
+                    keeps_you: stores_your_boot,
                     beats,
                     want,
                 }));
             }
-            Gossip::News { news } => self.learn_all(turn, from, news),
+            Gossip::News { news } => self.learn_all(ctx, from, news),
         }
     }
 
-    /// Takes in the rest of a member's answer.
-    pub(crate) fn go_on(&mut self, turn: &mut Turn, rest: RestOfAnswer) {
+    /// Handles the rest of a member's answer.
+    pub(crate) fn finish_answer(&mut self, ctx: &mut StepContext, rest: RestOfAnswer) {
         let RestOfAnswer { from, asked, catalog, knows_you, keeps_you, beats, want } = rest;
-        self.hear(turn, &beats);
-        self.hear_who_speaks(from, &beats);
-        // A member that keeps an earlier boot of this node has judged nothing of this one.
-        let named = beats.iter().filter(|beat| beat.node == self.own.node).map(|beat| beat.session);
-        if named.chain(asked.map(|asked| asked.session)).all(|session| session == self.session()) {
-            self.answered(turn, from, knows_you, keeps_you);
+        self.on_heartbeats(ctx, &beats);
+        self.verify_sender(from, &beats);
+        // A member that has stored an earlier boot of this node has not verified this one.
+        let named = beats.iter().filter(|beat| beat.node == self.own.node).map(|beat| beat.boot_id);
+        if named.chain(asked.map(|asked| asked.boot_id)).all(|boot_id| boot_id == self.boot_id()) {
+            self.on_answered(ctx, from, knows_you, keeps_you);
         }
         self.compared_catalogs(catalog);
-        self.try_to_join(turn);
+        self.try_to_join(ctx);
         if self.is_leaving() {
             return;
         }
@@ -170,17 +169,18 @@ impl Membership {
             want.iter().filter_map(|node| self.entry(*node)).take(NEWS_MAX).cloned().collect();
         if !news.is_empty() {
             let gossip = Gossip::News { news };
-            turn.send(from, Message::Gossip(gossip));
+            ctx.send(from, Message::Gossip(gossip));
         }
         self.compare_catalogs(from, catalog);
     }
 
-    /// What the asker lacks, and what it knows better.
+    /// Builds the answer to a digest: the entries that the sender lacks, and requests for those where it is
+    /// ahead.
     fn answer_to(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         from: NodeId,
-        asked: Option<Moment>,
+        asked: Option<Uptime>,
         joining: bool,
         beats: &[Beat],
     ) -> Gossip {
@@ -188,14 +188,15 @@ impl Membership {
         let (mut newer, mut news, mut want) = (vec![self.own_beat()], Vec::new(), Vec::new());
         for mine in self.beats() {
             match known.get(&mine.node) {
-                Some(theirs) if theirs.session == mine.session => {
+                Some(theirs) if theirs.boot_id == mine.boot_id => {
                     if mine.revision > theirs.revision || mine.boots > theirs.boots {
                         news.push(mine.node);
                     } else if mine.beat > theirs.beat && mine.node != self.own.node {
                         newer.push(mine);
                     }
                 }
-                // Of different sessions the one with fewer boots may be an old disk's: both hear.
+                // If the boot ids differ, the one with fewer boots may be from an outdated disk, so both
+                // sides are informed.
                 Some(theirs) if mine.boots >= theirs.boots => news.push(mine.node),
                 Some(_) => {}
                 None => news.push(mine.node),
@@ -208,18 +209,18 @@ impl Membership {
                 }
                 continue;
             };
-            let newer = match theirs.session == mine.session {
+            let newer = match theirs.boot_id == mine.boot_id {
                 true => (theirs.boots, theirs.revision) > (mine.boots, mine.revision),
                 false => theirs.boots >= mine.boots || theirs.node == self.own.node,
             };
-            // Of this very boot nobody knows more than this node does.
-            if newer && theirs.session != self.own.life.session {
+            // Nobody knows more about this boot than this node does.
+            if newer && theirs.boot_id != self.own.boot_info.boot_id {
                 want.push(theirs.node);
             }
         }
-        // Where many members change all the time, the same ones must not be left out in every round.
+        // If many members change constantly, do not leave out the same ones in every round.
         for nodes in [&mut news, &mut want].into_iter().filter(|nodes| nodes.len() > NEWS_MAX) {
-            let first = turn.random_below(nodes.len() as u64);
+            let first = ctx.random_below(nodes.len() as u64);
             nodes.rotate_left(first as usize);
         }
         let knows_you = self.entry(from).is_some();
@@ -228,199 +229,204 @@ impl Membership {
             news.retain(|node| *node != from);
             news.insert(0, from);
         }
-        let keeps_you = known.get(&from).is_some_and(|beat| self.keeps(from, beat.session));
+        let stores_your_boot = known.get(&from).is_some_and(|beat| self.has_stored_boot(from, beat.boot_id));
         let news = news.iter().filter_map(|node| self.entry(*node)).take(NEWS_MAX).cloned().collect();
         want.truncate(NEWS_MAX);
         let answer = Gossip::Answer {
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
-            wall: self.wall(turn.now),
+            wall: self.wall(ctx.now),
             asked,
             catalog: self.own.catalog,
             knows_you,
-            keeps_you,
+            stores_your_boot,
             beats: newer,
             news,
             want,
         };
-        self.hear(turn, beats);
+        self.on_heartbeats(ctx, beats);
         if joining {
-            self.keep_boots(turn);
+            self.store_boots(ctx);
         }
         answer
     }
 
-    /// A member says how long it has run, and beside its own heartbeat in which session: the moment at which it spoke.
-    fn hear_time(
+    /// Records a member's uptime and highest timestamp, and returns the uptime at which it sent the message.
+    /// Its own heartbeat gives the boot id.
+    fn on_peer_time(
         &mut self,
         from: NodeId,
         running_ms: u64,
         stamped_ms: u64,
         beats: &[Beat],
-    ) -> Option<Moment> {
-        let session = beats.iter().find(|beat| beat.node == from)?.session;
+    ) -> Option<Uptime> {
+        let boot_id = beats.iter().find(|beat| beat.node == from)?.boot_id;
         let peer = self.peers.get_mut(&from)?;
-        Told::hear(&mut peer.time, session, running_ms, self.running_ms);
+        UptimeEstimate::update(&mut peer.time, boot_id, running_ms, self.running_ms);
         peer.stamped_ms = stamped_ms;
-        Some(Moment { session, running_ms })
+        Some(Uptime { boot_id, running_ms })
     }
 
-    /// A peer says as which boot it speaks: what it says of keys counts if that is the one that this node knows.
-    fn hear_who_speaks(&mut self, from: NodeId, beats: &[Beat]) {
+    /// Verifies the sender: its data messages count only if its boot is the one that this node knows.
+    fn verify_sender(&mut self, from: NodeId, beats: &[Beat]) {
         let Some(own) = beats.iter().find(|beat| beat.node == from) else { return };
         if let Some(peer) = self.peers.get_mut(&from) {
-            let is_known = peer.entry.as_ref().is_some_and(|entry| entry.life.session == own.session);
-            peer.speaks = is_known.then_some(own.session);
+            let is_known = peer.entry.as_ref().is_some_and(|entry| entry.boot_info.boot_id == own.boot_id);
+            peer.verified_boot_id = is_known.then_some(own.boot_id);
         }
     }
 
-    /// Heartbeats come in. Those of lives that are not known yet do not count.
-    fn hear(&mut self, turn: &mut Turn, beats: &[Beat]) {
-        let (lived_ms, patience) = (self.time.lived_ms(), self.patience);
+    /// Records heartbeats. Those of unknown boots are ignored.
+    fn on_heartbeats(&mut self, ctx: &mut StepContext, beats: &[Beat]) {
+        let (local_ms, timeout) = (self.time.local_ms(), self.timeout);
         for beat in beats {
             let Some(peer) = self.peers.get_mut(&beat.node) else { continue };
-            let is_newer = peer.entry.as_ref().is_some_and(|entry| entry.life.session == beat.session)
+            let is_newer = peer.entry.as_ref().is_some_and(|entry| entry.boot_info.boot_id == beat.boot_id)
                 && beat.beat > peer.beat;
             if is_newer {
                 peer.beat = beat.beat;
-                peer.detector.heard(lived_ms, &patience);
+                peer.detector.on_heartbeat(local_ms, &timeout);
                 if peer.detector.state() != super::MemberState::Down {
-                    self.unkept |= std::mem::take(&mut peer.down_ms) > 0;
+                    self.records_dirty |= std::mem::take(&mut peer.down_ms) > 0;
                 }
-                self.state_may_differ(turn, beat.node);
+                self.report_state_change(ctx, beat.node);
             }
         }
     }
 
-    fn learn_all(&mut self, turn: &mut Turn, from: NodeId, news: Vec<Entry>) {
+    fn learn_all(&mut self, ctx: &mut StepContext, from: NodeId, news: Vec<Entry>) {
         let mut learned = false;
         for entry in news {
             if entry.node == from {
                 self.compared_catalogs(entry.catalog);
             }
             match entry.node == self.own.node {
-                true => self.learn_of_myself(turn, from, &entry),
-                false => learned |= self.learn(turn, from, entry),
+                true => self.on_own_entry(ctx, from, &entry),
+                false => learned |= self.learn(ctx, from, entry),
             }
         }
         if self.is_leaving() {
             return;
         }
-        self.keep_boots(turn);
+        self.store_boots(ctx);
         if learned {
-            self.asks.push(Ask::Learned);
+            self.actions.push(Action::EntriesChanged);
         }
     }
 
-    /// What another member says of itself, perhaps passed on; whether it was new.
-    fn learn(&mut self, turn: &mut Turn, from: NodeId, entry: Entry) -> bool {
+    /// Processes another member's entry, which may have been relayed. Returns whether it was new.
+    fn learn(&mut self, ctx: &mut StepContext, from: NodeId, entry: Entry) -> bool {
         let node = entry.node;
-        assert_ne!(node, self.own.node, "R16: of itself a node believes only itself");
-        if self.rival_of(node, entry.life.session).is_some() {
-            // Another process of that name is heard: this one does not take its place.
+        assert_ne!(node, self.own.node, "R16: a node accepts no entry about itself");
+        if self.rival_of(node, entry.boot_info.boot_id).is_some() {
+            // Another process of that name is alive, so this one must not replace it.
             return false;
         }
-        let patience = self.patience;
+        let timeout = self.timeout;
         let Some(peer) = self.peers.get_mut(&node) else { return false };
-        if peer.second == Some(entry.life.session) {
-            // Others may know that one still.
+        if peer.duplicate_boot_id == Some(entry.boot_info.boot_id) {
+            // Other members may still relay the duplicate's entry.
             return false;
         }
-        let novelty = peer.entry.as_ref().map_or(Novelty::Newer, |known| known.judge(&entry));
+        let novelty = peer.entry.as_ref().map_or(EntryComparison::Newer, |known| known.compare(&entry));
         match novelty {
-            Novelty::Stale => {
-                let differs =
-                    peer.entry.as_ref().is_some_and(|known| known.life.session != entry.life.session);
+            EntryComparison::Stale => {
+                let differs = peer
+                    .entry
+                    .as_ref()
+                    .is_some_and(|known| known.boot_info.boot_id != entry.boot_info.boot_id);
                 if from == node && !differs {
-                    peer.speaks = Some(entry.life.session);
+                    peer.verified_boot_id = Some(entry.boot_info.boot_id);
                 } else if from == node {
-                    self.tell_what_is_known(turn, node);
+                    self.send_known_entry(ctx, node);
                 }
                 return false;
             }
-            Novelty::OldDisk => {
-                if peer.old_session.replace(entry.life.session) != Some(entry.life.session) {
+            EntryComparison::OldDisk => {
+                if peer.outdated_boot_id.replace(entry.boot_info.boot_id) != Some(entry.boot_info.boot_id) {
                     self.counters.old_disks += 1;
-                    turn.effects.push(Effect::Notice(Notice::OldDisk { node, disk: entry.life.disk }));
+                    ctx.effects.push(Effect::Notice(Notice::OldDisk { node, disk: entry.boot_info.disk }));
                 }
                 if from == node {
-                    self.tell_what_is_known(turn, node);
+                    self.send_known_entry(ctx, node);
                 }
                 return false;
             }
-            Novelty::Newer | Novelty::Rebooted | Novelty::EmptyDisk => {}
+            EntryComparison::Newer | EntryComparison::Rebooted | EntryComparison::EmptyDisk => {}
         }
         let before = peer.entry.replace(entry.clone());
         if from == node {
-            peer.speaks = Some(entry.life.session);
+            peer.verified_boot_id = Some(entry.boot_info.boot_id);
         }
         self.counters.entries += 1;
-        if before.as_ref().is_none_or(|before| before.life.session != entry.life.session) {
-            // It is there, or was: the time for which it has been away does not count against a disk that is new.
+        if before.as_ref().is_none_or(|before| before.boot_info.boot_id != entry.boot_info.boot_id) {
+            // The member is or was up, and its earlier downtime must not count against a new boot.
             (peer.beat, peer.down_ms) = (0, 0);
-            before.iter().for_each(|before| peer.displaces(before, &patience));
+            before.iter().for_each(|before| peer.displaces(before, &timeout));
         }
-        if novelty == Novelty::EmptyDisk {
-            peer.unfilled_ms = turn.config.forget_ms;
-            (peer.is_intact, peer.began_empty) = (false, entry.life.replaced_a_disk_with_an_empty_one());
-            self.asks.push(Ask::DiskIsNew(node));
-            turn.effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.life.disk }));
+        if novelty == EntryComparison::EmptyDisk {
+            peer.unfilled_ms = ctx.config.forget_ms;
+            (peer.is_intact, peer.began_empty) = (false, entry.boot_info.replaced_a_disk_with_an_empty_one());
+            self.actions.push(Action::DiskIsNew(node));
+            ctx.effects.push(Effect::Notice(Notice::EmptyDisk { node, disk: entry.boot_info.disk }));
         }
         if let Some(before) = &before
-            && before.life.address != entry.life.address
+            && before.boot_info.address != entry.boot_info.address
         {
-            let address = entry.life.address.clone();
-            turn.effects.push(Effect::Notice(Notice::AddressChanged { node, address }));
+            let address = entry.boot_info.address.clone();
+            ctx.effects.push(Effect::Notice(Notice::AddressChanged { node, address }));
         }
-        let life_is_another = before.is_none_or(|before| before.life != entry.life);
-        if life_is_another {
-            self.unkept = true;
+        let boot_info_changed = before.is_none_or(|before| before.boot_info != entry.boot_info);
+        if boot_info_changed {
+            self.records_dirty = true;
             self.index_dead_actors();
         }
         true
     }
 
-    /// A member has spoken as somebody that is not whom this node knows: it judges itself by that.
-    fn tell_what_is_known(&mut self, turn: &mut Turn, node: NodeId) {
+    /// Sends a member the entry that this node has for it, after it announced a conflicting one. The member
+    /// then checks its own disk against it.
+    fn send_known_entry(&mut self, ctx: &mut StepContext, node: NodeId) {
         if let Some(entry) = self.entry(node).cloned() {
             let gossip = Gossip::News { news: vec![entry] };
-            turn.send(node, Message::Gossip(gossip));
+            ctx.send(node, Message::Gossip(gossip));
         }
     }
 
-    /// A member that has booted need not wait for its next question.
-    pub(super) fn tell_that_it_is_kept(&mut self, turn: &mut Turn, node: NodeId) {
+    /// Tells a member that its boot is stored, so that it need not wait for its next round of gossip.
+    pub(super) fn confirm_boot_stored(&mut self, ctx: &mut StepContext, node: NodeId) {
         let gossip = Gossip::Answer {
             running_ms: self.running_ms,
             stamped_ms: self.clock.highest().millis,
             wall: self.wall.unwrap_or_default(),
             asked: None,
             catalog: self.own.catalog,
-            // As far as its own answer to the first question said.
+            // The answer to the member's digest has already reported this.
             knows_you: false,
-            keeps_you: self.keeps(node, self.entry(node).map_or(0, |e| e.life.session)),
-            // The second one says which boot is kept.
+            stores_your_boot: self.has_stored_boot(node, self.entry(node).map_or(0, |e| e.boot_info.boot_id)),
+            // The second heartbeat identifies the stored boot.
             beats: [self.own_beat()].into_iter().chain(self.beat_of(node)).collect(),
             news: Vec::new(),
             want: Vec::new(),
         };
-        turn.send(node, Message::Gossip(gossip));
+        ctx.send(node, Message::Gossip(gossip));
     }
 
-    /// A member whose catalog differs is told this node's head; whoever is behind then catches up.
+    /// Requests sending the metadata head to a member whose digest differs. Whichever is behind then catches
+    /// up.
     fn compare_catalogs(&mut self, from: NodeId, theirs: CatalogDigest) {
         let mine = self.own.catalog;
         if theirs == mine {
             return;
         }
-        let lived_ms = self.time.lived_ms();
+        let local_ms = self.time.local_ms();
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        // Both digests as one: a change of either is pushed at once.
+        // Combine both digests, so that a change of either triggers a new send at once.
         let both = CatalogDigest(std::array::from_fn(|index| theirs.0[index] ^ mine.0[index]));
-        let again = peer.pushed.is_none_or(|(at, digests)| digests != both || lived_ms - at >= PUSH_AGAIN_MS);
+        let again = peer.pushed.is_none_or(|(at, digests)| digests != both || local_ms - at >= PUSH_AGAIN_MS);
         if again {
-            peer.pushed = Some((lived_ms, both));
-            self.asks.push(Ask::TellHead(from));
+            peer.pushed = Some((local_ms, both));
+            self.actions.push(Action::SendHead(from));
         }
     }
 }

@@ -1,33 +1,31 @@
-//! Who this node is while it runs: its actor and dots, its boots and ticks, each durable before
-//! anybody hears of it (semantics §3).
+//! This node's identity while it runs: its actor, dots, boot count and tick.
 //!
-//! In: dots of ours that come in, ticks that are asked for, completions of storage. Out: dots, and
-//! one write of the identity record at a time. Absent: who a node is after a start (`boot`), and
-//! what the others make of it (`own_disk`).
+//! Every change is durable before it is announced, and only one identity write is in flight at a time. `boot`
+//! determines the identity at startup, and `own_disk` handles the other members' reports about it.
 
-use super::{Ask, Life, Membership, Task};
+use super::{Action, BootInfo, Membership, Task};
 use crate::boot;
 use crate::event::{Durability, Effect, Notice, WriteOp};
 use crate::id::{ActorId, Dot};
 use crate::mutant::Mutant;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use crate::version::DotSet;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// Who this node is now, and how much of that is durable.
+/// This node's current identity, and the part of it that is durable.
 pub(crate) struct RunningIdentity {
-    /// Ahead of the disk while a write is under way.
+    /// The current identity, which is ahead of the disk while a write is pending.
     now: boot::Identity,
     durable: boot::Identity,
-    /// What the write under way makes durable.
+    /// The identity in the write that is in flight.
     writing: Option<boot::Identity>,
     /// Keys with a write that waits for a dot.
     held: BTreeSet<Bytes>,
 }
 
 impl RunningIdentity {
-    /// As the shell has synced it.
+    /// Wraps an identity that the server has already synced.
     pub(crate) fn new(identity: boot::Identity) -> RunningIdentity {
         RunningIdentity { durable: identity.clone(), now: identity, writing: None, held: BTreeSet::new() }
     }
@@ -36,17 +34,17 @@ impl RunningIdentity {
         &self.now
     }
 
-    /// As the disk has it for certain.
+    /// Returns the identity that is known to be on disk.
     pub(crate) fn durable(&self) -> &boot::Identity {
         &self.durable
     }
 
-    /// Whether a dot may be issued that contexts will name.
+    /// Returns whether the actor may issue dots that contexts will name.
     fn actor_is_named(&self) -> bool {
         self.actor_is_durable() && self.durable.named
     }
 
-    /// Whether `next` is of the same disk as the durable identity, with no fewer boots and ticks.
+    /// Returns whether `next` has the same disk as the durable identity, and no lower boot count or tick.
     fn is_followed_by(&self, next: &boot::Identity) -> bool {
         next.disk == self.durable.disk && next.boots >= self.durable.boots && next.tick >= self.durable.tick
     }
@@ -55,68 +53,73 @@ impl RunningIdentity {
         self.durable.incarnation.actor == self.now.incarnation.actor
     }
 
-    /// Whether nothing of it waits for the disk; the counter of dots needs none.
+    /// Returns whether the current identity is durable. The dot counter need not be.
     pub(crate) fn is_durable(&self) -> bool {
         let (now, durable) = (&self.now, &self.durable);
         self.actor_is_durable()
             && (now.boots, now.tick, now.named) == (durable.boots, durable.tick, durable.named)
             && (&now.former_actors, &now.former_disks) == (&durable.former_actors, &durable.former_disks)
-            && now.refilling == durable.refilling
+            && now.rebuilding == durable.rebuilding
     }
 }
 
 impl Membership {
-    /// The very last write of a clean shutdown; None while the identity is not durable. Of a node that never served it proves
-    /// nothing: no member has said that this disk is the newest, and its actor may be another boot's, from the same image.
+    /// Returns the very last write of a clean shutdown, or `None` while the identity is not durable.
+    ///
+    /// A node that never served does not mark it as clean: no member has confirmed that this disk is the
+    /// newest, and another boot from the same image may have used its actor.
     pub(crate) fn clean_marker(&self) -> Option<WriteOp> {
         (self.identity.is_durable() && !self.is_leaving())
             .then(|| self.identity.now.op(self.is_serving() && !self.actor_is_unvouched()))
     }
 
-    /// Whether this actor was taken up from a marker that may be an old one, for all this node has heard.
+    /// Returns whether the actor was resumed from a marker that may still turn out to be outdated.
     fn actor_is_unvouched(&self) -> bool {
         self.identity.now.resumed && !self.is_vouched_for()
     }
 
-    /// Nobody waits for a member that is away: from now on this node is somebody else.
-    pub(super) fn leave_unvouched_actor(&mut self, turn: &mut Turn) {
+    /// Switches to a new actor if the resumed one is not vouched for, rather than waiting for an offline
+    /// member.
+    pub(super) fn replace_unvouched_actor(&mut self, ctx: &mut StepContext) {
         let is_unvouched = self.actor_is_unvouched();
-        // Asked once: what was vouched for stays so.
+        // Check only once: an actor that was vouched for stays so.
         self.identity.now.resumed = false;
         if is_unvouched {
-            self.become_another(turn);
+            self.start_new_actor(ctx);
         }
     }
 
-    /// As whom this node issues dots.
+    /// Returns the actor that issues this node's dots.
     pub(crate) fn actor(&self) -> ActorId {
         self.identity.now().incarnation.actor
     }
 
-    /// Who this node is, and how much of that is durable.
+    /// Returns this node's identity.
     pub(crate) fn identity(&self) -> &RunningIdentity {
         &self.identity
     }
 
-    /// A key was collected that this actor had written, up to that counter: see [`boot::Identity::collected`].
-    pub(crate) fn let_go_upto(&mut self, counter: u64) {
+    /// Records that a key was garbage-collected which this actor had written, up to this counter. See
+    /// [`boot::Identity::collected`].
+    pub(crate) fn record_collected(&mut self, counter: u64) {
         self.identity.now.collected = self.identity.now.collected.max(counter);
     }
 
-    /// The next dot, of a key with a context; None while it is not durable yet that contexts may name this actor.
-    pub(crate) fn mint(&mut self, turn: &mut Turn) -> Option<Dot> {
-        self.leave_unvouched_actor(turn);
+    /// Issues a dot for a key that has a context. Returns `None` until it is durable that contexts may name
+    /// this actor.
+    pub(crate) fn issue_dot(&mut self, ctx: &mut StepContext) -> Option<Dot> {
+        self.replace_unvouched_actor(ctx);
         if !self.identity.now.named {
             self.identity.now.named = true;
-            self.store_identity(turn);
+            self.store_identity(ctx);
         }
         self.identity.actor_is_named().then(|| self.next_dot())
     }
 
-    /// The next dot, of a register: no context keeps its actor, and a boot that finds no marker takes another in any
-    /// case, so nothing need be durable first.
-    pub(crate) fn mint_unnamed(&mut self, turn: &mut Turn) -> Dot {
-        self.leave_unvouched_actor(turn);
+    /// Issues a dot for a register. Nothing must be durable first, because no context keeps the actor, and a
+    /// boot without a clean marker starts a new one anyway.
+    pub(crate) fn issue_register_dot(&mut self, ctx: &mut StepContext) -> Dot {
+        self.replace_unvouched_actor(ctx);
         self.next_dot()
     }
 
@@ -124,157 +127,159 @@ impl Membership {
         let incarnation = &mut self.identity.now.incarnation;
         let issued = incarnation.issued;
         incarnation.issued += 1;
-        assert!(incarnation.issued > issued, "my counter strictly increases");
+        assert!(incarnation.issued > issued, "the dot counter strictly increases");
         Dot { actor: incarnation.actor, counter: incarnation.issued }
     }
 
-    /// The last dot that was issued; with counter 0 before the first.
+    /// Returns the last dot that was issued. Its counter is 0 before the first.
     pub(crate) fn last_dot(&self) -> Dot {
         let incarnation = self.identity.now.incarnation;
         Dot { actor: incarnation.actor, counter: incarnation.issued }
     }
 
-    /// An active key with a write that waits for a dot.
+    /// Registers an active key whose write waits for a dot.
     pub(crate) fn hold(&mut self, active: Bytes) {
         self.identity.held.insert(active);
     }
 
-    /// Something names our dots of a key. If it knows a later one than we do, our data is older
-    /// than what left us: from now on we are somebody else (riak_kv#679, PR#1094, PR#1643).
-    pub(crate) fn observe(&mut self, turn: &mut Turn, incoming: &DotSet, known: &DotSet) {
+    /// Checks incoming dots of a key against the stored ones. If they include a later dot of this node's
+    /// actor, the node has lost data, and switches to a new actor (riak_kv#679, PR#1094, PR#1643).
+    pub(crate) fn observe(&mut self, ctx: &mut StepContext, incoming: &DotSet, known: &DotSet) {
         let actor = self.identity.now.incarnation.actor;
-        // A key that was collected is not a key that was lost.
+        // A garbage-collected key is no sign of data loss.
         let (seen, mine) = (incoming.last(actor), known.last(actor).max(self.identity.now.collected));
         if seen > mine {
-            self.amnesia(turn, Dot { actor, counter: seen });
+            self.amnesia(ctx, Dot { actor, counter: seen });
         }
     }
 
-    /// As [`Membership::observe`], where only the counter of all keys is known.
-    pub(crate) fn observe_dot(&mut self, turn: &mut Turn, dot: Dot) {
+    /// Like [`Membership::observe`], but compares with the actor's counter over all keys.
+    pub(crate) fn observe_dot(&mut self, ctx: &mut StepContext, dot: Dot) {
         let incarnation = self.identity.now.incarnation;
         if dot.actor == incarnation.actor && dot.counter > incarnation.issued {
-            self.amnesia(turn, dot);
+            self.amnesia(ctx, dot);
         }
     }
 
-    /// As [`Membership::observe_dot`], for all dots of a set. A stand-in can check no more: its own dots may have gone home.
-    pub(crate) fn observe_all(&mut self, turn: &mut Turn, seen: &DotSet) {
+    /// Like [`Membership::observe_dot`], for a set of dots. A fallback replica can check no more than this,
+    /// because it may have replayed and deleted the hints with its own dots.
+    pub(crate) fn observe_all(&mut self, ctx: &mut StepContext, seen: &DotSet) {
         let actor = self.actor();
-        self.observe_dot(turn, Dot { actor, counter: seen.last(actor) });
+        self.observe_dot(ctx, Dot { actor, counter: seen.last(actor) });
     }
 
-    fn amnesia(&mut self, turn: &mut Turn, seen: Dot) {
-        turn.counters.amnesias += 1;
+    fn amnesia(&mut self, ctx: &mut StepContext, seen: Dot) {
+        ctx.counters.amnesias += 1;
         let issued = self.identity.now.incarnation.issued;
-        turn.effects.push(Effect::Notice(Notice::Amnesia { seen, issued }));
-        self.become_another(turn);
+        ctx.effects.push(Effect::Notice(Notice::Amnesia { seen, issued }));
+        self.start_new_actor(ctx);
     }
 
-    /// Dots of this actor may be elsewhere and not here: it never issues one after them. An actor that no context names
-    /// issued none.
-    pub(crate) fn renew(&mut self, turn: &mut Turn) {
+    /// Switches to a new actor, because dots of the current one may exist elsewhere but not here. An actor
+    /// that no context names has issued none, and is kept.
+    pub(crate) fn renew(&mut self, ctx: &mut StepContext) {
         if self.identity.now.named {
-            self.become_another(turn);
+            self.start_new_actor(ctx);
         }
     }
 
-    /// Takes a new actor, durable before its first dot that a context names.
-    fn become_another(&mut self, turn: &mut Turn) {
-        if turn.mutant(Mutant::StableActor) {
+    /// Starts a new actor, which must be durable before it issues a dot that a context names.
+    fn start_new_actor(&mut self, ctx: &mut StepContext) {
+        if ctx.mutant(Mutant::StableActor) {
             return;
         }
-        let actor = ActorId(turn.random());
+        let actor = ActorId(ctx.random());
         self.identity.now.renew(actor);
         debug_assert!(
             !self.identity.actor_is_named(),
             "no context names a new actor before the actor is durable"
         );
-        self.store_identity(turn);
+        self.store_identity(ctx);
     }
 
-    /// Raises the tick, which the others will remember: an image of this disk from before now is
-    /// noticed by whoever has heard of it. Says which tick; it is durable, and told to others, once
-    /// [`RunningIdentity::durable`] says so.
-    pub(crate) fn bump_tick(&mut self, turn: &mut Turn) -> u64 {
+    /// Increments the tick and returns it. Members that learn it will recognize an earlier image of this disk
+    /// as outdated. The tick is announced once [`RunningIdentity::durable`] has it.
+    pub(crate) fn bump_tick(&mut self, ctx: &mut StepContext) -> u64 {
         self.identity.now.tick += 1;
-        self.store_identity(turn);
+        self.store_identity(ctx);
         self.identity.now.tick
     }
 
-    /// This is a new disk of a node that had others: it counts its boots on from theirs, and their
-    /// actors are dead.
-    pub(super) fn succeed(&mut self, turn: &mut Turn, life: &Life) {
+    /// Makes this disk the successor of the one in `boot_info`: it continues that disk's boot count, and that
+    /// disk's actors are dead.
+    pub(super) fn succeed(&mut self, ctx: &mut StepContext, boot_info: &BootInfo) {
         let now = &mut self.identity.now;
-        now.boots = now.boots.max(life.boots.saturating_add(1));
-        let disks = [life.disk].into_iter().chain(life.former_disks.iter().copied());
-        boot::add(&mut now.former_disks, disks.collect::<Vec<_>>(), boot::FORMER_DISKS_MAX);
-        let actors = [life.actor].into_iter().chain(life.former_actors.iter().copied());
-        boot::add(&mut now.former_actors, actors.collect::<Vec<_>>(), boot::FORMER_ACTORS_MAX);
+        now.boots = now.boots.max(boot_info.boots.saturating_add(1));
+        let disks = [boot_info.disk].into_iter().chain(boot_info.former_disks.iter().copied());
+        boot::prepend_bounded(&mut now.former_disks, disks.collect::<Vec<_>>(), boot::FORMER_DISKS_MAX);
+        let actors = [boot_info.actor].into_iter().chain(boot_info.former_actors.iter().copied());
+        boot::prepend_bounded(&mut now.former_actors, actors.collect::<Vec<_>>(), boot::FORMER_ACTORS_MAX);
         let actor = now.incarnation.actor;
         now.former_actors.retain(|former| *former != actor);
         let disk = now.disk;
         now.former_disks.retain(|former| *former != disk);
-        self.begin_refill(turn);
+        self.begin_rebuild(ctx);
     }
 
-    /// This disk may lack what was acknowledged in this node's name (R17).
-    pub(super) fn begin_refill(&mut self, turn: &mut Turn) {
-        self.identity.now.refilling = true;
-        self.asks.push(Ask::OwnDiskIsNew);
-        self.store_identity(turn);
+    /// Starts a rebuild, because this disk may lack writes that were acknowledged under this node's name
+    /// (R17).
+    pub(super) fn begin_rebuild(&mut self, ctx: &mut StepContext) {
+        self.identity.now.rebuilding = true;
+        self.actions.push(Action::OwnDiskIsNew);
+        self.store_identity(ctx);
     }
 
-    /// Another process had this node's name for a while, and this one goes on: as its successor, on its own disk. What others made of the
-    /// other one they may have made of this actor, too: that it is dead.
-    pub(super) fn outlive(&mut self, turn: &mut Turn, life: &Life) {
-        self.identity.now.tick = self.identity.now.tick.max(life.tick);
-        self.become_another(turn);
-        self.succeed(turn, life);
+    /// Makes this process the successor of another that had this node's name for a while. It also starts a
+    /// new actor, because members may have concluded that the current one is dead.
+    pub(super) fn outlive(&mut self, ctx: &mut StepContext, boot_info: &BootInfo) {
+        self.identity.now.tick = self.identity.now.tick.max(boot_info.tick);
+        self.start_new_actor(ctx);
+        self.succeed(ctx, boot_info);
     }
 
-    /// Whether this disk came after another one and was not proven equal to the other replicas since (R17).
-    pub(crate) fn is_refilling(&self) -> bool {
-        self.identity.now.refilling
+    /// Returns whether this disk replaced another and has not been proven equal to the other replicas since
+    /// (R17).
+    pub(crate) fn is_rebuilding(&self) -> bool {
+        self.identity.now.rebuilding
     }
 
-    /// What others hold of this node's keys is here.
-    pub(crate) fn refilled(&mut self, turn: &mut Turn) {
-        self.identity.now.refilling = false;
-        turn.effects.push(Effect::Notice(Notice::Refilled));
-        self.store_identity(turn);
+    /// Ends the rebuild: this node now has everything that the other replicas hold of its keys.
+    pub(crate) fn rebuilt(&mut self, ctx: &mut StepContext) {
+        self.identity.now.rebuilding = false;
+        ctx.effects.push(Effect::Notice(Notice::Rebuilt));
+        self.store_identity(ctx);
     }
 
-    /// No context names these any more.
-    pub(crate) fn forget_actors(&mut self, turn: &mut Turn, unnamed: &BTreeSet<ActorId>) {
+    /// Removes former actors that no context names any more.
+    pub(crate) fn forget_actors(&mut self, ctx: &mut StepContext, unnamed: &BTreeSet<ActorId>) {
         self.identity.now.former_actors.retain(|actor| !unnamed.contains(actor));
         if !self.identity.is_durable() {
-            self.store_identity(turn);
+            self.store_identity(ctx);
         }
     }
 
-    /// Writes the identity, unless a write is under way: its end begins the next one.
-    pub(super) fn store_identity(&mut self, turn: &mut Turn) {
+    /// Writes the identity. If a write is in flight, its completion starts the next one.
+    pub(super) fn store_identity(&mut self, ctx: &mut StepContext) {
         if self.identity.writing.is_some() {
             return;
         }
         assert!(self.identity.is_followed_by(&self.identity.now), "R16: no older identity is written");
-        let ticket = self.tasks.ticket(turn, Task::Identity);
+        let ticket = self.tasks.ticket(ctx, Task::Identity);
         let ops = vec![self.identity.now.op(false)];
         self.identity.writing = Some(self.identity.now.clone());
-        turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+        ctx.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 
-    /// In each period: what could not be written is written again. No timer is set for that: one
-    /// that was set before the clock was put back would come late by as much.
-    pub(super) fn store_identity_again(&mut self, turn: &mut Turn) {
+    /// Retries a failed identity write. This runs in each period rather than on a timer, which would be late
+    /// if the clock were set back.
+    pub(super) fn retry_identity_write(&mut self, ctx: &mut StepContext) {
         if !self.identity.is_durable() {
-            self.store_identity(turn);
+            self.store_identity(ctx);
         }
     }
 
-    pub(super) fn identity_written(&mut self, turn: &mut Turn, is_ok: bool) {
-        debug_assert!(self.identity.writing.is_some(), "a ticket of the identity has its write");
+    pub(super) fn identity_written(&mut self, ctx: &mut StepContext, is_ok: bool) {
+        debug_assert!(self.identity.writing.is_some(), "an identity ticket has a write in flight");
         let Some(written) = self.identity.writing.take() else { return };
         if !is_ok {
             // Without a durable actor this node coordinates nothing; the next period tries again.
@@ -283,14 +288,14 @@ impl Membership {
         assert!(self.identity.is_followed_by(&written), "R16: what is durable never goes back");
         self.identity.durable = written;
         if !self.identity.is_durable() {
-            self.store_identity(turn);
+            self.store_identity(ctx);
         }
-        self.own_life_changed(turn);
-        self.asks.push(Ask::IdentityIsDurable);
+        self.own_boot_info_changed(ctx);
+        self.actions.push(Action::IdentityIsDurable);
     }
 
-    /// The keys whose writes have waited for a dot, if dots can be issued now, or if the actor for which they waited was replaced: then they
-    /// ask for the new one.
+    /// Returns the keys whose writes waited for a dot, once dots can be issued. It also returns them if the
+    /// actor was replaced, so that they request a dot of the new one.
     pub(crate) fn release_held(&mut self) -> BTreeSet<Bytes> {
         match self.identity.actor_is_named() || !self.identity.now.named {
             true => std::mem::take(&mut self.identity.held),

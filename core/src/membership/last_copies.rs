@@ -5,13 +5,13 @@
 //! says in its gossip that it is intact. A member says so only after all others have examined its own directory, so two outdated
 //! nodes never rely on each other. If the wait does not end, an operator chooses between the data and an empty directory.
 
-use super::own_disk::Judgement;
+use super::own_disk::DiskVerdict;
 use super::{Membership, Peer};
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
 use crate::mutant::Mutant;
 use crate::presence::RejoinReason;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use std::collections::BTreeSet;
 
 /// The first notice comes after so many periods of gossip, when the members have normally answered.
@@ -30,16 +30,16 @@ impl Membership {
     /// Whether this node serves from a directory that every member has examined and that needs no rebuild.
     pub(super) fn is_intact(&self) -> bool {
         let has_examined = |(node, peer): (&NodeId, &Peer)| {
-            peer.is_candidate || self.arrival.has_answered(*node) || self.is_forgotten(*node)
+            peer.is_candidate || self.join_state.has_answered(*node) || self.is_forgotten(*node)
         };
         self.is_serving()
-            && !self.is_refilling()
-            && self.judge_disk() == Judgement::Undisputed
+            && !self.is_rebuilding()
+            && self.disk_verdict() == DiskVerdict::Undisputed
             && self.peers.iter().all(has_examined)
     }
 
-    /// A member has said whether it is intact.
-    pub(super) fn hear_intact(&mut self, from: NodeId, is_intact: bool) {
+    /// Records whether a member reports being intact.
+    pub(super) fn on_intact_report(&mut self, from: NodeId, is_intact: bool) {
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.is_intact = is_intact;
             peer.began_empty &= !is_intact;
@@ -47,22 +47,22 @@ impl Membership {
     }
 
     /// Whether this outdated directory must stay for now. If so, the node stops serving.
-    pub(super) fn keeps_outdated_disk(&mut self, turn: &mut Turn, reason: RejoinReason) -> bool {
+    pub(super) fn keeps_outdated_disk(&mut self, ctx: &mut StepContext, reason: RejoinReason) -> bool {
         let is_doubtful = |(node, peer): &(&NodeId, &Peer)| {
             !peer.is_candidate && (!peer.is_intact || self.is_down(**node) || self.is_forgotten(**node))
         };
         let waits_for: Vec<NodeId> = self.peers.iter().filter(is_doubtful).map(|(node, _)| *node).collect();
         let has_single_copies = self.has_single_copies;
-        if (waits_for.is_empty() && !has_single_copies) || turn.mutant(Mutant::SetsAsideLastCopy) {
+        if (waits_for.is_empty() && !has_single_copies) || ctx.mutant(Mutant::SetsAsideLastCopy) {
             return false;
         }
-        self.arrival.serves_no_more();
-        let lived_ms = self.time.lived_ms();
-        let notice_at_ms = lived_ms + FIRST_NOTICE_PERIODS * turn.config.gossip_period_ms;
-        let outdated = self.arrival.outdated.get_or_insert(Outdated { reason, notice_at_ms });
-        if lived_ms >= outdated.notice_at_ms {
-            outdated.notice_at_ms = lived_ms + NOTICE_INTERVAL_MS;
-            turn.effects.push(Effect::Notice(Notice::OutdatedDiskKept {
+        self.join_state.stop_serving();
+        let local_ms = self.time.local_ms();
+        let notice_at_ms = local_ms + FIRST_NOTICE_PERIODS * ctx.config.gossip_period_ms;
+        let outdated = self.join_state.outdated.get_or_insert(Outdated { reason, notice_at_ms });
+        if local_ms >= outdated.notice_at_ms {
+            outdated.notice_at_ms = local_ms + NOTICE_INTERVAL_MS;
+            ctx.effects.push(Effect::Notice(Notice::OutdatedDiskKept {
                 reason,
                 waits_for,
                 has_single_copies,
@@ -74,7 +74,7 @@ impl Membership {
     /// The members, this one included, that have come back with an empty directory and are not rebuilt yet.
     pub(crate) fn began_empty(&self) -> BTreeSet<NodeId> {
         let others = self.peers.iter().filter(|(_, peer)| peer.began_empty).map(|(node, _)| *node);
-        let is_empty_too = self.is_refilling() && self.own.life.replaced_a_disk_with_an_empty_one();
+        let is_empty_too = self.is_rebuilding() && self.own.boot_info.replaced_a_disk_with_an_empty_one();
         others.chain(is_empty_too.then_some(self.own.node)).collect()
     }
 }

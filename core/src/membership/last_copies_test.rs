@@ -4,7 +4,7 @@ use crate::catalog::{Policy, Settings};
 use crate::event::Notice;
 use crate::membership::RejoinReason;
 use crate::request::{Basis, Level};
-use crate::story::{Cluster, values};
+use crate::scenario::{Cluster, values};
 
 const KEYS: usize = 40;
 
@@ -15,7 +15,7 @@ fn filled(nodes: usize, settings: Settings) -> Cluster {
         cluster.key = key.to_string().into();
         cluster.wrote(0, Level::All, &key.to_string(), Basis::Blind);
     }
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     cluster
 }
 
@@ -35,7 +35,7 @@ fn with_rolling_copies() -> Cluster {
         cluster.crash(node, true);
         copies.push(cluster.disks[node].clone());
         cluster.boot(node);
-        cluster.live(2_000);
+        cluster.run_for(2_000);
     }
     (0..5).for_each(|node| cluster.crash(node, true));
     cluster.disks = copies;
@@ -57,7 +57,7 @@ fn wipe(cluster: &mut Cluster, nodes: &[usize]) {
         cluster.disks[node].clear();
     }
     nodes.iter().for_each(|node| cluster.boot(*node));
-    cluster.live(30_000);
+    cluster.run_for(30_000);
 }
 
 #[test]
@@ -66,18 +66,18 @@ fn nodes_restored_from_rolling_copies_keep_their_data_and_serve_it_once_an_opera
         let mut cluster = with_rolling_copies();
         for node in order {
             cluster.boot(node);
-            cluster.live(3_000);
+            cluster.run_for(3_000);
         }
-        cluster.live(30_000);
+        cluster.run_for(30_000);
         assert_eq!(cluster.empty, [], "{order:?}");
         assert!(!kept(&cluster).is_empty() && !cluster.nodes[0].membership.is_serving());
 
         for node in order {
             cluster.restored.insert(node);
             cluster.boot(node);
-            cluster.live(3_000);
+            cluster.run_for(3_000);
         }
-        cluster.live(60_000);
+        cluster.run_for(60_000);
         assert_eq!((&cluster.empty[..], alerts(&cluster)), (&[][..], Vec::new()), "{order:?}");
         assert!(cluster.nodes.iter().all(|node| node.membership.is_intact()), "{order:?}");
         assert_eq!(readable_keys(&mut cluster), KEYS);
@@ -90,9 +90,9 @@ fn without_the_wait_several_of_those_nodes_set_their_data_aside() {
     let mut cluster = with_rolling_copies();
     for node in (0..5).rev() {
         cluster.boot(node);
-        cluster.nodes[node].desk.config.mutant = Some(crate::mutant::Mutant::SetsAsideLastCopy);
+        cluster.nodes[node].node_services.config.mutant = Some(crate::mutant::Mutant::SetsAsideLastCopy);
     }
-    cluster.live(5_000);
+    cluster.run_for(5_000);
     assert!(cluster.empty.len() >= 2, "{:?}", cluster.empty);
 }
 
@@ -100,11 +100,11 @@ fn without_the_wait_several_of_those_nodes_set_their_data_aside() {
 fn roll_back(cluster: &mut Cluster) {
     let copy = cluster.disks[0].clone();
     cluster.boot(0);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     cluster.crash(0, true);
     cluster.disks[0] = copy;
     cluster.boot(0);
-    cluster.live(10_000);
+    cluster.run_for(10_000);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn one_outdated_disk_is_set_aside_once_every_other_member_is_back() {
     let (reason, waits_for) = (RejoinReason::OldDisk, vec![cluster.id(4)]);
     assert_eq!(kept(&cluster), [&Notice::OutdatedDiskKept { reason, waits_for, has_single_copies: false }]);
     cluster.boot(4);
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     assert_eq!(cluster.empty, [(0, reason)]);
 }
 
@@ -126,7 +126,7 @@ fn a_disk_with_the_only_copy_of_a_keyspace_is_never_set_aside() {
         let mut cluster = filled(3, settings.clone());
         if is_forgotten {
             cluster.lose(1, 0);
-            cluster.live(10_000);
+            cluster.run_for(10_000);
         } else {
             roll_back(&mut cluster);
         }
@@ -134,7 +134,7 @@ fn a_disk_with_the_only_copy_of_a_keyspace_is_never_set_aside() {
         assert!(matches!(kept(&cluster)[..], [Notice::OutdatedDiskKept { has_single_copies: true, .. }]));
         cluster.restored.insert(0);
         cluster.boot(0);
-        cluster.live(10_000);
+        cluster.run_for(10_000);
         assert_eq!(readable_keys(&mut cluster), KEYS);
     }
 }

@@ -1,15 +1,15 @@
-//! Who this node is, and who else is there: its identity and its clocks; the members, what each says of itself, and whether its heart beats.
+//! Gossip and failure detection, and this node's identity and clocks.
 //!
 //! ```text
-//!   period ─▶ own heart beats ─▶ digest to a few members ─▶ they answer ─▶ news, heartbeats
-//!                │                                                           │
-//!                └─▶ detector: up, suspect, down                entries: life, catalog, plugins
-//!   boot   ─▶ joining: nothing is served until a member has told what it knows of this node's disk
+//!   period ─▶ own heartbeat ─▶ digest to a few members ─▶ they answer ─▶ entries, heartbeats
+//!                │                                                         │
+//!                └─▶ detector: up, suspect, down              entries: boot info, metadata digest, plugins
+//!   boot   ─▶ joining: nothing is served until a member has reported what it knows of this node's disk
 //! ```
 //!
-//! Everything is reckoned in the node's own time (see [`detector`]); no decision reads a clock that
-//! may jump. In: gossip, links, the period. Out: states for the coordinator, entries for the
-//! catalog and the fence, notices. Absent: who the members are, which the document says.
+//! Other components ask [`Membership`] who is reachable and what each member has announced. The list of
+//! members itself comes from the cluster metadata. All intervals are measured in local time (see
+//! [`detector`]), so no decision depends on a clock that may jump.
 
 mod clocks;
 mod deadlines;
@@ -29,111 +29,111 @@ mod rivals;
 mod stamps;
 mod view;
 
-pub use crate::life::{Entry, Life};
+pub use crate::boot_info::{BootInfo, Entry};
 pub use crate::message::gossip::{Beat, Gossip};
 pub use crate::presence::{MemberState, RejoinReason, Rival, StandDown};
 pub use clocks::ClockOffset;
 pub(crate) use identity::RunningIdentity;
 pub use view::MemberView;
 
+use crate::boot_info::ADDRESS_BYTES_MAX;
 use crate::catalog::{CatalogDigest, Protocol};
 use crate::config::Config;
 use crate::event::{ScanPage, StorageFailure};
 use crate::id::{ActorId, DiskId, Millis, NodeId, PluginHash, Ticket};
-use crate::layout::Document;
-use crate::life::ADDRESS_BYTES_MAX;
-use crate::moment::Told;
+use crate::layout::Metadata;
 use crate::mutant::Mutant;
-use crate::turn::{self, Owner, Tasks, Turn};
+use crate::step::{self, Component, StepContext, Tasks};
+use crate::uptime::UptimeEstimate;
 use crate::version::Clock;
-use detector::{Detector, OwnTime, Patience};
-use join::Arrival;
+use detector::{Detector, LocalTime, Thresholds};
+use join::JoinState;
 use stamps::StampBound;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the membership asks of other rooms, in the order in which that is to happen.
+/// A follow-up action for other components. Actions must be carried out in order.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Ask {
-    /// A member can be reached again, or this node serves from now on: what waited for the member begins.
+pub(crate) enum Action {
+    /// A member became reachable, or this node started serving. Work that waited for the member can start.
     Reachable(NodeId),
-    /// A member has another disk: what was proven of the former disk counts no more.
+    /// A member has a new disk, so what was proven about its former disk no longer counts.
     DiskIsNew(NodeId),
-    /// This node's disk comes after another disk: nothing is proven of this one.
+    /// This node's disk replaces another one, so nothing is proven about it.
     OwnDiskIsNew,
-    /// This node serves with a disk that may lack keys: repair begins at once (R17).
-    Refill,
-    /// Members have said something new of themselves, perhaps of their catalogs and plugins.
-    Learned,
-    /// A member's document differs: the member is told which one this node has.
-    TellHead(NodeId),
-    /// A write of the identity is durable: what waited for a tick or for a dot goes on.
+    /// This node serves from a disk that may lack keys, so repair starts immediately (R17).
+    Rebuild,
+    /// Members have announced new entries, possibly with other metadata or plugins.
+    EntriesChanged,
+    /// A member's metadata differs, so it is sent this node's head.
+    SendHead(NodeId),
+    /// An identity write is durable, so work that waited for a tick or a dot can continue.
     IdentityIsDurable,
-    /// This comes back by [`Membership::go_on`], once the asks before it are carried out.
-    GoOn(exchange::RestOfAnswer),
+    /// Pass this to [`Membership::finish_answer`] once the earlier actions have been carried out.
+    FinishAnswer(exchange::RestOfAnswer),
 }
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// This node's identity.
+    /// Writes this node's identity.
     Identity,
-    /// What was known of the members before this boot.
-    Members(records::Found),
-    /// A batch of the members' records, and the boots of members that wait for it.
-    Kept { batch: u64, boots: Vec<(NodeId, u64)> },
+    /// Reads the member records at startup.
+    Members(records::ScanProgress),
+    /// Writes a batch of member records. `boots` are the members' boots that it makes durable.
+    StoreMembers { batch: u64, boots: Vec<(NodeId, u64)> },
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Membership;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Membership;
 }
 
-/// All that a node knows of itself and of the other members.
+/// A node's view of itself and of the other members.
 pub(crate) struct Membership {
     identity: RunningIdentity,
     /// Peers to which a link is up.
     links: BTreeSet<NodeId>,
-    /// See [`crate::moment`].
+    /// This process's uptime on a monotonic clock. See [`Uptime`](crate::moment::Uptime).
     running_ms: u64,
-    /// What the wall clock says, as far as the shell has told it apart from the time of events.
+    /// The wall clock, if the server reports it separately from the time of events.
     wall: Option<Millis>,
-    time: OwnTime,
-    patience: Patience,
-    arrival: Arrival,
-    /// What this node says of itself; its life only as far as it is durable.
+    time: LocalTime,
+    timeout: Thresholds,
+    join_state: JoinState,
+    /// This node's own entry. Its boot info contains only what is durable.
     own: Entry,
     beat: u64,
     /// All other members.
     peers: BTreeMap<NodeId, Peer>,
-    /// Processes that have proven themselves, and are no members here.
-    strangers: BTreeMap<NodeId, members::Stranger>,
-    /// The document names this node.
+    /// Authenticated peers that are not members according to this node's metadata.
+    peer: BTreeMap<NodeId, members::NonMember>,
+    /// Whether the metadata names this node.
     is_member: bool,
-    /// Of members that have left.
+    /// The actors of members that have left.
     departed_actors: Vec<ActorId>,
-    /// Whose disk may not come back, and which one, as the members have agreed.
+    /// The disks that the members have agreed may not return, by member.
     lost: BTreeMap<NodeId, DiskId>,
     /// Some keyspace has one copy of each key, so this node's directory holds keys that no other does.
     has_single_copies: bool,
-    /// Of all members, as they say.
+    /// The former actors that any member has announced.
     dead_actors: BTreeSet<ActorId>,
-    /// How often this node has learned of more of them since its boot.
+    /// How often this node has learned of new dead actors since it booted.
     deaths: u64,
-    /// When the own heart beats next.
+    /// When this node's next heartbeat is due.
     due: Millis,
-    /// Something that must outlive a boot is not kept yet.
-    unkept: bool,
+    /// Whether the member records have changes that must be written.
+    records_dirty: bool,
     records: records::Records,
-    down_kept_ms: u64,
+    downtime_stored_ms: u64,
     ticked_ms: u64,
-    /// A state was stored since the last tick.
+    /// Whether a key's state was stored since the last tick.
     stored: bool,
     clocks: clocks::Clocks,
-    /// Issues stamps.
+    /// Issues hybrid logical timestamps.
     clock: Clock,
     stamp_bound: StampBound,
-    /// The bug of a simulation: questions are answered without a turn.
-    planted: Option<Mutant>,
+    /// The enabled mutant, for queries that run without a `StepContext`.
+    mutant: Option<Mutant>,
     tasks: Tasks<Task>,
-    asks: Vec<Ask>,
+    actions: Vec<Action>,
     pub(crate) drain: drain::Drain,
     pub(crate) counters: MemberCounts,
 }
@@ -142,54 +142,55 @@ pub(crate) struct Membership {
 #[derive(Default)]
 struct Peer {
     entry: Option<Entry>,
-    /// It has not come yet, and counts in no majority.
+    /// Whether the member is invited and has not joined yet. It then counts in no majority.
     is_invited: bool,
-    /// No change has added it yet.
+    /// Whether the member has yet to be added by a membership change.
     is_candidate: bool,
-    /// The session of it that is on this node's disk.
-    kept_session: Option<u64>,
-    /// The same, being written.
-    keeping: Option<u64>,
-    /// Its own time.
-    time: Option<Told>,
-    /// Its wall clock.
-    clock: Option<clocks::HeardClock>,
-    /// The highest stamp of any register that it has stored, in milliseconds.
+    /// The member's boot id that is stored on this node's disk.
+    stored_boot_id: Option<u64>,
+    /// The member's boot id that is being written.
+    storing_boot_id: Option<u64>,
+    /// The estimate of the member's uptime.
+    time: Option<UptimeEstimate>,
+    /// The estimate of the member's wall clock.
+    clock: Option<clocks::ClockEstimate>,
+    /// The highest timestamp of any register that the member has stored, in milliseconds.
     stamped_ms: u64,
-    /// Its latest heartbeat in the session of its entry.
+    /// The latest heartbeat of the boot in `entry`.
     beat: u64,
     detector: Detector,
-    /// As it was last told.
-    told: Option<MemberState>,
-    /// How long this node has seen it down.
+    /// The state that was last reported in a notice.
+    reported_state: Option<MemberState>,
+    /// How long this node has seen the member down.
     down_ms: u64,
-    /// It came with another disk than before: for so long yet something may be missing there.
+    /// If the member has a new disk, how much longer that may still lack data.
     unfilled_ms: u64,
-    /// On the present link it has said that its directory is examined and needs no rebuild (see `last_copies`).
+    /// Whether the member has announced on the current link that its disk is verified and needs no rebuild
+    /// (see `last_copies`).
     is_intact: bool,
-    /// It has come back with an empty directory, and has not said since that it is intact.
+    /// Whether the member returned with an empty directory and has not announced since that it is intact.
     began_empty: bool,
-    /// The boot that speaks on the present link, once it was judged here (R16).
-    speaks: Option<u64>,
-    /// The boot at the other end of the present link, judged or not.
-    linked: Option<u64>,
-    /// The boot that was let in, and is linked next.
-    let_in: Option<u64>,
-    /// The newest that it speaks, as it said when it was let in.
+    /// The boot id on the current link, once this node has verified it (R16).
+    verified_boot_id: Option<u64>,
+    /// The boot id at the other end of the current link, verified or not.
+    linked_boot_id: Option<u64>,
+    /// The boot id that passed the handshake, and whose link comes up next.
+    admitted_boot_id: Option<u64>,
+    /// The newest protocol that the member announced in its handshake.
     protocol: Protocol,
-    /// When its link last came up or went down, in own time.
+    /// When the link last came up or went down, in local time.
     link_changed_ms: u64,
-    /// Who had this name before the present process came, which may be a second one (see `rivals`).
+    /// The process that had this name before the current one, which may be a duplicate (see `rivals`).
     displaced: Option<rivals::Displaced>,
-    /// The session of one that was found to be a second one.
-    second: Option<u64>,
-    /// Sessions that were found to be of an old disk.
-    old_session: Option<u64>,
-    /// When the catalog was last sent to it, and in answer to which digest.
+    /// The boot id of a process that was found to be a duplicate.
+    duplicate_boot_id: Option<u64>,
+    /// The last boot id that was found to come from an outdated disk.
+    outdated_boot_id: Option<u64>,
+    /// When the member was last sent this node's metadata head, and the XOR of both digests at that time.
     pushed: Option<(u64, CatalogDigest)>,
 }
 
-/// Counts since the start.
+/// Counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct MemberCounts {
     pub(crate) rounds: u64,
@@ -197,20 +198,20 @@ pub(crate) struct MemberCounts {
     pub(crate) downs: u64,
     pub(crate) old_disks: u64,
     pub(crate) refused_joining: u64,
-    pub(crate) unjudged: u64,
+    pub(crate) unverified: u64,
     pub(crate) names_in_use: u64,
 }
 
 impl Membership {
-    pub(crate) fn new(config: &Config, identity: crate::boot::Identity, session: u64) -> Membership {
+    pub(crate) fn new(config: &Config, identity: crate::boot::Identity, boot_id: u64) -> Membership {
         let address = match config.address.len() <= ADDRESS_BYTES_MAX {
             true => config.address.clone(),
             false => String::new(),
         };
-        let life = Life {
+        let boot_info = BootInfo {
             disk: identity.disk,
             boots: identity.boots,
-            session,
+            boot_id,
             tick: identity.tick,
             actor: identity.incarnation.actor,
             former_actors: identity.former_actors.clone(),
@@ -220,17 +221,17 @@ impl Membership {
         let catalog = CatalogDigest([0; 16]);
         let others = config.members.iter().map(|member| member.ring.id).filter(|id| *id != config.node);
         let mut membership = Membership {
-            time: OwnTime::default(),
-            patience: Patience {
+            time: LocalTime::default(),
+            timeout: Thresholds {
                 period_ms: config.gossip_period_ms,
                 phi_suspect: config.phi_suspect,
                 phi_down: config.phi_down,
             },
-            arrival: Arrival::booted(identity.tick),
-            own: Entry { node: config.node, revision: 1, life, catalog, ready: Vec::new() },
+            join_state: JoinState::booted(identity.tick),
+            own: Entry { node: config.node, revision: 1, boot_info, catalog, ready: Vec::new() },
             beat: 1,
             peers: others.map(|id| (id, Peer::default())).collect(),
-            strangers: BTreeMap::new(),
+            peer: BTreeMap::new(),
             is_member: true,
             departed_actors: Vec::new(),
             lost: BTreeMap::new(),
@@ -238,9 +239,9 @@ impl Membership {
             dead_actors: BTreeSet::new(),
             deaths: 0,
             due: Millis(0),
-            unkept: false,
+            records_dirty: false,
             records: records::Records::default(),
-            down_kept_ms: 0,
+            downtime_stored_ms: 0,
             ticked_ms: 0,
             stored: false,
             clocks: clocks::Clocks::default(),
@@ -251,105 +252,106 @@ impl Membership {
             running_ms: 0,
             wall: None,
             clock: Clock::default(),
-            planted: config.planted(),
+            mutant: config.active_mutant(),
             tasks: Tasks::default(),
-            asks: Vec::new(),
+            actions: Vec::new(),
             drain: drain::Drain::default(),
         };
         membership.index_dead_actors();
         membership
     }
 
-    /// Begins with what was known of the members before this boot, which is on the disk. `ready`: the plugins that are compiled.
-    pub(crate) fn start(&mut self, turn: &mut Turn, document: &Document, ready: Vec<PluginHash>) {
-        self.look_at_clock(turn);
-        self.follow(turn, document);
-        (self.own.catalog, self.own.ready) = (document.head.digest, ready);
-        let first = 1 + turn.random() % turn.config.gossip_period_ms.max(1);
-        self.beat_at(turn, turn.now.after(first));
-        self.read_members(turn);
+    /// Starts gossip, and reads the stored member records. `ready` lists the compiled plugins.
+    pub(crate) fn start(&mut self, ctx: &mut StepContext, metadata: &Metadata, ready: Vec<PluginHash>) {
+        self.observe_clock(ctx);
+        self.follow(ctx, metadata);
+        (self.own.catalog, self.own.ready) = (metadata.head.digest, ready);
+        let first = 1 + ctx.random() % ctx.config.gossip_period_ms.max(1);
+        self.schedule_heartbeat(ctx, ctx.now.after(first));
+        self.read_members(ctx);
     }
 
-    /// What was asked of other rooms since the last call.
-    pub(crate) fn asks(&mut self) -> Vec<Ask> {
-        std::mem::take(&mut self.asks)
+    /// Returns the actions that have accumulated since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
-    /// Storage has read a page for this room.
-    pub(crate) fn scanned(
+    /// Handles a completed storage scan.
+    pub(crate) fn on_scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         if let Some(Task::Members(found)) = self.tasks.remove(ticket) {
-            self.records_scanned(turn, found, result);
+            self.records_scanned(ctx, found, result);
         }
     }
 
-    /// A write of this room is done, or has failed.
-    pub(crate) fn written(&mut self, turn: &mut Turn, ticket: Ticket, is_ok: bool) {
+    /// Handles a storage write that completed or failed.
+    pub(crate) fn on_written(&mut self, ctx: &mut StepContext, ticket: Ticket, is_ok: bool) {
         match self.tasks.remove(ticket) {
-            Some(Task::Identity) => self.identity_written(turn, is_ok),
-            Some(Task::Kept { batch, boots }) => {
+            Some(Task::Identity) => self.identity_written(ctx, is_ok),
+            Some(Task::StoreMembers { batch, boots }) => {
                 self.records_written(batch, is_ok);
-                self.boots_kept(turn, boots, is_ok);
+                self.on_boots_stored(ctx, boots, is_ok);
             }
             Some(Task::Members(_)) | None => {}
         }
     }
 
-    /// A state has reached the disk: an image of it from before now is an older one.
+    /// Notes that a key's state was stored, so that a tick will mark earlier images of the disk as outdated.
     pub(crate) fn state_stored(&mut self) {
         self.stored = true;
     }
 
-    /// The link to a peer came up or went down: whoever speaks next is to be judged anew.
-    pub(crate) fn link_changed(&mut self, turn: &mut Turn, node: NodeId, up: bool) {
-        let lived_ms = self.time.lived_ms();
+    /// Handles a link that came up or went down. The peer must then be verified again.
+    pub(crate) fn link_changed(&mut self, ctx: &mut StepContext, node: NodeId, up: bool) {
+        let local_ms = self.time.local_ms();
         let Some(peer) = self.peers.get_mut(&node) else {
-            self.strangers.entry(node).or_default().is_linked = up;
-            return self.strangers.retain(|other, _| up || *other != node);
+            self.peer.entry(node).or_default().is_linked = up;
+            return self.peer.retain(|other, _| up || *other != node);
         };
-        (peer.speaks, peer.is_intact, peer.link_changed_ms) = (None, false, lived_ms);
-        peer.linked = if up { peer.let_in.take() } else { None };
-        self.arrival.words.known_no_more(node);
+        (peer.verified_boot_id, peer.is_intact, peer.link_changed_ms) = (None, false, local_ms);
+        peer.linked_boot_id = if up { peer.admitted_boot_id.take() } else { None };
+        self.join_state.disk_reports.clear_known(node);
         if up {
             self.links.insert(node);
-            self.gossip_with(turn, node);
-            self.asks.push(Ask::Reachable(node));
+            self.gossip_with(ctx, node);
+            self.actions.push(Action::Reachable(node));
         } else {
             self.links.remove(&node);
         }
-        self.state_may_differ(turn, node);
+        self.report_state_change(ctx, node);
     }
 
-    /// Whether to behave as this bug does. Always false outside of simulations.
+    /// Returns whether this mutant is enabled. Always false outside of simulations.
     fn mutant(&self, mutant: Mutant) -> bool {
-        cfg!(feature = "mutants") && self.planted == Some(mutant)
+        cfg!(feature = "mutants") && self.mutant == Some(mutant)
     }
 
-    /// How many members, this one included, are more than half of all.
+    /// Returns the size of a majority of all members, including this one.
     fn majority(&self) -> usize {
         self.present().count().div_ceil(2) + 1
     }
 
-    /// The other members, without those that were invited and have not come.
+    /// Returns the other members, except invited ones that have not joined.
     fn present(&self) -> impl Iterator<Item = &Peer> {
         self.peers.values().filter(|peer| !peer.is_invited)
     }
 
-    /// Whether no other member can be expected to be there.
+    /// Returns whether no other member can be expected to be up.
     fn is_alone(&self) -> bool {
         self.peers.values().all(|peer| peer.is_candidate)
     }
 
-    /// How many others must say something of this node before it obeys: a majority, or all that there are.
-    pub(super) fn words_needed(&self) -> usize {
+    /// Returns how many other members must agree on a claim about this node before it acts: a majority of the
+    /// cluster, or all others if there are fewer.
+    pub(super) fn reports_needed(&self) -> usize {
         self.majority().min(self.present().count()).max(1)
     }
 
-    /// Whether this node hears so many members that all others are fewer.
+    /// Returns whether this node and the members that it hears from form a majority.
     fn hears_majority(&self) -> bool {
         let is_heard = |peer: &&Peer| {
             peer.detector.last_heard_ms().is_some() && peer.detector.state() != MemberState::Down
@@ -357,7 +359,7 @@ impl Membership {
         self.present().filter(is_heard).count() + 1 >= self.majority()
     }
 
-    /// What a member last said of itself.
+    /// Returns a member's latest entry.
     fn entry(&self, node: NodeId) -> Option<&Entry> {
         if node == self.own.node { Some(&self.own) } else { self.peers.get(&node)?.entry.as_ref() }
     }
@@ -365,11 +367,11 @@ impl Membership {
     fn index_dead_actors(&mut self) {
         let entries = || self.peers.values().filter_map(|peer| peer.entry.as_ref()).chain([&self.own]);
         let mut dead: BTreeSet<ActorId> =
-            entries().flat_map(|entry| entry.life.former_actors.iter().copied()).collect();
+            entries().flat_map(|entry| entry.boot_info.former_actors.iter().copied()).collect();
         dead.extend(&self.departed_actors);
-        // Whatever anybody says: who issues dots is alive.
+        // A member's current actor is alive, whatever any list says.
         entries().for_each(|entry| {
-            dead.remove(&entry.life.actor);
+            dead.remove(&entry.boot_info.actor);
         });
         self.deaths += u64::from(!dead.is_subset(&self.dead_actors));
         self.dead_actors = dead;
@@ -377,10 +379,10 @@ impl Membership {
 }
 
 #[cfg(test)]
-mod door_test;
+mod component_test;
 #[cfg(test)]
 mod last_copies_test;
 #[cfg(test)]
 mod membership_test;
 #[cfg(test)]
-mod who_speaks_test;
+mod verification_test;

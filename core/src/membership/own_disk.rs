@@ -1,180 +1,186 @@
-//! What the others make of this node's disk: it is given up at the word of a majority, and of no fewer (R16).
+//! Decides from the members' reports whether this node's disk is outdated. Only a majority can have it given
+//! up (R16).
 //!
 //! ```text
-//!   the members have agreed that this disk is lost: it was away for too long ─▶ RejoinEmpty
+//!   the members have agreed that this disk is lost, because it was offline for too long ─▶ RejoinEmpty
 //!
-//!   a member says   old         there was a later boot of this disk, or a disk that came after it
-//!                   known       this very process is this node
+//!   a member reports   old     it knows a later boot of this disk, or a disk that succeeded it
+//!                      known   it recognizes this very process as this node
 //!
-//!   most say old ─▶ RejoinEmpty
-//!   so many say known that the rest cannot be most ─▶ this process goes on, above what the rest knows, which takes it in again
+//!   a majority reports old ─▶ RejoinEmpty
+//!   so many report known that no majority is left ─▶ this process supersedes what the rest knows, and they accept it again
 //! ```
 //!
-//! Where links break while a second process has this node's name, a few members take that one's disk for the newer one: the disk of
-//! the first is whole. What the second acknowledged may be missing on it, so it is refilled, and does not vote meanwhile (R17). A
-//! disk that is really older than what left it is found to be so by most: they hear of each boot, and keep it. While neither is
-//! decided, a node that has just booted does not serve. In: lives of this node that members hold, their digests. Out: the end
-//! of this disk, or an identity above the other one. Absent: who is heard under a name (`rivals`).
+//! If links break while a second process has this node's name, a few members may take that process's disk for
+//! the newer one, although the first disk is sound. It may lack what the second acknowledged, so it is
+//! rebuilt and does not count for reads meanwhile (R17). A disk that really was rolled back is recognized by
+//! a majority, because members learn of each boot and store it. Until the question is decided, a node that
+//! has just booted does not serve.
 
 use super::Membership;
+use crate::boot_info::{BootInfo, Entry};
 use crate::event::{Effect, Notice};
 use crate::id::{DiskId, NodeId};
-use crate::life::{Entry, Life};
 use crate::message::gossip::Beat;
 use crate::mutant::Mutant;
 use crate::presence::RejoinReason;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a node makes of its own disk.
+/// The verdict on this node's own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Judgement {
-    /// No member has said anything against the disk.
+pub(super) enum DiskVerdict {
+    /// No member has reported the disk as outdated.
     Undisputed,
-    /// A minority calls the disk old. The disk does not vote, and a node that is joining waits.
+    /// A minority reports the disk as outdated. The disk does not vote, and a joining node waits.
     Disputed,
     /// The disk is to be set aside.
     GivenUp(RejoinReason),
 }
 
-/// What each member said last.
+/// Each member's latest report about this node's disk.
 #[derive(Default)]
-pub(super) struct Words {
-    /// With the life that it takes for the later one.
-    old: BTreeMap<NodeId, Life>,
-    /// Since the first of those said so, and on the present link.
+pub(super) struct DiskReports {
+    /// Members that report the disk as outdated, each with the boot that it considers later.
+    old: BTreeMap<NodeId, BootInfo>,
+    /// Members that have recognized this process on the current link, since the first report in `old`.
     known: BTreeSet<NodeId>,
 }
 
-impl Words {
-    /// A member that knew this process may know another by now.
-    pub(super) fn known_no_more(&mut self, from: NodeId) {
+impl DiskReports {
+    /// Withdraws a member's recognition, because it may know another process by now.
+    pub(super) fn clear_known(&mut self, from: NodeId) {
         self.known.remove(&from);
     }
 
-    /// A member has left: its word counts no more.
+    /// Discards the report of a member that has left.
     pub(super) fn forget(&mut self, from: NodeId) {
         self.old.remove(&from);
         self.known.remove(&from);
     }
 
-    /// Whether that is news.
-    fn say_old(&mut self, from: NodeId, life: &Life) -> bool {
+    /// Records that a member reports the disk as outdated. Returns whether that is new.
+    fn report_old(&mut self, from: NodeId, boot_info: &BootInfo) -> bool {
         if self.old.is_empty() {
             self.known.clear();
         }
         self.known.remove(&from);
-        self.old.insert(from, life.clone()).is_none()
+        self.old.insert(from, boot_info.clone()).is_none()
     }
 
-    fn say_known(&mut self, from: NodeId) {
+    fn report_known(&mut self, from: NodeId) {
         self.old.remove(&from);
         self.known.insert(from);
     }
 }
 
 impl Membership {
-    /// Whether a majority takes this process for this node.
-    pub(super) fn is_known_to_most(&self) -> bool {
-        self.arrival.words.known.len() >= self.words_needed()
+    /// Returns whether a majority recognizes this process as this node.
+    pub(super) fn is_known_to_majority(&self) -> bool {
+        self.join_state.disk_reports.known.len() >= self.reports_needed()
     }
 
-    /// A member holds this for the latest of this node.
-    pub(super) fn learn_of_myself(&mut self, turn: &mut Turn, from: NodeId, known: &Entry) {
-        let life = &known.life;
-        if life.session == self.session() || self.is_leaving() {
+    /// Handles the entry that a member has for this node.
+    pub(super) fn on_own_entry(&mut self, ctx: &mut StepContext, from: NodeId, known: &Entry) {
+        let boot_info = &known.boot_info;
+        if boot_info.boot_id == self.boot_id() || self.is_leaving() {
             return;
         }
-        if self.is_outdated_by(life) {
-            return self.said_to_be_old(turn, from, life);
+        if self.is_outdated_by(boot_info) {
+            return self.on_reported_old(ctx, from, boot_info);
         }
-        self.arrival.words.old.remove(&from);
+        self.join_state.disk_reports.old.remove(&from);
         let me = self.identity.now();
-        if life.disk != me.disk && (life.boots >= me.boots || !me.former_disks.contains(&life.disk)) {
-            self.succeed(turn, life);
+        if boot_info.disk != me.disk
+            && (boot_info.boots >= me.boots || !me.former_disks.contains(&boot_info.disk))
+        {
+            self.succeed(ctx, boot_info);
         }
     }
 
-    /// Whether that life came after this process, as far as its holder can know.
-    fn is_outdated_by(&self, life: &Life) -> bool {
+    /// Returns whether that boot is later than this process, as far as the reporting member can know.
+    fn is_outdated_by(&self, boot_info: &BootInfo) -> bool {
         let me = self.identity.now();
-        if life.disk == me.disk {
-            // Boots and ticks were durable here before anybody heard of them.
-            return life.boots >= me.boots || life.tick > self.arrival.booted_tick;
+        if boot_info.disk == me.disk {
+            // Boots and ticks were durable on this disk before they were announced.
+            return boot_info.boots >= me.boots || boot_info.tick > self.join_state.booted_tick;
         }
-        // Each of two may name the other as its forerunner: then the one with more boots was the last to say so.
-        let follows = me.former_disks.contains(&life.disk) && me.boots > life.boots;
-        life.former_disks.contains(&me.disk) && !follows
+        // Each of two disks may name the other as its predecessor. The one with more boots did so last.
+        let follows = me.former_disks.contains(&boot_info.disk) && me.boots > boot_info.boots;
+        boot_info.former_disks.contains(&me.disk) && !follows
     }
 
-    fn said_to_be_old(&mut self, turn: &mut Turn, from: NodeId, life: &Life) {
-        if turn.mutant(Mutant::OldDiskServes) {
+    fn on_reported_old(&mut self, ctx: &mut StepContext, from: NodeId, boot_info: &BootInfo) {
+        if ctx.mutant(Mutant::OldDiskServes) {
             return;
         }
-        let is_new = self.arrival.words.say_old(from, life);
-        if !self.is_kept() {
-            // This boot has served only because nobody could be asked.
-            self.arrival.serves_no_more();
+        let is_new = self.join_state.disk_reports.report_old(from, boot_info);
+        if !self.is_boot_stored() {
+            // This boot only served because no member could be asked.
+            self.join_state.stop_serving();
         }
-        self.weigh_words(turn);
-        let (said, needed) = (self.arrival.words.old.len(), self.words_needed());
+        self.evaluate_reports(ctx);
+        let (said, needed) = (self.join_state.disk_reports.old.len(), self.reports_needed());
         if is_new && (1..needed).contains(&said) {
-            turn.effects.push(Effect::Notice(Notice::SaidToBeOld { by: from, said, needed }));
+            ctx.effects.push(Effect::Notice(Notice::ReportedOutdated { by: from, said, needed }));
         }
     }
 
-    /// A member tells in its digest whom it takes for this node.
-    pub(super) fn hear_of_myself(&mut self, turn: &mut Turn, from: NodeId, beats: &[Beat]) {
+    /// Checks which boot of this node a member's digest names.
+    pub(super) fn on_own_heartbeat(&mut self, ctx: &mut StepContext, from: NodeId, beats: &[Beat]) {
         let own = beats.iter().find(|beat| beat.node == self.own.node);
-        match own.map(|beat| beat.session == self.session()) {
-            Some(true) => self.arrival.words.say_known(from),
-            Some(false) => self.arrival.words.known_no_more(from),
+        match own.map(|beat| beat.boot_id == self.boot_id()) {
+            Some(true) => self.join_state.disk_reports.report_known(from),
+            Some(false) => self.join_state.disk_reports.clear_known(from),
             None => return,
         }
-        self.weigh_words(turn);
+        self.evaluate_reports(ctx);
     }
 
-    /// The members may have agreed that a disk is lost: what its member says of keys counts no more.
-    pub(super) fn follow_lost(&mut self, turn: &mut Turn, lost: &BTreeMap<NodeId, DiskId>) {
+    /// Updates the disks that the members have agreed are lost. Data messages from those no longer count.
+    pub(super) fn follow_lost(&mut self, ctx: &mut StepContext, lost: &BTreeMap<NodeId, DiskId>) {
         let before = std::mem::replace(&mut self.lost, lost.clone());
         for (&node, &disk) in lost {
             if before.get(&node) != Some(&disk) && node != self.own.node && self.is_forgotten(node) {
-                turn.effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
+                ctx.effects.push(Effect::Notice(Notice::Forgotten { node, disk }));
             }
         }
     }
 
-    /// What all that the members have said of this node's disk comes to.
-    pub(super) fn judge_disk(&self) -> Judgement {
-        let by = self.arrival.words.old.len();
+    /// Returns the verdict on this node's disk from all reports.
+    pub(super) fn disk_verdict(&self) -> DiskVerdict {
+        let by = self.join_state.disk_reports.old.len();
         let is_lost = self.lost.get(&self.own.node) == Some(&self.identity.now().disk);
-        if let Some(outdated) = &self.arrival.outdated {
-            Judgement::GivenUp(outdated.reason)
+        if let Some(outdated) = &self.join_state.outdated {
+            DiskVerdict::GivenUp(outdated.reason)
         } else if is_lost && !self.mutant(Mutant::LostNodeVotes) {
-            Judgement::GivenUp(RejoinReason::Forgotten)
+            DiskVerdict::GivenUp(RejoinReason::Forgotten)
         } else if by == 0 {
-            Judgement::Undisputed
-        } else if by >= self.words_needed() || self.mutant(Mutant::MinorityOutdates) {
-            Judgement::GivenUp(RejoinReason::OldDisk)
+            DiskVerdict::Undisputed
+        } else if by >= self.reports_needed() || self.mutant(Mutant::MinorityOutdates) {
+            DiskVerdict::GivenUp(RejoinReason::OldDisk)
         } else {
-            Judgement::Disputed
+            DiskVerdict::Disputed
         }
     }
 
-    /// Something was said of this disk: is anything decided by that?
-    fn weigh_words(&mut self, turn: &mut Turn) {
-        if let Judgement::GivenUp(reason) = self.judge_disk() {
-            return self.rejoin_empty(turn, reason);
+    /// Acts on the reports, if they decide the question.
+    fn evaluate_reports(&mut self, ctx: &mut StepContext) {
+        if let DiskVerdict::GivenUp(reason) = self.disk_verdict() {
+            return self.rejoin_empty(ctx, reason);
         }
-        let (others, needed) = (self.present().count(), self.words_needed());
-        let words = &mut self.arrival.words;
-        debug_assert!(words.old.keys().all(|node| !words.known.contains(node)), "R16: a member has one word");
+        let (others, needed) = (self.present().count(), self.reports_needed());
+        let words = &mut self.join_state.disk_reports;
+        debug_assert!(
+            words.old.keys().all(|node| !words.known.contains(node)),
+            "R16: a member has only one report"
+        );
         if words.known.len() + needed > others {
-            for life in std::mem::take(&mut words.old).into_values() {
-                let arrival = &mut self.arrival;
-                arrival.booted_tick = arrival.booted_tick.max(life.tick);
-                self.outlive(turn, &life);
-                turn.effects.push(Effect::Notice(Notice::Outlived { disk: life.disk }));
+            for boot_info in std::mem::take(&mut words.old).into_values() {
+                let arrival = &mut self.join_state;
+                arrival.booted_tick = arrival.booted_tick.max(boot_info.tick);
+                self.outlive(ctx, &boot_info);
+                ctx.effects.push(Effect::Notice(Notice::Outlived { disk: boot_info.disk }));
             }
         }
     }

@@ -1,117 +1,115 @@
-//! What this node does once in each period of gossip, in three steps. The keyspaces have their turn between the steps.
+//! The work of each gossip period, in three steps. `MetadataService` runs between them.
 //!
-//! ```text
-//!   begin_period       the own heart beats; members are found suspect or down
-//!   look_after_itself  the own clock is judged; what storage has refused is asked again
-//!   end_period         gossip goes out; a tick is taken; what is known of the members is kept
-//! ```
-//!
-//! In: time. Out: states of members, gossip, writes. Absent: when a member is late (`detector`).
+//! 1. `begin_period` advances this node's heartbeat, and marks members as suspect or down.
+//! 2. `check_self` checks the clock for skew, and retries failed storage operations.
+//! 3. `end_period` gossips, raises the tick, and stores the member records.
 
-use super::{Ask, MemberState, Membership, Peer};
+use super::{Action, MemberState, Membership, Peer};
 use crate::event::{Durability, Effect, Notice};
 use crate::id::{Millis, NodeId, PluginHash};
 use crate::mutant::Mutant;
-use crate::turn::{Owner, Timer, Turn};
+use crate::step::{Component, StepContext, Timer};
 
-/// A tick is taken after so long if anything was written meanwhile.
+/// The interval at which the tick is raised, if anything was written meanwhile.
 const TICK_MS: u64 = 10_000;
-/// How often the time that members have been down is kept.
-const DOWN_KEPT_MS: u64 = 60_000;
+/// How often the members' downtime is stored.
+const STORE_DOWNTIME_MS: u64 = 60_000;
 
 impl Membership {
-    pub(super) fn beat_at(&mut self, turn: &mut Turn, at: Millis) {
-        turn.clear_timer(self.due, Timer::Gossip);
+    pub(super) fn schedule_heartbeat(&mut self, ctx: &mut StepContext, at: Millis) {
+        ctx.clear_timer(self.due, Timer::Gossip);
         self.due = at;
-        turn.set_timer(at, Timer::Gossip);
+        ctx.set_timer(at, Timer::Gossip);
     }
 
-    /// With each event: own time goes on. A clock that was put back must not stop the heart.
-    pub(crate) fn look_at_clock(&mut self, turn: &mut Turn) {
-        let period = turn.config.gossip_period_ms;
-        if turn.mutant(Mutant::FlapsOnOwnPause) {
-            return self.time.trust_clock(turn.now);
+    /// Advances local time; called for each event. If the clock was set back, it reschedules the heartbeat.
+    pub(crate) fn observe_clock(&mut self, ctx: &mut StepContext) {
+        let period = ctx.config.gossip_period_ms;
+        if ctx.mutant(Mutant::FlapsOnOwnPause) {
+            return self.time.trust_clock(ctx.now);
         }
-        if self.time.look(turn.now, period) && self.due > turn.now.after(period) {
-            self.beat_at(turn, turn.now.after(period));
+        if self.time.observe(ctx.now, period) && self.due > ctx.now.after(period) {
+            self.schedule_heartbeat(ctx, ctx.now.after(period));
         }
     }
 
-    /// The own heart beats. Says whether this node hears so many members that it may have an absent one forgotten (R16).
-    pub(crate) fn begin_period(&mut self, turn: &mut Turn) -> bool {
-        self.beat_at(turn, turn.now.after(turn.config.gossip_period_ms));
-        self.time.period_is_over();
+    /// Runs the first step of a period. Returns whether this node hears from enough members to propose
+    /// forgetting an absent one (R16).
+    pub(crate) fn begin_period(&mut self, ctx: &mut StepContext) -> bool {
+        self.schedule_heartbeat(ctx, ctx.now.after(ctx.config.gossip_period_ms));
+        self.time.end_period();
         self.beat += 1;
-        self.look_at_members(turn)
+        self.poll_detectors(ctx)
     }
 
-    /// The second step of a period.
-    pub(crate) fn look_after_itself(&mut self, turn: &mut Turn) {
-        self.judge_clocks(turn);
-        self.read_members_again(turn);
-        self.store_identity_again(turn);
-        if self.patience_is_over(turn.config.join_patience_ms) {
-            self.leave_unvouched_actor(turn);
+    /// Runs the second step of a period.
+    pub(crate) fn check_self(&mut self, ctx: &mut StepContext) {
+        self.check_clock_skew(ctx);
+        self.read_members_again(ctx);
+        self.retry_identity_write(ctx);
+        if self.has_timed_out(ctx.config.join_timeout_ms) {
+            self.replace_unvouched_actor(ctx);
         }
     }
 
-    /// The last step of a period. `ready`: the plugins that this node holds, compiled.
-    pub(crate) fn end_period(&mut self, turn: &mut Turn, ready: Vec<PluginHash>) {
-        self.try_to_join(turn);
-        // Plugins that became ready since the last period, while others were still on their way.
-        self.own_catalog_changed(turn, self.own.catalog, ready);
-        self.gossip_with_some(turn);
+    /// Runs the last step of a period. `ready` lists the plugins that are compiled on this node.
+    pub(crate) fn end_period(&mut self, ctx: &mut StepContext, ready: Vec<PluginHash>) {
+        self.try_to_join(ctx);
+        // Announce plugins that became ready while others were still loading.
+        self.announce_catalog(ctx, self.own.catalog, ready);
+        self.gossip_with_some(ctx);
         if self.stored
-            && self.time.lived_ms() - self.ticked_ms >= TICK_MS
-            && !self.arrival.is_joining()
-            && self.is_kept()
+            && self.time.local_ms() - self.ticked_ms >= TICK_MS
+            && !self.join_state.is_joining()
+            && self.is_boot_stored()
         {
             self.stored = false;
-            self.ticked_ms = self.time.lived_ms();
-            self.bump_tick(turn);
+            self.ticked_ms = self.time.local_ms();
+            self.bump_tick(ctx);
         }
-        if self.unkept && self.arrival.has_read() {
-            self.unkept = false;
-            let ticket = turn.ticket(Owner::Membership);
-            self.write_records(turn, ticket, Vec::new(), Durability::Interval);
+        if self.records_dirty && self.join_state.has_read_records() {
+            self.records_dirty = false;
+            let ticket = ctx.ticket(Component::Membership);
+            self.write_records(ctx, ticket, Vec::new(), Durability::Interval);
         }
     }
 
-    fn look_at_members(&mut self, turn: &mut Turn) -> bool {
-        let (lived_ms, multiplier) = (self.time.lived_ms(), self.time.multiplier());
-        let patience = self.patience;
+    fn poll_detectors(&mut self, ctx: &mut StepContext) -> bool {
+        let (local_ms, multiplier) = (self.time.local_ms(), self.time.multiplier());
+        let timeout = self.timeout;
         let nodes: Vec<NodeId> = self.peers.keys().copied().collect();
-        // One that is alone has lost the others, and they have not lost each other: it does not count their absence (R16).
-        let may_forget = self.hears_majority() || turn.mutant(Mutant::MinorityForgets);
+        // An isolated node must not count the others' downtime, because they may still reach each other
+        // (R16).
+        let may_forget = self.hears_majority() || ctx.mutant(Mutant::MinorityForgets);
         for node in nodes {
             let Some(peer) = self.peers.get_mut(&node) else { continue };
-            let went_down = peer.detector.look(lived_ms, &patience, multiplier);
+            let went_down = peer.detector.poll(local_ms, &timeout, multiplier);
             self.counters.downs += u64::from(went_down);
             if peer.detector.state() == MemberState::Down && may_forget {
-                peer.down_ms += patience.period_ms;
+                peer.down_ms += timeout.period_ms;
             }
-            peer.unfilled_ms = peer.unfilled_ms.saturating_sub(patience.period_ms);
-            self.state_may_differ(turn, node);
+            peer.unfilled_ms = peer.unfilled_ms.saturating_sub(timeout.period_ms);
+            self.report_state_change(ctx, node);
         }
-        if lived_ms - self.down_kept_ms >= DOWN_KEPT_MS {
-            self.down_kept_ms = lived_ms;
+        if local_ms - self.downtime_stored_ms >= STORE_DOWNTIME_MS {
+            self.downtime_stored_ms = local_ms;
             let counts = |peer: &Peer| peer.down_ms > 0 || peer.unfilled_ms > 0;
-            self.unkept |= self.peers.values().any(counts);
+            self.records_dirty |= self.peers.values().any(counts);
         }
         may_forget
     }
 
-    /// Says so if a member's state is another than was last told.
-    pub(super) fn state_may_differ(&mut self, turn: &mut Turn, node: NodeId) {
+    /// Emits a notice if a member's state has changed since the last one.
+    pub(super) fn report_state_change(&mut self, ctx: &mut StepContext, node: NodeId) {
         let state = self.state_of(node);
         let Some(peer) = self.peers.get_mut(&node) else { return };
-        let before = peer.told.replace(state);
+        let before = peer.reported_state.replace(state);
         if before == Some(state) {
             return;
         }
-        turn.effects.push(Effect::Notice(Notice::Member { node, state }));
+        ctx.effects.push(Effect::Notice(Notice::Member { node, state }));
         if before == Some(MemberState::Down) && self.is_reachable(node) {
-            self.asks.push(Ask::Reachable(node));
+            self.actions.push(Action::Reachable(node));
         }
     }
 }

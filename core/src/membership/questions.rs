@@ -1,18 +1,17 @@
-//! What other rooms ask about the members. No question changes anything.
-//!
-//! In: a member, or an actor. Out: what this node knows at this moment. Absent: how the node came to know (`exchange`, `period`);
-//! questions about time (`deadlines`, `clocks`).
+//! Read-only queries about the members, for other components. Queries about time are in `deadlines` and
+//! `clocks`.
 
-use super::{Life, MemberState, Membership};
+use super::{BootInfo, MemberState, Membership};
 use crate::catalog::{CatalogDigest, Protocol};
 use crate::config::Config;
 use crate::id::{ActorId, DiskId, NodeId, PluginHash};
 
-/// A member is silent after so many periods without a heartbeat. With one period until the steward looks, that is within E33's 3 s.
+/// A member counts as silent after this many periods without a heartbeat. With one more period until the
+/// rebalancer checks, writes in Join wait for it at most about 3 s.
 const SILENT_PERIODS: u64 = 10;
 
 impl Membership {
-    /// What this node takes a member to be.
+    /// Returns a member's state, as this node sees it.
     pub(crate) fn state_of(&self, node: NodeId) -> MemberState {
         if node == self.own.node {
             return MemberState::Up;
@@ -24,101 +23,106 @@ impl Membership {
         }
     }
 
-    /// Whether messages of keys to `node` have a chance now; none has while this node does not serve.
+    /// Returns whether data messages can reach `node`. No other node is reachable while this one does not
+    /// serve.
     pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
         let is_heard =
             || self.peers.get(&node).is_some_and(|peer| peer.detector.state() != MemberState::Down);
         node == self.own.node || (self.is_serving() && self.is_linked(node) && is_heard())
     }
 
-    /// Which boot of this node this is.
-    pub(crate) fn session(&self) -> u64 {
-        self.own.life.session
+    /// Returns this node's boot id.
+    pub(crate) fn boot_id(&self) -> u64 {
+        self.own.boot_info.boot_id
     }
 
-    /// Whether a link to `node` is up.
+    /// Returns whether a link to `node` is up.
     pub(crate) fn is_linked(&self, node: NodeId) -> bool {
         self.links.contains(&node)
     }
 
-    /// Peers to which a link is up.
+    /// Returns the members to which a link is up.
     pub(crate) fn linked(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.links.iter().copied()
     }
 
-    /// Whether what a peer says of keys counts: the process at the other end of the link was judged here, speaks for the disk
-    /// that this node knows as the member's, and was not forgotten (R16).
-    pub(crate) fn may_speak_of_keys(&self, node: NodeId) -> bool {
+    /// Returns whether a peer's data messages count: the process on the link was verified, runs on the disk
+    /// that this node knows for the member, and was not forgotten (R16).
+    pub(crate) fn may_send_data(&self, node: NodeId) -> bool {
         let Some(peer) = self.peers.get(&node) else { return false };
         let Some(entry) = &peer.entry else { return false };
-        peer.speaks == Some(entry.life.session) && self.lost.get(&node) != Some(&entry.life.disk)
+        peer.verified_boot_id == Some(entry.boot_info.boot_id)
+            && self.lost.get(&node) != Some(&entry.boot_info.disk)
     }
 
-    /// The newest protocol of a peer, as it said when its link came up.
+    /// Returns the newest protocol that a peer announced in its handshake.
     pub(crate) fn protocol_of(&self, node: NodeId) -> Protocol {
         self.peers.get(&node).map_or(Protocol::OLDEST, |peer| peer.protocol)
     }
 
-    /// What a member last said of itself; of this node, what is durable.
-    pub(crate) fn life_of(&self, node: NodeId) -> Option<&Life> {
-        self.entry(node).map(|entry| &entry.life)
+    /// Returns a member's latest boot info. For this node, it is the durable one.
+    pub(crate) fn boot_info_of(&self, node: NodeId) -> Option<&BootInfo> {
+        self.entry(node).map(|entry| &entry.boot_info)
     }
 
-    /// Whether an actor will never issue a dot again.
+    /// Returns whether an actor will never issue a dot again.
     pub(crate) fn is_dead_actor(&self, actor: ActorId) -> bool {
         self.dead_actors.contains(&actor)
     }
 
-    /// Grows whenever this node learns of actors that will never issue a dot again.
+    /// Returns a counter that grows whenever this node learns of new dead actors.
     pub(crate) fn deaths(&self) -> u64 {
         self.deaths
     }
 
-    /// Whether a member was away for so long that what it has on its disk may not come back.
+    /// Returns whether a member's last known disk has been given up, and may not return.
     pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {
         self.lost
             .get(&node)
-            .is_some_and(|lost| self.entry(node).is_some_and(|entry| entry.life.disk == *lost))
+            .is_some_and(|lost| self.entry(node).is_some_and(|entry| entry.boot_info.disk == *lost))
     }
 
-    /// Whether a member has come with another disk since it lost one.
+    /// Returns whether a member has a different disk than the lost one.
     pub(crate) fn has_replaced(&self, node: NodeId, lost: DiskId) -> bool {
-        self.entry(node).is_some_and(|entry| entry.life.disk != lost)
+        self.entry(node).is_some_and(|entry| entry.boot_info.disk != lost)
     }
 
-    /// Whether a member is not there, as far as this node hears; itself always is.
+    /// Returns whether the failure detector considers a member down. This node never is.
     pub(crate) fn is_down(&self, node: NodeId) -> bool {
         self.peers.get(&node).is_some_and(|peer| peer.detector.state() == MemberState::Down)
     }
 
-    /// Whether a member is down, or has been silent for so long that a change of members should wait for it no longer.
+    /// Returns whether a member is down, or has been silent for so long that a membership change should no
+    /// longer wait for it.
     pub(crate) fn is_silent(&self, config: &Config, node: NodeId) -> bool {
-        let silence_ms = self.peers.get(&node).map(|peer| peer.detector.silence_ms(self.time.lived_ms()));
+        let silence_ms = self.peers.get(&node).map(|peer| peer.detector.silence_ms(self.time.local_ms()));
         self.is_down(node) || silence_ms > Some(SILENT_PERIODS * config.gossip_period_ms)
     }
 
-    /// Members that were away for so long, with the disks that they had.
+    /// Returns the members that have been down for at least `window_ms`, with their last disks.
     pub(crate) fn away_for(&self, window_ms: u64) -> impl Iterator<Item = (NodeId, DiskId)> {
         let away = self.peers.iter().filter(move |(_, peer)| peer.down_ms >= window_ms);
-        away.filter_map(|(node, peer)| Some((*node, peer.entry.as_ref()?.life.disk)))
+        away.filter_map(|(node, peer)| Some((*node, peer.entry.as_ref()?.boot_info.disk)))
     }
 
-    /// Whether another member came with a new disk not long ago: what that is to hold may still be elsewhere alone.
-    pub(crate) fn has_new_disk_beside(&self, node: NodeId) -> bool {
+    /// Returns whether a member other than `node` recently got a new disk, whose data may still exist only
+    /// elsewhere.
+    pub(crate) fn other_member_has_new_disk(&self, node: NodeId) -> bool {
         self.peers.iter().any(|(other, peer)| *other != node && peer.unfilled_ms > 0)
     }
 
-    /// Of the members that are there, one asks for what all of them want.
-    pub(crate) fn comes_first(&self) -> bool {
+    /// Returns whether this node has the lowest id among the members that are not down. That member proposes
+    /// the changes that any of them could.
+    pub(crate) fn is_first_live_member(&self) -> bool {
         self.peers.range(..self.own.node).all(|(node, _)| self.is_down(*node))
     }
 
-    /// What a member's catalog came to when it last said so.
+    /// Returns the metadata digest that a member last announced.
     pub(crate) fn catalog_of(&self, node: NodeId) -> Option<CatalogDigest> {
         self.entry(node).map(|entry| entry.catalog)
     }
 
-    /// Whether a member has said that it holds a plugin, compiled.
+    /// Returns whether a member has announced a plugin as compiled.
     pub(crate) fn has_ready(&self, node: NodeId, plugin: PluginHash) -> bool {
         self.entry(node).is_some_and(|entry| entry.ready.contains(&plugin))
     }

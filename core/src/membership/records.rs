@@ -1,72 +1,74 @@
-//! What this node knows of the members, on its disk: a record a member, and only those that have changed are written (E68).
+//! Stores what this node knows of the members. Only records that have changed are written, so that one
+//! member's tick does not rewrite all.
 //!
-//! ```text
-//!   until the cluster is finalized   one record: all members, and the bound of stamps      the earlier release reads it
-//!   from then on                     a record for each member, and one for the bound       the one record goes in their first batch
-//! ```
+//! - Until the cluster is finalized, a single record holds all members and the timestamp bound, because older
+//!   releases read that.
+//! - Afterwards, each member and the bound have their own record. The first such batch removes the single
+//!   record.
 //!
-//! A change is found by comparing, not by being told. A record is part of every batch until storage has taken one that holds it.
-//! Storage keeps the order of writes, so all that was known is durable once any batch is synced. In: pages at the start; what became of
-//! batches. Out: batches. Absent: the bytes (`life`); when a batch is due (`period`, `entries`, the fence, the scrub).
+//! Changes are found by comparison. A changed record is included in every batch until one that contains it
+//! succeeds. Storage preserves the order of writes, so everything known so far is durable once any batch is
+//! synced.
 
 use super::{Membership, Peer, Task};
+use crate::boot_info::{MEMBERS_MAX, MemberRecord, StoredMember};
 use crate::event::{Durability, Effect, Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::{NodeId, Ticket};
-use crate::life::{KeptMember, MEMBERS_MAX, Remembered};
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
-use crate::turn::{PageSize, Turn};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Records of a page at the start.
+/// Records per page of the scan at startup.
 const PAGE_RECORDS: usize = if cfg!(test) { 4 } else { 1024 };
 const PAGE_BYTES: usize = 1 << 20;
-/// Records that are read at the start: more than a node writes.
+/// Maximum number of records that are read at startup, which is more than a node ever writes.
 const RECORDS_MAX: usize = 2 * MEMBERS_MAX;
 
-/// What the disk holds, or is to hold.
+/// The intended contents of the member records, and how much of that is written.
 #[derive(Default)]
 pub(super) struct Records {
-    /// No node will go back to a release that reads one record of all members.
-    pub(super) are_apart: bool,
-    by_key: BTreeMap<Bytes, Wanted>,
+    /// Whether each member has its own record, because no node can be rolled back to a release that needs the
+    /// single record.
+    pub(super) is_per_member: bool,
+    by_key: BTreeMap<Bytes, IntendedRecord>,
     /// The number of the last batch.
     batches: u64,
-    /// The highest number of a batch that storage has taken.
-    taken: u64,
+    /// The highest number of a batch that storage has accepted.
+    last_written: u64,
 }
 
-/// What one storage key is to hold.
-struct Wanted {
-    /// None: nothing.
+/// The intended contents of one storage key.
+struct IntendedRecord {
+    /// The record, or `None` if the key should be absent.
     body: Option<Bytes>,
-    /// The first batch that says so.
+    /// The first batch with these contents.
     since: u64,
 }
 
-/// What the pages have brought so far.
+/// The results of the startup scan so far.
 #[derive(Default)]
-pub(super) struct Found {
-    remembered: Remembered,
+pub(super) struct ScanProgress {
+    remembered: MemberRecord,
     keys: Vec<Bytes>,
 }
 
 impl Records {
-    fn want(&mut self, key: Bytes, body: Option<Bytes>) {
+    fn set(&mut self, key: Bytes, body: Option<Bytes>) {
         if self.by_key.get(&key).is_none_or(|wanted| wanted.body != body) {
-            self.by_key.insert(key, Wanted { body, since: self.batches + 1 });
+            self.by_key.insert(key, IntendedRecord { body, since: self.batches + 1 });
         }
     }
 
-    /// The disk is to hold these records and no others.
-    fn want_only(&mut self, bodies: BTreeMap<Bytes, Bytes>) {
+    /// Sets these records, and removes all others.
+    fn replace_all(&mut self, bodies: BTreeMap<Bytes, Bytes>) {
         let others: Vec<Bytes> =
             self.by_key.keys().filter(|key| !bodies.contains_key(*key)).cloned().collect();
-        others.into_iter().for_each(|key| self.want(key, None));
-        bodies.into_iter().for_each(|(key, body)| self.want(key, Some(body)));
+        others.into_iter().for_each(|key| self.set(key, None));
+        bodies.into_iter().for_each(|(key, body)| self.set(key, Some(body)));
     }
 
-    /// The writes of all that has changed after a batch.
+    /// Returns the writes for everything that changed after a batch.
     fn ops_after(&self, batch: u64) -> Vec<WriteOp> {
         let changed = self.by_key.iter().filter(|(_, wanted)| wanted.since > batch);
         changed.map(|(key, wanted)| op(key.clone(), wanted.body.clone())).collect()
@@ -81,115 +83,119 @@ fn op(key: Bytes, body: Option<Bytes>) -> WriteOp {
 }
 
 impl Membership {
-    /// Asks for the records from this storage key on.
-    pub(super) fn scan_records(&mut self, turn: &mut Turn, from: Bytes, found: Found) {
+    /// Scans the member records from this storage key on.
+    pub(super) fn scan_records(&mut self, ctx: &mut StepContext, from: Bytes, found: ScanProgress) {
         let page = PageSize::records(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(turn, Task::Members(found), (from, storage_key::members_all().1), page);
+        self.tasks.scan(ctx, Task::Members(found), (from, storage_key::members_all().1), page);
     }
 
-    /// Some records have come. A damaged record costs what it said, and no more.
+    /// Handles a page of member records. A damaged record loses only its own contents.
     pub(super) fn records_scanned(
         &mut self,
-        turn: &mut Turn,
-        mut found: Found,
+        ctx: &mut StepContext,
+        mut found: ScanProgress,
         result: Result<ScanPage, StorageFailure>,
     ) {
         let page = match result {
             Ok(page) => page,
             Err(StorageFailure::Corrupt(reason)) => {
-                turn.corrupt_record(storage_key::members(), reason);
+                ctx.corrupt_record(storage_key::members(), reason);
                 ScanPage::default()
             }
-            Err(StorageFailure::Overloaded | StorageFailure::Failed(_)) => return self.members_unread(),
+            Err(StorageFailure::Overloaded | StorageFailure::Failed(_)) => {
+                return self.on_members_read_failed();
+            }
         };
         for (from, _) in page.damaged {
-            turn.corrupt_record(from.max(storage_key::members()), "records of members cannot be read".into());
+            ctx.corrupt_record(from.max(storage_key::members()), "records of members cannot be read".into());
         }
         for (key, record) in page.entries {
-            match Remembered::decode(record.body) {
-                // The record of all members comes first. Each batch of the others removes it, so it is newer than they are.
+            match MemberRecord::decode(record.body) {
+                // The single record of all members comes first. Writing per-member records removes it, so if
+                // it exists, it is the newer one.
                 Ok(remembered) => found.remembered.fill_from(remembered),
-                Err(malformed) => turn.corrupt_record(key.clone(), malformed.to_string()),
+                Err(malformed) => ctx.corrupt_record(key.clone(), malformed.to_string()),
             }
             found.keys.push(key);
         }
         if let Some(next) = page.next.filter(|_| found.keys.len() < RECORDS_MAX) {
-            return self.scan_records(turn, next, found);
+            return self.scan_records(ctx, next, found);
         }
         // The first batch relies on nothing: damage may have hidden the record of all members, or taken a record since it was read.
-        found.keys.into_iter().chain([storage_key::members()]).for_each(|key| self.records.want(key, None));
-        self.members_read(turn, found.remembered);
+        found.keys.into_iter().chain([storage_key::members()]).for_each(|key| self.records.set(key, None));
+        self.on_members_read(ctx, found.remembered);
     }
 
-    /// Writes what has changed, under a ticket whose end [`Membership::written`] is told. `boots` are kept by that.
+    /// Writes the changed records, which also stores `boots`. The ticket's completion must be passed to
+    /// [`Membership::on_written`].
     pub(super) fn write_records(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         ticket: Ticket,
         boots: Vec<(NodeId, u64)>,
         durability: Durability,
     ) {
-        self.records.want_only(self.bodies());
-        let mut ops = self.records.ops_after(self.records.taken);
+        self.records.replace_all(self.bodies());
+        let mut ops = self.records.ops_after(self.records.last_written);
         if ops.is_empty() {
             // Earlier batches may wait for a sync.
             ops.push(WriteOp::Remove { key: storage_key::barrier() });
         }
         self.records.batches += 1;
-        self.tasks.share(ticket, Task::Kept { batch: self.records.batches, boots });
-        turn.effects.push(Effect::Write { ticket, ops, durability });
+        self.tasks.share(ticket, Task::StoreMembers { batch: self.records.batches, boots });
+        ctx.effects.push(Effect::Write { ticket, ops, durability });
     }
 
-    /// Makes all that is known of the members durable, for a room that must be sure of it.
-    pub(crate) fn keep_members(&mut self, turn: &mut Turn, ticket: Ticket) {
-        self.write_records(turn, ticket, Vec::new(), Durability::Sync);
+    /// Syncs everything that is known of the members, for a component that depends on its durability.
+    pub(crate) fn sync_members(&mut self, ctx: &mut StepContext, ticket: Ticket) {
+        self.write_records(ctx, ticket, Vec::new(), Durability::Sync);
     }
 
-    /// Storage is done with a batch. What it has refused is written again in the next period.
+    /// Handles a completed batch. A failed one is retried in the next period.
     pub(super) fn records_written(&mut self, batch: u64, is_ok: bool) {
-        self.unkept |= !is_ok;
+        self.records_dirty |= !is_ok;
         if is_ok {
-            let taken = self.records.taken.max(batch);
+            let taken = self.records.last_written.max(batch);
             self.records.by_key.retain(|_, wanted| wanted.body.is_some() || wanted.since > taken);
-            self.records.taken = taken;
+            self.records.last_written = taken;
         }
     }
 
-    /// The batch that writes all records anew, where the disk has lost some.
+    /// Returns the batch that rewrites all records, for when the disk has lost some.
     pub(crate) fn all_records(&mut self) -> Vec<WriteOp> {
-        self.records.want_only(self.bodies());
+        self.records.replace_all(self.bodies());
         self.records.ops_after(0)
     }
 
-    /// The write that keeps the bound of stamps, for the batch of a register.
+    /// Returns the write of the timestamp bound, to be included in a register's batch.
     pub(super) fn stamp_bound_op(&mut self) -> WriteOp {
         let (key, body) = self.record_with_stamp_bound();
-        self.records.want(key.clone(), Some(body.clone()));
+        self.records.set(key.clone(), Some(body.clone()));
         op(key, Some(body))
     }
 
     fn record_with_stamp_bound(&self) -> (Bytes, Bytes) {
-        let (key, members) = match self.records.are_apart {
+        let (key, members) = match self.records.is_per_member {
             true => (storage_key::stamp_bound(), BTreeMap::new()),
-            false => (storage_key::members(), self.kept_members().collect()),
+            false => (storage_key::members(), self.stored_members().collect()),
         };
-        (key, Remembered { members, stamped_ms: self.stamp_bound.until_ms }.encode())
+        (key, MemberRecord { members, stamped_ms: self.stamp_bound.until_ms }.encode())
     }
 
-    /// What the disk is to hold now, by storage key.
+    /// Returns the intended records, by storage key.
     fn bodies(&self) -> BTreeMap<Bytes, Bytes> {
         let mut bodies = BTreeMap::from([self.record_with_stamp_bound()]);
-        if self.records.are_apart {
-            let alone = |member| Remembered { members: [member].into(), stamped_ms: 0 }.encode();
-            bodies.extend(self.kept_members().map(|member| (storage_key::member(member.0), alone(member))));
+        if self.records.is_per_member {
+            let alone = |member| MemberRecord { members: [member].into(), stamped_ms: 0 }.encode();
+            bodies.extend(self.stored_members().map(|member| (storage_key::member(member.0), alone(member))));
         }
         bodies
     }
 
-    fn kept_members(&self) -> impl Iterator<Item = (NodeId, KeptMember)> {
+    fn stored_members(&self) -> impl Iterator<Item = (NodeId, StoredMember)> {
         let known = |(node, peer): (&NodeId, &Peer)| {
             let (entry, down_ms, unfilled_ms) = (peer.entry.clone()?, peer.down_ms, peer.unfilled_ms);
-            Some((*node, KeptMember { entry, down_ms, unfilled_ms }))
+            Some((*node, StoredMember { entry, down_ms, unfilled_ms }))
         };
         self.peers.iter().filter_map(known)
     }

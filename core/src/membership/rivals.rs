@@ -1,180 +1,192 @@
-//! Two processes of one name: which of them goes on.
+//! Decides which of two processes with the same node name continues.
 //!
 //! ```text
-//!   newcomer ── Digest, session 2 ──▶ member that hears session 1 ── InUse(session 1, address) ──▶ newcomer
-//!     joining: waits, and stops once that has gone on for long enough, unless a majority takes it in; its disk stays as it is
-//!     serving: a majority says so (it stood still, and another has taken its place meanwhile): serves no more, and stops soon
+//!   newcomer ── Digest, boot 2 ──▶ member that hears boot 1 ── InUse(boot 1, address) ──▶ newcomer
+//!     joining: waits, and stops after a timeout unless a majority accepts it; its disk stays untouched
+//!     serving: if a majority reports a rival (it was paused and replaced), stops serving and soon exits
 //! ```
 //!
-//! Each boot has a random session, so members tell processes of one name apart, also where a directory was copied. A process
-//! that ends closes its links: the next one is let in at once. One that is heard goes on, whoever else comes up under its name;
-//! one that was silent for as long as the detector takes is succeeded. A link that breaks looks like an end: whoever was let in meanwhile
-//! gives the name back when the first returns within that time. Nobody sets a disk aside while another process of its
-//! name is heard (R16). A member that was late to notice an end speaks of a heart that beats no more, so nobody ends but for one whose
-//! heartbeats go on. In: sessions of heartbeats, links. Out: refusals, and the end of the process that lost. Absent: which
-//! disk is older (`life`, `join`).
+//! Each boot has a random id, so members can tell such processes apart even if a directory was copied. The
+//! rules are:
+//!
+//! - A process that exits closes its links, and the next one is accepted at once.
+//! - A process that is still heard from continues, whoever else starts under its name. One that has been
+//!   silent long enough to count as down is replaced.
+//! - A broken link looks like an exit. If the first process returns before it would count as down, it gets
+//!   the name back.
+//! - No disk is set aside while another process of its name is heard from (R16).
+//! - A member that is late to notice an exit reports a heartbeat that no longer advances, so a process only
+//!   stops for a rival whose heartbeat does.
 
-use super::detector::Patience;
+use super::detector::Thresholds;
 use super::{MemberState, Membership, Peer};
+use crate::boot_info::Entry;
 use crate::catalog::Protocol;
 use crate::event::{Effect, Notice};
 use crate::id::NodeId;
-use crate::life::Entry;
 use crate::message::Message;
 use crate::message::gossip::Gossip;
 use crate::mutant::Mutant;
 use crate::presence::{Rival, StandDown};
-use crate::turn::Turn;
+use crate::step::StepContext;
 use std::collections::BTreeMap;
 
-/// How long a member's word that another process is heard counts: longer than a pause between two attempts to link …
-const WORD_MS: u64 = 5_000;
-/// … and than so many periods, so that the next word can tell of another heartbeat.
-const WORD_PERIODS: u64 = 4;
-/// A process that is joining waits so long for the other to end.
-const PATIENCE_MS: u64 = 15_000;
-/// One that was succeeded while it stood still does so; longer than members take to find that an earlier boot is gone.
-const PATIENCE_ONCE_SERVED_MS: u64 = 7_000;
-/// A heartbeat of a process whose link is down, passed on by others, proves nothing until so many periods after that.
-const PASSED_ON_PERIODS: u64 = 4;
+/// How long a member's report of a rival stays valid. It must exceed the pause between two connection
+/// attempts.
+const REPORT_VALID_MS: u64 = 5_000;
+/// A report also stays valid for at least this many periods, so that the next one can show a newer heartbeat.
+const REPORT_VALID_PERIODS: u64 = 4;
+/// How long a joining process waits for its rival to exit.
+const TIMEOUT_MS: u64 = 15_000;
+/// How long a process that was replaced while paused waits for its rival to exit. It must exceed the time
+/// that members need to notice that an earlier boot is gone.
+const TIMEOUT_ONCE_SERVED_MS: u64 = 7_000;
+/// For this many periods after a link goes down, relayed heartbeats do not prove that the process is alive.
+const RELAY_GRACE_PERIODS: u64 = 4;
 
-/// Who had a name until another process came under it.
+/// The process that had a name until another one took it.
 pub(super) struct Displaced {
     entry: Entry,
-    /// Until then it may come back, in own time: it has been silent for less than the detector takes.
+    /// The local time until which it may take the name back, because it does not count as down yet.
     until_ms: u64,
 }
 
-/// What members have said of other processes of this node's name.
+/// The members' reports of other processes with this node's name.
 #[derive(Default)]
 pub(super) struct Rivals {
-    /// By who said so.
-    words: BTreeMap<NodeId, Sighting>,
-    /// When the first of them came without a pause since.
+    /// The reports, by member.
+    reports: BTreeMap<NodeId, RivalReport>,
+    /// When the current unbroken series of reports began.
     first_ms: u64,
-    /// This process served, until a majority said so, or it was found that its disk is an old one.
+    /// Whether this process was serving until a majority reported a rival, or its disk was found to be
+    /// outdated.
     had_served: bool,
 }
 
-/// What one member has said.
-struct Sighting {
+/// One member's report of a rival.
+struct RivalReport {
     rival: Rival,
-    /// When it last said so, in own time.
+    /// When the member last reported it, in local time.
     at_ms: u64,
-    /// When it last told of a heartbeat that it had not told of before: the rival lives.
+    /// When the member last reported a newer heartbeat, which proves that the rival is alive.
     beat_ms: Option<u64>,
 }
 
 impl Rivals {
-    /// A member answers this process, as it does not while it hears another: what it said before is past.
-    pub(super) fn word_is_over(&mut self, from: NodeId) {
-        self.words.remove(&from);
+    /// Discards a member's report. A member that answers this process no longer hears from a rival.
+    pub(super) fn clear_report(&mut self, from: NodeId) {
+        self.reports.remove(&from);
     }
 
-    /// Those that count still, and of them those that tell of a heart that goes on beating.
-    fn count(&self, lived_ms: u64, word_ms: u64) -> (usize, usize) {
-        let is_recent = |at_ms: u64| lived_ms - at_ms < word_ms;
-        let words = self.words.values().filter(|word| is_recent(word.at_ms));
-        let tells_of_life = |word: &&Sighting| word.beat_ms.is_some_and(is_recent);
-        (words.clone().count(), words.filter(tells_of_life).count())
+    /// Counts the valid reports, and those of them that show an advancing heartbeat.
+    fn count(&self, local_ms: u64, report_valid_ms: u64) -> (usize, usize) {
+        let is_recent = |at_ms: u64| local_ms - at_ms < report_valid_ms;
+        let words = self.reports.values().filter(|word| is_recent(word.at_ms));
+        let shows_rival_alive = |word: &&RivalReport| word.beat_ms.is_some_and(is_recent);
+        (words.clone().count(), words.filter(shows_rival_alive).count())
     }
 }
 
 impl Peer {
-    /// Another process has come under this name, in the place of `before`.
-    pub(super) fn displaces(&mut self, before: &Entry, patience: &Patience) {
-        let until_ms = self.detector.last_heard_ms().unwrap_or(0).saturating_add(patience.silence_ms());
+    /// Records that another process has taken this name from `before`.
+    pub(super) fn displaces(&mut self, before: &Entry, timeout: &Thresholds) {
+        let until_ms = self.detector.last_heard_ms().unwrap_or(0).saturating_add(timeout.silence_ms());
         self.displaced = Some(Displaced { entry: before.clone(), until_ms });
     }
 }
 
 impl Membership {
-    /// A process is back in whose place another one has come: it had not ended, but for its link. So it is the first of its name, and
-    /// has that again.
-    fn takes_back(&mut self, node: NodeId, session: u64) -> bool {
-        let lived_ms = self.time.lived_ms();
+    /// Gives a name back to a displaced process that had only lost its link. Returns whether it did.
+    fn restore_displaced(&mut self, node: NodeId, boot_id: u64) -> bool {
+        let local_ms = self.time.local_ms();
         let Some(peer) = self.peers.get_mut(&node) else { return false };
         let is_back =
-            |first: &mut Displaced| first.entry.life.session == session && lived_ms <= first.until_ms;
+            |first: &mut Displaced| first.entry.boot_info.boot_id == boot_id && local_ms <= first.until_ms;
         let Some(first) = peer.displaced.take_if(is_back) else { return false };
-        peer.second = peer.entry.replace(first.entry).map(|second| second.life.session);
+        peer.duplicate_boot_id = peer.entry.replace(first.entry).map(|second| second.boot_info.boot_id);
         peer.beat = 0;
-        self.unkept = true;
+        self.records_dirty = true;
         self.index_dead_actors();
         true
     }
 
-    /// The boot that [`crate::event::Event::Link`] will be about.
-    fn will_be_linked(&mut self, node: NodeId, session: u64, protocol: Protocol) {
+    /// Records the boot that the next [`crate::event::Event::Link`] refers to.
+    fn will_be_linked(&mut self, node: NodeId, boot_id: u64, protocol: Protocol) {
         if let Some(peer) = self.peers.get_mut(&node) {
-            (peer.let_in, peer.protocol) = (Some(session), protocol);
-            // Nobody else is heard: it may have the name now.
-            peer.second.take_if(|second| *second == session);
+            (peer.admitted_boot_id, peer.protocol) = (Some(boot_id), protocol);
+            // No other process is heard from, so this one may have the name now.
+            peer.duplicate_boot_id.take_if(|second| *second == boot_id);
         } else {
-            let stranger = self.strangers.entry(node).or_default();
-            (stranger.session, stranger.protocol) = (Some(session), protocol);
+            let unauthenticated = self.peer.entry(node).or_default();
+            (unauthenticated.boot_id, unauthenticated.protocol) = (Some(boot_id), protocol);
         }
     }
 
-    /// Another process than `session` that this node hears under the name of `node`.
-    pub(super) fn rival_of(&self, node: NodeId, session: u64) -> Option<Rival> {
+    /// Returns a live process with the name of `node` whose boot id is not `boot_id`.
+    pub(super) fn rival_of(&self, node: NodeId, boot_id: u64) -> Option<Rival> {
         let peer = self.peers.get(&node)?;
-        let life = &peer.entry.as_ref().filter(|entry| entry.life.session != session)?.life;
-        let (heard_ms, lived_ms) = (peer.detector.last_heard_ms()?, self.time.lived_ms());
+        let boot_info = &peer.entry.as_ref().filter(|entry| entry.boot_info.boot_id != boot_id)?.boot_info;
+        let (heard_ms, local_ms) = (peer.detector.last_heard_ms()?, self.time.local_ms());
         let is_silent = peer.detector.state() == MemberState::Down
-            || peer.detector.phi(lived_ms, &self.patience) >= self.patience.phi_down;
-        let by_its_link = [peer.speaks, peer.linked].contains(&Some(life.session));
-        let late = peer.link_changed_ms.saturating_add(PASSED_ON_PERIODS * self.patience.period_ms);
+            || peer.detector.phi(local_ms, &self.timeout) >= self.timeout.phi_down;
+        let by_its_link = [peer.verified_boot_id, peer.linked_boot_id].contains(&Some(boot_info.boot_id));
+        let late = peer.link_changed_ms.saturating_add(RELAY_GRACE_PERIODS * self.timeout.period_ms);
         if is_silent || !(by_its_link || heard_ms > late) {
             return None;
         }
-        let heard_ms_ago = lived_ms.saturating_sub(heard_ms);
-        Some(Rival { session: life.session, address: life.address.clone(), beat: peer.beat, heard_ms_ago })
+        let heard_ms_ago = local_ms.saturating_sub(heard_ms);
+        Some(Rival {
+            boot_id: boot_info.boot_id,
+            address: boot_info.address.clone(),
+            beat: peer.beat,
+            heard_ms_ago,
+        })
     }
 
-    /// Another process of this node's name, as a member has said lately.
+    /// Returns the most recently reported rival of this node, if the report is still valid.
     fn rival_heard(&self) -> Option<Rival> {
-        let (lived_ms, word_ms) = (self.time.lived_ms(), self.word_ms());
-        let words = self.arrival.rivals.words.values().filter(|word| lived_ms - word.at_ms < word_ms);
+        let (local_ms, report_valid_ms) = (self.time.local_ms(), self.report_valid_ms());
+        let words =
+            self.join_state.rivals.reports.values().filter(|word| local_ms - word.at_ms < report_valid_ms);
         words.max_by_key(|word| word.at_ms).map(|word| word.rival.clone())
     }
 
-    fn word_ms(&self) -> u64 {
-        WORD_MS.max(WORD_PERIODS * self.patience.period_ms)
+    fn report_valid_ms(&self) -> u64 {
+        REPORT_VALID_MS.max(REPORT_VALID_PERIODS * self.timeout.period_ms)
     }
 
-    /// Whether this process serves, or did until a majority named another.
+    /// Returns whether this process serves, or did until a majority reported a rival.
     fn has_served(&self) -> bool {
-        self.is_serving() || self.arrival.rivals.had_served
+        self.is_serving() || self.join_state.rivals.had_served
     }
 
     pub(super) fn hears_of_rival(&self) -> bool {
         self.rival_heard().is_some()
     }
 
-    /// Whether a process that is joining waits for another one: not for what a minority hears.
+    /// Returns whether a joining process must wait for a rival. It need not if a majority recognizes it.
     pub(super) fn gives_way_to_rival(&self) -> bool {
-        self.hears_of_rival() && !self.is_known_to_most()
+        self.hears_of_rival() && !self.is_known_to_majority()
     }
 
-    /// Whether a process that has proven itself to be `peer`, in that session, and speaks `protocol`, may be linked: asked before
-    /// [`crate::event::Event::Link`] says so. If not, this is to be sent to it before the connection is closed, and the link that
-    /// there is stays.
+    /// Checks whether an authenticated process may be linked as `peer`. The server calls this before it emits
+    /// [`crate::event::Event::Link`]. On an error, it sends the returned message, closes the new connection,
+    /// and keeps the existing link.
     pub(crate) fn may_link(
         &mut self,
         peer: NodeId,
-        session: u64,
+        boot_id: u64,
         protocol: Protocol,
     ) -> Result<(), Box<Message>> {
-        if !self.takes_back(peer, session) {
-            self.may_speak_as(peer, session)?;
+        if !self.restore_displaced(peer, boot_id) {
+            self.check_name_is_free(peer, boot_id)?;
         }
-        self.will_be_linked(peer, session, protocol);
+        self.will_be_linked(peer, boot_id, protocol);
         Ok(())
     }
 
-    fn may_speak_as(&self, peer: NodeId, session: u64) -> Result<(), Box<Message>> {
-        match self.rival_of(peer, session) {
+    fn check_name_is_free(&self, peer: NodeId, boot_id: u64) -> Result<(), Box<Message>> {
+        match self.rival_of(peer, boot_id) {
             Some(rival) if !self.mutant(Mutant::SecondProcessSucceeds) => {
                 Err(Box::new(Message::Gossip(Gossip::InUse(rival))))
             }
@@ -182,79 +194,84 @@ impl Membership {
         }
     }
 
-    /// Whether gossip comes from a second process of a name that another is heard under; that one is told so.
-    pub(super) fn is_spoken_for(&mut self, turn: &mut Turn, from: NodeId, gossip: &Gossip) -> bool {
-        let session = match gossip {
+    /// Returns whether gossip comes from a duplicate of a live process, and notifies the sender if so.
+    pub(super) fn reject_duplicate_process(
+        &mut self,
+        ctx: &mut StepContext,
+        from: NodeId,
+        gossip: &Gossip,
+    ) -> bool {
+        let boot_id = match gossip {
             Gossip::Digest { beats, .. } | Gossip::Answer { beats, .. } => {
-                beats.iter().find(|beat| beat.node == from).map(|beat| beat.session)
+                beats.iter().find(|beat| beat.node == from).map(|beat| beat.boot_id)
             }
             Gossip::News { news, .. } => {
-                news.iter().find(|entry| entry.node == from).map(|entry| entry.life.session)
+                news.iter().find(|entry| entry.node == from).map(|entry| entry.boot_info.boot_id)
             }
             Gossip::InUse(_) => None,
         };
-        let Some(Err(message)) = session.map(|session| self.may_speak_as(from, session)) else {
+        let Some(Err(message)) = boot_id.map(|boot_id| self.check_name_is_free(from, boot_id)) else {
             return false;
         };
         self.counters.names_in_use += 1;
-        turn.send(from, *message);
+        ctx.send(from, *message);
         true
     }
 
-    /// A member hears another process of this node's name.
-    pub(super) fn told_of_rival(&mut self, turn: &mut Turn, from: NodeId, rival: Rival) {
-        let is_other = rival.session != self.own.life.session && self.peers.contains_key(&from);
+    /// Handles a member's report of another process with this node's name.
+    pub(super) fn on_rival_reported(&mut self, ctx: &mut StepContext, from: NodeId, rival: Rival) {
+        let is_other = rival.boot_id != self.own.boot_info.boot_id && self.peers.contains_key(&from);
         if !is_other || self.is_leaving() {
             return;
         }
-        let (lived_ms, was_heard, needed) =
-            (self.time.lived_ms(), self.hears_of_rival(), self.words_needed());
-        self.arrival.words.known_no_more(from);
-        let (is_serving, is_known) = (self.is_serving(), self.is_known_to_most());
-        let word_ms = self.word_ms();
-        let rivals = &mut self.arrival.rivals;
+        let (local_ms, was_heard, needed) =
+            (self.time.local_ms(), self.hears_of_rival(), self.reports_needed());
+        self.join_state.disk_reports.clear_known(from);
+        let (is_serving, is_known) = (self.is_serving(), self.is_known_to_majority());
+        let report_valid_ms = self.report_valid_ms();
+        let rivals = &mut self.join_state.rivals;
         if !was_heard {
-            (rivals.first_ms, rivals.had_served) = (lived_ms, false);
-            rivals.words.clear();
-            turn.effects.push(Effect::Notice(Notice::NameInUse { by: from, rival: rival.clone() }));
+            (rivals.first_ms, rivals.had_served) = (local_ms, false);
+            rivals.reports.clear();
+            ctx.effects.push(Effect::Notice(Notice::NameInUse { by: from, rival: rival.clone() }));
         }
-        let before = rivals.words.remove(&from).filter(|before| before.rival.session == rival.session);
+        let before = rivals.reports.remove(&from).filter(|before| before.rival.boot_id == rival.boot_id);
         let beat_ms = before.and_then(|before| match rival.beat > before.rival.beat {
-            true => Some(lived_ms),
+            true => Some(local_ms),
             false => before.beat_ms,
         });
-        rivals.words.insert(from, Sighting { rival: rival.clone(), at_ms: lived_ms, beat_ms });
-        let (words, of_life) = rivals.count(lived_ms, word_ms);
+        rivals.reports.insert(from, RivalReport { rival: rival.clone(), at_ms: local_ms, beat_ms });
+        let (words, alive_reports) = rivals.count(local_ms, report_valid_ms);
         rivals.had_served |= is_serving && words >= needed;
-        let (patience_ms, ends_at) = match rivals.had_served {
-            true => (PATIENCE_ONCE_SERVED_MS, needed),
-            false => (PATIENCE_MS, 1),
+        let (timeout_ms, ends_at) = match rivals.had_served {
+            true => (TIMEOUT_ONCE_SERVED_MS, needed),
+            false => (TIMEOUT_MS, 1),
         };
-        let is_over = lived_ms - rivals.first_ms >= patience_ms && of_life >= ends_at;
+        let is_over = local_ms - rivals.first_ms >= timeout_ms && alive_reports >= ends_at;
         if is_known || (is_serving && words < needed) {
             return;
         }
-        self.arrival.serves_no_more();
+        self.join_state.stop_serving();
         if is_over {
-            self.stand_down(turn, rival);
+            self.stand_down(ctx, rival);
         }
     }
 
-    /// This node's disk is to be set aside, and another process of its name is heard: it waits until either that one is silent, or
-    /// the wait ends this process.
+    /// Returns whether setting the disk aside must wait because a rival is alive. The wait ends when the
+    /// rival falls silent or this process stands down.
     pub(super) fn waits_for_rival(&mut self) -> bool {
         let is_heard = self.hears_of_rival();
         if is_heard {
-            self.arrival.rivals.had_served |= self.is_serving();
-            self.arrival.serves_no_more();
+            self.join_state.rivals.had_served |= self.is_serving();
+            self.join_state.stop_serving();
         }
         is_heard
     }
 
-    /// This process ends; its disk stays as it is.
-    fn stand_down(&mut self, turn: &mut Turn, rival: Rival) {
+    /// Stops this process, and leaves its disk untouched.
+    fn stand_down(&mut self, ctx: &mut StepContext, rival: Rival) {
         let had_served = self.has_served();
-        self.fall_silent(turn);
-        turn.effects.push(Effect::StandDown(StandDown { rival, had_served }));
+        self.fall_silent(ctx);
+        ctx.effects.push(Effect::StandDown(StandDown { rival, had_served }));
     }
 }

@@ -1,5 +1,4 @@
-//! The members as an operator sees them. In: what the node knows. Out: plain data. Absent: how it
-//! is shown.
+//! The state of the members, as plain data for operators.
 
 use super::Membership;
 use super::clocks::ClockOffset;
@@ -7,50 +6,51 @@ use crate::config::Config;
 use crate::id::{ActorId, DiskId, Millis, NodeId};
 use crate::presence::MemberState;
 
-/// A member, as this node takes it to be.
+/// A member, as this node sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct MemberView {
-    /// Which.
+    /// The member's id.
     pub node: NodeId,
     /// Its name.
     pub name: String,
-    /// Of this node itself: up.
+    /// Its state. This node itself is always up.
     pub state: MemberState,
-    /// A link to it is up.
+    /// Whether a link to it is up.
     pub linked: bool,
-    /// Suspicion; 0 of this node itself.
+    /// The failure detector's suspicion level. It is 0 for this node.
     pub phi: f64,
-    /// By how much this node is more patient for doubt in its own health; 1 in good health.
+    /// This node's local health multiplier, which raises the threshold for down. It is 1 on a healthy node.
     pub multiplier: u32,
-    /// How long ago its heart was last heard to beat; None if not since this node's boot.
+    /// The time since its last heartbeat, or `None` if there was none since this node booted.
     pub last_heard_ms: Option<u64>,
-    /// Its disk, as it says; None if it was never heard of.
+    /// Its announced disk id, or `None` if it was never heard from.
     pub disk: Option<DiskId>,
     /// How many boots it has had.
     pub boots: u64,
-    /// Raised now and then on one disk.
+    /// Its tick, a counter that is raised periodically to detect a rolled-back disk.
     pub tick: u64,
-    /// Who issues its dots.
+    /// The actor that issues its dots.
     pub actor: Option<ActorId>,
-    /// Where it says that it is found.
+    /// Its announced peer address.
     pub address: String,
     /// For how long this node has seen it down.
     pub down_ms: u64,
-    /// It was down for so long that its disk may not come back.
+    /// Whether it was down for so long that its disk may not return.
     pub forgotten: bool,
-    /// Of this node itself: it has booted and does not serve yet.
+    /// For this node only: whether it has booted but does not serve yet.
     pub joining: bool,
-    /// Its wall clock beside this node's; of this node itself, beside the majority's. None: nothing is known of it.
+    /// The offset of its wall clock from this node's, or of this node's from the majority's. `None` if
+    /// unknown.
     pub clock: Option<ClockOffset>,
 }
 
 impl Membership {
-    /// All members, this one included, in the order of the configuration.
+    /// Returns all members, including this one, in the order of the configuration.
     pub(crate) fn views(&self, config: &Config, now: Millis) -> Vec<MemberView> {
         config.members.iter().map(|member| self.member(now, member.ring.id, &member.name)).collect()
     }
 
-    /// The multiplier of the own health; how many other members are suspect, and down.
+    /// Returns the local health multiplier, and the numbers of other members that are suspect and down.
     pub(crate) fn presence(&self) -> (u64, u64, u64) {
         let count = |state| {
             let is_it = |node: &&NodeId| self.state_of(**node) == state;
@@ -61,8 +61,8 @@ impl Membership {
     }
 
     fn member(&self, now: Millis, node: NodeId, name: &str) -> MemberView {
-        let lived_ms = self.time.lived_ms();
-        let life = self.life_of(node);
+        let local_ms = self.time.local_ms();
+        let boot_info = self.boot_info_of(node);
         let peer = self.peers.get(&node);
         let is_self = node == self.own.node;
         MemberView {
@@ -70,17 +70,17 @@ impl Membership {
             name: name.to_owned(),
             state: self.state_of(node),
             linked: is_self || self.is_linked(node),
-            phi: peer.map_or(0.0, |peer| peer.detector.phi(lived_ms, &self.patience)),
+            phi: peer.map_or(0.0, |peer| peer.detector.phi(local_ms, &self.timeout)),
             multiplier: self.time.multiplier(),
             last_heard_ms: match peer {
-                Some(peer) => peer.detector.last_heard_ms().map(|at| lived_ms.saturating_sub(at)),
+                Some(peer) => peer.detector.last_heard_ms().map(|at| local_ms.saturating_sub(at)),
                 None => Some(0),
             },
-            disk: life.map(|life| life.disk),
-            boots: life.map_or(0, |life| life.boots),
-            tick: life.map_or(0, |life| life.tick),
-            actor: life.map(|life| life.actor),
-            address: life.map_or_else(String::new, |life| life.address.clone()),
+            disk: boot_info.map(|boot_info| boot_info.disk),
+            boots: boot_info.map_or(0, |boot_info| boot_info.boots),
+            tick: boot_info.map_or(0, |boot_info| boot_info.tick),
+            actor: boot_info.map(|boot_info| boot_info.actor),
+            address: boot_info.map_or_else(String::new, |boot_info| boot_info.address.clone()),
             down_ms: peer.map_or(0, |peer| peer.down_ms),
             forgotten: self.is_forgotten(node),
             joining: is_self && !self.is_serving(),

@@ -1,94 +1,93 @@
-//! What members say to choose the next document of the chain, and to spread the chosen ones (R18).
+//! Consensus messages, which choose the next metadata version and distribute chosen ones (R18).
 //!
 //! ```text
-//!   proposer   Ask ─▶ voter ─▶ Vote, once the vote is durable      twice; then Chosen to all members
-//!   anybody    At  ─▶ member ─▶ Chosen or Document if the member knows more, At if it knows less
+//!   proposer   Request ─▶ voter ─▶ Vote, once the vote is durable      twice; then Chosen to all members
+//!   any node   At ─▶ member ─▶ Chosen or Metadata if the member is ahead, At if it is behind
 //! ```
-//!
-//! In: bytes of a peer, never trusted. Out: messages. Absent: what a vote means (`layout`).
 
 use crate::id::DiskId;
-use crate::layout::{Ballot, Decree, Document, Head, Question, Terms, Vote};
+use crate::layout::{Ballot, Decree, Head, Metadata, Vote, VoteConditions, VoteRequest};
 use crate::ring::{Arcs, PlanVersion};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 use std::sync::Arc;
 
-/// One message about the chain. A member that cannot vote now says nothing, and is asked again.
+/// A message about the metadata log. A member that cannot vote at present does not reply, and is asked again.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Agreement {
-    /// Vote on this question if these terms hold for you.
-    Ask(Question, Terms),
-    /// The answer.
+pub enum ConsensusMessage {
+    /// Requests a vote, provided that the conditions hold for the receiver.
+    Request(VoteRequest, VoteConditions),
+    /// The reply to `Request`.
     Vote {
-        /// Of the question.
+        /// The request's base version.
         base: Head,
-        /// Of the question.
+        /// The request's ballot.
         ballot: Ballot,
-        /// The disk that the vote is on.
+        /// The disk that stores the vote.
         disk: DiskId,
-        /// What the voter says.
+        /// The vote.
         vote: Vote,
     },
-    /// The sender's latest document.
+    /// The head of the sender's latest metadata.
     At(Head),
-    /// These decrees were chosen, one after the other.
+    /// Consecutive decrees that were chosen.
     Chosen(Vec<Arc<Decree>>),
-    /// The sender's latest document, whole.
-    Document(Box<Document>),
-    /// The sender has done its part of the phase of this plan.
+    /// The sender's latest metadata, in full.
+    Metadata(Box<Metadata>),
+    /// The sender has completed the phase of this plan.
     Reached(PlanVersion),
-    /// The sender's durable document, said where one of the two takes the other for no member.
+    /// The head of the sender's durable metadata. It is sent when one of the two does not consider the other
+    /// a member.
     Stored(Head),
-    /// How far the sender is with copying, under this plan.
+    /// The sender's copy progress under this plan.
     Copied(PlanVersion, Box<Copied>),
 }
 
-/// How far a member is with copying.
+/// A member's progress in the Copy phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Copied {
-    /// It has nothing left to send of these.
+    /// The arcs of which the member has nothing left to send.
     pub arcs: Arcs,
-    /// An arc should have at most so many sectors, by what the member stores.
+    /// The maximum width of an arc, given how much the member stores.
     pub arc_sectors: u16,
 }
 
-impl Agreement {
+impl ConsensusMessage {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         match self {
-            Agreement::Ask(question, terms) => {
+            ConsensusMessage::Request(question, terms) => {
                 b.put_u8(1);
                 question.put(b);
                 terms.put(b);
             }
-            Agreement::Vote { base, ballot, disk, vote } => {
+            ConsensusMessage::Vote { base, ballot, disk, vote } => {
                 b.put_u8(2);
                 base.put(b);
                 ballot.put(b);
                 b.put_u64(disk.0);
                 vote.put(b);
             }
-            Agreement::At(head) => {
+            ConsensusMessage::At(head) => {
                 b.put_u8(3);
                 head.put(b);
             }
-            Agreement::Chosen(decrees) => {
+            ConsensusMessage::Chosen(decrees) => {
                 b.put_u8(4);
                 Decree::put_all(decrees, b);
             }
-            Agreement::Document(document) => {
+            ConsensusMessage::Metadata(metadata) => {
                 b.put_u8(5);
-                document.put(b);
+                metadata.put(b);
             }
-            Agreement::Reached(plan) => {
+            ConsensusMessage::Reached(plan) => {
                 b.put_u8(6);
                 b.varint(plan.0);
             }
-            Agreement::Stored(head) => {
+            ConsensusMessage::Stored(head) => {
                 b.put_u8(7);
                 head.put(b);
             }
-            Agreement::Copied(plan, copied) => {
+            ConsensusMessage::Copied(plan, copied) => {
                 b.put_u8(8);
                 b.varint(plan.0);
                 copied.arcs.put(b);
@@ -97,21 +96,21 @@ impl Agreement {
         }
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Agreement, Malformed> {
+    pub(crate) fn read(r: &mut Reader) -> Result<ConsensusMessage, Malformed> {
         Ok(match r.u8("agreement")? {
-            1 => Agreement::Ask(Question::read(r)?, Terms::read(r)?),
+            1 => ConsensusMessage::Request(VoteRequest::read(r)?, VoteConditions::read(r)?),
             2 => {
                 let (base, ballot, disk) = (Head::read(r)?, Ballot::read(r)?, DiskId(r.u64("voting disk")?));
-                Agreement::Vote { base, ballot, disk, vote: Vote::read(r, base)? }
+                ConsensusMessage::Vote { base, ballot, disk, vote: Vote::read(r, base)? }
             }
-            3 => Agreement::At(Head::read(r)?),
-            4 => Agreement::Chosen(Decree::read_all(r)?),
-            5 => Agreement::Document(Box::new(Document::read(r)?)),
-            6 => Agreement::Reached(PlanVersion(r.varint("plan")?)),
-            7 => Agreement::Stored(Head::read(r)?),
+            3 => ConsensusMessage::At(Head::read(r)?),
+            4 => ConsensusMessage::Chosen(Decree::read_all(r)?),
+            5 => ConsensusMessage::Metadata(Box::new(Metadata::read(r)?)),
+            6 => ConsensusMessage::Reached(PlanVersion(r.varint("plan")?)),
+            7 => ConsensusMessage::Stored(Head::read(r)?),
             8 => {
                 let (plan, arcs) = (PlanVersion(r.varint("plan")?), Arcs::read(r)?);
-                Agreement::Copied(
+                ConsensusMessage::Copied(
                     plan,
                     Box::new(Copied { arcs, arc_sectors: u16::from_be_bytes(r.array("sectors")?) }),
                 )

@@ -1,51 +1,52 @@
-//! What a node asks one replica about the counts of a range, and its bytes.
+//! The messages with which a node asks a replica to count the keys of a range, and their encoding.
 //!
-//! In: bytes of a peer, never trusted. Out: messages. Absent: how a replica counts (`anti_entropy::counting`), and who is asked (`census`).
+//! `anti_entropy` does the counting, and `census` chooses the replicas. Input is never trusted.
 
 use crate::id::{Millis, OpId};
-use crate::leaf::Tally;
+use crate::leaf::SlotCounts;
 use crate::request::{Counts, KEY_BYTES_MAX};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// No bound of a range is longer: a partition key, a sort key, and what stands before and between them.
-const PLACE_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
+/// Maximum length of a range bound: a partition key and a sort key, with their prefix and separator.
+const BOUND_BYTES_MAX: usize = 4 * KEY_BYTES_MAX;
 
-/// The question: what do your keys of this range come to?
+/// A request for the counts of a range of keys.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CountWanted {
-    /// To match the answer.
+pub struct CountRequest {
+    /// The id that the reply echoes.
     pub op: OpId,
     /// The first storage key, inclusive.
     pub from: Bytes,
-    /// The last one, exclusive.
+    /// The end of the range, exclusive.
     pub to: Bytes,
-    /// It is worth trying whether the range is nearly all of its slot.
+    /// Whether the range may cover nearly all of its slot, so that subtracting from the slot's counts is
+    /// worth trying.
     pub may_subtract: bool,
 }
 
-/// The answer.
+/// The reply to a [`CountRequest`].
 #[derive(Clone, Debug, PartialEq)]
-pub enum Counted {
-    /// They come to this.
+pub enum CountReply {
+    /// The counts of the range, or of its beginning.
     Upto {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// The range was counted as far as this place.
+        /// The storage key up to which the range was counted.
         upto: Bytes,
-        /// Approximate.
+        /// The approximate counts.
         counts: Counts,
     },
-    /// The replica cannot say now.
+    /// The replica cannot count at present.
     Unable {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// It may lack what it held before its disk was replaced (R17).
-        is_refilling: bool,
+        /// Whether the replica is being rebuilt, and may lack what its former disk held (R17).
+        is_rebuilding: bool,
     },
 }
 
-impl CountWanted {
+impl CountRequest {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         b.put_u64(self.op.0);
         b.bytes(&self.from);
@@ -53,45 +54,45 @@ impl CountWanted {
         b.put_u8(u8::from(self.may_subtract));
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<CountWanted, Malformed> {
+    pub(crate) fn read(r: &mut Reader) -> Result<CountRequest, Malformed> {
         let op = OpId(r.u64("op")?);
-        Ok(CountWanted { op, from: read_place(r)?, to: read_place(r)?, may_subtract: r.flag("subtract")? })
+        Ok(CountRequest { op, from: read_bound(r)?, to: read_bound(r)?, may_subtract: r.flag("subtract")? })
     }
 }
 
-impl Counted {
+impl CountReply {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         match self {
-            Counted::Upto { op, upto, counts } => {
+            CountReply::Upto { op, upto, counts } => {
                 b.put_u8(1);
                 b.put_u64(op.0);
                 b.bytes(upto);
                 counts.put(b);
             }
-            Counted::Unable { op, is_refilling } => {
+            CountReply::Unable { op, is_rebuilding } => {
                 b.put_u8(2);
                 b.put_u64(op.0);
-                b.put_u8(u8::from(*is_refilling));
+                b.put_u8(u8::from(*is_rebuilding));
             }
         }
     }
 
-    pub(crate) fn read(r: &mut Reader) -> Result<Counted, Malformed> {
+    pub(crate) fn read(r: &mut Reader) -> Result<CountReply, Malformed> {
         let (kind, op) = (r.u8("counted")?, OpId(r.u64("op")?));
         match kind {
-            1 => Ok(Counted::Upto { op, upto: read_place(r)?, counts: Counts::read(r)? }),
-            2 => Ok(Counted::Unable { op, is_refilling: r.flag("refilling")? }),
+            1 => Ok(CountReply::Upto { op, upto: read_bound(r)?, counts: Counts::read(r)? }),
+            2 => Ok(CountReply::Unable { op, is_rebuilding: r.flag("rebuilding")? }),
             _ => Err(Malformed("counted")),
         }
     }
 }
 
-fn read_place(r: &mut Reader) -> Result<Bytes, Malformed> {
-    Some(r.bytes("place")?).filter(|place| place.len() <= PLACE_BYTES_MAX).ok_or(Malformed("place"))
+fn read_bound(r: &mut Reader) -> Result<Bytes, Malformed> {
+    Some(r.bytes("place")?).filter(|place| place.len() <= BOUND_BYTES_MAX).ok_or(Malformed("place"))
 }
 
 impl Counts {
-    /// Also these. No numbers of a peer make it overflow.
+    /// Adds other counts. It saturates, so a peer's numbers cannot cause an overflow.
     pub(crate) fn join(&mut self, other: Counts) {
         self.keys = self.keys.saturating_add(other.keys);
         self.versions = self.versions.saturating_add(other.versions);
@@ -101,9 +102,10 @@ impl Counts {
         self.is_approximate |= other.is_approximate;
     }
 
-    /// What a tally of keys says. A subtraction beside writes may have left less than nothing.
-    pub(crate) fn of_tally(tally: Tally) -> Counts {
-        let Tally { keys, versions, conflicts, value_bytes, oldest_conflict_ms } = tally.tidied();
+    /// Converts a slot's counts. Negative numbers, which a subtraction during concurrent writes can leave,
+    /// become 0.
+    pub(crate) fn from_slot_counts(tally: SlotCounts) -> Counts {
+        let SlotCounts { keys, versions, conflicts, value_bytes, oldest_conflict_ms } = tally.normalized();
         let whole = |number: i64| u64::try_from(number).unwrap_or(0);
         Counts {
             keys: whole(keys.into()),
@@ -144,21 +146,22 @@ mod tests {
     #[test]
     fn questions_and_answers_come_back_and_truncated_ones_are_refused() {
         let (plan, op, place) = (PlanVersion::FIRST, OpId(7), Bytes::from_static(b"place"));
-        let tally = Tally { keys: 1, versions: 3, conflicts: 1, value_bytes: 900, oldest_conflict_ms: 5 };
-        let wanted = |to| CountWanted { op, from: place.clone(), to, may_subtract: true };
+        let tally =
+            SlotCounts { keys: 1, versions: 3, conflicts: 1, value_bytes: 900, oldest_conflict_ms: 5 };
+        let wanted = |to| CountRequest { op, from: place.clone(), to, may_subtract: true };
         for message in [
             Message::Count(plan, wanted(place.clone())),
             Message::Counted(
                 plan,
-                Counted::Upto { op, upto: place.clone(), counts: Counts::of_tally(tally) },
+                CountReply::Upto { op, upto: place.clone(), counts: Counts::from_slot_counts(tally) },
             ),
-            Message::Counted(plan, Counted::Unable { op, is_refilling: true }),
+            Message::Counted(plan, CountReply::Unable { op, is_rebuilding: true }),
         ] {
             let bytes = message.encode();
             assert_eq!(Message::decode(bytes.clone()), Ok(message));
             assert!((0..bytes.len()).all(|length| Message::decode(bytes.slice(..length)).is_err()));
         }
-        let long = Message::Count(plan, wanted(vec![1; PLACE_BYTES_MAX + 1].into()));
+        let long = Message::Count(plan, wanted(vec![1; BOUND_BYTES_MAX + 1].into()));
         assert_eq!(Message::decode(long.encode()), Err(Malformed("place")));
     }
 }

@@ -1,7 +1,7 @@
-//! What two replicas say to one another to find where they differ, and its bytes.
+//! The anti-entropy messages with which two replicas find and repair their differences, and their encoding.
 //!
 //! ```text
-//!   asker                                         answerer (keeps nothing between two messages)
+//!   initiator                                     responder (stateless between messages)
 //!     All: one sum over all keyspaces ─▶        ◀─ Same, or Branches: 256 sums, of groups of keyspaces
 //!     Roots of many keyspaces ─▶                ◀─ Equal: these need no comparison
 //!     Root: the sum of all slots that both hold ─▶
@@ -12,165 +12,168 @@
 //!     Take what the other lacks ─▶              ◀─ Taken
 //! ```
 //!
-//! Every answer carries the question's op and is safe to lose, repeat and reorder: a question that finds nobody waiting
-//! is answered all the same, an answer that finds nobody is dropped. In: bytes of a peer, never trusted. Out: typed messages,
-//! every list bounded. Absent: what they lead to; see `round` (the asker) and `answer`.
+//! Every reply carries its request's `op`, and may be lost, duplicated or reordered: a request is answered
+//! even if nobody waits any more, and an unexpected reply is dropped. Input is never trusted, and every list
+//! is bounded. `anti_entropy` implements both sides.
 
 use crate::id::{KeyspaceId, OpId};
 use crate::leaf::Sum;
 use crate::record::Record;
 use crate::ring::Slot;
-use crate::stretch::{BRANCHES, LEAVES, Stretch};
+use crate::slot_range::{BRANCHES, LEAVES, SlotRange};
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Keys in one message.
+/// Maximum number of keys in one message.
 pub(crate) const KEYS_MAX: usize = if cfg!(test) { 16 } else { 1024 };
-/// Keyspaces in one message: each root may be a sum over thousands of leaves.
+/// Maximum number of keyspaces in one message. Each root may be a sum over thousands of leaves.
 pub(crate) const ROOTS_MAX: usize = 32;
-/// Bytes of heads or states in one message, but for a single one that is larger.
+/// Maximum size of the heads or states in one message, unless a single one is larger.
 pub(crate) const BYTES_MAX: usize = 256 << 10;
 
-/// One message of an exchange.
+/// An anti-entropy message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Exchange {
-    /// Do we hold the same of all keyspaces? Since protocol 4.
+    /// Compares all keyspaces at once. Requires protocol 4.
     All {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Over the roots of all keyspaces that both hold slots of. None: not known.
+        /// The sum over the roots of all keyspaces of which both hold slots, or `None` if it is unknown.
         sum: Option<Sum>,
     },
-    /// Of which of these keyspaces do we hold the same?
+    /// Compares the roots of several keyspaces.
     Roots {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Each with its sum over all slots that both hold.
+        /// Each keyspace with its sum over all slots that both hold.
         sums: Vec<(KeyspaceId, Sum)>,
     },
-    /// Of these.
+    /// The reply to `Roots`.
     Equal {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// Some of the question's.
+        /// The requested keyspaces whose roots are equal.
         keyspaces: Vec<KeyspaceId>,
     },
-    /// Do we hold the same?
+    /// Compares the root of one keyspace.
     Root {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// Over all slots that both hold.
+        /// The sum over all slots that both hold.
         sum: Sum,
-        /// The asker's sum is not known.
+        /// Whether the initiator's sum is unknown.
         stale: bool,
     },
-    /// Yes.
+    /// The reply to `All` or `Root` if the sums are equal.
     Same {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
     },
-    /// No, or nobody knows.
+    /// The reply to `All` or `Root` if the sums differ or either is unknown.
     Branches {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// Of each branch, or of each group of keyspaces.
+        /// The sum of each branch, or of each group of keyspaces.
         sums: Sums,
     },
-    /// What are the sums of this branch's leaves?
+    /// Requests the sums of a branch's leaves.
     AskLeaves {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// Which.
+        /// The index of the branch.
         branch: u8,
     },
-    /// These.
+    /// The reply to `AskLeaves`.
     Leaves {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// Of each leaf.
+        /// The sum of each leaf.
         sums: Sums,
     },
-    /// These are the asker's keys of a range: which are others with you?
+    /// Lists the initiator's keys in a range, and asks which of them differ.
     Keys {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// In these slots.
-        slots: Stretch,
-        /// The first storage key of the range; inclusive.
+        /// The slots to compare.
+        slots: SlotRange,
+        /// The first storage key of the range, inclusive.
         from: Bytes,
-        /// Its end; exclusive.
+        /// The end of the range, exclusive.
         to: Bytes,
-        /// In the order of their storage keys.
+        /// The keys and their digests, in storage key order.
         keys: Vec<(Bytes, Digest)>,
-        /// Ranges of storage keys in which the asker's disk is damaged: of what it does not name there nobody knows what it has.
+        /// Ranges of storage keys in which the initiator's disk is damaged. There, a key that is not listed
+        /// is unknown rather than absent.
         unread: Vec<(Bytes, Bytes)>,
     },
-    /// These.
+    /// The reply to `Keys`.
     Differing {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// The storage key up to which the range was compared; None: all of it.
+        /// The storage key up to which the range was compared, or `None` if all of it was.
         upto: Option<Bytes>,
-        /// With the answerer's head of each, empty where it has none, in the order of their storage keys.
+        /// The keys that differ, in storage key order, each with the responder's head. The head is empty if
+        /// it lacks the key.
         heads: Vec<(Bytes, Bytes)>,
     },
-    /// Send the states of these.
+    /// Requests the states of keys.
     AskStates {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// All of one stretch, in the order of their storage keys.
+        /// Keys of one slot range, in storage key order.
         keys: Vec<Bytes>,
     },
-    /// These, raw (R6).
+    /// The reply to `AskStates`, with raw states (R6).
     States {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// How many of the keys asked for were looked at; the others are to be asked for again.
-        looked_at: u32,
-        /// Those of them that there are.
+        /// How many of the requested keys were processed. The others must be requested again.
+        processed: u32,
+        /// The states of the processed keys that exist.
         states: Vec<(Bytes, Record)>,
     },
-    /// Take these in, raw (R6).
+    /// Sends raw states for the responder to merge (R6).
     Take {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// What you lack.
+        /// The states that the responder lacks.
         states: Vec<(Bytes, Record)>,
     },
-    /// Done with them.
+    /// The reply to `Take`.
     Taken {
-        /// Of the states.
+        /// The id of the request.
         op: OpId,
-        /// How many are durable now.
+        /// How many of the states are now durable.
         stored: u32,
     },
-    /// Not now: the keyspace or the trees are not known yet, or too much is under way.
+    /// The responder cannot answer at present: it does not know the keyspace or its trees yet, or it is too
+    /// busy.
     Unable {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
     },
 }
 
-/// 256 sums, each known or not: of branches, or of leaves of one branch. Half of each sum is enough
-/// to tell two apart.
+/// The 256 sums of the branches, or of one branch's leaves. Each may be unknown. Half of a sum's bits is
+/// enough to detect a difference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sums(Box<[Option<u64>; 256]>);
 
 impl Sums {
-    /// All alike.
+    /// Creates sums that are all zero.
     pub(crate) fn new() -> Sums {
         Sums(Box::new([Some(0); 256]))
     }
@@ -179,7 +182,7 @@ impl Sums {
         self.0[usize::from(index)] = sum.map(|sum| sum.0 as u64);
     }
 
-    /// Whether both are known and equal.
+    /// Returns whether both sums at this index are known and equal.
     pub(crate) fn is_same(&self, other: &Sums, index: u8) -> bool {
         let (mine, theirs) = (self.0[usize::from(index)], other.0[usize::from(index)]);
         mine.is_some() && mine == theirs
@@ -207,7 +210,7 @@ impl Sums {
 }
 
 impl Exchange {
-    /// By which a question and its answer belong together.
+    /// Returns the id that pairs a request with its reply.
     pub fn op(&self) -> OpId {
         match self {
             Exchange::Root { op, .. }
@@ -228,7 +231,7 @@ impl Exchange {
         }
     }
 
-    /// The states in it, by key, and of which keyspace.
+    /// Returns the keyspace and the states that the message carries, if any.
     pub fn states(&self) -> Option<(KeyspaceId, &[(Bytes, Record)])> {
         match self {
             Exchange::States { keyspace, states, .. } | Exchange::Take { keyspace, states, .. } => {
@@ -238,7 +241,7 @@ impl Exchange {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub fn size_bytes(&self) -> usize {
         let states = |states: &[(Bytes, Record)]| -> usize {
             states.iter().map(|(key, record)| key.len() + record.head.len() + record.body.len() + 8).sum()
@@ -319,10 +322,10 @@ impl Exchange {
                 b.varint(keys.len() as u64);
                 keys.iter().for_each(|key| b.bytes(key));
             }
-            Exchange::States { op, keyspace, looked_at, states } => {
+            Exchange::States { op, keyspace, processed, states } => {
                 start(9, op);
                 b.varint(u64::from(keyspace.0));
-                b.varint(u64::from(*looked_at));
+                b.varint(u64::from(*processed));
                 put_states(b, states);
             }
             Exchange::Take { op, keyspace, states } => {
@@ -385,7 +388,7 @@ impl Exchange {
                 let keyspace = keyspace(r)?;
                 let slot = |r: &mut Reader| r.array("slot").map(u16::from_be_bytes).map(Slot);
                 let (first, last) = (slot(r)?, slot(r)?);
-                let slots = Stretch::between(first, last).ok_or(Malformed("slots"))?;
+                let slots = SlotRange::between(first, last).ok_or(Malformed("slots"))?;
                 let (from, to) = (r.bytes("range")?, r.bytes("range")?);
                 let keys_count = count(r, 17)?;
                 let entry = |_| Ok((r.bytes("key")?, Digest(r.array("digest")?)));
@@ -397,7 +400,7 @@ impl Exchange {
             }
             7 => {
                 let upto = Some(r.bytes("range")?).filter(|upto| !upto.is_empty());
-                // Those of the asker's range and the answerer's.
+                // Both the initiator's keys and the responder's may differ.
                 let count = r.count(2, "heads")?;
                 if count > 2 * KEYS_MAX {
                     return Err(Malformed("heads"));
@@ -413,8 +416,8 @@ impl Exchange {
                 Exchange::AskStates { op, keyspace, keys }
             }
             9 => {
-                let (keyspace, looked_at) = (keyspace(r)?, number(r)?);
-                Exchange::States { op, keyspace, looked_at, states: read_states(r)? }
+                let (keyspace, processed) = (keyspace(r)?, number(r)?);
+                Exchange::States { op, keyspace, processed, states: read_states(r)? }
             }
             10 => Exchange::Take { op, keyspace: keyspace(r)?, states: read_states(r)? },
             11 => Exchange::Taken { op, stored: number(r)? },
@@ -481,7 +484,7 @@ mod tests {
             Exchange::Keys {
                 op,
                 keyspace,
-                slots: Stretch { first: Slot(65_530), last: Slot(65_535) },
+                slots: SlotRange { first: Slot(65_530), last: Slot(65_535) },
                 from: Bytes::from_static(b"from"),
                 to: Bytes::from_static(b"to"),
                 keys: vec![(key.clone(), digest); 3],
@@ -490,7 +493,7 @@ mod tests {
             Exchange::Differing { op, upto: None, heads: vec![(key.clone(), Bytes::new())] },
             Exchange::Differing { op, upto: Some(key.clone()), heads: vec![(key.clone(), key.clone())] },
             Exchange::AskStates { op, keyspace, keys: vec![key.clone(); 2] },
-            Exchange::States { op, keyspace, looked_at: 4, states: vec![(key.clone(), record.clone())] },
+            Exchange::States { op, keyspace, processed: 4, states: vec![(key.clone(), record.clone())] },
             Exchange::Take { op, keyspace, states: vec![(key, record); 2] },
             Exchange::Taken { op, stored: 2 },
             Exchange::Unable { op },

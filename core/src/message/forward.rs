@@ -1,15 +1,14 @@
-//! The bytes of a forwarded client request and of its outcome.
+//! Binary encoding of a client request that is forwarded between nodes, and of its outcome.
 //!
-//! In: typed requests and outcomes. Out: bytes between nodes, and back. Absent: the public
-//! protocol, which is gRPC's and the shell's.
+//! This is not the public protocol, which is gRPC and belongs to the server.
 
 use super::*;
 use crate::catalog::{MissingRight, Right};
 use crate::id::{Millis, NodeId};
 use crate::key::SortRange;
-use crate::moment::Moment;
 use crate::record::Durability;
 use crate::request::{OutcomeReply, Piece, Segment, WriteEffect, WriteId};
+use crate::uptime::Uptime;
 use crate::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
 use crate::version::context::read_stamp;
 
@@ -30,7 +29,7 @@ pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
         Sloppiness::Sloppy => 2,
     });
     b.varint(request.timeout_ms.map_or(0, |timeout| timeout.saturating_add(1)));
-    Moment::put(request.until, b);
+    Uptime::put(request.until, b);
     b.varint(request.retry_of_ms_ago.map_or(0, |ago| ago.saturating_add(1)));
     match &request.operation {
         Operation::Get { want, at_least } => {
@@ -111,7 +110,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         _ => return Err(Malformed("sloppiness")),
     };
     let timeout_ms = r.varint("timeout")?.checked_sub(1);
-    let until = Moment::read(r)?;
+    let until = Uptime::read(r)?;
     let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
     let operation = match r.u8("operation")? {
         1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
@@ -134,7 +133,7 @@ pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
         6 => Operation::Scan(Scan {
             sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
             backwards: r.u8("direction")? != 0,
-            // A page that comes over a link says all of each key.
+            // A page that is sent over a link has the full item for each key.
             is_bare: false,
             limit: r.varint_u32("limit")?,
             show: match r.varint("show")? {
@@ -157,7 +156,7 @@ fn read_want(r: &mut Reader) -> Result<Want, Malformed> {
     Ok(if r.u8("want")? == 0 { Want::Resolved } else { Want::Siblings })
 }
 
-/// Nothing for none.
+/// Encodes a list of contexts. An empty list takes no bytes.
 fn put_contexts(b: &mut BytesMut, contexts: &[Bytes]) {
     if !contexts.is_empty() {
         b.varint(contexts.len() as u64);
@@ -231,29 +230,30 @@ fn put_acks(b: &mut BytesMut, acks: &Acks) {
     b.varint(acks.replicas.len() as u64);
     acks.replicas.iter().for_each(|node| b.put_u64(node.0));
     b.varint(u64::from(acks.needed));
-    let bit = |(place, node)| u8::from(acks.stand_ins.contains(node)) << place;
-    let stand_ins = acks.replicas.iter().enumerate().take(NAMED_MAX).map(bit).sum::<u8>();
-    b.put_u8(if stand_ins == 0 { 0 } else { STAND_INS_NAMED | stand_ins });
+    let bit = |(place, node)| u8::from(acks.fallbacks.contains(node)) << place;
+    let fallbacks = acks.replicas.iter().enumerate().take(NAMED_MAX).map(bit).sum::<u8>();
+    b.put_u8(if fallbacks == 0 { 0 } else { FALLBACKS_NAMED | fallbacks });
 }
 
-/// The earlier release says 1 where there are any, whoever they are.
-const STAND_INS_NAMED: u8 = 0x80;
-/// Replicas of which it is told whether they stand in.
+/// Marks a byte as a bitmap of the fallback replicas. Older releases send 1 if there are any, without
+/// identifying them.
+const FALLBACKS_NAMED: u8 = 0x80;
+/// The number of replicas that the bitmap covers.
 const NAMED_MAX: usize = 7;
 
 fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
     let count = r.count(8, "acks")?;
     let replicas: Vec<NodeId> = (0..count).map(|_| r.u64("ack").map(NodeId)).collect::<Result<_, _>>()?;
     let needed = r.varint_u32("needed")?;
-    let stand_ins = r.u8("stand-ins")?;
-    // Of the earlier release nobody knows which they are: the last to answer, say.
-    let stands_in = |place: usize| match stand_ins & STAND_INS_NAMED {
-        0 => stand_ins != 0 && place + 1 == count,
-        _ => place < NAMED_MAX && stand_ins & 1 << place != 0,
+    let fallbacks = r.u8("fallback replicas")?;
+    // An older release does not identify them, so assume that it is the last to answer.
+    let is_fallback = |place: usize| match fallbacks & FALLBACKS_NAMED {
+        0 => fallbacks != 0 && place + 1 == count,
+        _ => place < NAMED_MAX && fallbacks & 1 << place != 0,
     };
-    let stand_ins =
-        replicas.iter().enumerate().filter(|(place, _)| stands_in(*place)).map(|(_, node)| *node).collect();
-    Ok(Acks { replicas, needed, stand_ins, thin: None })
+    let fallbacks =
+        replicas.iter().enumerate().filter(|(place, _)| is_fallback(*place)).map(|(_, node)| *node).collect();
+    Ok(Acks { replicas, needed, fallbacks, under_replicated: None })
 }
 
 fn put_presence(b: &mut BytesMut, presence: Presence) {
@@ -345,7 +345,7 @@ pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
             acks: read_acks(r)?,
             siblings: r.varint_u32("siblings")?,
             unvalidated: read_text(r)?,
-            // The node that has forwarded the write says so itself.
+            // The node that forwarded the write fills this in.
             durability: Durability::None,
         }),
         3 => Outcome::Queried(QueryReply {
@@ -472,8 +472,8 @@ fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
     })
 }
 
-/// Names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they cross a
-/// link as they are.
+/// The names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they can be decoded to
+/// static strings.
 const NAMES: [&str; 19] = [
     "key",
     "value",
@@ -507,11 +507,11 @@ fn read_name(r: &mut Reader) -> Result<&'static str, Malformed> {
 
 fn put_problem(b: &mut BytesMut, problem: &Problem) {
     match problem {
-        Problem::NotEnoughReplicas { needed, reachable, refilling } => {
+        Problem::NotEnoughReplicas { needed, reachable, rebuilding } => {
             b.put_u8(1);
             b.varint(u64::from(*needed));
             b.varint(u64::from(*reachable));
-            b.varint(u64::from(*refilling));
+            b.varint(u64::from(*rebuilding));
         }
         Problem::Uncertain { dot, context, acks } => {
             b.put_u8(if context.is_empty() { 2 } else { 26 });
@@ -619,7 +619,7 @@ fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
         1 => Problem::NotEnoughReplicas {
             needed: r.varint_u32("needed")?,
             reachable: r.varint_u32("reachable")?,
-            refilling: r.varint_u32("refilling")?,
+            rebuilding: r.varint_u32("rebuilding")?,
         },
         kind @ (2 | 26) => {
             let dot = if r.u8("dot")? == 0 { None } else { Some(read_dot(r)?) };

@@ -1,86 +1,86 @@
-//! What members tell one another about all members, and its bytes.
+//! Gossip messages and their encoding.
 //!
 //! ```text
-//!   Digest   how far I know each       ─▶
-//!                                      ◀─  Answer   what I know better, and what I want to know
-//!   News     what you wanted           ─▶
+//!   Digest   the version that the sender has of each member   ─▶
+//!                                                             ◀─  Answer   newer entries, and requests for others
+//!   News     the requested entries                            ─▶
 //! ```
 //!
-//! As Scuttlebutt does it (van Renesse et al. 2008): a round costs a few words for each member, and an
-//! entry travels only to those who lack it. Heartbeats are part of the digest. `News` also goes out
-//! unasked when a member's own entry changes in what others wait for. All of them may be lost,
-//! repeated, reordered. In: bytes of a peer, bounded before anything is allocated. Out: typed
-//! messages. Absent: what is believed (`membership`).
+//! As in Scuttlebutt (van Renesse et al. 2008), a round costs a few words for each member, and an entry is
+//! sent only to nodes that lack it. Heartbeats are part of the digest. `News` is also sent unprompted when a
+//! member's own entry changes in a way that others wait for. All messages may be lost, duplicated or
+//! reordered, and lengths are checked before anything is allocated.
 
+use crate::boot_info::{self, Entry};
 use crate::catalog::CatalogDigest;
 use crate::id::{Millis, NodeId};
-use crate::life::{self, Entry};
-use crate::moment::Moment;
 use crate::presence::Rival;
+use crate::uptime::Uptime;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, BytesMut};
 
-/// How far a member is known.
+/// A member's heartbeat, and the version of its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// Which member.
+    /// The member's id.
     pub node: NodeId,
-    /// Of its life.
+    /// The member's boot count.
     pub boots: u64,
-    /// Of its life.
-    pub session: u64,
-    /// Of its entry.
+    /// The member's boot id.
+    pub boot_id: u64,
+    /// The revision of the member's entry.
     pub revision: u64,
-    /// Of its heart, in this session.
+    /// The heartbeat counter within this boot.
     pub beat: u64,
 }
 
-/// One message of gossip.
+/// A gossip message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Gossip {
-    /// How far the sender knows each member, itself included.
+    /// The version that the sender has of each member, including itself.
     Digest {
-        /// It wants to know what is known of itself: some member has not examined its directory yet, or the directory is outdated
-        /// or being rebuilt. False tells a member with an outdated directory that the sender's copies can be relied on.
+        /// Whether the sender wants its own entry back, because some member has not verified its directory
+        /// yet, or that is outdated or being rebuilt. False tells a member with an outdated directory that it
+        /// can rely on the sender's copies.
         joining: bool,
-        /// How long the sender has run (see [`crate::moment`]).
+        /// The sender's uptime (see [`Uptime`]).
         running_ms: u64,
-        /// The highest stamp of any register that it has stored, in milliseconds.
+        /// The highest timestamp of any register that the sender has stored, in milliseconds.
         stamped_ms: u64,
-        /// Of the sender's catalog.
+        /// The digest of the sender's metadata.
         catalog: CatalogDigest,
-        /// Of all members that it knows.
+        /// The heartbeats of all members that the sender knows.
         beats: Vec<Beat>,
     },
-    /// To a Digest.
+    /// The reply to `Digest`.
     Answer {
-        /// How long the answerer has run.
+        /// The responder's uptime.
         running_ms: u64,
-        /// As in a Digest.
+        /// The highest timestamp of any register that the responder has stored, in milliseconds.
         stamped_ms: u64,
-        /// What its wall clock says.
+        /// The responder's wall clock.
         wall: Millis,
-        /// When the asker asked, by its own time; None: it did not ask.
-        asked: Option<Moment>,
-        /// Of the answerer's catalog.
+        /// The requester's uptime when it sent the digest, or `None` if this answer is unprompted.
+        asked: Option<Uptime>,
+        /// The digest of the responder's metadata.
         catalog: CatalogDigest,
-        /// Whether it knew anything of the asker.
+        /// Whether the responder had an entry for the requester.
         knows_you: bool,
-        /// Whether this boot of the asker is on the answerer's disk: an older image of the asker's
-        /// will be told from it.
-        keeps_you: bool,
-        /// What it knows better, and of itself.
+        /// Whether the responder has stored the requester's current boot, and so would recognize an older
+        /// image of its disk.
+        stores_your_boot: bool,
+        /// The responder's own heartbeat, and those where it is ahead.
         beats: Vec<Beat>,
-        /// What the asker does not know yet.
+        /// The entries that the requester lacks.
         news: Vec<Entry>,
-        /// Of which members it wants the entry.
+        /// The members whose entries the responder requests.
         want: Vec<NodeId>,
     },
-    /// The name as which you speak is in use by another process, which is heard.
+    /// Tells the receiver that another live process uses its name.
     InUse(Rival),
-    /// Entries, asked for or not.
+    /// Entries, whether requested or not.
     News {
-        /// Each by the member that it is about, perhaps passed on.
+        /// The entries. Each was created by the member that it describes, and may have been relayed.
         news: Vec<Entry>,
     },
 }
@@ -103,7 +103,7 @@ impl Gossip {
                 asked,
                 catalog,
                 knows_you,
-                keeps_you,
+                stores_your_boot,
                 beats,
                 news,
                 want,
@@ -112,10 +112,10 @@ impl Gossip {
                 b.varint(*running_ms);
                 b.varint(*stamped_ms);
                 b.varint(wall.0);
-                Moment::put(*asked, b);
+                Uptime::put(*asked, b);
                 b.put_slice(&catalog.0);
                 b.put_u8(u8::from(*knows_you));
-                b.put_u8(u8::from(*keeps_you));
+                b.put_u8(u8::from(*stores_your_boot));
                 put_beats(b, beats);
                 put_news(b, news);
                 b.varint(want.len() as u64);
@@ -143,15 +143,14 @@ impl Gossip {
             },
             2 => {
                 let (running_ms, stamped_ms) = (r.varint("running")?, r.varint("stamped")?);
-                let (wall, asked) = (Millis(r.varint("wall")?), Moment::read(r)?);
+                let (wall, asked) = (Millis(r.varint("wall")?), Uptime::read(r)?);
                 let catalog = CatalogDigest(r.array("catalog digest")?);
-                let (knows_you, keeps_you) = (r.flag("flag")?, r.flag("flag")?);
+                let (knows_you, stores_your_boot) = (r.flag("flag")?, r.flag("flag")?);
                 let beats = read_beats(r)?;
                 let news = read_news(r)?;
-                let want =
-                    (0..life::count(r, 8)?)
-                        .map(|_| Ok(NodeId(r.u64("member")?)))
-                        .collect::<Result<_, Malformed>>()?;
+                let want = (0..boot_info::count(r, 8)?)
+                    .map(|_| Ok(NodeId(r.u64("member")?)))
+                    .collect::<Result<_, Malformed>>()?;
                 Gossip::Answer {
                     running_ms,
                     stamped_ms,
@@ -159,7 +158,7 @@ impl Gossip {
                     asked,
                     catalog,
                     knows_you,
-                    keeps_you,
+                    stores_your_boot,
                     beats,
                     news,
                     want,
@@ -176,7 +175,7 @@ fn put_beats(b: &mut BytesMut, beats: &[Beat]) {
     b.varint(beats.len() as u64);
     for beat in beats {
         b.put_u64(beat.node.0);
-        b.put_u64(beat.session);
+        b.put_u64(beat.boot_id);
         [beat.boots, beat.revision, beat.beat].iter().for_each(|number| b.varint(*number));
     }
 }
@@ -185,13 +184,13 @@ fn read_beats(r: &mut Reader) -> Result<Vec<Beat>, Malformed> {
     let beat = |r: &mut Reader| {
         Ok(Beat {
             node: NodeId(r.u64("member")?),
-            session: r.u64("session")?,
+            boot_id: r.u64("boot id")?,
             boots: r.varint("boots")?,
             revision: r.varint("revision")?,
             beat: r.varint("beat")?,
         })
     };
-    (0..life::count(r, 19)?).map(|_| beat(r)).collect()
+    (0..boot_info::count(r, 19)?).map(|_| beat(r)).collect()
 }
 
 fn put_news(b: &mut BytesMut, news: &[Entry]) {
@@ -200,17 +199,17 @@ fn put_news(b: &mut BytesMut, news: &[Entry]) {
 }
 
 fn read_news(r: &mut Reader) -> Result<Vec<Entry>, Malformed> {
-    (0..life::count(r, Entry::BYTES_MIN)?).map(|_| Entry::read(r)).collect()
+    (0..boot_info::count(r, Entry::BYTES_MIN)?).map(|_| Entry::read(r)).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::life::tests::{entry, shortest};
+    use crate::boot_info::tests::{entry, shortest};
     use bytes::Bytes;
 
     fn all() -> Vec<Gossip> {
-        let beat = Beat { node: NodeId(1), boots: 2, session: 3, revision: 400, beat: 1 << 40 };
+        let beat = Beat { node: NodeId(1), boots: 2, boot_id: 3, revision: 400, beat: 1 << 40 };
         let catalog = CatalogDigest([7; 16]);
         vec![
             Gossip::Digest {
@@ -224,10 +223,10 @@ mod tests {
                 running_ms: 12,
                 stamped_ms: 0,
                 wall: Millis(1 << 41),
-                asked: Some(Moment { session: 3, running_ms: 300 }),
+                asked: Some(Uptime { boot_id: 3, running_ms: 300 }),
                 catalog,
                 knows_you: true,
-                keeps_you: false,
+                stores_your_boot: false,
                 beats: vec![beat],
                 news: vec![entry(1, 2, 3, 4), entry(5, 6, 7, 8)],
                 want: vec![NodeId(9)],
@@ -235,7 +234,7 @@ mod tests {
             Gossip::News { news: vec![entry(1, 2, 3, 4)] },
             Gossip::News { news: vec![shortest(); 9] },
             Gossip::InUse(Rival {
-                session: 9,
+                boot_id: 9,
                 address: "10.0.0.1:7501".into(),
                 beat: 300,
                 heard_ms_ago: 250,
@@ -268,11 +267,11 @@ mod tests {
         b.varint(0);
         b.varint(0);
         b.put_slice(&[0; 16]);
-        b.varint(life::MEMBERS_MAX as u64 + 1);
-        b.put_slice(&vec![0; 20 * (life::MEMBERS_MAX + 1)]);
+        b.varint(boot_info::MEMBERS_MAX as u64 + 1);
+        b.put_slice(&vec![0; 20 * (boot_info::MEMBERS_MAX + 1)]);
         assert_eq!(Gossip::read(&mut Reader::new(b.freeze())), Err(Malformed("members")));
         let mut many = entry(1, 2, 3, 4);
-        many.life.former_actors = vec![crate::id::ActorId(1); crate::boot::FORMER_ACTORS_MAX + 1];
+        many.boot_info.former_actors = vec![crate::id::ActorId(1); crate::boot::FORMER_ACTORS_MAX + 1];
         let gossip = Gossip::News { news: vec![many] };
         assert_eq!(Gossip::read(&mut Reader::new(bytes(&gossip))), Err(Malformed("former actors")));
     }

@@ -1,80 +1,80 @@
-//! What replicas say to one another of the keys in a range, and its bytes.
-//!
-//! In: bytes of a peer, never trusted. Out: messages. Absent: what the records come to.
+//! The messages with which a scan reads pages of keys from replicas, and their encoding. Input is never
+//! trusted.
 
 use crate::id::OpId;
 use crate::rows::Rows;
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// One message.
+/// A scan message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Pages {
-    /// What do you hold of this range?
-    Wanted {
-        /// To match the answer.
+    /// Requests a page of a replica's records in a range.
+    Request {
+        /// The id that the reply echoes.
         op: OpId,
         /// The range.
         range: Range,
-        /// So many records at once, at most.
+        /// Maximum number of records in the page.
         records_max: u32,
-        /// A page ends with the record that passes these.
+        /// The page ends with the record that exceeds this size.
         bytes_max: u32,
-        /// With their values.
+        /// Whether to include values.
         with_values: bool,
     },
-    /// This.
-    Held {
-        /// Of the question.
+    /// A page of records.
+    Reply {
+        /// The id of the request.
         op: OpId,
-        /// Storage keys, in the order that was asked for, with their records; without values unless they were wanted.
+        /// Storage keys and their records, in the requested order. Values are included only if requested.
         records: Rows,
-        /// All of the range as far as this place is told.
+        /// The position up to which the page covers the range.
         upto: Bytes,
-        /// False: it may lack what it held before its disk was replaced (R17).
+        /// False if the replica is being rebuilt, and may lack what its former disk held (R17).
         in_full: bool,
     },
-    /// It cannot say now.
+    /// The replica cannot answer at present.
     Unable {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
     },
 }
 
-/// A range of storage keys, and the end at which to begin.
+/// A range of storage keys, and the direction in which to scan it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
-    /// The first one, inclusive.
+    /// The lower bound, inclusive.
     pub from: Bytes,
-    /// The last one, exclusive.
+    /// The upper bound, exclusive.
     pub to: Bytes,
-    /// From the last to the first.
+    /// Whether to scan in descending order.
     pub backwards: bool,
 }
 
 impl Range {
-    /// Whether nothing can be in it.
+    /// Returns whether the range contains no key.
     pub(crate) fn is_empty(&self) -> bool {
         self.from >= self.to
     }
 
-    /// Whether a place is in it, or at its end.
+    /// Returns whether a position is inside the range or on its bounds.
     pub(crate) fn reaches(&self, place: &Bytes) -> bool {
         *place >= self.from && *place <= self.to
     }
 
-    /// Where whoever has been through all of it is.
+    /// Returns the position at which a scan of the range ends.
     pub(crate) fn end(&self) -> &Bytes {
         if self.backwards { &self.from } else { &self.to }
     }
 
-    /// Where whoever has seen nothing of it is.
+    /// Returns the position at which a scan of the range starts.
     pub(crate) fn beginning(&self) -> &Bytes {
         if self.backwards { &self.to } else { &self.from }
     }
 
-    /// Without what lies before a place; one outside leaves nothing, or all.
-    pub(crate) fn go_to(&mut self, place: Bytes) {
+    /// Removes the part of the range before a position, in scan order. A position outside the range removes
+    /// all of it or nothing.
+    pub(crate) fn advance_to(&mut self, place: Bytes) {
         if self.backwards {
             self.to = place.clamp(self.from.clone(), self.to.clone());
         } else {
@@ -82,7 +82,7 @@ impl Range {
         }
     }
 
-    /// Which of two places is nearer to the beginning.
+    /// Returns the position that comes first in scan order.
     pub(crate) fn earlier<'a>(&self, one: &'a Bytes, other: &'a Bytes) -> &'a Bytes {
         if self.backwards { one.max(other) } else { one.min(other) }
     }
@@ -91,7 +91,7 @@ impl Range {
 impl Pages {
     pub(crate) fn put(&self, b: &mut BytesMut) {
         match self {
-            Pages::Wanted { op, range, records_max, bytes_max, with_values } => {
+            Pages::Request { op, range, records_max, bytes_max, with_values } => {
                 b.put_u8(1);
                 b.put_u64(op.0);
                 b.bytes(&range.from);
@@ -100,7 +100,7 @@ impl Pages {
                 b.varint(u64::from(*records_max));
                 b.varint(u64::from(*bytes_max));
             }
-            Pages::Held { op, records, upto, in_full } => {
+            Pages::Reply { op, records, upto, in_full } => {
                 b.put_u8(if *in_full { 2 } else { 3 });
                 b.put_u64(op.0);
                 b.bytes(upto);
@@ -124,7 +124,7 @@ impl Pages {
                 if flags > 3 {
                     return Err(Malformed("page flags"));
                 }
-                Pages::Wanted {
+                Pages::Request {
                     op,
                     range: Range { from, to, backwards: flags & 1 != 0 },
                     records_max: number(r, "records")?,
@@ -135,18 +135,18 @@ impl Pages {
             2 | 3 => {
                 let upto = r.bytes("upto")?;
                 let records = Rows::read(r)?;
-                Pages::Held { op, records, upto, in_full: kind == 2 }
+                Pages::Reply { op, records, upto, in_full: kind == 2 }
             }
             4 => Pages::Unable { op },
             _ => return Err(Malformed("pages")),
         })
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
-            Pages::Held { records, .. } => records.size_bytes(),
-            Pages::Wanted { .. } | Pages::Unable { .. } => 64,
+            Pages::Reply { records, .. } => records.size_bytes(),
+            Pages::Request { .. } | Pages::Unable { .. } => 64,
         }
     }
 }
@@ -159,7 +159,7 @@ mod tests {
     #[test]
     fn pages_come_back_and_truncated_ones_are_refused() {
         let (key, head) = (Bytes::from_static(b"key"), Bytes::from_static(b"head"));
-        let held = |in_full| Pages::Held {
+        let held = |in_full| Pages::Reply {
             op: OpId(2),
             records: Rows::from_iter([
                 (key.clone(), Record { head: head.clone(), body: Bytes::from_static(b"value") }),
@@ -168,7 +168,7 @@ mod tests {
             upto: key.clone(),
             in_full,
         };
-        let wanted = |backwards, with_values| Pages::Wanted {
+        let wanted = |backwards, with_values| Pages::Request {
             op: OpId(1),
             range: Range { from: head.clone(), to: key.clone(), backwards },
             records_max: 7,

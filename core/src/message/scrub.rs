@@ -1,13 +1,12 @@
-//! What two replicas say to one another to hold values against each other, and its bytes.
+//! The scrub's messages, with which two replicas compare their values, and their encoding.
 //!
 //! ```text
-//!   asker                                                    answerer (keeps nothing between two messages)
-//!     Compare: keys with digests of causality and content ─▶ ◀─ Differs: those with equal causality and other content
-//!     Fetch of a range, but for what came from others ─▶     ◀─ Fetched: a page of its records
+//!   initiator                                                responder (stateless between messages)
+//!     Compare: keys with digests of causality and content ─▶ ◀─ Differs: those with equal causality but other content
+//!     Fetch: a range, except what others have supplied ─▶    ◀─ Fetched: a page of its records
 //! ```
 //!
-//! Every message is safe to lose, repeat and reorder. In: bytes of a peer, never trusted. Out: typed messages, every
-//! list bounded. Absent: what they lead to.
+//! Every message may be lost, duplicated or reordered. Input is never trusted, and every list is bounded.
 
 use crate::id::{KeyspaceId, OpId};
 use crate::record::Record;
@@ -15,68 +14,68 @@ use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Keys or records in one message.
+/// Maximum number of keys or records in one message.
 pub(crate) const KEYS_MAX: usize = 1024;
 
-/// A key and what one replica holds of it.
+/// A key and the digests of one replica's state of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyContent {
     /// The key.
     pub key: Bytes,
-    /// Of its causality.
+    /// The digest of the causal metadata.
     pub causal: Digest,
-    /// Of its content.
+    /// The digest of the content.
     pub content: Digest,
 }
 
-/// How much of a range a page of it holds.
+/// How complete a fetched page is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
-    /// All that was ever stored there: it could be read, and is sound.
+    /// The page has everything that was stored in its range, and all of it is sound.
     Whole,
-    /// All that can be read; the disk has lost some.
+    /// The page has everything that is readable, but the disk has lost some records.
     Gaps,
-    /// Not now: nothing follows from what is missing.
+    /// The replica cannot answer at present, so a missing record means nothing.
     Unable,
 }
 
-/// One message of the scrub.
+/// A scrub message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Check {
-    /// Is any of these otherwise with you?
+    /// Asks whether the receiver has different content for any of these keys.
     Compare {
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// In the order of their storage keys.
+        /// The keys and their digests, in storage key order.
         keys: Vec<KeyContent>,
     },
-    /// These are.
+    /// The reply to `Compare`, with the keys that differ.
     Differs {
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// As the asker said, each with the answerer's content.
+        /// The initiator's digests, each with the responder's content digest.
         keys: Vec<(KeyContent, Digest)>,
     },
-    /// What do you hold in this range?
+    /// Requests the records in a range.
     Fetch {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of this keyspace.
+        /// The keyspace.
         keyspace: KeyspaceId,
-        /// The first storage key; inclusive.
+        /// The first storage key, inclusive.
         from: Bytes,
-        /// The last; exclusive.
+        /// The end of the range, exclusive.
         to: Bytes,
-        /// Not these storage keys, where their causality is the same: the asker has them.
+        /// Storage keys that the initiator has already. They are omitted if their causal digest matches.
         known: Vec<(Bytes, Digest)>,
     },
-    /// This.
+    /// The reply to `Fetch`.
     Fetched {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
-        /// By storage key, in order.
+        /// The records, in storage key order.
         records: Vec<(Bytes, Record)>,
-        /// Where the next page begins; None: the range is at its end.
+        /// Where the next page begins, or `None` at the end of the range.
         next: Option<Bytes>,
         /// Whether anything of the range up to `next` is missing.
         found: Found,
@@ -170,7 +169,7 @@ impl Check {
         })
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub fn size_bytes(&self) -> usize {
         32 + match self {
             Check::Compare { keys, .. } => keys.iter().map(|key| key.key.len() + 35).sum(),

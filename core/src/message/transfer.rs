@@ -1,13 +1,12 @@
-//! What a member says to one that is to hold its keys, and the bytes.
+//! The messages that move keys to a new replica during rebalancing, and their encoding.
 //!
 //! ```text
-//!   source                                  receiver (keeps nothing between two questions)
-//!     Offer: keys with digests ─▶        ◀─ Wanted: those that it does not hold alike; the others are durable there
-//!     Give: their states       ─▶        ◀─ Taken: all are durable there
+//!   source                                  receiver (stateless between requests)
+//!     Offer: keys with digests ─▶        ◀─ Wanted: those that differ; it holds the others durably
+//!     Give: their states       ─▶        ◀─ Taken: it holds all of them durably
 //! ```
 //!
-//! Every message is safe to lose, repeat and reorder. In: bytes of a peer, never trusted. Out: typed messages, every list bounded. Absent:
-//! which keys are offered to whom (`transfer`).
+//! Every message may be lost, duplicated or reordered. Input is never trusted, and every list is bounded.
 
 use crate::id::{KeyspaceId, OpId};
 use crate::record::Record;
@@ -15,45 +14,45 @@ use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// Keys in one message.
+/// Maximum number of keys in one message.
 pub(crate) const KEYS_MAX: usize = 512;
 
-/// One message.
+/// A rebalancing transfer message.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Transfer {
-    /// The sender holds these keys.
+    /// Offers keys that the sender holds.
     Offer {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of all keys.
+        /// The keyspace of all the keys.
         keyspace: KeyspaceId,
-        /// Storage keys in their order, each with the digest of its causality.
+        /// Storage keys in order, each with the digest of its causal metadata.
         keys: Vec<(Bytes, Digest)>,
     },
     /// The answer to an offer.
     Wanted {
-        /// Of the offer.
+        /// The id of the `Offer`.
         op: OpId,
         /// For each offered key, whether its state is wanted.
         wanted: Vec<bool>,
     },
-    /// Take these states in.
+    /// Sends states for the receiver to merge.
     Give {
-        /// To match the answer.
+        /// The id that the reply echoes.
         op: OpId,
-        /// Of all keys.
+        /// The keyspace of all the keys.
         keyspace: KeyspaceId,
         /// Keys with their whole raw states.
         states: Vec<(Bytes, Record)>,
     },
-    /// What the sender holds durably covers all that it was given.
+    /// Acknowledges that the sender's durable states cover all that it was given.
     Taken {
-        /// Of the states.
+        /// The id of the `Give`.
         op: OpId,
     },
     /// The sender cannot answer now, or could not store all that it was given.
     Unable {
-        /// Of the question.
+        /// The id of the request.
         op: OpId,
     },
 }
@@ -115,7 +114,7 @@ impl Transfer {
         })
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate encoded size.
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             Transfer::Offer { keys, .. } => {

@@ -5,10 +5,10 @@
 
 use super::old_records;
 use crate::boot;
+use crate::boot_info::MemberRecord;
 use crate::catalog::Catalog;
 use crate::id::DiskId;
 use crate::layout::Ledger;
-use crate::life::Remembered;
 use crate::record::Record;
 use crate::storage_key;
 use crate::wire::Malformed;
@@ -26,8 +26,8 @@ pub struct UnknownFormat {
 
 /// The storage keys of the records that [`check_formats`] needs.
 pub fn checked_keys() -> Vec<Bytes> {
-    use storage_key::{document, identity, inherited, journal, members, stamp_bound};
-    vec![identity(), document(), journal(), inherited(), members(), stamp_bound()]
+    use storage_key::{identity, inherited, journal, members, metadata, stamp_bound};
+    vec![identity(), metadata(), journal(), inherited(), members(), stamp_bound()]
 }
 
 /// Checks the records that exist at [`checked_keys`]. The caller leaves out those that are damaged.
@@ -37,14 +37,14 @@ pub fn check_formats(records: &BTreeMap<Bytes, Record>) -> Result<(), UnknownFor
         move |Malformed(part)| UnknownFormat { record, format, part }
     };
     if let Some(identity) = records.get(&storage_key::identity()) {
-        boot::decode(identity, &boot::Owner::default()).map_err(unknown("identity", &identity.head))?;
+        boot::decode(identity, &boot::DiskOwner::default()).map_err(unknown("identity", &identity.head))?;
     }
-    let document = records.get(&storage_key::document());
-    for record in document.into_iter().chain(records.get(&storage_key::inherited())) {
+    let metadata = records.get(&storage_key::metadata());
+    for record in metadata.into_iter().chain(records.get(&storage_key::inherited())) {
         check_catalog(record).map_err(unknown("catalog", &record.body))?;
     }
-    if let Some((document, journal)) = document.zip(records.get(&storage_key::journal())) {
-        let ledger = Ledger::open(Some(document.body.clone()), Some(journal.body.clone()), &[], DiskId(0));
+    if let Some((metadata, journal)) = metadata.zip(records.get(&storage_key::journal())) {
+        let ledger = Ledger::open(Some(metadata.body.clone()), Some(journal.body.clone()), &[], DiskId(0));
         ledger.map_err(unknown("journal", &journal.body))?;
     }
     for record in
@@ -52,7 +52,7 @@ pub fn check_formats(records: &BTreeMap<Bytes, Record>) -> Result<(), UnknownFor
     {
         let decoded = match old_records::is_old(record) {
             true => old_records::members(record.body.clone()).map(drop),
-            false => Remembered::decode(record.body.clone()).map(drop),
+            false => MemberRecord::decode(record.body.clone()).map(drop),
         };
         decoded.map_err(unknown("members", &record.body))?;
     }
@@ -62,7 +62,7 @@ pub fn check_formats(records: &BTreeMap<Bytes, Record>) -> Result<(), UnknownFor
 fn check_catalog(record: &Record) -> Result<(), Malformed> {
     match record.body.first() {
         Some(&old_records::FORMAT) => old_records::catalog(record.body.clone()).map(drop),
-        Some(3 | 4) => Catalog::decode_unchained(record.body.clone()).map(drop),
+        Some(3 | 4) => Catalog::decode_legacy(record.body.clone()).map(drop),
         _ => super::inherited(record.clone()).map(drop),
     }
 }

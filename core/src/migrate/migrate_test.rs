@@ -1,17 +1,17 @@
-//! Nodes that migrate on their own, from unequal records, and then meet.
+//! Tests of nodes that migrate separately, from different records, and then meet.
 
 use super::*;
 use crate::admin::AdminRequest;
 use crate::boot::Identity;
+use crate::boot_info::MemberRecord;
 use crate::catalog::{Policy, Settings};
-use crate::life::Remembered;
 use crate::membership::RejoinReason;
-use crate::story::Cluster;
-use crate::version::{DotSet, KeyState, Standing, codec, context};
+use crate::scenario::Cluster;
+use crate::version::{DotSet, KeyState, ValidationStatus, codec, context};
 use crate::wire::Writer;
 use bytes::BufMut;
 
-/// A keyspace of 7e2c27e: its name, its limit of siblings, and the time of its revision.
+/// A legacy keyspace: its name, its sibling limit, and the time of its revision.
 type OldKeyspace = (&'static str, u64, u64);
 
 fn old_catalog(keyspaces: &[OldKeyspace]) -> Record {
@@ -29,7 +29,7 @@ fn old_catalog(keyspaces: &[OldKeyspace]) -> Record {
 }
 
 fn old_members(current: &Record, forgotten: Option<(NodeId, DiskId)>) -> Record {
-    let members = Remembered::decode(current.body.clone()).expect("a record of this release").members;
+    let members = MemberRecord::decode(current.body.clone()).expect("a record of this release").members;
     let mut b = BytesMut::from(&[1, members.len() as u8][..]);
     for member in members.values() {
         member.entry.put(&mut b);
@@ -47,7 +47,7 @@ fn identity(cluster: &Cluster, node: usize) -> Identity {
 /// Three stopped nodes that have each migrated one of these catalogs. Nodes 0 and 1 may have forgotten the disk of node 2.
 fn migrated(catalogs: [&[OldKeyspace]; 3], forget: bool) -> Cluster {
     let mut cluster = Cluster::new(3);
-    cluster.live(5_000);
+    cluster.run_for(5_000);
     let (members, forgotten) = (cluster.members_mut().to_vec(), (cluster.id(2), identity(&cluster, 2).disk));
     (0..3).for_each(|node| cluster.crash(node, true));
     for (node, keyspaces) in catalogs.into_iter().enumerate() {
@@ -71,34 +71,34 @@ fn migrated(catalogs: [&[OldKeyspace]; 3], forget: bool) -> Cluster {
 fn boot(cluster: &mut Cluster, node: usize) {
     cluster.boot(node);
     if let Some(record) = cluster.disks[node].get(&storage_key::inherited()).cloned() {
-        cluster.nodes[node].inherit(inherited(record).expect("a document"));
+        cluster.nodes[node].inherit(inherited(record).expect("valid metadata"));
     }
 }
 
-/// The keyspaces, with their limits of siblings, once all nodes have the same document.
+/// Returns the keyspaces with their sibling limits, once all nodes have the same metadata.
 fn agreed(cluster: &mut Cluster) -> Vec<(String, u32)> {
-    cluster.live(30_000);
+    cluster.run_for(30_000);
     for node in 0..3 {
-        assert_eq!(cluster.nodes[node].document(), cluster.nodes[0].document());
+        assert_eq!(cluster.nodes[node].metadata(), cluster.nodes[0].metadata());
         assert!(!cluster.disks[node].contains_key(&storage_key::inherited()));
-        assert!(cluster.nodes[node].chain().forked.is_empty());
+        assert!(cluster.nodes[node].metadata_log().forked.is_empty());
     }
     assert!(cluster.empty.is_empty(), "a disk was set aside");
-    assert!(cluster.nodes[0].document().catalog.basics.is_none(), "old contexts must stay valid");
-    let keyspaces = cluster.nodes[0].document().catalog.keyspaces.values();
+    assert!(cluster.nodes[0].metadata().catalog.basics.is_none(), "old contexts must stay valid");
+    let keyspaces = cluster.nodes[0].metadata().catalog.keyspaces.values();
     keyspaces.map(|entry| (entry.name.clone(), entry.settings.siblings_max)).collect()
 }
 
 #[test]
 fn unequal_catalogs_are_joined_in_whatever_order_the_nodes_start() {
-    // 7e2c27e allowed a name that begins with a hyphen.
+    // The legacy release allowed a name that begins with a hyphen.
     let catalogs: [&[OldKeyspace]; 3] =
         [&[("both", 5, 10), ("-left", 6, 11)], &[("both", 7, 12), ("right", 8, 9)], &[]];
     for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
         let mut cluster = migrated(catalogs, false);
         for node in order {
             boot(&mut cluster, node);
-            cluster.live(3_000);
+            cluster.run_for(3_000);
         }
         let expected = [("-left".into(), 6), ("both".into(), 7), ("right".into(), 8)];
         assert_eq!(agreed(&mut cluster), expected, "{order:?}");
@@ -114,12 +114,12 @@ fn a_node_that_proposes_late_adds_its_entries_and_undoes_no_change() {
     (0..2).for_each(|node| boot(&mut cluster, node));
     cluster.boot(2);
     let settings = Settings { siblings_max: 9, ..Settings::new(Policy::Siblings) };
-    cluster.live(500);
-    cluster.operate(0, AdminRequest::CreateKeyspace { name: "k".into(), settings });
-    cluster.live(10_000);
+    cluster.run_for(500);
+    cluster.admin_request(0, AdminRequest::CreateKeyspace { name: "k".into(), settings });
+    cluster.run_for(10_000);
     boot(&mut cluster, 2);
-    cluster.live(10_000);
-    let limit = |name: &str| cluster.nodes[0].document().catalog.keyspaces[name].settings.siblings_max;
+    cluster.run_for(10_000);
+    let limit = |name: &str| cluster.nodes[0].metadata().catalog.keyspaces[name].settings.siblings_max;
     assert_eq!((limit("k"), limit("late")), (9, 6));
 }
 
@@ -128,7 +128,7 @@ fn a_disk_that_was_forgotten_stays_forgotten() {
     let catalog: &[OldKeyspace] = &[("k", 5, 10)];
     let mut cluster = migrated([catalog; 3], true);
     [2, 0, 1].into_iter().for_each(|node| boot(&mut cluster, node));
-    cluster.live(30_000);
+    cluster.run_for(30_000);
     assert_eq!(cluster.empty, [(2, RejoinReason::Forgotten)]);
 }
 
@@ -144,8 +144,11 @@ fn a_lattice_of_several_old_fragments_is_read_and_checked() {
     let record = Record { head: head.freeze(), body: Bytes::from_static(b"leftmore") };
     let Ok(KeyState::Lattice(fragments)) = codec::state(&record) else { panic!("not a lattice") };
     let read: Vec<_> =
-        fragments.iter().map(|fragment| (&fragment.value[..], fragment.standing.clone())).collect();
-    assert_eq!(read, [(&b"left"[..], Standing::valid(0)), (&b"more"[..], Standing::valid(0))]);
+        fragments.iter().map(|fragment| (&fragment.value[..], fragment.validation_status.clone())).collect();
+    assert_eq!(
+        read,
+        [(&b"left"[..], ValidationStatus::valid(0)), (&b"more"[..], ValidationStatus::valid(0))]
+    );
     assert_eq!(codec::kind(&record.head), Ok(Kind::Lattice));
     assert!(codec::is_sound(&record));
     assert!(!codec::is_sound(&Record { body: Bytes::from_static(b"leftmorE"), ..record }));
@@ -155,7 +158,7 @@ fn a_lattice_of_several_old_fragments_is_read_and_checked() {
 fn a_catalog_that_is_cut_short_is_an_unknown_format() {
     let whole = old_catalog(&[("k", 5, 10)]);
     let check =
-        |body| check_formats(&[(storage_key::document(), Record { head: Bytes::new(), body })].into());
+        |body| check_formats(&[(storage_key::metadata(), Record { head: Bytes::new(), body })].into());
     assert_eq!(check(whole.body.clone()), Ok(()));
     assert!((0..whole.body.len()).all(|length| check(whole.body.slice(..length)).is_err()));
 }

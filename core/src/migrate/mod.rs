@@ -1,15 +1,17 @@
-//! Converts the records of release 7e2c27e, and recognizes formats that this release does not know.
+//! Converts the records of the legacy release (commit 7e2c27e), and recognizes formats that this release does
+//! not know.
 //!
-//! | Record | Format of 7e2c27e | What happens to it |
+//! | Record | Legacy format | Migration |
 //! |---|---|---|
-//! | catalog | 1 | Becomes the first [`Document`]. A copy stays until the cluster has agreed on its entries. |
-//! | built-in plugins | not stored | Those that keyspaces use are stored as pushed plugins, because only they read their states. |
+//! | catalog | 1 | Becomes the first [`Metadata`]. A copy stays until the cluster has agreed on its entries. |
+//! | built-in plugins | not stored | Those that keyspaces use are stored as pushed plugins, because only they can read their states. |
 //! | members | 1 | Rewritten. Forgotten disks move to the layout. |
 //! | leaves | 1 | Marked stale in lattice keyspaces, where a key's digest covers more fields. |
 //! | identity, keys, hints, modules, contexts | | Read as they are. |
 //!
-//! The caller first marks the leaves, in any number of batches, and then writes [`Migration::finish`] as one synced batch. A crash
-//! before that batch leaves the catalog as it was, so the next start repeats the migration.
+//! The caller first marks the leaves, in any number of batches, and then writes [`Migration::finish`] as one
+//! synced batch. A crash before that batch leaves the catalog as it was, so the next start repeats the
+//! migration.
 
 mod formats;
 mod old_records;
@@ -19,7 +21,7 @@ pub use formats::{UnknownFormat, check_formats, checked_keys};
 use crate::catalog::{Catalog, PluginEntry};
 use crate::config::Member;
 use crate::id::{DiskId, KeyspaceId, NodeId};
-use crate::layout::{Document, Layout, Ledger};
+use crate::layout::{Layout, Ledger, Metadata};
 use crate::leaf::LeafRecord;
 use crate::record::{Record, WriteOp};
 use crate::ring::TokenFunction;
@@ -30,26 +32,26 @@ use bytes::{Bytes, BytesMut};
 use old_records::OldMembers;
 use std::collections::BTreeSet;
 
-/// The format of the identity record in 7e2c27e.
+/// The format of the identity record in the legacy release.
 const OLD_IDENTITY_FORMAT: u8 = 3;
-/// Above the version that an empty disk derives, so that an empty disk adopts the migrated document.
+/// Higher than the version that an empty disk derives, so that an empty disk adopts the migrated metadata.
 const FIRST_VERSION: u64 = 2;
 
-/// The node's own records, as a start finds them.
+/// The node's own records, as read at startup.
 pub struct Stored {
-    /// None: missing or damaged.
+    /// The identity record, or `None` if it is missing or damaged.
     pub identity: Option<Record>,
-    /// The record at the document's key. None: missing or damaged.
+    /// The record at the metadata key, or `None` if it is missing or damaged.
     pub catalog: Option<Record>,
     /// The catalog cannot be read from the disk, and must come from another member.
     pub catalog_is_damaged: bool,
-    /// The record of all members. None: missing or damaged.
+    /// The record of all members, or `None` if it is missing or damaged.
     pub members: Option<Record>,
 }
 
 /// The migration of one node's data.
 pub struct Migration {
-    /// None: there is no catalog to convert.
+    /// The catalog to convert, if there is one.
     catalog: Option<Catalog>,
     members: Option<OldMembers>,
     /// Keyspaces whose leaves stay valid.
@@ -57,7 +59,7 @@ pub struct Migration {
 }
 
 impl Migration {
-    /// The migration that these records need, if they need one.
+    /// Returns the migration that these records need, if any.
     pub fn of(stored: Stored) -> Result<Option<Migration>, Malformed> {
         let identity_format = stored.identity.and_then(|record| record.head.first().copied());
         let has_old_identity = identity_format.is_some_and(|format| format <= OLD_IDENTITY_FORMAT);
@@ -78,22 +80,25 @@ impl Migration {
         Ok(Some(Migration { catalog, members, without_lattices }))
     }
 
-    /// Whether every peer that the disk remembers is one of `members`, and none is `this` node.
+    /// Returns whether every peer that the disk has stored is one of `members`, and none is `this` node.
     ///
-    /// 7e2c27e stored neither its owner nor its members, so the configuration at this start decides both for good.
+    /// The legacy release stored neither the disk's owner nor the members, so the configuration at this start
+    /// decides both permanently.
     pub fn fits(&self, this: NodeId, members: &[Member]) -> bool {
         let mut peers = self.members.iter().flat_map(|old| old.remembered.members.keys());
         peers.all(|peer| *peer != this && members.iter().any(|member| member.ring.id == *peer))
     }
 
-    /// The write that marks the leaf at this storage key as stale, if its sum does not hold in this release.
+    /// Returns the write that marks the leaf at this storage key as stale, if its sum is not valid in this
+    /// release.
     pub fn mark_stale(&self, key: Bytes) -> Option<WriteOp> {
         let (keyspace, _) = storage_key::parse_leaf(&key)?;
         let stale = LeafRecord { stale: true, ..LeafRecord::default() };
         (!self.without_lattices.contains(&keyspace)).then(|| WriteOp::Put { key, record: stale.record() })
     }
 
-    /// The batch that completes the migration. `built_in` holds the plugins that 7e2c27e shipped, each with its module.
+    /// Returns the batch that completes the migration. `built_in` holds the plugins of the legacy release,
+    /// each with its module.
     pub fn finish(
         self,
         members: &[Member],
@@ -110,27 +115,28 @@ impl Migration {
                 catalog.plugins.insert((entry.hash, entry.name.clone()), entry);
             }
         }
-        // Nodes may have stored different catalogs. The head covers only the members, so all nodes begin the same chain, and each
-        // then proposes its own entries (`keyspaces::inherited`).
+        // Nodes may have stored different catalogs. The head covers only the members, so all nodes start the
+        // same metadata log, and each then proposes its own entries (see
+        // `MetadataService::plan_inheritance`).
         let mut first =
-            Document::first(Layout::first(members, TokenFunction::EqualParts), Catalog::default());
+            Metadata::first(Layout::first(members, TokenFunction::EqualParts), Catalog::default());
         (first.head.version, first.catalog) = (FIRST_VERSION, catalog);
         let forgotten = self.members.into_iter().flat_map(|old| old.forgotten);
         first.layout.lost = forgotten.filter(|(node, _)| first.layout.has(*node)).collect();
         let mut copy = BytesMut::new();
         first.put(&mut copy);
         ops.push(put(storage_key::inherited(), copy.freeze()));
-        ops.extend(Ledger::new(first, disk).whole());
+        ops.extend(Ledger::new(first, disk).full_write());
         ops
     }
 }
 
 /// Decodes the record at [`storage_key::inherited`], for `Node::inherit`.
-pub fn inherited(record: Record) -> Result<Document, Malformed> {
+pub fn inherited(record: Record) -> Result<Metadata, Malformed> {
     let mut reader = Reader::new(record.body);
-    let document = Document::read(&mut reader)?;
-    reader.end("inherited document")?;
-    Ok(document)
+    let metadata = Metadata::read(&mut reader)?;
+    reader.end("inherited metadata")?;
+    Ok(metadata)
 }
 
 #[cfg(test)]

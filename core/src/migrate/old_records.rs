@@ -1,11 +1,11 @@
-//! Decoders for the catalog and the members record of release 7e2c27e. Both have format 1.
+//! Decoders for the catalog and the members record of the legacy release. Both have format 1.
 
+use crate::boot_info::{self, Entry, MemberRecord, StoredMember};
 use crate::catalog::{
     Catalog, DeleteSemantics, KeyspaceEntry, PluginEntry, PluginRef, Policy, Revision, Settings,
     WRITE_BACK_DELAY_MS_MAX,
 };
 use crate::id::{DiskId, NodeId, PluginHash};
-use crate::life::{self, Entry, KeptMember, Remembered};
 use crate::plugin::World;
 use crate::record::{Durability, Record};
 use crate::version::context::read_stamp;
@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 
 pub(super) const FORMAT: u8 = 1;
 
-/// What a node of 7e2c27e knew of the other members.
+/// What a legacy node knew of the other members.
 pub(super) struct OldMembers {
-    pub(super) remembered: Remembered,
+    pub(super) remembered: MemberRecord,
     /// Disks that were away for too long and may not come back.
     pub(super) forgotten: BTreeMap<NodeId, DiskId>,
 }
 
-/// Whether a catalog or a members record has the format of 7e2c27e.
+/// Returns whether a catalog or members record has the legacy format.
 pub(super) fn is_old(record: &Record) -> bool {
     record.body.first() == Some(&FORMAT)
 }
@@ -30,13 +30,13 @@ pub(super) fn is_old(record: &Record) -> bool {
 pub(super) fn members(body: Bytes) -> Result<OldMembers, Malformed> {
     let mut r = Reader::new(body);
     r.u8("members format")?;
-    let mut remembered = Remembered::default();
-    for _ in 0..life::count(&mut r, Entry::BYTES_MIN)? {
+    let mut remembered = MemberRecord::default();
+    for _ in 0..boot_info::count(&mut r, Entry::BYTES_MIN)? {
         let (entry, down_ms) = (Entry::read(&mut r)?, r.varint("down")?);
-        remembered.members.insert(entry.node, KeptMember { entry, down_ms, unfilled_ms: 0 });
+        remembered.members.insert(entry.node, StoredMember { entry, down_ms, unfilled_ms: 0 });
     }
     let mut forgotten = BTreeMap::new();
-    for _ in 0..life::count(&mut r, 16)? {
+    for _ in 0..boot_info::count(&mut r, 16)? {
         forgotten.insert(NodeId(r.u64("forgotten")?), DiskId(r.u64("forgotten")?));
     }
     r.end("members")?;
@@ -62,12 +62,12 @@ pub(super) fn catalog(body: Bytes) -> Result<Catalog, Malformed> {
     Ok(catalog)
 }
 
-/// The counter is 0, which no version of the chain has.
+/// Decodes a legacy revision. Its counter is 0, which no metadata version has.
 fn revision(r: &mut Reader) -> Result<Revision, Malformed> {
     Ok(Revision { counter: 0, stamp: read_stamp(r)?, node: NodeId(r.u64("revision")?) })
 }
 
-/// One byte that is an index into `choices`.
+/// Decodes one byte as an index into `choices`.
 fn choice<T: Copy>(r: &mut Reader, what: &'static str, choices: &[T]) -> Result<T, Malformed> {
     choices.get(usize::from(r.u8(what)?)).copied().ok_or(Malformed(what))
 }
@@ -89,7 +89,8 @@ fn settings(r: &mut Reader) -> Result<Settings, Malformed> {
     settings.delete_semantics = choice(r, "delete semantics", &[UpdateWins, DeleteWins, PluginDecides])?;
     settings.durability =
         choice(r, "durability", &[Durability::Sync, Durability::Interval, Durability::None])?;
-    // 7e2c27e had no upper limit. The delay decides when a resolution is stored, and not what a read returns.
+    // The legacy release had no upper limit. Capping the delay changes only when a resolution is stored, not
+    // what a read returns.
     let delay_ms = r.varint("write-back delay")?.checked_sub(1);
     settings.write_back_delay_ms = delay_ms.map(|ms| ms.min(u64::from(WRITE_BACK_DELAY_MS_MAX)) as u32);
     settings.ttl_ms = Some(r.varint("ttl")?).filter(|ttl| *ttl > 0);

@@ -1,63 +1,80 @@
-//! Opens the door of the coordinator, and carries out what that asks of other rooms.
-//!
-//! In: requests, outcomes. Out: admitted requests, to `reads`, `writes`, `scan` and `census`. Absent: who coordinates what.
+//! Connects the coordinator to the node, and passes admitted requests to `reads`, `writes`, `scan` and
+//! `census`.
 
 use super::Node;
-use crate::coordinator::{Ask, Coordinator};
+use crate::cluster_view::ClusterView;
+use crate::coordinator::{Action, Coordinator};
 use crate::event::Effects;
 use crate::id::Millis;
 use crate::request::Show;
-use crate::sight::Sight;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
 impl Node {
-    /// Lets the coordinator do something, then carries out what it asks.
+    /// Calls a coordinator handler, then runs the actions that it queued.
     pub(super) fn enter_coordinator(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Coordinator, &mut Turn, &Sight),
+        handler: impl FnOnce(&mut Coordinator, &mut StepContext, &ClusterView),
     ) {
-        let Node { desk, keyspaces, membership, fence, .. } = self;
-        let turn = &mut desk.turn(now, effects);
-        let config = turn.config;
-        let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        visit(&mut self.coordinator, turn, &sight);
-        self.carry_out_of_coordinator(now, effects);
+        let Node { node_services, keyspaces, membership, tombstone_gc, .. } = self;
+        let ctx = &mut node_services.step_context(now, effects);
+        let config = ctx.config;
+        let cluster_view = ClusterView {
+            config,
+            ring: keyspaces.ring(),
+            keyspaces,
+            membership,
+            gc_markers: &tombstone_gc.gc_markers,
+        };
+        handler(&mut self.coordinator, ctx, &cluster_view);
+        self.run_coordinator_actions(now, effects);
     }
 
-    fn carry_out_of_coordinator(&mut self, now: Millis, effects: &mut Effects) {
-        for _ in 0..self.coordinator.asks.hand_over() {
-            match self.coordinator.asks.take() {
-                Ask::Read { admitted, goal, at_least, is_hot } => {
-                    self.enter_reads(now, effects, |room, turn, sight| {
-                        room.begin(turn, sight, admitted, goal, at_least, is_hot)
+    fn run_coordinator_actions(&mut self, now: Millis, effects: &mut Effects) {
+        for _ in 0..self.coordinator.actions.commit() {
+            match self.coordinator.actions.take() {
+                Action::Read { admitted, goal, at_least, is_hot } => {
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.begin(ctx, cluster_view, admitted, goal, at_least, is_hot)
                     })
                 }
-                Ask::Write { admitted, request } => self.enter_writes(now, effects, |room, turn, sight| {
-                    room.begin(turn, sight, admitted, request)
-                }),
-                Ask::Scan(page, wanted) if wanted.show == Show::KeptCounts => {
-                    self.enter_census(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))
-                }
-                Ask::Scan(page, wanted) => {
-                    self.enter_scans(now, effects, |room, turn, place| room.begin(turn, place, page, wanted))
-                }
-                Ask::Get { origin, request, deadline } => {
-                    self.enter_coordinator(now, effects, |room, turn, sight| {
-                        room.coordinate(turn, sight, origin, request, deadline)
+                Action::Write { admitted, request } => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.begin(ctx, cluster_view, admitted, request)
                     })
                 }
-                Ask::PageGoesOn(page) => self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.page_goes_on(turn, sight, page)
+                Action::Scan(page, wanted) if wanted.show == Show::KeptCounts => {
+                    self.enter_census(now, effects, |component, ctx, place| {
+                        component.begin(ctx, place, page, wanted)
+                    })
+                }
+                Action::Scan(page, wanted) => self.enter_scans(now, effects, |component, ctx, place| {
+                    component.begin(ctx, place, page, wanted)
                 }),
+                Action::Get { origin, request, deadline } => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.coordinate(ctx, cluster_view, origin, request, deadline)
+                    })
+                }
+                Action::PollPage(page) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.poll_page(ctx, cluster_view, page)
+                    })
+                }
             }
         }
     }
 
-    /// What the rooms on the path of a request see.
-    pub(crate) fn sight(&self) -> Sight<'_> {
-        let Node { desk, keyspaces, membership, fence, .. } = self;
-        Sight { config: &desk.config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves }
+    /// Returns the read-only cluster state that the request path uses.
+    pub(crate) fn cluster_view(&self) -> ClusterView<'_> {
+        let Node { node_services, keyspaces, membership, tombstone_gc, .. } = self;
+        ClusterView {
+            config: &node_services.config,
+            ring: keyspaces.ring(),
+            keyspaces,
+            membership,
+            gc_markers: &tombstone_gc.gc_markers,
+        }
     }
 }

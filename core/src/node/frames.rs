@@ -1,7 +1,8 @@
-//! Keeps back a message that is too large for a frame (R12).
+//! Keeps oversized messages from being sent (R12).
 //!
-//! A frame that is refused ends the link of two nodes for all of their keys. So the message is not sent, and whoever waits for the
-//! message is told. In: messages that are about to leave. Out: those that may, and refusals. Absent: the bounds ([`crate::limits`]).
+//! A rejected frame closes the link between two nodes, which affects all of their keys. An oversized message
+//! is therefore dropped, and any request that waits for it gets an error. The limits are in
+//! [`crate::limits`].
 
 use super::Node;
 use crate::event::{Effect, Effects};
@@ -11,8 +12,9 @@ use crate::message::{Message, ReadAnswer, Refusal};
 use crate::request::{Outcome, Problem};
 
 impl Node {
-    /// Keeps back what is too large to be sent of the effects from `first` on; those who wait for it hear so.
-    pub(crate) fn keep_to_frames(&mut self, now: Millis, first: usize, effects: &mut Effects) {
+    /// Drops or replaces the oversized messages in `effects[first..]`, and fails the requests that wait for
+    /// them.
+    pub(crate) fn enforce_message_limit(&mut self, now: Millis, first: usize, effects: &mut Effects) {
         let mut at = first;
         while at < effects.len() {
             let Effect::Send { to, message } = &mut effects[at] else {
@@ -24,41 +26,41 @@ impl Node {
                 at += 1;
                 continue;
             }
-            self.desk.counters.messages_too_large += 1;
-            let (to, waits) = (*to, instead(message, size_bytes));
+            self.node_services.counters.messages_too_large += 1;
+            let (to, waits) = (*to, handle_oversized(message, size_bytes));
             match waits {
-                Instead::Sent => at += 1,
-                Instead::Nothing => drop(effects.remove(at)),
-                Instead::Refused(op) => {
+                Oversized::Replaced => at += 1,
+                Oversized::Dropped => drop(effects.remove(at)),
+                Oversized::Refused(op) => {
                     effects.remove(at);
-                    self.replicated(now, to, op, Err(Refusal::TooLarge), effects);
+                    self.on_replicated(now, to, op, Err(Refusal::TooLarge), effects);
                 }
             }
         }
     }
 }
 
-/// What is done instead of sending something too large.
-enum Instead {
-    /// It says so itself now.
-    Sent,
-    Nothing,
-    /// As if it had been refused where it should have gone.
+/// What happens to an oversized message.
+enum Oversized {
+    /// The message was rewritten into an error reply, which is sent.
+    Replaced,
+    Dropped,
+    /// The message is dropped, as if its recipient had rejected it.
     Refused(OpId),
 }
 
-fn instead(message: &mut Message, size_bytes: usize) -> Instead {
+fn handle_oversized(message: &mut Message, size_bytes: usize) -> Oversized {
     match message {
-        Message::Replicate { op: Some(op), .. } | Message::Hint { op, .. } => Instead::Refused(*op),
+        Message::Replicate { op: Some(op), .. } | Message::Hint { op, .. } => Oversized::Refused(*op),
         Message::ReadReply { answer, .. } => {
             *answer = ReadAnswer::Refused(Refusal::TooLarge);
-            Instead::Sent
+            Oversized::Replaced
         }
         Message::Forwarded { outcome, .. } => {
             let (size_bytes, limit_bytes) = (size_bytes as u64, MESSAGE_BYTES_MAX as u64);
             *outcome = Outcome::Failed(Problem::TooLarge { what: "reply", size_bytes, limit_bytes });
-            Instead::Sent
+            Oversized::Replaced
         }
-        _ => Instead::Nothing,
+        _ => Oversized::Dropped,
     }
 }

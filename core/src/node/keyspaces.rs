@@ -1,66 +1,66 @@
-//! Opens the door of the keyspaces.
-//!
-//! In: operators' requests, and what members say of the catalog. Out: the membership, on which the room stands. Absent: what may
-//! be changed, and who has to agree.
+//! Connects the metadata service to the node, and gives it the membership state that it depends on.
 
 use super::Node;
-use crate::admin::ChainView;
+use crate::admin::MetadataLogView;
 use crate::event::Effects;
 use crate::id::{Millis, NodeId};
-use crate::keyspaces::Keyspaces;
-use crate::layout::{Document, Ledger};
+use crate::keyspaces::MetadataService;
+use crate::layout::{Ledger, Metadata};
 use crate::membership::Membership;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
 impl Node {
-    /// Lets the keyspaces do something. Another catalog may let this node serve: what the membership asks then is carried out.
-    pub(crate) fn enter_keyspaces(
+    /// Calls a metadata handler. New metadata may change the plan or allow this node to serve, so this then
+    /// applies the plan and runs the membership actions.
+    pub(crate) fn enter_metadata(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Keyspaces, &mut Turn, &mut Membership),
+        handler: impl FnOnce(&mut MetadataService, &mut StepContext, &mut Membership),
     ) {
-        let mut turn = self.desk.turn(now, effects);
-        visit(&mut self.keyspaces, &mut turn, &mut self.membership);
+        let mut ctx = self.node_services.step_context(now, effects);
+        handler(&mut self.keyspaces, &mut ctx, &mut self.membership);
         self.anti_entropy.finalized_for(self.keyspaces.catalog().protocol());
         self.follow_plan(now, effects);
-        self.carry_out_of_membership(now, effects);
+        self.run_membership_actions(now, effects);
     }
 
-    /// Gives a migrated node the document whose entries it has yet to propose (see [`crate::migrate`]).
-    pub fn inherit(&mut self, document: Document) {
-        self.keyspaces.inherit(document);
+    /// Gives a migrated node the metadata whose entries it has yet to propose (see [`crate::migrate`]).
+    pub fn inherit(&mut self, metadata: Metadata) {
+        self.keyspaces.inherit(metadata);
     }
 
-    /// The latest document of the chain that this node knows.
-    pub fn document(&self) -> &Document {
-        self.keyspaces.document()
+    /// Returns the latest cluster metadata that this node knows.
+    pub fn metadata(&self) -> &Metadata {
+        self.keyspaces.metadata()
     }
 
-    /// That document, and this node's votes on the next one. For checks.
+    /// Returns the latest metadata and this node's votes on the next version. Used by checkers.
     pub fn ledger(&self) -> &Ledger {
         self.keyspaces.ledger()
     }
 
-    /// The chain as operators see it.
-    pub fn chain(&self) -> ChainView {
-        self.keyspaces.chain_view(&self.desk.config, &self.membership)
+    /// Returns the status of the metadata log.
+    pub fn metadata_log(&self) -> MetadataLogView {
+        self.keyspaces.metadata_log_view(&self.node_services.config, &self.membership)
     }
 
-    /// The members without whose report the present phase of a change does not end, as far as this node knows. None: it is no voter,
-    /// and is sent no reports.
+    /// Returns the members whose reports the current phase of a membership change still awaits. Returns
+    /// `None` if this node is not a voter, because only voters receive reports.
     pub fn awaited(&self) -> Option<Vec<NodeId>> {
-        let is_voter = self.keyspaces.layout().voters.contains(&self.desk.config.node);
-        is_voter.then(|| self.keyspaces.unreached(&self.desk.config, &self.membership))
+        let is_voter = self.keyspaces.layout().voters.contains(&self.node_services.config.node);
+        is_voter.then(|| self.keyspaces.members_without_report(&self.node_services.config, &self.membership))
     }
 
-    /// A member is told which document this node has.
-    pub(crate) fn tell_head(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
-        self.keyspaces.tell_head(&mut self.desk.turn(now, effects), to);
+    /// Sends a member the head of this node's metadata log.
+    pub(crate) fn send_head(&mut self, now: Millis, to: NodeId, effects: &mut Effects) {
+        self.keyspaces.send_head(&mut self.node_services.step_context(now, effects), to);
     }
 
-    /// Members may have said that they know and hold more.
+    /// Rechecks the work that waits for members to report readiness.
     pub(super) fn members_are_ready(&mut self, now: Millis, effects: &mut Effects) {
-        self.enter_keyspaces(now, effects, |room, turn, membership| room.members_are_ready(turn, membership));
+        self.enter_metadata(now, effects, |component, ctx, membership| {
+            component.on_member_reports(ctx, membership)
+        });
     }
 }

@@ -1,65 +1,69 @@
-//! Opens the door of the membership, and carries out what that asks of other rooms.
-//!
-//! In: events for the membership; the shell's questions about this node and the members. Out: asks, to whom they concern. Absent: who
-//! is there, and as whom.
+//! Connects the membership component to the node, runs its follow-up actions, and exposes its state to the
+//! driver.
 
 use super::Node;
 use crate::catalog::Protocol;
 use crate::event::{Effect, Effects, Notice, WriteOp};
-use crate::fence::Fence;
 use crate::id::{ActorId, Dot, Millis, NodeId};
-use crate::keyspaces::Keyspaces;
-use crate::membership::{Ask, Life, MemberState, MemberView, Membership};
+use crate::keyspaces::MetadataService;
+use crate::membership::{Action, BootInfo, MemberState, MemberView, Membership};
 use crate::message::Message;
-use crate::moment::Moment;
-use crate::turn::Turn;
+use crate::step::StepContext;
+use crate::tombstone_gc::TombstoneGc;
+use crate::uptime::Uptime;
 use std::collections::BTreeSet;
 
-/// Keyspaces that one notice names.
+/// The maximum number of keyspaces that one notice lists.
 const KEYSPACES_NAMED_MAX: usize = 16;
 
 impl Node {
-    /// Lets the membership do something, then carries out what it asks.
+    /// Calls a membership handler, then runs the actions that it queued.
     pub(crate) fn enter_membership<T>(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Membership, &mut Turn) -> T,
+        handler: impl FnOnce(&mut Membership, &mut StepContext) -> T,
     ) -> T {
-        let result = visit(&mut self.membership, &mut self.desk.turn(now, effects));
-        self.carry_out_of_membership(now, effects);
+        let result = handler(&mut self.membership, &mut self.node_services.step_context(now, effects));
+        self.run_membership_actions(now, effects);
         result
     }
 
-    pub(super) fn carry_out_of_membership(&mut self, now: Millis, effects: &mut Effects) {
-        for ask in self.membership.asks() {
-            match ask {
-                Ask::Reachable(peer) => self.hints.may_go_home(now, &mut self.desk.timers, peer),
-                Ask::DiskIsNew(peer) => {
+    pub(super) fn run_membership_actions(&mut self, now: Millis, effects: &mut Effects) {
+        for action in self.membership.take_actions() {
+            match action {
+                Action::Reachable(peer) => {
+                    self.hints.on_peer_connected(now, &mut self.node_services.timers, peer)
+                }
+                Action::DiskIsNew(peer) => {
                     self.anti_entropy.forget_proofs_of(peer);
                     effects.extend(self.all_replicas_empty(peer).map(Effect::Notice));
                 }
-                Ask::OwnDiskIsNew => self.anti_entropy.refill_begins(),
-                Ask::Refill => self.round_at(now),
-                Ask::Learned => self.members_are_ready(now, effects),
-                Ask::TellHead(to) => self.tell_head(now, to, effects),
-                Ask::IdentityIsDurable => {
-                    self.enter_fence(now, effects, Fence::tick_is_durable);
-                    self.enter_keyspaces(now, effects, Keyspaces::say_votes);
+                Action::OwnDiskIsNew => self.anti_entropy.rebuild_begins(),
+                Action::Rebuild => self.round_at(now),
+                Action::EntriesChanged => self.members_are_ready(now, effects),
+                Action::SendHead(to) => self.send_head(now, to, effects),
+                Action::IdentityIsDurable => {
+                    self.enter_tombstone_gc(now, effects, TombstoneGc::tick_is_durable);
+                    self.enter_metadata(now, effects, MetadataService::send_votes);
                     for active in self.membership.release_held() {
-                        self.enter_replica(now, effects, |room, turn, rooms| room.work(turn, rooms, &active));
+                        self.enter_replica(now, effects, |component, ctx, components| {
+                            component.work(ctx, components, &active)
+                        });
                     }
                 }
-                Ask::GoOn(rest) => self.enter_membership(now, effects, |room, turn| room.go_on(turn, rest)),
+                Action::FinishAnswer(rest) => {
+                    self.enter_membership(now, effects, |component, ctx| component.finish_answer(ctx, rest))
+                }
             }
         }
     }
 
-    /// The notice that is due if the new disk of `peer` leaves some range with no replica that has kept its keys.
+    /// Returns a notice if the new disk of `peer` leaves some range with no replica that kept its keys.
     fn all_replicas_empty(&self, peer: NodeId) -> Option<Notice> {
         let empty = self.membership.began_empty();
         let (mut nodes, mut copies) = (BTreeSet::new(), BTreeSet::new());
-        for &n in self.keyspaces.copies() {
+        for &n in self.keyspaces.replication_factors() {
             for replicas in self.keyspaces.ring().territories(n).iter().map(|range| &range.primaries) {
                 if replicas.contains(&peer) && replicas.iter().all(|node| empty.contains(node)) {
                     nodes.extend(replicas.iter());
@@ -72,93 +76,100 @@ impl Node {
         (!nodes.is_empty()).then_some(Notice::AllReplicasEmpty { nodes, keyspaces })
     }
 
-    /// A period of gossip.
+    /// Runs the work of one gossip period.
     pub(super) fn gossip_period(&mut self, now: Millis, effects: &mut Effects) {
         let may_forget = self.enter_membership(now, effects, Membership::begin_period);
-        self.enter_membership(now, effects, Membership::look_after_itself);
+        self.enter_membership(now, effects, Membership::check_self);
         self.transfer_period(now, effects);
-        self.enter_keyspaces(now, effects, |room, turn, membership| {
-            room.period(turn, membership, may_forget)
+        self.enter_metadata(now, effects, |component, ctx, membership| {
+            component.on_period(ctx, membership, may_forget)
         });
         self.members_are_ready(now, effects);
         let ready = self.keyspaces.ready();
-        self.enter_membership(now, effects, |room, turn| room.end_period(turn, ready));
+        self.enter_membership(now, effects, |component, ctx| component.end_period(ctx, ready));
     }
 
-    /// The very last write of a clean shutdown; None while anything is under way. Of a node that never served it proves
-    /// nothing: no member has said that this disk is the newest, and its actor may be another boot's, from the same image.
+    /// Returns the write that marks a clean shutdown, which must be the last write. Returns `None` while work
+    /// is in flight, or if the node never served: no member has then confirmed that this disk is the newest,
+    /// and another boot from the same image may be using its actor.
     pub fn clean_marker(&self) -> Option<WriteOp> {
-        let idle = self.replica.under_way() == 0 && self.writes.under_way() == 0;
-        assert!(self.in_flight() > 0 || self.desk.load.is_idle(), "what was taken on was answered");
-        // The actor is that of the plan in memory: a boot by an earlier plan takes another one.
+        let idle = self.replica.in_flight() == 0 && self.writes.in_flight() == 0;
+        assert!(
+            self.in_flight() > 0 || self.node_services.load.is_idle(),
+            "every admitted request was answered"
+        );
+        // The actor belongs to the plan in memory. A boot that finds an earlier plan on disk must use a new
+        // actor.
         self.membership.clean_marker().filter(|_| idle && self.keyspaces.is_plan_durable())
     }
 
-    /// How long the process has run, which never goes back, and what the wall clock says, which may. To be said before the events
-    /// of a turn.
-    pub fn time_is(&mut self, running_ms: u64, wall: Millis) {
-        self.membership.time_is(running_ms, wall)
+    /// Sets the process's monotonic uptime and the wall clock time, which may go backwards. The driver calls
+    /// this before each batch of events.
+    pub fn set_time(&mut self, running_ms: u64, wall: Millis) {
+        self.membership.set_time(running_ms, wall)
     }
 
-    /// This node's own time.
-    pub fn moment(&self) -> Moment {
-        self.membership.moment()
+    /// Returns this node's uptime.
+    pub fn uptime(&self) -> Uptime {
+        self.membership.uptime()
     }
 
-    /// The disk could not give the catalog: this node serves once it has a member's, however long that takes. It would
-    /// take hints for hints of nothing, and damage for damage of nothing.
+    /// Reports that the catalog could not be read from disk. The node does not serve until it gets the
+    /// catalog from a member, however long that takes. Otherwise it would treat hints and damaged ranges as
+    /// belonging to no keyspace.
     pub fn lacks_catalog(&mut self) {
         self.membership.lacks_catalog()
     }
 
-    /// Whether a process that has proven itself to be `peer`, in that session, and speaks `protocol`, may be linked: asked before
-    /// [`crate::event::Event::Link`] says so. If not, this is to be sent to it before the connection is closed, and the link that
-    /// there is stays.
-    pub fn may_link(&mut self, peer: NodeId, session: u64, protocol: Protocol) -> Result<(), Box<Message>> {
-        self.membership.may_link(peer, session, protocol)
+    /// Decides whether to accept a link from a process that authenticated as `peer`. Call this before sending
+    /// [`crate::event::Event::Link`]. On error, send the returned message, close the new connection and keep
+    /// any existing link.
+    pub fn may_link(&mut self, peer: NodeId, boot_id: u64, protocol: Protocol) -> Result<(), Box<Message>> {
+        self.membership.may_link(peer, boot_id, protocol)
     }
 
-    /// The last dot that was issued; with counter 0 before the first.
+    /// Returns the last dot issued. Its counter is 0 if there was none.
     pub fn last_dot(&self) -> Dot {
         self.membership.last_dot()
     }
 
-    /// Whether this disk came after another one and was not proven equal to the other replicas since (R17).
-    pub fn is_refilling(&self) -> bool {
-        self.membership.is_refilling()
+    /// Returns whether this disk replaced another and has not yet been verified to match the other replicas
+    /// (R17).
+    pub fn is_rebuilding(&self) -> bool {
+        self.membership.is_rebuilding()
     }
 
-    /// What this node takes a member to be.
+    /// Returns this node's view of a member's state.
     pub fn state_of(&self, node: NodeId) -> MemberState {
         self.membership.state_of(node)
     }
 
-    /// Whether messages of keys to `node` have a chance now; none has while this node does not serve.
+    /// Returns whether data messages can currently reach `node`. Always false while this node does not serve.
     pub fn is_reachable(&self, node: NodeId) -> bool {
         self.membership.is_reachable(node)
     }
 
-    /// Whether what `node` says of keys counts here (R16).
-    pub fn may_speak_of_keys(&self, node: NodeId) -> bool {
-        self.membership.may_speak_of_keys(node)
+    /// Returns whether data from `node` is accepted, which requires its disk and boot to be verified (R16).
+    pub fn accepts_data_from(&self, node: NodeId) -> bool {
+        self.membership.may_send_data(node)
     }
 
-    /// All members, this one included, by name.
+    /// Returns all members, including this node, sorted by name.
     pub fn members(&self, now: Millis) -> Vec<MemberView> {
-        self.membership.views(&self.desk.config, now)
+        self.membership.views(&self.node_services.config, now)
     }
 
-    /// What a member last said of itself; of this node, what is durable.
-    pub fn life_of(&self, node: NodeId) -> Option<&Life> {
-        self.membership.life_of(node)
+    /// Returns the boot info that a member last reported or, for this node, the durable boot info.
+    pub fn boot_info_of(&self, node: NodeId) -> Option<&BootInfo> {
+        self.membership.boot_info_of(node)
     }
 
-    /// Whether the node of this actor has said that it never will be it again.
+    /// Returns whether the actor's node has declared that it will never use the actor again.
     pub fn is_dead_actor(&self, actor: ActorId) -> bool {
         self.membership.is_dead_actor(actor)
     }
 
-    /// Whether a member was away for so long that what it has on its disk may not come back.
+    /// Returns whether a member was offline for so long that its disk is no longer accepted.
     pub fn is_forgotten(&self, node: NodeId) -> bool {
         self.membership.is_forgotten(node)
     }

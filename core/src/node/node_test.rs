@@ -1,4 +1,4 @@
-//! The node as a whole, told through its door.
+//! Tests of the whole node, driven through `Node::handle`.
 
 use super::*;
 use crate::catalog::{DeleteSemantics, Policy, Settings};
@@ -6,7 +6,7 @@ use crate::event::Notice;
 use crate::id::{ClientTicket, RequestId};
 use crate::membership::MemberState;
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Resolution, Want};
-use crate::story::*;
+use crate::scenario::*;
 use crate::target::Target;
 use bytes::Bytes;
 
@@ -54,7 +54,7 @@ fn writes_on_two_sides_of_a_partition_become_siblings() {
     cluster.isolate(0);
     cluster.wrote(0, Level::One, "left", Basis::Context(start.clone()));
     cluster.wrote(1, Level::Quorum, "right", Basis::Context(start));
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     let read = cluster.get(2, Level::All);
     assert_eq!(read.resolution, Resolution::Siblings);
     assert_eq!(values(&read), ["left", "right"]);
@@ -77,11 +77,14 @@ fn a_write_that_reaches_too_few_is_uncertain_and_its_retry_has_no_second_effect(
         }
         other => panic!("{other:?}"),
     };
-    // Whoever wants to know what became of it looks for what the answer covered.
-    let look = || Operation::Get { want: Want::Resolved, at_least: vec![context.clone()] };
-    assert_eq!(cluster.ask(1, Level::Quorum, look()), Outcome::Failed(Problem::Stale { missing: vec![dot] }));
-    cluster.cut.clear();
-    assert!(matches!(cluster.ask(1, Level::One, look()), Outcome::Got(_)));
+    // A client can find out whether the write took effect by reading with the context from the error.
+    let lookup = || Operation::Get { want: Want::Resolved, at_least: vec![context.clone()] };
+    assert_eq!(
+        cluster.request(1, Level::Quorum, lookup()),
+        Outcome::Failed(Problem::Stale { missing: vec![dot] })
+    );
+    cluster.blocked_links.clear();
+    assert!(matches!(cluster.request(1, Level::One, lookup()), Outcome::Got(_)));
     match cluster.put_as(0, Level::Quorum, "v", Basis::Blind, id) {
         Outcome::Wrote(reply) => assert_eq!(reply.dot, dot),
         other => panic!("{other:?}"),
@@ -134,7 +137,7 @@ fn a_resolver_is_a_view_until_the_owner_stores_it_once() {
         assert!(matches!(read.resolution, Resolution::Resolved { plugin: UNION, epoch: 1 }));
     }
     for _ in 0..200 {
-        cluster.pass(100);
+        cluster.advance(100);
     }
     let read = cluster.get(0, Level::All);
     assert_eq!((values(&read), read.resolution), (vec!["eggs milk".to_owned()], Resolution::NoneNeeded));
@@ -165,12 +168,12 @@ fn lattice_puts_join_and_a_failing_join_keeps_the_operands() {
     cluster.isolate(0);
     cluster.wrote(0, Level::One, "a", Basis::Unsaid);
     cluster.wrote(1, Level::One, "b", Basis::Unsaid);
-    cluster.plugin_says = no_joins;
+    cluster.plugin_override = no_joins;
     cluster.wrote(2, Level::One, "c", Basis::Unsaid);
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     let read = cluster.get(0, Level::All);
     assert!(matches!(read.resolution, Resolution::Unresolved { .. }));
-    cluster.plugin_says = |_| None;
+    cluster.plugin_override = |_| None;
     assert_eq!(values(&cluster.get(1, Level::All)), ["a b c"]);
     cluster.wrote(0, Level::All, "d", Basis::Unsaid);
     for node in 0..3 {
@@ -184,14 +187,14 @@ fn an_operation_is_applied_by_its_coordinator_and_queried_anywhere() {
     cluster.keyspace("k", Policy::Lattice(named("join")));
     for (node, word) in [(0, "x"), (1, "y")] {
         let op = Bytes::copy_from_slice(word.as_bytes());
-        let outcome = cluster.ask(
+        let outcome = cluster.request(
             node,
             Level::Keyspace,
             Operation::Apply { op, context: None, request_id: RequestId([node as u8; 16]) },
         );
         assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");
     }
-    match cluster.ask(2, Level::All, Operation::Query { path: Bytes::new(), at_least: Vec::new() }) {
+    match cluster.request(2, Level::All, Operation::Query { path: Bytes::new(), at_least: Vec::new() }) {
         Outcome::Queried(reply) => assert_eq!(reply.result, "x y"),
         other => panic!("{other:?}"),
     }
@@ -210,7 +213,7 @@ fn of_lww_writes_the_later_stamp_wins_and_a_write_after_a_read_beats_what_was_re
     }
     let read = cluster.get(0, Level::All);
     cluster.ahead_ms = vec![-10_000; 3];
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     cluster.wrote(1, Level::All, "newer", Basis::Context(read.context));
     assert_eq!(values(&cluster.get(2, Level::One)), ["newer"], "however far ahead what was read is stamped");
 }
@@ -226,9 +229,9 @@ fn a_delete_removes_what_it_saw_and_nothing_else() {
         let seen = cluster.wrote(0, Level::All, "seen", Basis::Blind).context;
         cluster.wrote(1, Level::All, "other", Basis::Blind);
         let delete = |basis| Operation::Delete { basis, request_id: RequestId([7; 16]) };
-        let blind = cluster.ask(0, Level::All, delete(Basis::Blind));
+        let blind = cluster.request(0, Level::All, delete(Basis::Blind));
         assert_eq!(blind, Outcome::Failed(Problem::ContextRequired));
-        assert!(matches!(cluster.ask(2, Level::All, delete(Basis::Context(seen))), Outcome::Wrote(_)));
+        assert!(matches!(cluster.request(2, Level::All, delete(Basis::Context(seen))), Outcome::Wrote(_)));
         let read = cluster.get(0, Level::All);
         assert_eq!(values(&read), left);
         assert_eq!(read.presence == Presence::Found, !left.is_empty());
@@ -242,10 +245,10 @@ fn lattice_deletes_spare_a_put_that_was_not_seen() {
     let mine = cluster.wrote(0, Level::All, "a", Basis::Unsaid).context;
     cluster.wrote(0, Level::All, "b", Basis::Unsaid);
     let delete = |basis, id| Operation::Delete { basis, request_id: RequestId([id; 16]) };
-    cluster.ask(1, Level::All, delete(Basis::Context(mine), 1));
+    cluster.request(1, Level::All, delete(Basis::Context(mine), 1));
     let read = cluster.get(2, Level::All);
     assert_eq!(values(&read), ["a b"], "the whole value survives an unseen put");
-    cluster.ask(1, Level::All, delete(Basis::Context(read.context), 2));
+    cluster.request(1, Level::All, delete(Basis::Context(read.context), 2));
     assert_eq!(cluster.get(0, Level::All).presence, Presence::Deleted);
 }
 
@@ -283,27 +286,27 @@ fn a_request_at_a_node_that_is_no_replica_is_forwarded() {
         cluster.wrote(node, Level::Quorum, &format!("from {node}"), basis);
         assert_eq!(values(&cluster.get(4 - node, Level::Quorum)), [format!("from {node}")]);
     }
-    assert!(cluster.nodes.iter().map(|node| node.desk.counters.forwards).sum::<u64>() >= 4);
+    assert!(cluster.nodes.iter().map(|node| node.node_services.counters.forwards).sum::<u64>() >= 4);
 }
 
 #[test]
 fn a_request_is_not_forwarded_to_one_that_has_just_fallen_silent_where_others_are_there() {
     let mut cluster = Cluster::new(5);
     cluster.keyspace("k", Policy::Siblings);
-    cluster.live(5_000);
+    cluster.run_for(5_000);
     let target = Target::new(cluster.nodes[0].keyspaces.by_name("k").unwrap(), b"key");
     let primaries = cluster.nodes[0].ring().primaries(target.token, target.n()).clone();
     let silent = cluster.index(primaries[0]);
     let other = (0..5).find(|node| !primaries.contains(&cluster.id(*node))).unwrap();
     cluster.stopped.insert(silent);
     while cluster.nodes[other].state_of(primaries[0]) == MemberState::Up {
-        cluster.live(50);
+        cluster.run_for(50);
     }
-    assert!(cluster.nodes[other].is_reachable(primaries[0]), "it is suspected, no more");
+    assert!(cluster.nodes[other].is_reachable(primaries[0]), "the node is suspected but not down");
     let before = cluster.now;
     cluster.wrote(other, Level::Quorum, "v", Basis::Blind);
     assert_eq!(values(&cluster.get(other, Level::Quorum)), ["v"]);
-    assert!(cluster.now.since(before) < 1_000, "nobody waited for the silent one");
+    assert!(cluster.now.since(before) < 1_000, "the request did not wait for the unresponsive node");
 }
 
 #[test]

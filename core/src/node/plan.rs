@@ -1,11 +1,11 @@
-//! A message about keys counts only under the plan by which it was sent; and every room follows a new plan (E17).
+//! Checks the plan version of data messages, and moves all components to a new plan.
+//!
+//! A data message is valid only under the plan (see `layout`) that it was sent with:
 //!
 //! ```text
-//!   the sender's plan is later   ─▶ the message waits here for the document
-//!   the sender's plan is earlier ─▶ the sender is told the document, and asks again within its client's patience
+//!   the sender's plan is newer ─▶ the message is parked until this node has the metadata
+//!   the sender's plan is older ─▶ the sender is sent the metadata head, and retries within its client's timeout
 //! ```
-//!
-//! In: messages, documents. Out: messages that count; work that begins again. Absent: what a plan is (`layout`).
 
 use super::Node;
 use crate::event::Effects;
@@ -16,74 +16,82 @@ use crate::ring::PlanVersion;
 use crate::writes::Displaced;
 
 impl Node {
-    /// The message, if it counts now.
-    pub(super) fn under_plan(
+    /// Returns the message if it is valid under the current plan. Otherwise parks or drops it.
+    pub(super) fn check_plan(
         &mut self,
         now: Millis,
         from: NodeId,
         message: Message,
         effects: &mut Effects,
     ) -> Option<Message> {
-        let own = self.desk.plan;
+        let own = self.node_services.plan;
         let Some(theirs) =
             message.plan().filter(|theirs| (*theirs, own) != (PlanVersion::FIRST, PlanVersion::FIRST))
         else {
             return Some(message);
         };
         if self.keyspaces.is_forked_from(from) {
-            // The two may mean other members by one number.
+            // After a fork, the same plan version may mean different members on the two nodes.
             return None;
         }
-        if theirs != own && from != self.desk.config.node && self.desk.mail.is_time_to_tell(now, from) {
-            self.tell_head(now, from, effects);
+        if theirs != own
+            && from != self.node_services.config.node
+            && self.node_services.parked.should_send_head(now, from)
+        {
+            self.send_head(now, from, effects);
         }
         if theirs > own || self.transfers.removes_held_keys() {
-            self.desk.mail.park(now, from, message);
+            self.node_services.parked.park(now, from, message);
             return None;
         }
         // A forwarded request is routed by the receiver's plan.
         let counts = theirs == own || matches!(message, Message::Forward { .. });
-        self.desk.counters.other_plan += u64::from(!counts);
-        (counts || self.desk.config.has(Mutant::OldStampCounted)).then_some(message)
+        self.node_services.counters.other_plan += u64::from(!counts);
+        (counts || self.node_services.config.has(Mutant::OldStampCounted)).then_some(message)
     }
 
-    /// Messages that this node has sent to itself arrive, and those that have waited for its plan.
-    pub(super) fn deliver_mail(&mut self, now: Millis, effects: &mut Effects) {
+    /// Delivers the messages that this node sent to itself, and parked messages whose plan has arrived.
+    pub(super) fn deliver_pending_messages(&mut self, now: Millis, effects: &mut Effects) {
         while !self.transfers.removes_held_keys()
-            && let Some((from, message)) = self.desk.mail.next(now, self.desk.plan)
+            && let Some((from, message)) = self.node_services.parked.next(now, self.node_services.plan)
         {
             if self.membership.is_serving() {
-                self.message(now, from, message, effects);
+                self.on_message(now, from, message, effects);
             }
         }
     }
 
-    /// The keyspaces may have another plan. No room has decided anything by it yet.
+    /// Moves all components to the new plan, if the metadata has one. Runs before any component acts on that
+    /// plan.
     pub(super) fn follow_plan(&mut self, now: Millis, effects: &mut Effects) {
         let Some(has_other_holders) = self.keyspaces.take_replanning() else { return };
-        self.desk.plan = self.ring().version();
+        self.node_services.plan = self.ring().version();
         if self.membership.is_member() {
-            self.desk.config.members.clone_from(&self.keyspaces.layout().members);
+            self.node_services.config.members.clone_from(&self.keyspaces.layout().members);
         }
-        if has_other_holders && !self.desk.config.has(Mutant::DropKeepsActor) {
-            // An actor is a key's primary or its stand-in, never both: a later span would claim dots that live elsewhere (E28).
-            self.membership.renew(&mut self.desk.turn(now, effects));
+        if has_other_holders && !self.node_services.config.has(Mutant::DropKeepsActor) {
+            // An actor is either a primary or a fallback replica for a key, never both. Otherwise a later
+            // span could claim dots that are stored elsewhere.
+            self.membership.renew(&mut self.node_services.step_context(now, effects));
         }
         self.transfers.replan(has_other_holders);
         self.anti_entropy.replan();
-        self.hints.replan(now, &mut self.desk.timers);
-        self.enter_scrub(now, effects, |room, turn, _| room.replan(turn));
-        self.enter_fence(now, effects, |room, turn, sight| room.replan(turn, sight));
-        let displaced = self.enter_writes(now, effects, |room, turn, sight| room.replan(turn, sight));
-        self.enter_reads(now, effects, |room, turn, sight| room.replan(turn, sight));
-        self.enter_census(now, effects, |room, turn, place| room.replan(turn, place));
-        self.enter_scans(now, effects, |room, turn, place| room.replan(turn, place));
+        self.hints.replan(now, &mut self.node_services.timers);
+        self.enter_scrub(now, effects, |component, ctx, _| component.replan(ctx));
+        self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
+            component.replan(ctx, cluster_view)
+        });
+        let displaced = self
+            .enter_writes(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
+        self.enter_reads(now, effects, |component, ctx, cluster_view| component.replan(ctx, cluster_view));
+        self.enter_census(now, effects, |component, ctx, place| component.replan(ctx, place));
+        self.enter_scans(now, effects, |component, ctx, place| component.replan(ctx, place));
         for Displaced { origin, request, deadline } in displaced {
-            self.enter_coordinator(now, effects, |room, turn, sight| {
-                room.coordinate(turn, sight, origin, request, deadline)
+            self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                component.coordinate(ctx, cluster_view, origin, request, deadline)
             });
         }
-        if self.membership.is_refilling() {
+        if self.membership.is_rebuilding() {
             self.round_at(now);
         }
     }

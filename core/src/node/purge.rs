@@ -1,29 +1,27 @@
-//! Opens the door of the purge.
-//!
-//! In: time, answers of storage. Out: which keyspaces are gone. Absent: how their keys go.
+//! Connects the purge component, which deletes the data of dropped keyspaces, to the node.
 
 use super::Node;
 use crate::event::Effects;
 use crate::id::Millis;
 use crate::purge::Purge;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
 impl Node {
-    /// Lets the purge do something.
+    /// Calls a purge handler.
     pub(super) fn enter_purge(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Purge, &mut Turn),
+        handler: impl FnOnce(&mut Purge, &mut StepContext),
     ) {
-        visit(&mut self.purge, &mut self.desk.turn(now, effects));
+        handler(&mut self.purge, &mut self.node_services.step_context(now, effects));
     }
 
-    /// Looks which keyspaces are gone by now.
+    /// Finds the keyspaces that are permanently dropped, and starts purging them.
     pub(super) fn purge_due(&mut self, now: Millis, effects: &mut Effects) {
-        let turn = self.desk.turn(now, effects);
-        let gone = self.keyspaces.gone_keyspaces(&turn, &self.membership);
+        let ctx = self.node_services.step_context(now, effects);
+        let gone = self.keyspaces.keyspaces_to_purge(&ctx, &self.membership);
         gone.iter().for_each(|keyspace| self.anti_entropy.forget(*keyspace));
-        self.enter_purge(now, effects, |purge, turn| purge.woken(turn, &gone));
+        self.enter_purge(now, effects, |purge, ctx| purge.on_timer(ctx, &gone));
     }
 }

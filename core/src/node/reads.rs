@@ -1,72 +1,85 @@
-//! Opens the door of the reads, and carries out what they ask of other rooms.
-//!
-//! In: events for reads. Out: their asks, to whom they concern. Absent: who is asked, and what is shown.
+//! Connects the read component to the node and runs its follow-up actions.
 
 use super::Node;
+use crate::cluster_view::ClusterView;
 use crate::event::Effects;
 use crate::handoff::Recipient;
 use crate::id::Millis;
 use crate::placement::Copies;
-use crate::reads::{Ask, Reads};
-use crate::sight::Sight;
-use crate::turn::Turn;
+use crate::reads::{Action, Reads};
+use crate::step::StepContext;
 
 impl Node {
-    /// Lets the reads do something, then carries out what they ask.
+    /// Calls a read handler, then runs the actions that it queued.
     pub(super) fn enter_reads(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Reads, &mut Turn, &Sight),
+        handler: impl FnOnce(&mut Reads, &mut StepContext, &ClusterView),
     ) {
-        self.enter_reads_with_copies(now, effects, |room, turn, sight, _| visit(room, turn, sight));
+        self.enter_reads_with_copies(now, effects, |component, ctx, cluster_view, _| {
+            handler(component, ctx, cluster_view)
+        });
     }
 
     fn enter_reads_with_copies(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Reads, &mut Turn, &Sight, &dyn Copies),
+        handler: impl FnOnce(&mut Reads, &mut StepContext, &ClusterView, &dyn Copies),
     ) {
-        let Node { desk, keyspaces, membership, fence, .. } = self;
-        let turn = &mut desk.turn(now, effects);
-        let config = turn.config;
-        let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        visit(&mut self.reads, turn, &sight, &self.replica);
-        self.carry_out_of_reads(now, effects);
+        let Node { node_services, keyspaces, membership, tombstone_gc, .. } = self;
+        let ctx = &mut node_services.step_context(now, effects);
+        let config = ctx.config;
+        let cluster_view = ClusterView {
+            config,
+            ring: keyspaces.ring(),
+            keyspaces,
+            membership,
+            gc_markers: &tombstone_gc.gc_markers,
+        };
+        handler(&mut self.reads, ctx, &cluster_view, &self.replica);
+        self.run_read_actions(now, effects);
     }
 
-    fn carry_out_of_reads(&mut self, now: Millis, effects: &mut Effects) {
-        for _ in 0..self.reads.asks.hand_over() {
-            match self.reads.asks.take() {
-                Ask::TakeOff(op) => {
-                    self.enter_reads_with_copies(now, effects, |room, turn, sight, copies| {
-                        room.take_off(turn, sight, copies, op)
+    fn run_read_actions(&mut self, now: Millis, effects: &mut Effects) {
+        for _ in 0..self.reads.actions.commit() {
+            match self.reads.actions.take() {
+                Action::Start(op) => {
+                    self.enter_reads_with_copies(now, effects, |component, ctx, cluster_view, copies| {
+                        component.start(ctx, cluster_view, copies, op)
                     })
                 }
-                Ask::Gather(op, target) => self.enter_hints(now, effects, |room, turn, place| {
-                    room.gather(turn, place, &target, Recipient::Read(op))
+                Action::Gather(op, target) => self.enter_hints(now, effects, |component, ctx, place| {
+                    component.gather(ctx, place, &target, Recipient::Read(op))
                 }),
-                Ask::Repair { op, target, state, record, others } => {
-                    self.enter_replica(now, effects, |room, turn, rooms| {
-                        room.take_in(turn, rooms, target, state, record.clone(), Vec::new())
+                Action::Repair { op, target, state, record, others } => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.receive(ctx, components, target, state, record.clone(), Vec::new())
                     });
-                    self.enter_reads(now, effects, |room, turn, sight| {
-                        room.repair_others(turn, sight, op, &record, &others)
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.repair_others(ctx, cluster_view, op, &record, &others)
                     });
                 }
-                Ask::Answer(origin, outcome) => self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.answer(turn, sight, origin, outcome)
-                }),
-                Ask::Looked(write, looked) => self
-                    .enter_writes(now, effects, |room, turn, sight| room.looked(turn, sight, write, looked)),
-                Ask::Resolved(looked, answer) => self.enter_writes(now, effects, |room, turn, sight| {
-                    room.store_resolution(turn, sight, looked, answer)
-                }),
-                Ask::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
-                Ask::Tend(target) => {
-                    self.enter_replica(now, effects, |room, turn, _| room.tend_later(turn, &target))
+                Action::Answer(origin, outcome) => {
+                    self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                        component.answer(ctx, cluster_view, origin, outcome)
+                    })
                 }
+                Action::PreReadDone(write, looked) => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.on_pre_read(ctx, cluster_view, write, looked)
+                    })
+                }
+                Action::Resolved(looked, answer) => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.store_resolution(ctx, cluster_view, looked, answer)
+                    })
+                }
+                Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
+                Action::ProcessOperands(target) => self.enter_replica(now, effects, |component, ctx, _| {
+                    component.schedule_operands(ctx, &target)
+                }),
             }
         }
     }

@@ -1,118 +1,139 @@
-//! Opens the door of the replica, passes on what that needs of its neighbours, and carries out what it asks.
-//!
-//! In: events for the replica. Out: its calls and asks, each to the one room that it concerns. Absent: what is stored, and when.
+//! Connects the replica to the node: implements [`Neighbours`] for it and runs its follow-up actions.
 
 use super::Node;
 use crate::anti_entropy::{AntiEntropy, TreeWrite};
+use crate::cluster_view::ClusterView;
 use crate::config::Config;
 use crate::draft::{Applied, Applying, Attempt, Draft};
 use crate::event::{Effects, Record, WriteOp};
-use crate::fence::{Fence, FenceMessage, Graves, LetGo, collector};
 use crate::handoff::{Hints, Kept};
 use crate::id::{Millis, NodeId, OpId};
-use crate::keyspaces::Keyspaces;
+use crate::keyspaces::MetadataService;
 use crate::leaf::Share;
 use crate::membership::Membership;
 use crate::message::{Message, Refusal};
 use crate::plugin::PluginAnswer;
-use crate::replica::{Ask, Completion, Neighbours, Replica};
+use crate::replica::{Action, Completion, Neighbours, Replica};
 use crate::request::Problem;
 use crate::ring::Ring;
-use crate::sight::Sight;
+use crate::step::StepContext;
 use crate::target::Target;
+use crate::tombstone_gc::{CloseOutcome, GcMarkers, TombstoneGc, TombstoneGcMessage, collector};
 use crate::transfer::Transfers;
-use crate::turn::Turn;
 use crate::version::KeyState;
-use crate::writes::{Mint, Writes};
+use crate::writes::{DotIssuer, Writes};
 
-/// The rooms behind [`Neighbours`]. The replica sees that list, and none of these fields.
-pub(super) struct Beside<'a> {
+/// The components behind [`Neighbours`]. The replica sees only the trait, not these fields.
+pub(super) struct ReplicaNeighbours<'a> {
     config: &'a Config,
     ring: &'a Ring,
-    keyspaces: &'a Keyspaces,
+    keyspaces: &'a MetadataService,
     membership: &'a mut Membership,
     writes: &'a mut Writes,
-    fence: &'a mut Fence,
+    tombstone_gc: &'a mut TombstoneGc,
     anti_entropy: &'a mut AntiEntropy,
     hints: &'a mut Hints,
     transfers: &'a mut Transfers,
 }
 
 impl Node {
-    /// Lets the replica do something, then carries out what it asks.
+    /// Calls a replica handler, then runs the actions that it queued.
     pub(super) fn enter_replica(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Replica, &mut Turn, &mut Beside),
+        handler: impl FnOnce(&mut Replica, &mut StepContext, &mut ReplicaNeighbours),
     ) {
-        let Node { desk, keyspaces, membership, writes, fence, anti_entropy, hints, transfers, .. } = self;
-        let turn = &mut desk.turn(now, effects);
-        let config = turn.config;
-        let mut rooms = Beside {
+        let Node {
+            node_services,
+            keyspaces,
+            membership,
+            writes,
+            tombstone_gc,
+            anti_entropy,
+            hints,
+            transfers,
+            ..
+        } = self;
+        let ctx = &mut node_services.step_context(now, effects);
+        let config = ctx.config;
+        let mut components = ReplicaNeighbours {
             config,
             ring: keyspaces.ring(),
             keyspaces,
             membership,
             writes,
-            fence,
+            tombstone_gc,
             anti_entropy,
             hints,
             transfers,
         };
-        visit(&mut self.replica, turn, &mut rooms);
-        self.carry_out_of_replica(now, effects);
+        handler(&mut self.replica, ctx, &mut components);
+        self.run_replica_actions(now, effects);
     }
 
-    fn carry_out_of_replica(&mut self, now: Millis, effects: &mut Effects) {
+    fn run_replica_actions(&mut self, now: Millis, effects: &mut Effects) {
         // This node's own acknowledgement may have completed the quorum of a conditional write, which then reads.
-        let asks_of_writes = self.writes.asks.hand_over();
-        for _ in 0..self.replica.asks.hand_over() {
-            match self.replica.asks.take() {
-                Ask::Gather(target, wanted) => self
-                    .enter_hints(now, effects, |room, turn, place| room.gather(turn, place, &target, wanted)),
-                Ask::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
+        let write_action_count = self.writes.actions.commit();
+        for _ in 0..self.replica.actions.commit() {
+            match self.replica.actions.take() {
+                Action::Gather(target, wanted) => self.enter_hints(now, effects, |component, ctx, place| {
+                    component.gather(ctx, place, &target, wanted)
+                }),
+                Action::Conflict(target, latest) => self.conflict_seen(now, &target, latest, effects),
             }
         }
-        self.carry_out_of_writes(now, asks_of_writes, effects);
+        self.run_write_actions(now, write_action_count, effects);
     }
 }
 
-impl Beside<'_> {
-    fn enter_writes<T>(&mut self, visit: impl FnOnce(&mut Writes, &mut Mint) -> T) -> T {
-        let Beside { config, ring, keyspaces, membership, fence: Fence { graves, seals, .. }, .. } = self;
-        visit(self.writes, &mut Mint { config, ring, keyspaces, graves, membership, seals })
+impl ReplicaNeighbours<'_> {
+    fn enter_writes<T>(&mut self, handler: impl FnOnce(&mut Writes, &mut DotIssuer) -> T) -> T {
+        let ReplicaNeighbours {
+            config,
+            ring,
+            keyspaces,
+            membership,
+            tombstone_gc: TombstoneGc { gc_markers, checkpoints, .. },
+            ..
+        } = self;
+        handler(self.writes, &mut DotIssuer { config, ring, keyspaces, gc_markers, membership, checkpoints })
     }
 }
 
-impl Neighbours for Beside<'_> {
-    fn sight(&self) -> Sight<'_> {
-        let Beside { config, ring, keyspaces, membership, fence, .. } = self;
-        Sight { config, ring, keyspaces, membership, graves: &fence.graves }
+impl Neighbours for ReplicaNeighbours<'_> {
+    fn cluster_view(&self) -> ClusterView<'_> {
+        let ReplicaNeighbours { config, ring, keyspaces, membership, tombstone_gc, .. } = self;
+        ClusterView { config, ring, keyspaces, membership, gc_markers: &tombstone_gc.gc_markers }
     }
 
     fn membership(&mut self) -> &mut Membership {
         self.membership
     }
 
-    fn complete(&mut self, turn: &mut Turn, completions: Vec<Completion>, result: Result<(), Refusal>) {
+    fn complete(&mut self, ctx: &mut StepContext, completions: Vec<Completion>, result: Result<(), Refusal>) {
         let own = self.config.node;
         for completion in completions {
             match completion {
                 Completion::Peer { to, op } => {
-                    turn.send(to, Message::Replicated { plan: turn.plan, op, result })
+                    ctx.send(to, Message::Replicated { plan: ctx.plan, op, result })
                 }
                 Completion::Own { replication, .. } if result.is_ok() => {
-                    self.enter_writes(|room, mint| room.acknowledged(turn, &mint.sight(), replication, own));
+                    self.enter_writes(|component, issuer| {
+                        component.acknowledged(ctx, &issuer.cluster_view(), replication, own)
+                    });
                 }
                 // The other replicas may still meet the quorum.
                 Completion::Own { .. } => {}
                 Completion::HintStored(kept) => self.hints.stored(kept),
-                Completion::Taken { id } => self.anti_entropy.taken(id, result.is_ok()),
-                Completion::Given { intake } => self.transfers.taken(turn, intake, result.is_ok()),
-                Completion::Closed { owner, round } => {
-                    if self.fence.let_go_done(own, owner, round, result.is_ok()) {
-                        turn.send(owner, Message::Fence(turn.plan, FenceMessage::Closed { round }));
+                Completion::AntiEntropy { id } => self.anti_entropy.on_ingested(id, result.is_ok()),
+                Completion::Transfer { intake } => self.transfers.on_ingested(ctx, intake, result.is_ok()),
+                Completion::Closed { coordinator, round } => {
+                    if self.tombstone_gc.on_key_closed(own, coordinator, round, result.is_ok()) {
+                        ctx.send(
+                            coordinator,
+                            Message::TombstoneGc(ctx.plan, TombstoneGcMessage::Closed { round }),
+                        );
                     }
                 }
             }
@@ -121,54 +142,56 @@ impl Neighbours for Beside<'_> {
 
     fn apply(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         draft: &mut Draft,
         op: OpId,
         applying: Option<&Applying>,
     ) -> Applied {
-        self.enter_writes(|room, mint| room.apply(turn, mint, draft, op, applying))
+        self.enter_writes(|component, issuer| component.apply(ctx, issuer, draft, op, applying))
     }
 
-    fn attempt(&mut self, turn: &mut Turn, draft: &mut Draft, op: OpId) -> Attempt {
-        self.enter_writes(|room, mint| room.attempt(turn, mint, draft, op))
+    fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt {
+        self.enter_writes(|component, issuer| component.attempt(ctx, issuer, draft, op))
     }
 
-    fn answered(
+    fn on_operation_result(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         draft: &mut Draft,
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
     ) -> Applied {
-        self.enter_writes(|room, mint| room.answered(turn, mint, draft, applying, epoch, answer))
+        self.enter_writes(|component, issuer| {
+            component.on_operation_result(ctx, issuer, draft, applying, epoch, answer)
+        })
     }
 
-    fn replicate(&mut self, turn: &mut Turn, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>) {
-        self.enter_writes(|room, mint| room.replicate(turn, &mint.sight(), draft, record))
+    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>) {
+        self.enter_writes(|component, issuer| component.replicate(ctx, &issuer.cluster_view(), draft, record))
     }
 
-    fn refuse(&mut self, turn: &mut Turn, op: OpId, problem: Problem) {
-        self.enter_writes(|room, mint| room.refuse(turn, &mint.sight(), op, problem));
+    fn refuse(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem) {
+        self.enter_writes(|component, issuer| component.refuse(ctx, &issuer.cluster_view(), op, problem));
     }
 
-    fn give_up(&mut self, turn: &mut Turn, op: OpId) {
-        self.enter_writes(|room, mint| room.give_up(turn, &mint.sight(), op));
+    fn give_up(&mut self, ctx: &mut StepContext, op: OpId) {
+        self.enter_writes(|component, issuer| component.give_up(ctx, &issuer.cluster_view(), op));
     }
 
-    fn graves(&mut self) -> &mut Graves {
-        &mut self.fence.graves
+    fn gc_markers(&mut self) -> &mut GcMarkers {
+        &mut self.tombstone_gc.gc_markers
     }
 
     fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState) {
         let (config, ring, membership) = (self.config, self.ring, &*self.membership);
         let collects =
             || config.collect_period_ms > 0 && collector(ring, membership, target) == Some(config.node);
-        self.fence.note(now, target, state, membership, collects);
+        self.tombstone_gc.note(now, target, state, membership, collects);
     }
 
-    fn let_go(&mut self, target: &Target, state: &KeyState) -> Option<LetGo> {
-        self.fence.let_go(self.membership.actor(), target, state)
+    fn collect(&mut self, target: &Target, state: &KeyState) -> Option<CloseOutcome> {
+        self.tombstone_gc.close_key(self.membership.actor(), target, state)
     }
 
     fn change_leaf(
@@ -188,24 +211,24 @@ impl Neighbours for Beside<'_> {
 
     fn keep_hints(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         primaries: &[NodeId],
         record: &Record,
     ) -> Option<(Vec<WriteOp>, Vec<Kept>)> {
-        let with_room = self.hints.with_room(turn, of, primaries, record);
-        (!with_room.is_empty()).then(|| self.hints.keep(turn, of, &with_room, Some(record)))
+        let accepted = self.hints.with_capacity_for(ctx, of, primaries, record);
+        (!accepted.is_empty()).then(|| self.hints.keep(ctx, of, &accepted, Some(record)))
     }
 
     fn keep_markers(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         primaries: &[NodeId],
     ) -> (Vec<WriteOp>, Vec<Kept>) {
         if primaries.is_empty() {
             return (Vec::new(), Vec::new());
         }
-        self.hints.keep_markers(turn, of, primaries)
+        self.hints.keep_markers(ctx, of, primaries)
     }
 }

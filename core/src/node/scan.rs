@@ -1,32 +1,31 @@
-//! Opens the door of the scans.
-//!
-//! In: questions for pages. Out: what the scans see of the cluster, and what was found to whoever wants to show it. Absent: which keys there are.
+//! Connects the scan component to the node, and passes its finished pages to the coordinator.
 
 use super::Node;
 use crate::event::Effects;
 use crate::id::{Millis, OpId};
 use crate::placement::Placement;
 use crate::scan::Scans;
-use crate::turn::Turn;
+use crate::step::StepContext;
 
 impl Node {
-    /// Lets the scans do something, then goes on with what they found.
+    /// Calls a scan handler, then passes finished pages to the coordinator.
     pub(crate) fn enter_scans(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Scans<OpId>, &mut Turn, &Placement),
+        handler: impl FnOnce(&mut Scans<OpId>, &mut StepContext, &Placement),
     ) {
         let mut members = self.members_now();
-        // Those of the earlier release know nothing of scans, nor does whoever sits at this node while it speaks like them.
-        members.reachable.retain(|node| self.sight().speaks_v4(*node));
+        // Members that run the earlier release do not support scans, and neither does this node while it uses
+        // their protocol.
+        members.reachable.retain(|node| self.cluster_view().speaks_v4(*node));
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
-        let mut turn = self.desk.turn(now, effects);
-        visit(&mut self.scans, &mut turn, &place);
+        let place = Placement { own: self.node_services.config.node, ring, keyspaces, copies, members };
+        let mut ctx = self.node_services.step_context(now, effects);
+        handler(&mut self.scans, &mut ctx, &place);
         for (page, ended) in self.scans.ended() {
-            self.enter_coordinator(now, effects, |room, turn, sight| {
-                room.page_found(turn, sight, page, ended)
+            self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                component.page_found(ctx, cluster_view, page, ended)
             });
         }
     }

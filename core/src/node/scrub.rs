@@ -1,11 +1,10 @@
-//! Opens the door of the scrub, and carries out what that asks of other rooms.
+//! Connects the scrub to the node, runs its follow-up actions, and rewrites damaged system records.
 //!
-//! A range that the disk cannot read may hold this node's own records. Who it is, the catalog, the modules and what it knows of
-//! the members are in memory, and written anew. Leaves follow from the keys, and turn stale. Hints and evidence are lost: repair
-//! between primaries finds what hints were for, and an operator is told. No replica holds any of it, so nobody is asked.
-//!
-//! In: events for the scrub. Out: what it sees of the cluster, and its asks to whom they concern. Absent: what is damaged, and when it
-//! is repaired; a damaged record that is met at the start, when nothing of it is in memory: the shell refuses to start.
+//! An unreadable range may contain this node's system records, which no replica holds. The identity, catalog,
+//! plugin modules and member records are rewritten from memory. Merkle leaves are marked stale and recomputed
+//! from the keys. Hints and divergence evidence are lost, and the loss is reported; anti-entropy between the
+//! primaries repairs what the hints held. If such a record is found damaged at startup, before it is in
+//! memory, the server refuses to start.
 
 use super::Node;
 use crate::anti_entropy::TreeWrite;
@@ -14,116 +13,130 @@ use crate::handoff::report_damaged;
 use crate::id::Millis;
 use crate::leaf::LeafRecord;
 use crate::placement::Placement;
-use crate::scrub::{Ask, Scrub, ScrubView};
+use crate::scrub::{Action, Scrub, ScrubView};
+use crate::step::StepContext;
 use crate::storage_key;
-use crate::turn::Turn;
 use bytes::Bytes;
 
-/// Own records written at once.
+/// The maximum number of system records in one write.
 const OPS_MAX: usize = 1024;
 
 impl Node {
-    /// The scrub as an operator sees it.
+    /// Returns the status of the scrub.
     pub fn scrub(&self) -> ScrubView {
         self.scrub.view()
     }
 
-    /// Lets the scrub do something, then carries out what it asks.
+    /// Calls a scrub handler, then runs the actions that it queued.
     pub(crate) fn enter_scrub(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Scrub, &mut Turn, &Placement),
+        handler: impl FnOnce(&mut Scrub, &mut StepContext, &Placement),
     ) {
         let members = self.members_now();
         let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
-        let place = Placement { own: self.desk.config.node, ring, keyspaces, copies, members };
-        visit(&mut self.scrub, &mut self.desk.turn(now, effects), &place);
-        self.do_for_scrub(now, effects);
+        let place = Placement { own: self.node_services.config.node, ring, keyspaces, copies, members };
+        handler(&mut self.scrub, &mut self.node_services.step_context(now, effects), &place);
+        self.run_scrub_actions(now, effects);
     }
 
-    fn do_for_scrub(&mut self, now: Millis, effects: &mut Effects) {
-        for ask in self.scrub.asks() {
-            match ask {
-                Ask::Sift { replacement, state, record } => {
-                    if let Some((state, record)) = self.fence.graves.sift(&replacement.target, state, record)
+    fn run_scrub_actions(&mut self, now: Millis, effects: &mut Effects) {
+        for action in self.scrub.take_actions() {
+            match action {
+                Action::Filter { replacement, state, record } => {
+                    if let Some((state, record)) =
+                        self.tombstone_gc.gc_markers.filter(&replacement.target, state, record)
                     {
-                        self.enter_scrub(now, effects, |scrub, turn, _| {
-                            scrub.replace(turn, *replacement, state, record);
+                        self.enter_scrub(now, effects, |scrub, ctx, _| {
+                            scrub.replace(ctx, *replacement, state, record);
                         });
                     }
                 }
-                Ask::Replace { target, state, record, is_equal } => {
-                    self.enter_replica(now, effects, |room, turn, rooms| {
-                        room.replace(turn, rooms, target, state, record, is_equal)
+                Action::Replace { target, state, record, is_equal } => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.replace(ctx, components, target, state, record, is_equal)
                     });
                 }
-                Ask::Sent { peer, keyspace, keys, bytes } => {
-                    self.anti_entropy.count_sent(&mut self.desk.counters, peer, keyspace, keys, bytes);
+                Action::Sent { peer, keyspace, keys, bytes } => {
+                    self.anti_entropy.count_sent(
+                        &mut self.node_services.counters,
+                        peer,
+                        keyspace,
+                        keys,
+                        bytes,
+                    );
                 }
-                Ask::Merge { target, record } => {
-                    let Some(record) = self.fence.graves.sift_record(&target, record) else { continue };
-                    self.fence.graves.touch(&target.storage_key);
+                Action::Merge { target, record } => {
+                    let Some(record) = self.tombstone_gc.gc_markers.filter_record(&target, record) else {
+                        continue;
+                    };
+                    self.tombstone_gc.gc_markers.touch(&target.storage_key);
                     let (leaf_op, leaf) = self.anti_entropy.change_unread(&target);
                     let merge = WriteOp::Merge { key: target.storage_key, record };
-                    self.refill_write(now, Some(leaf), [merge].into_iter().chain(leaf_op).collect(), effects);
+                    self.rebuild_write(
+                        now,
+                        Some(leaf),
+                        [merge].into_iter().chain(leaf_op).collect(),
+                        effects,
+                    );
                 }
-                Ask::RewriteOwn { from, to } => self.rewrite_own(now, from, to, effects),
-                Ask::DoubtLeaves { keyspace, first, last } => {
-                    let (upto, leaves) = self.anti_entropy.doubt_some(keyspace, first, last);
+                Action::RewriteOwn { from, to } => self.rewrite_system_records(now, from, to, effects),
+                Action::InvalidateLeaves { keyspace, first, last } => {
+                    let (upto, leaves) = self.anti_entropy.invalidate_slots(keyspace, first, last);
                     let some = !leaves.is_empty();
                     for (op, leaf) in leaves {
-                        self.refill_write(now, Some(leaf), vec![op], effects);
+                        self.rebuild_write(now, Some(leaf), vec![op], effects);
                     }
-                    self.enter_scrub(now, effects, |scrub, turn, place| {
-                        scrub.leaves_doubted(turn, place, upto, some);
+                    self.enter_scrub(now, effects, |scrub, ctx, place| {
+                        scrub.on_leaves_invalidated(ctx, place, upto, some);
                     });
                 }
-                Ask::Excise { from, to, seen, renews } => {
+                Action::Excise { from, to, seen, renews } => {
                     if renews {
-                        self.enter_membership(now, effects, |room, turn| room.renew(turn));
+                        self.enter_membership(now, effects, |component, ctx| component.renew(ctx));
                     }
                     if storage_key::keyspace_of(&from).0 != 0 {
-                        self.fence.walk_repaired(&from, &to);
+                        self.tombstone_gc.walk_repaired(&from, &to);
                     }
                     effects.push(Effect::Excise { from, to, seen });
                 }
             }
         }
         if self.scrub.is_waiting() {
-            self.enter_scrub(now, effects, |scrub, turn, _| scrub.go_on(turn));
+            self.enter_scrub(now, effects, |scrub, ctx, _| scrub.resume(ctx));
         }
     }
 
-    /// Writes something of a range that is written anew, and perhaps a leaf with it.
-    fn refill_write(
+    /// Submits a write that rebuilds part of a damaged range, optionally with its Merkle leaf.
+    fn rebuild_write(
         &mut self,
         now: Millis,
         leaf: Option<TreeWrite>,
         ops: Vec<WriteOp>,
         effects: &mut Effects,
     ) {
-        let ticket = self.scrub.write_begun(&mut self.desk.turn(now, effects));
+        let ticket = self.scrub.write_begun(&mut self.node_services.step_context(now, effects));
         if let Some(leaf) = leaf {
-            self.anti_entropy.is_written_under(ticket, leaf);
+            self.anti_entropy.track_shared_write(ticket, leaf);
         }
         effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 
-    /// Writes what there is of a range of own records.
-    fn rewrite_own(&mut self, now: Millis, from: Bytes, to: Bytes, effects: &mut Effects) {
+    /// Rewrites the system records in a damaged range from memory.
+    fn rewrite_system_records(&mut self, now: Millis, from: Bytes, to: Bytes, effects: &mut Effects) {
         let stale = LeafRecord { stale: true, ..LeafRecord::default() }.record();
-        let leaves = self.anti_entropy.doubt_leaves(&from, &to);
+        let leaves = self.anti_entropy.invalidate_leaves(&from, &to);
         let leaves = leaves.into_iter().map(|key| WriteOp::Put { key, record: stale.clone() });
-        if from <= storage_key::journal() && storage_key::document() < to {
+        if from <= storage_key::journal() && storage_key::metadata() < to {
             let ops = self.keyspaces.ledger_ops();
-            self.refill_write(now, None, ops, effects);
+            self.rebuild_write(now, None, ops, effects);
         }
         let (first, end) = storage_key::members_all();
-        // Before it has read what it knew of the members, a node would write that it knows nothing.
-        if from < end && first < to && self.membership.has_read() {
+        // Until the member records have been read, rewriting them would store an empty set.
+        if from < end && first < to && self.membership.has_read_records() {
             let ops = self.membership.all_records();
-            self.refill_write(now, None, ops, effects);
+            self.rebuild_write(now, None, ops, effects);
         }
         let held = [self.membership.identity().now().op(false)];
         let held = held.into_iter().chain(self.keyspaces.module_ops());
@@ -132,16 +145,16 @@ impl Node {
         let (first, end) = storage_key::hints_all();
         let (first, end) = (first.max(from), end.min(to));
         if first < end {
-            let mut turn = self.desk.turn(now, effects);
-            report_damaged(&mut turn, vec![(first, end)]);
+            let mut ctx = self.node_services.step_context(now, effects);
+            report_damaged(&mut ctx, vec![(first, end)]);
         }
         for puts in puts.chunks(OPS_MAX) {
-            self.refill_write(now, None, puts.to_vec(), effects);
+            self.rebuild_write(now, None, puts.to_vec(), effects);
         }
     }
 
-    /// Storage has found ranges that it cannot read.
-    pub(crate) fn damage_told(&mut self, now: Millis, ranges: Vec<(Bytes, Bytes)>, effects: &mut Effects) {
-        self.enter_scrub(now, effects, |scrub, turn, place| scrub.damage_told(turn, place, ranges));
+    /// Handles a report of unreadable ranges.
+    pub(crate) fn on_damage(&mut self, now: Millis, ranges: Vec<(Bytes, Bytes)>, effects: &mut Effects) {
+        self.enter_scrub(now, effects, |scrub, ctx, place| scrub.on_damage_reported(ctx, place, ranges));
     }
 }

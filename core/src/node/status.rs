@@ -1,193 +1,233 @@
-//! What a node tells operators of itself: counts since the start, and what is under way.
-//!
-//! In: the rooms' counts. Out: metrics with their meaning and unit. Absent: how they are shown.
+//! The node's status and metrics: counters since startup, and gauges of current work.
 
 use crate::boot::Incarnation;
 use crate::hot_keys::HotKeyView;
 use crate::id::Millis;
 use crate::node::Node;
 
-/// A snapshot for operators.
+/// A snapshot of the node's status.
 #[derive(Clone, Debug)]
 pub struct Status {
-    /// Who this node is now.
+    /// This node's current incarnation.
     pub incarnation: Incarnation,
-    /// Requests it coordinates or forwards at this moment.
+    /// The number of requests that this node is coordinating or forwarding.
     pub in_flight: usize,
-    /// Name, meaning with unit, value.
+    /// Each metric's name, help text and value.
     pub metrics: Vec<(&'static str, &'static str, f64)>,
 }
 
 impl Node {
-    /// Requests that this node coordinates or forwards at this moment.
+    /// Returns the number of requests that this node is coordinating or forwarding.
     pub(crate) fn in_flight(&self) -> usize {
-        self.writes.under_way()
-            + self.reads.under_way()
-            + self.coordinator.under_way()
+        self.writes.in_flight()
+            + self.reads.in_flight()
+            + self.coordinator.in_flight()
             + self.scans.len()
             + self.census.len()
     }
 
-    /// The keys that are asked for most at this node, the hottest first.
+    /// Returns the most requested keys on this node, hottest first.
     pub fn hot_keys(&self, now: Millis) -> Vec<HotKeyView> {
         self.coordinator.hot_keys(now)
     }
 
-    /// A snapshot for operators.
+    /// Returns a snapshot of the node's status.
     pub fn status(&self) -> Status {
-        let (c, m) = (&self.desk.counters, &self.membership.counters);
+        let (c, m) = (&self.node_services.counters, &self.membership.counters);
         let (multiplier, suspect, down) = self.membership.presence();
         let (hints, hint_bytes) = self.hints.totals();
-        // Ages are left to the view.
+        // No ages are exported here, so the time does not matter.
         let collection = self.collection(Millis(0));
-        let (chain, layout) = (self.chain(), self.keyspaces.layout());
+        let (metadata_log, layout) = (self.metadata_log(), self.keyspaces.layout());
         let metrics = vec![
             ("writes", "client writes coordinated", c.writes),
             ("reads", "client reads coordinated", c.reads),
             ("forwards", "requests forwarded to a replica", c.forwards),
-            ("writes_uncertain", "writes whose patience ended after a dot was issued", c.uncertain),
+            (
+                "writes_uncertain",
+                "writes that timed out after a dot was issued, so their outcome is unknown",
+                c.uncertain,
+            ),
             ("requests_refused", "requests answered with an error before anything was stored", c.refused),
-            ("requests_shed_by_cost", "requests refused because too much was in flight", c.shed),
-            ("requests_late", "writes refused because whoever asked had given them up", c.late),
+            (
+                "requests_shed_by_cost",
+                "requests rejected because the cost of requests in flight was at its limit",
+                c.shed,
+            ),
+            ("requests_late", "writes rejected because their deadline had passed on arrival", c.late),
             (
                 "requests_clock_refused",
-                "writes refused because this node's clock is off and would have ordered or ended them",
+                "writes rejected because their order or expiry depends on this node's skewed clock",
                 c.clock_refused,
             ),
-            ("cost_in_flight_bytes", "what requests in flight weigh", self.desk.load.cost()),
-            ("read_repairs", "states sent to replicas that lagged", c.read_repairs),
-            ("hedged_reads", "reads that asked one more replica", c.hedges),
+            (
+                "cost_in_flight_bytes",
+                "total cost of requests in flight, in bytes",
+                self.node_services.load.cost(),
+            ),
+            ("read_repairs", "states sent to lagging replicas by read repair", c.read_repairs),
+            ("hedged_reads", "extra replica reads sent because a reply was late", c.hedges),
             (
                 "hedges_refused",
-                "reads that waited on, since the budget of extra messages was spent",
+                "hedged reads postponed because the budget for extra messages was spent",
                 c.hedges_refused,
             ),
-            ("probes", "reads that asked a replica to learn how fast it is", c.probes),
-            ("requests_too_hot", "requests refused because their key was asked for too much", c.too_hot),
-            ("reads_shared", "reads of hot keys answered by another's flight", c.reads_shared),
-            ("views", "conflicts shown to a plugin for a read", c.views),
-            ("view_cache_hits", "conflicts shown to a reader as the plugin answered before", c.view_hits),
+            ("probes", "extra replica reads sent to measure latency", c.probes),
+            ("requests_too_hot", "requests rejected by the per-key rate limit", c.too_hot),
+            ("reads_shared", "reads of hot keys that shared the result of another read", c.reads_shared),
+            ("views", "plugin calls made to resolve a conflict for a read", c.views),
+            ("view_cache_hits", "conflicts resolved for a read from cached plugin results", c.view_hits),
             (
                 "view_cache_bytes",
-                "plugins' answers kept for further reads",
+                "size of cached plugin results, in bytes",
                 self.reads.view_cache_bytes() as u64,
             ),
             ("joins", "lattice states joined by a plugin", c.joins),
-            ("plugin_failures", "plugin calls without an answer; the siblings stayed", c.plugin_failures),
-            ("unvalidated", "puts kept though the plugin did not look at their value in time", c.unvalidated),
-            ("set_aside", "operands of lattices that are joined with nothing from then on", c.set_aside),
+            ("plugin_failures", "failed plugin calls; the siblings were kept", c.plugin_failures),
+            (
+                "unvalidated",
+                "puts stored without validation because the plugin did not answer in time",
+                c.unvalidated,
+            ),
+            ("set_aside", "lattice operands quarantined (excluded from merging)", c.quarantined),
             ("write_backs", "resolutions stored by this node as owner", c.write_backs),
             ("breakers_tripped", "keys whose automatic resolution stopped", c.breakers),
-            ("amnesias", "times this node found its own data older than what left it", c.amnesias),
+            ("amnesias", "times this node found that its own data had been lost or rolled back", c.amnesias),
             ("dots_reused", "dots seen with two values", c.dots_reused),
             (
                 "keys_too_large",
-                "times a state was not taken in or sent because a record cannot hold it",
+                "times a state was not merged or sent because it exceeds the record size limit",
                 c.keys_too_large,
             ),
             (
                 "messages_too_large",
-                "messages to peers that no frame holds, and that were not sent",
+                "peer messages not sent because they exceed the frame size limit",
                 c.messages_too_large,
             ),
             ("large_contexts", "writes to keys whose context has 32 spans or more", c.large_contexts),
-            ("corrupt_records", "records that did not decode", c.corrupt_records),
-            ("leaves_rescanned", "leaves of the trees worked out anew from their keys", c.leaves_rescanned),
-            ("exchanges", "rounds of anti-entropy that came to their end", c.exchanges),
-            ("exchanges_idle", "of them, those that found no difference", c.exchanges_idle),
+            ("corrupt_records", "records that failed to decode", c.corrupt_records),
+            ("leaves_rescanned", "Merkle leaves recomputed from their keys", c.leaves_rescanned),
+            ("exchanges", "anti-entropy rounds completed", c.exchanges),
+            ("exchanges_idle", "anti-entropy rounds that found no difference", c.exchanges_idle),
             ("exchange_bytes", "bytes sent by anti-entropy, states included", c.exchange_bytes),
             ("exchange_differences", "keys found to differ from a peer's", c.exchange_differences),
             ("exchange_keys_sent", "states sent to peers that lacked them", c.exchange_keys_sent),
-            ("exchange_keys_taken", "states taken in from peers' exchanges", c.exchange_keys_taken),
+            ("exchange_keys_taken", "states received from peers by anti-entropy", c.exchange_keys_taken),
             (
                 "leaves_stale",
-                "leaves of the trees whose sum is not known now",
+                "Merkle leaves whose hash is currently unknown",
                 self.anti_entropy.stale_leaves() as u64,
             ),
             (
                 "health_multiplier",
-                "by how much this node is more patient for doubt in its own health",
+                "factor by which this node extends failure detection timeouts because it suspects \
+                     its own health",
                 multiplier,
             ),
-            ("members_suspect", "members that are late, or whose link is down", suspect),
+            ("members_suspect", "members that are slow to respond or whose link is down", suspect),
             ("members_down_now", "members that are down", down),
-            ("gossip_rounds", "members told how far this node knows all of them", m.rounds),
-            ("member_entries", "entries of members taken in", m.entries),
-            ("members_down", "times a member was taken to be down", m.downs),
-            ("old_disks", "boots of members on a disk older than what left it", m.old_disks),
+            ("gossip_rounds", "gossip digests sent to members", m.rounds),
+            ("member_entries", "member entries accepted from gossip", m.entries),
+            ("members_down", "times a member was marked down", m.downs),
+            ("old_disks", "boots of members on an outdated disk", m.old_disks),
             (
                 "messages_unjudged",
-                "messages about keys of peers that were not judged yet, or may not speak",
-                m.unjudged,
+                "data messages ignored because the peer's disk was unverified or rejected",
+                m.unverified,
             ),
-            ("names_in_use", "times a second process of a member's name was refused", m.names_in_use),
-            ("refused_joining", "requests refused because this node had just booted", m.refused_joining),
+            ("names_in_use", "times a second process with a member's name was rejected", m.names_in_use),
+            ("refused_joining", "requests rejected because this node had just booted", m.refused_joining),
             (
                 "tombstones",
-                "keys of which nothing is live, in slots that this node collects, about",
+                "approximate number of keys without a live value in the slots that this node garbage \
+                     collects",
                 collection.tombstones_known,
             ),
-            ("collection_rounds", "rounds of collection begun here", collection.rounds),
+            ("collection_rounds", "tombstone GC rounds started by this node", collection.rounds),
             (
                 "collection_blocked",
-                "rounds of collection given up, and periods in which none could begin",
+                "tombstone GC rounds abandoned, plus periods in which none could start",
                 collection.blocked,
             ),
-            ("keys_collected", "keys of this disk that were collected", collection.reaped),
+            ("keys_collected", "keys removed from this disk by tombstone GC", collection.reaped),
             (
                 "keyspaces_purged",
-                "removals of all that this disk held of a dropped keyspace",
+                "dropped keyspaces whose data was deleted from this disk",
                 c.keyspaces_purged,
             ),
-            ("contexts_retired", "contexts of this disk that lost their dead actors", collection.retired),
-            ("collected_refused", "states refused because they had been collected", collection.refused),
-            ("graves", "collected keys that are remembered now", collection.graves),
-            ("hints_stored", "hints kept, markers included", c.hints_stored),
-            ("hints_home", "hints that went home", c.hints_home),
-            ("hints_dropped", "hints not kept for want of room; repair takes over", c.hints_dropped),
-            ("hints_given_up", "hints too old to be kept; repair takes over", c.hints_given_up),
-            ("hints_malformed", "hints that did not decode or are of no keyspace", c.hints_malformed),
-            ("hints", "hints kept now", hints),
-            ("hint_bytes", "what they take", hint_bytes),
-            ("chain_version", "version of the latest document that this node knows", chain.head.version),
+            (
+                "contexts_retired",
+                "causal contexts on this disk from which dead actors were removed",
+                collection.retired,
+            ),
+            (
+                "collected_refused",
+                "states rejected because they had already been garbage collected",
+                collection.refused,
+            ),
+            ("graves", "GC markers currently held for garbage collected keys", collection.gc_markers),
+            ("hints_stored", "hints stored, including markers", c.hints_stored),
+            ("hints_home", "hints replayed to their target", c.hints_replayed),
+            (
+                "hints_dropped",
+                "hints dropped for lack of space; anti-entropy repairs their keys",
+                c.hints_dropped,
+            ),
+            (
+                "hints_given_up",
+                "hints discarded because they were too old; anti-entropy repairs their keys",
+                c.hints_given_up,
+            ),
+            ("hints_malformed", "hints that failed to decode or belong to no keyspace", c.hints_malformed),
+            ("hints", "hints currently stored", hints),
+            ("hint_bytes", "total size of stored hints, in bytes", hint_bytes),
+            (
+                "chain_version",
+                "latest version of the cluster metadata that this node knows",
+                metadata_log.head.version,
+            ),
             (
                 "chain_voters_unlisted",
                 "voters on a new disk, whose votes do not count yet",
-                chain.unlisted.len() as u64,
+                metadata_log.unlisted.len() as u64,
             ),
             (
                 "chain_forked",
-                "members that have another document of one version than this node",
-                chain.forked.len() as u64,
+                "members whose metadata differs from this node's at the same version",
+                metadata_log.forked.len() as u64,
             ),
             (
                 "plan_version",
-                "version that last changed the members, or the phase of a change",
+                "metadata version that last changed the members or the phase of a membership change",
                 layout.plan.0,
             ),
             (
-                "move_phase",
+                "phase of the membership change: 0 none, 1 copy, 2 join, 3 switch, 4 back, 5 settled",
                 "of a change of members: 0 none, 1 copy, 2 join, 3 switch, 4 back, 5 settled",
                 layout.phase().map_or(0, |phase| phase as u64),
             ),
-            ("transfer_keys", "states given to members that gain their keys", c.transfer_keys),
-            ("transfer_bytes", "bytes given to members that gain their keys", c.transfer_bytes),
-            ("chunks_imported", "sorted runs of other members that became tables here", c.chunks_imported),
-            ("chunks_failed", "sorted runs that their receivers did not take", c.chunks_failed),
+            ("transfer_keys", "states sent to new replicas during rebalancing", c.transfer_keys),
+            ("transfer_bytes", "bytes sent to new replicas during rebalancing", c.transfer_bytes),
+            (
+                "chunks_imported",
+                "chunks (sorted runs) from other members ingested as tables",
+                c.chunks_imported,
+            ),
+            ("chunks_failed", "chunks (sorted runs) that their receivers did not accept", c.chunks_failed),
             ("keys_swept", "keys removed from this disk because other members hold them now", c.keys_swept),
             (
                 "messages_other_plan",
-                "messages about keys of peers that lacked a document, and asked again",
+                "data messages dropped because the sender had an older plan; the sender retries",
                 c.other_plan,
             ),
-            ("keys_active", "keys with work under way", self.replica.under_way() as u64),
-            ("timers", "timers pending", self.desk.timers.len() as u64),
+            ("keys_active", "keys with work in progress", self.replica.in_flight() as u64),
+            ("timers", "timers pending", self.node_services.timers.len() as u64),
         ];
-        // The shell has told what the wall clock says.
+        // The driver has supplied the wall clock time, so the argument does not matter.
         let clock_ms = self.membership.own_offset(Millis(0)).map_or(0.0, |offset| offset.ahead_ms as f64);
         let clock = (
             "clock_offset_ms",
-            "by how much this node's clock is ahead of the majority's; negative: behind",
+            "milliseconds by which this node's clock is ahead of the majority's; negative if behind",
             clock_ms,
         );
         Status {

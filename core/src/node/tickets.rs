@@ -1,144 +1,170 @@
-//! Brings each answer of storage or of a plugin to the room that holds its ticket.
-//!
-//! In: answers. Out: visits to rooms. Absent: what a ticket is for, which only its room knows.
+//! Routes each storage or plugin result to the component that owns its ticket. Only that component knows what
+//! the ticket is for.
 
 use super::Node;
 use crate::event::{Effects, Record, ScanPage, StorageFailure};
 use crate::id::{Millis, Ticket};
 use crate::plugin::PluginAnswer;
-use crate::turn::Owner;
+use crate::step::Component;
 
 impl Node {
-    /// A plugin has answered a room's call.
-    pub(super) fn room_answered(
+    /// Routes the result of a plugin call.
+    pub(super) fn on_plugin_done(
         &mut self,
         now: Millis,
         ticket: Ticket,
         answer: PluginAnswer,
         effects: &mut Effects,
     ) {
-        match self.desk.numbers.take_owner(ticket) {
-            Some(Owner::Reads) => self
-                .enter_reads(now, effects, |room, turn, sight| room.plugin_done(turn, sight, ticket, answer)),
-            Some(Owner::Writes) => self.enter_writes(now, effects, |room, turn, sight| {
-                room.plugin_done(turn, sight, ticket, answer)
+        match self.node_services.numbers.take_component(ticket) {
+            Some(Component::Reads) => self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                component.plugin_done(ctx, cluster_view, ticket, answer)
             }),
-            Some(Owner::Replica) => self.enter_replica(now, effects, |room, turn, rooms| {
-                room.plugin_done(turn, rooms, ticket, answer)
+            Some(Component::Writes) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                component.plugin_done(ctx, cluster_view, ticket, answer)
             }),
-            // No other room calls plugins.
+            Some(Component::Replica) => self.enter_replica(now, effects, |component, ctx, components| {
+                component.plugin_done(ctx, components, ticket, answer)
+            }),
+            // No other component calls plugins.
             _ => {}
         }
     }
 
-    /// A page has come that a room had asked for with a ticket of its own.
-    pub(super) fn room_scanned(
+    /// Routes the result of a storage scan.
+    pub(super) fn on_scan_done(
         &mut self,
         now: Millis,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
         effects: &mut Effects,
     ) {
-        match self.desk.numbers.take_owner(ticket) {
-            Some(Owner::AntiEntropy) => {
-                self.enter_anti_entropy(now, effects, |room, turn, place| {
-                    room.scanned(turn, place, ticket, result);
+        match self.node_services.numbers.take_component(ticket) {
+            Some(Component::AntiEntropy) => {
+                self.enter_anti_entropy(now, effects, |component, ctx, place| {
+                    component.scanned(ctx, place, ticket, result);
                 });
             }
-            Some(Owner::Scrub) => {
-                self.enter_scrub(now, effects, |room, turn, place| room.scanned(turn, place, ticket, result));
-            }
-            Some(Owner::Hints) => {
-                self.enter_hints(now, effects, |room, turn, place| room.scanned(turn, place, ticket, result));
-            }
-            Some(Owner::Fence) => {
-                self.enter_fence(now, effects, |room, turn, sight| room.scanned(turn, sight, ticket, result));
-            }
-            Some(Owner::Scans) => {
-                self.enter_scans(now, effects, |room, turn, place| {
-                    room.scanned(turn, place, ticket, result);
+            Some(Component::Scrub) => {
+                self.enter_scrub(now, effects, |component, ctx, place| {
+                    component.scanned(ctx, place, ticket, result)
                 });
             }
-            Some(Owner::Purge) => {
-                self.enter_purge(now, effects, |room, turn| room.scanned(turn, ticket, result));
+            Some(Component::Hints) => {
+                self.enter_hints(now, effects, |component, ctx, place| {
+                    component.scanned(ctx, place, ticket, result)
+                });
             }
-            Some(Owner::Keyspaces) => {
-                self.enter_keyspaces(now, effects, |room, turn, _| room.scanned(turn, ticket, result))
+            Some(Component::TombstoneGc) => {
+                self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
+                    component.scanned(ctx, cluster_view, ticket, result)
+                });
             }
-            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
-                room.scanned(turn, place, ticket, result)
+            Some(Component::Scans) => {
+                self.enter_scans(now, effects, |component, ctx, place| {
+                    component.scanned(ctx, place, ticket, result);
+                });
+            }
+            Some(Component::Purge) => {
+                self.enter_purge(now, effects, |component, ctx| component.on_scanned(ctx, ticket, result));
+            }
+            Some(Component::MetadataService) => self
+                .enter_metadata(now, effects, |component, ctx, _| component.on_scanned(ctx, ticket, result)),
+            Some(Component::Transfers) => self.enter_transfers(now, effects, |component, ctx, place, _| {
+                component.scanned(ctx, place, ticket, result)
             }),
-            Some(Owner::Membership) => {
-                self.enter_membership(now, effects, |room, turn| room.scanned(turn, ticket, result))
-            }
-            Some(Owner::Reads | Owner::Writes | Owner::Replica) | None => {}
+            Some(Component::Membership) => self
+                .enter_membership(now, effects, |component, ctx| component.on_scanned(ctx, ticket, result)),
+            Some(Component::Reads | Component::Writes | Component::Replica) | None => {}
         }
     }
 
-    /// As [`Node::room_scanned`], for a record.
-    pub(super) fn room_read(
+    /// Routes the result of a storage read.
+    pub(super) fn on_read_done(
         &mut self,
         now: Millis,
         ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
         effects: &mut Effects,
     ) {
-        match self.desk.numbers.take_owner(ticket) {
-            Some(Owner::Scrub) => self.enter_scrub(now, effects, |room, _, _| room.read(ticket, result)),
-            Some(Owner::Hints) => {
-                self.enter_hints(now, effects, |room, turn, place| room.read(turn, place, ticket, result));
+        match self.node_services.numbers.take_component(ticket) {
+            Some(Component::Scrub) => {
+                self.enter_scrub(now, effects, |component, _, _| component.read(ticket, result))
             }
-            Some(Owner::Fence) => {
-                self.enter_fence(now, effects, |room, turn, sight| room.read(turn, sight, ticket, result));
+            Some(Component::Hints) => {
+                self.enter_hints(now, effects, |component, ctx, place| {
+                    component.read(ctx, place, ticket, result)
+                });
             }
-            Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
-                room.read(turn, membership, ticket, result)
+            Some(Component::TombstoneGc) => {
+                self.enter_tombstone_gc(now, effects, |component, ctx, cluster_view| {
+                    component.read(ctx, cluster_view, ticket, result)
+                });
+            }
+            Some(Component::MetadataService) => {
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.on_read(ctx, membership, ticket, result)
+                })
+            }
+            Some(Component::Reads) => self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                component.read(ctx, cluster_view, ticket, result)
             }),
-            Some(Owner::Reads) => {
-                self.enter_reads(now, effects, |room, turn, sight| room.read(turn, sight, ticket, result))
-            }
-            Some(Owner::Replica) => {
-                self.enter_replica(now, effects, |room, turn, rooms| room.read(turn, rooms, ticket, result))
-            }
-            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
-                room.progress_read(turn, place, ticket, result.ok().flatten())
+            Some(Component::Replica) => self.enter_replica(now, effects, |component, ctx, components| {
+                component.read(ctx, components, ticket, result)
             }),
-            Some(Owner::Membership | Owner::Writes | Owner::AntiEntropy | Owner::Scans | Owner::Purge)
+            Some(Component::Transfers) => self.enter_transfers(now, effects, |component, ctx, place, _| {
+                component.progress_read(ctx, place, ticket, result.ok().flatten())
+            }),
+            Some(
+                Component::Membership
+                | Component::Writes
+                | Component::AntiEntropy
+                | Component::Scans
+                | Component::Purge,
+            )
             | None => {}
         }
     }
 
-    /// As [`Node::room_scanned`], for a write.
-    pub(super) fn room_stored(&mut self, now: Millis, ticket: Ticket, is_ok: bool, effects: &mut Effects) {
-        match self.desk.numbers.take_owner(ticket) {
-            Some(Owner::AntiEntropy) => self.anti_entropy.stored(&self.desk.config, ticket, is_ok),
-            Some(Owner::Hints) => {
-                self.enter_hints(now, effects, |room, turn, _| room.written(turn, ticket, is_ok));
+    /// Routes the result of a storage write.
+    pub(super) fn on_write_done(&mut self, now: Millis, ticket: Ticket, is_ok: bool, effects: &mut Effects) {
+        match self.node_services.numbers.take_component(ticket) {
+            Some(Component::AntiEntropy) => {
+                self.anti_entropy.stored(&self.node_services.config, ticket, is_ok)
             }
-            Some(Owner::Fence) => {
-                self.enter_membership(now, effects, |room, turn| room.written(turn, ticket, is_ok));
-                self.enter_fence(now, effects, |room, _, sight| room.written(sight, ticket, is_ok));
+            Some(Component::Hints) => {
+                self.enter_hints(now, effects, |component, ctx, _| component.written(ctx, ticket, is_ok));
             }
-            Some(Owner::Purge) => {
-                self.enter_purge(now, effects, |room, turn| room.written(turn, ticket, is_ok));
+            Some(Component::TombstoneGc) => {
+                self.enter_membership(now, effects, |component, ctx| {
+                    component.on_written(ctx, ticket, is_ok)
+                });
+                self.enter_tombstone_gc(now, effects, |component, _, cluster_view| {
+                    component.written(cluster_view, ticket, is_ok)
+                });
             }
-            Some(Owner::Membership) => {
-                self.enter_membership(now, effects, |room, turn| room.written(turn, ticket, is_ok))
+            Some(Component::Purge) => {
+                self.enter_purge(now, effects, |component, ctx| component.on_written(ctx, ticket, is_ok));
             }
-            Some(Owner::Keyspaces) => self.enter_keyspaces(now, effects, |room, turn, membership| {
-                room.written(turn, membership, ticket, is_ok)
+            Some(Component::Membership) => {
+                self.enter_membership(now, effects, |component, ctx| component.on_written(ctx, ticket, is_ok))
+            }
+            Some(Component::MetadataService) => {
+                self.enter_metadata(now, effects, |component, ctx, membership| {
+                    component.on_written(ctx, membership, ticket, is_ok)
+                })
+            }
+            Some(Component::Scrub) => {
+                self.anti_entropy.stored(&self.node_services.config, ticket, is_ok);
+                self.enter_scrub(now, effects, |component, ctx, _| component.written(ctx, is_ok));
+            }
+            Some(Component::Replica) => self.enter_replica(now, effects, |component, ctx, components| {
+                component.written(ctx, components, ticket, is_ok)
             }),
-            Some(Owner::Scrub) => {
-                self.anti_entropy.stored(&self.desk.config, ticket, is_ok);
-                self.enter_scrub(now, effects, |room, turn, _| room.written(turn, is_ok));
-            }
-            Some(Owner::Replica) => {
-                self.enter_replica(now, effects, |room, turn, rooms| room.written(turn, rooms, ticket, is_ok))
-            }
-            Some(Owner::Transfers) => self.enter_transfers(now, effects, |room, turn, place, _| {
-                room.written(turn, place, ticket, is_ok)
+            Some(Component::Transfers) => self.enter_transfers(now, effects, |component, ctx, place, _| {
+                component.written(ctx, place, ticket, is_ok)
             }),
-            Some(Owner::Reads | Owner::Writes | Owner::Scans) | None => {}
+            Some(Component::Reads | Component::Writes | Component::Scans) | None => {}
         }
     }
 }

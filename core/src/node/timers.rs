@@ -1,68 +1,72 @@
-//! What a node wants to be woken for, and when.
+//! Dispatches due timers to the components that set them.
 //!
-//! In: times that rooms set. Out: calls of those rooms once they have come. Absent: clocks; the shell wakes the node.
+//! The node has no clock. The driver sends [`Event::TimerFired`] at [`Node::next_deadline`].
 
 use super::Node;
 use crate::anti_entropy::AntiEntropy;
 use crate::event::Effects;
 use crate::handoff::Hints;
 use crate::id::Millis;
-use crate::turn::Timer;
+use crate::step::Timer;
 
 impl Node {
-    /// When [`Event::TimerFired`] is next wanted; never again by a node that has fallen silent.
+    /// Returns when the driver should next send [`Event::TimerFired`]. Always `None` once the node has
+    /// stopped itself.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.desk.timers.next().filter(|_| !self.membership.is_leaving())
+        self.node_services.timers.next().filter(|_| !self.membership.is_leaving())
     }
 
     pub(super) fn timers_fired(&mut self, now: Millis, effects: &mut Effects) {
-        while let Some(timer) = self.desk.timers.take_due(now) {
+        while let Some(timer) = self.node_services.timers.take_due(now) {
             match timer {
-                Timer::Plugin(op) => self
-                    .enter_replica(now, effects, |room, turn, rooms| room.plugin_timed_out(turn, rooms, op)),
-                Timer::Validate(op) => self.enter_writes(now, effects, |room, turn, sight| {
-                    room.validation_timed_out(turn, sight, op)
+                Timer::Plugin(op) => self.enter_replica(now, effects, |component, ctx, components| {
+                    component.plugin_timed_out(ctx, components, op)
                 }),
-                Timer::Tend => {
-                    self.enter_replica(now, effects, |room, turn, rooms| room.tend_due(turn, rooms))
+                Timer::Validate(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.validation_timed_out(ctx, cluster_view, op)
+                }),
+                Timer::Operands => self.enter_replica(now, effects, |component, ctx, components| {
+                    component.process_due_operands(ctx, components)
+                }),
+                Timer::Write(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.give_up(ctx, cluster_view, op)
+                }),
+                Timer::Read(op) => self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                    component.timed_out(ctx, cluster_view, op)
+                }),
+                Timer::Hedge(op) => {
+                    self.enter_reads(now, effects, |component, ctx, _| component.hedge(ctx, op))
                 }
-                Timer::Write(op) => {
-                    self.enter_writes(now, effects, |room, turn, sight| room.give_up(turn, sight, op))
-                }
-                Timer::Read(op) => {
-                    self.enter_reads(now, effects, |room, turn, sight| room.timed_out(turn, sight, op))
-                }
-                Timer::Hedge(op) => self.enter_reads(now, effects, |room, turn, _| room.hedge(turn, op)),
-                Timer::StandIn(op) => {
-                    self.enter_writes(now, effects, |room, turn, sight| room.stand_ins_due(turn, sight, op))
-                }
+                Timer::Fallback(op) => self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                    component.fallbacks_due(ctx, cluster_view, op)
+                }),
                 Timer::Hints => self.enter_hints(now, effects, Hints::woken),
-                Timer::Forward(op) => self.enter_coordinator(now, effects, |room, turn, sight| {
-                    room.forward_timed_out(turn, sight, op)
+                Timer::Forward(op) => self.enter_coordinator(now, effects, |component, ctx, cluster_view| {
+                    component.forward_timed_out(ctx, cluster_view, op)
                 }),
                 Timer::Gossip => self.gossip_period(now, effects),
                 Timer::WriteBack => self.write_backs_due(now, effects),
-                Timer::LoadLeaves => self.enter_anti_entropy(now, effects, |trees, turn, _| trees.load(turn)),
+                Timer::LoadLeaves => self.enter_anti_entropy(now, effects, |trees, ctx, _| trees.load(ctx)),
                 Timer::AntiEntropy => self.enter_anti_entropy(now, effects, AntiEntropy::begin_round),
                 Timer::Exchange => self.enter_anti_entropy(now, effects, AntiEntropy::check_round),
-                Timer::Rescans => self.enter_anti_entropy(now, effects, AntiEntropy::go_on_rescanning),
-                Timer::Budget => self.enter_anti_entropy(now, effects, AntiEntropy::go_on_sending),
+                Timer::Rescans => self.enter_anti_entropy(now, effects, AntiEntropy::poll_rescans),
+                Timer::Budget => self.enter_anti_entropy(now, effects, AntiEntropy::resume_sending),
                 Timer::Scrub => {
                     let leaves_are_known = self.anti_entropy.is_loaded();
-                    self.enter_scrub(now, effects, |scrub, turn, place| {
-                        scrub.woken(turn, place, leaves_are_known)
+                    self.enter_scrub(now, effects, |scrub, ctx, place| {
+                        scrub.woken(ctx, place, leaves_are_known)
                     });
                 }
                 Timer::Scan(op) => {
-                    self.enter_scans(now, effects, |scans, turn, place| scans.woken(turn, place, op))
+                    self.enter_scans(now, effects, |scans, ctx, place| scans.woken(ctx, place, op))
                 }
                 Timer::Census(op) => {
-                    self.enter_census(now, effects, |room, turn, place| room.woken(turn, place, op))
+                    self.enter_census(now, effects, |component, ctx, place| component.woken(ctx, place, op))
                 }
                 Timer::Purge => self.purge_due(now, effects),
-                Timer::Import => self.import_on(now, effects),
+                Timer::Import => self.continue_import(now, effects),
                 Timer::Transfer => {
-                    self.enter_transfers(now, effects, |room, turn, place, _| room.woken(turn, place))
+                    self.enter_transfers(now, effects, |component, ctx, place, _| component.woken(ctx, place))
                 }
                 Timer::Collect => self.collect_period(now, effects),
             }

@@ -1,64 +1,70 @@
-//! Opens the door of the writes, and carries out what they ask of other rooms.
-//!
-//! In: events for writes. Out: their asks, to whom they concern. Absent: what a write does, and when it is acknowledged.
+//! Connects the write component to the node and runs its follow-up actions.
 
 use super::Node;
 use crate::admitted::Goal;
+use crate::cluster_view::ClusterView;
 use crate::event::Effects;
 use crate::id::{Millis, NodeId, OpId};
 use crate::message::Refusal;
-use crate::sight::Sight;
+use crate::step::StepContext;
 use crate::target::Target;
-use crate::turn::Turn;
 use crate::version::{Context, Stamp};
-use crate::writes::{Ask, Writes};
+use crate::writes::{Action, Writes};
 
 impl Node {
-    /// Lets the writes do something, then carries out what they ask.
+    /// Calls a write handler, then runs the actions that it queued.
     pub(super) fn enter_writes<T>(
         &mut self,
         now: Millis,
         effects: &mut Effects,
-        visit: impl FnOnce(&mut Writes, &mut Turn, &Sight) -> T,
+        handler: impl FnOnce(&mut Writes, &mut StepContext, &ClusterView) -> T,
     ) -> T {
-        let Node { desk, keyspaces, membership, fence, .. } = self;
-        let turn = &mut desk.turn(now, effects);
-        let config = turn.config;
-        let sight = Sight { config, ring: keyspaces.ring(), keyspaces, membership, graves: &fence.graves };
-        let result = visit(&mut self.writes, turn, &sight);
-        let asks = self.writes.asks.hand_over();
-        self.carry_out_of_writes(now, asks, effects);
+        let Node { node_services, keyspaces, membership, tombstone_gc, .. } = self;
+        let ctx = &mut node_services.step_context(now, effects);
+        let config = ctx.config;
+        let cluster_view = ClusterView {
+            config,
+            ring: keyspaces.ring(),
+            keyspaces,
+            membership,
+            gc_markers: &tombstone_gc.gc_markers,
+        };
+        let result = handler(&mut self.writes, ctx, &cluster_view);
+        let count = self.writes.actions.commit();
+        self.run_write_actions(now, count, effects);
         result
     }
 
-    /// Carries out the `count` asks that the last visit has handed over.
-    pub(super) fn carry_out_of_writes(&mut self, now: Millis, count: usize, effects: &mut Effects) {
+    /// Runs the `count` actions that the last handler queued.
+    pub(super) fn run_write_actions(&mut self, now: Millis, count: usize, effects: &mut Effects) {
         for _ in 0..count {
-            match self.writes.asks.take() {
-                Ask::Look { write, admitted, at_least } => {
-                    self.enter_reads(now, effects, |room, turn, sight| {
-                        room.begin(turn, sight, admitted, Goal::Look { write }, at_least, false)
+            match self.writes.actions.take() {
+                Action::PreRead { write, admitted, at_least } => {
+                    self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                        component.begin(ctx, cluster_view, admitted, Goal::PreRead { write }, at_least, false)
                     })
                 }
-                Ask::Learn { target, home, state } => {
-                    self.enter_replica(now, effects, |room, turn, rooms| {
-                        room.learn(turn, rooms, target, home, state)
+                Action::Learn { target, destination, state } => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.learn(ctx, components, target, destination, state)
                     })
                 }
-                Ask::Store { write, target, home, needs_state } => {
-                    self.enter_replica(now, effects, |room, turn, rooms| {
-                        room.write(turn, rooms, write, target, home, needs_state)
+                Action::Store { write, target, destination, needs_state } => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.write(ctx, components, write, target, destination, needs_state)
                     })
                 }
-                Ask::Mark(target, primaries) => self.enter_replica(now, effects, |room, turn, rooms| {
-                    room.mark(turn, rooms, &target, &primaries)
-                }),
+                Action::Mark(target, primaries) => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.mark(ctx, components, &target, &primaries)
+                    })
+                }
             }
         }
     }
 
-    /// A peer says what became of a state that it was sent: a hint on its way home, or a replication.
-    pub(super) fn replicated(
+    /// Handles a peer's acknowledgement or rejection of a replayed hint or a replicated state.
+    pub(super) fn on_replicated(
         &mut self,
         now: Millis,
         from: NodeId,
@@ -66,21 +72,22 @@ impl Node {
         result: Result<(), Refusal>,
         effects: &mut Effects,
     ) {
-        if self.hints.is_leaving(op) {
-            return self
-                .enter_hints(now, effects, |room, turn, place| room.answered(turn, place, from, op, result));
+        if self.hints.is_replaying(op) {
+            return self.enter_hints(now, effects, |component, ctx, place| {
+                component.answered(ctx, place, from, op, result)
+            });
         }
-        self.enter_writes(now, effects, |room, turn, sight| {
-            let Err(refusal) = result else { return room.acknowledged(turn, sight, op, from) };
+        self.enter_writes(now, effects, |component, ctx, cluster_view| {
+            let Err(refusal) = result else { return component.acknowledged(ctx, cluster_view, op, from) };
             if refusal == Refusal::UnknownKeyspace {
-                // The peer is told of the keyspace, so that the next write finds it there.
-                sight.keyspaces.tell_head(turn, from);
+                // Announce the metadata, so that the peer knows the keyspace by the next write.
+                cluster_view.keyspaces.send_head(ctx, from);
             }
-            room.refused_by(turn, sight, op, from);
+            component.refused_by(ctx, cluster_view, op, from);
         });
     }
 
-    /// A key holds siblings, which its owner may have to settle.
+    /// Reports that a key has siblings, so that its owner can schedule a write-back.
     pub(super) fn conflict_seen(
         &mut self,
         now: Millis,
@@ -88,33 +95,33 @@ impl Node {
         latest: Stamp,
         effects: &mut Effects,
     ) {
-        self.enter_writes(now, effects, |room, turn, sight| {
-            room.write_backs.conflict_seen(turn, sight, target, latest)
+        self.enter_writes(now, effects, |component, ctx, cluster_view| {
+            component.write_backs.conflict_seen(ctx, cluster_view, target, latest)
         });
     }
 
-    /// Begins the reads of the keys whose resolutions are due.
+    /// Starts the reads for keys whose write-backs are due.
     pub(super) fn write_backs_due(&mut self, now: Millis, effects: &mut Effects) {
-        let under_way = self.in_flight();
-        if !self.enter_writes(now, effects, |room, turn, _| room.write_backs.woken(turn, under_way)) {
+        let in_flight = self.in_flight();
+        if !self.enter_writes(now, effects, |component, ctx, _| component.write_backs.woken(ctx, in_flight)) {
             return;
         }
-        while let Some(admitted) =
-            self.enter_writes(now, effects, |room, turn, sight| room.write_backs.next_read(turn, sight))
-        {
-            self.enter_reads(now, effects, |room, turn, sight| {
-                room.begin(turn, sight, admitted, Goal::WriteBack, Context::default(), false)
+        while let Some(admitted) = self.enter_writes(now, effects, |component, ctx, cluster_view| {
+            component.write_backs.next_read(ctx, cluster_view)
+        }) {
+            self.enter_reads(now, effects, |component, ctx, cluster_view| {
+                component.begin(ctx, cluster_view, admitted, Goal::WriteBack, Context::default(), false)
             });
         }
     }
 
-    /// Keys of a keyspace whose resolutions have stopped, as far as this node remembers them.
+    /// Returns how many keys of a keyspace have their write-backs stopped, as far as this node remembers.
     pub fn stopped_resolutions(&self, keyspace: &str) -> usize {
         self.writes.write_backs.stopped_in(&self.keyspaces, keyspace).len()
     }
 
-    /// An operator has mended whatever kept these keys from being settled.
+    /// Resumes the stopped write-backs of a keyspace, after an operator has fixed the cause.
     pub(super) fn resume_resolutions(&mut self, now: Millis, keyspace: &str) {
-        self.writes.write_backs.resume(now, &mut self.desk.timers, &self.keyspaces, keyspace);
+        self.writes.write_backs.resume(now, &mut self.node_services.timers, &self.keyspaces, keyspace);
     }
 }

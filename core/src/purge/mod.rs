@@ -1,43 +1,43 @@
-//! What this node still holds of keyspaces that are gone leaves its disk.
+//! Removes the data of dropped keyspaces from this node's disk.
 //!
-//! ```text
-//!   gone ─▶ a while, until nothing of it is on its way ─▶ is any record left? ─▶ keys, leaves and evidence are removed by spans ─▶ asked once more
-//! ```
+//! Once a keyspace can no longer be restored, the purge waits until nothing of it can be in flight. It then
+//! checks for remaining records, removes the keys, leaves and scrub evidence by range, and checks again
+//! later.
 //!
-//! Hints of such keyspaces go when it is their turn (`handoff`). In: which keyspaces are gone. Out: removals. Absent: when a keyspace is
-//! gone (`catalog::dropped`); how the disk gets its space back, which is the engine's.
+//! `handoff` discards the hints of such keyspaces, and the storage engine reclaims the disk space.
 
 use crate::event::{Effect, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, Ticket};
+use crate::step::{self, Component, PageSize, StepContext, Tasks, Timer};
 use crate::storage_key;
-use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How often it is asked which keyspaces are gone.
+/// How often to check for keyspaces to purge.
 const PERIOD_MS: u64 = 5_000;
-/// What was under way when a keyspace was dropped is over by then; also how long after a removal it is looked for more.
+/// How long to wait for operations that were in flight at the drop. Also the delay before checking again
+/// after a removal.
 const QUIET_MS: u64 = 15_000;
 
-/// Which keyspaces are being removed.
+/// The progress of purging dropped keyspaces.
 #[derive(Default)]
 pub(crate) struct Purge {
-    /// Those of which something may be left, and when they are looked through.
+    /// Keyspaces that may still have data, and when each is checked next.
     due: BTreeMap<KeyspaceId, Millis>,
-    /// Nothing is left of these.
+    /// Keyspaces of which nothing is left.
     done: BTreeSet<KeyspaceId>,
-    under_way: Option<KeyspaceId>,
+    in_progress: Option<KeyspaceId>,
     tasks: Tasks<Task>,
 }
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// The first record of the span at this place.
+    /// Reads the first record of the span with this index.
     First(usize),
     Removal,
 }
 
-/// Where the records of a keyspace are.
+/// Returns the storage key ranges that hold a keyspace's records.
 fn spans(keyspace: KeyspaceId) -> Vec<(Bytes, Bytes)> {
     let (from, to) = storage_key::objects(keyspace);
     vec![
@@ -47,78 +47,78 @@ fn spans(keyspace: KeyspaceId) -> Vec<(Bytes, Bytes)> {
     ]
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Purge;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Purge;
 }
 
 impl Purge {
-    /// Begins its work: call once.
-    pub(crate) fn start(&mut self, turn: &mut Turn) {
-        turn.set_timer(turn.now.after(PERIOD_MS), Timer::Purge);
+    /// Starts the periodic timer. Call this once.
+    pub(crate) fn start(&mut self, ctx: &mut StepContext) {
+        ctx.set_timer(ctx.now.after(PERIOD_MS), Timer::Purge);
     }
 
-    /// It is time to look again: `gone` keyspaces are to leave nothing.
-    pub(crate) fn woken(&mut self, turn: &mut Turn, gone: &[KeyspaceId]) {
-        turn.set_timer(turn.now.after(PERIOD_MS), Timer::Purge);
+    /// Handles the periodic timer. `gone` lists the keyspaces to purge.
+    pub(crate) fn on_timer(&mut self, ctx: &mut StepContext, gone: &[KeyspaceId]) {
+        ctx.set_timer(ctx.now.after(PERIOD_MS), Timer::Purge);
         for keyspace in gone.iter().filter(|keyspace| !self.done.contains(keyspace)) {
-            self.due.entry(*keyspace).or_insert(turn.now.after(QUIET_MS));
+            self.due.entry(*keyspace).or_insert(ctx.now.after(QUIET_MS));
         }
-        // One that was restored in time stays.
+        // A keyspace that was restored in time is not purged.
         self.due.retain(|keyspace, _| gone.contains(keyspace));
-        self.begin(turn);
+        self.begin(ctx);
     }
 
-    fn begin(&mut self, turn: &mut Turn) {
-        if self.under_way.is_some() {
+    fn begin(&mut self, ctx: &mut StepContext) {
+        if self.in_progress.is_some() {
             return;
         }
-        let due = self.due.iter().find(|(_, at)| **at <= turn.now).map(|(keyspace, _)| *keyspace);
-        self.under_way = due;
-        self.look_at(turn, 0);
+        let due = self.due.iter().find(|(_, at)| **at <= ctx.now).map(|(keyspace, _)| *keyspace);
+        self.in_progress = due;
+        self.check_span(ctx, 0);
     }
 
-    /// Asks for a record of one span. After the last span nothing is left of the keyspace.
-    fn look_at(&mut self, turn: &mut Turn, place: usize) {
-        let Some(keyspace) = self.under_way else { return };
+    /// Checks one span for records. If the last span has none either, the keyspace is fully purged.
+    fn check_span(&mut self, ctx: &mut StepContext, place: usize) {
+        let Some(keyspace) = self.in_progress else { return };
         if let Some(span) = spans(keyspace).into_iter().nth(place) {
-            return self.tasks.scan(turn, Task::First(place), span, PageSize::heads(1, 1));
+            return self.tasks.scan(ctx, Task::First(place), span, PageSize::heads(1, 1));
         }
-        self.under_way = None;
+        self.in_progress = None;
         self.due.remove(&keyspace);
         self.done.insert(keyspace);
-        self.begin(turn);
+        self.begin(ctx);
     }
 
-    /// A page has come.
-    pub(crate) fn scanned(
+    /// Handles the result of checking a span.
+    pub(crate) fn on_scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let (Some(Task::First(place)), Some(keyspace)) = (self.tasks.remove(ticket), self.under_way) else {
+        let (Some(Task::First(place)), Some(keyspace)) = (self.tasks.remove(ticket), self.in_progress) else {
             return;
         };
         match result {
-            Ok(page) if page.entries.is_empty() && page.damaged.is_empty() => self.look_at(turn, place + 1),
+            Ok(page) if page.entries.is_empty() && page.damaged.is_empty() => self.check_span(ctx, place + 1),
             Ok(_) => {
-                let ticket = self.tasks.ticket(turn, Task::Removal);
-                turn.effects.push(Effect::RemoveSpans { ticket, spans: spans(keyspace) });
+                let ticket = self.tasks.ticket(ctx, Task::Removal);
+                ctx.effects.push(Effect::RemoveSpans { ticket, spans: spans(keyspace) });
             }
-            Err(_) => self.look_again(turn),
+            Err(_) => self.schedule_recheck(ctx),
         }
     }
 
-    /// The spans are removed, or not.
-    pub(crate) fn written(&mut self, turn: &mut Turn, ticket: Ticket, is_ok: bool) {
+    /// Handles a removal that completed or failed.
+    pub(crate) fn on_written(&mut self, ctx: &mut StepContext, ticket: Ticket, is_ok: bool) {
         let Some(Task::Removal) = self.tasks.remove(ticket) else { return };
-        turn.counters.keyspaces_purged += u64::from(is_ok);
-        self.look_again(turn);
+        ctx.counters.keyspaces_purged += u64::from(is_ok);
+        self.schedule_recheck(ctx);
     }
 
-    /// What was written meanwhile is found the next time.
-    fn look_again(&mut self, turn: &mut Turn) {
-        self.due.extend(self.under_way.take().map(|keyspace| (keyspace, turn.now.after(QUIET_MS))));
-        self.begin(turn);
+    /// Schedules another check, which finds anything that was written meanwhile.
+    fn schedule_recheck(&mut self, ctx: &mut StepContext) {
+        self.due.extend(self.in_progress.take().map(|keyspace| (keyspace, ctx.now.after(QUIET_MS))));
+        self.begin(ctx);
     }
 }

@@ -1,12 +1,14 @@
-//! The quorum rule: how many replicas a request needs, and whose answer counts (semantics §3). Pure.
+//! The quorum rule: how many replicas a request needs, and which replies count.
 //!
-//! The whole rule is in this file. Distinct nodes count, never messages. A primary and its stand-ins count once together. A
-//! stand-in counts only for a sloppy request. A disk that is being refilled counts as a stand-in does, and only while the read holds
-//! a value (R17). [`read`] and [`write`](mod@write) apply the rule to answers as they come, and say whom to ask
-//! next; `read_cases.txt` and `write_cases.txt` show them at work. While members change, a write may need its quorum in two sets of primaries (E16).
-//! A scan counts replicas for each range itself (`scan`).
+//! - Distinct nodes count, not messages.
+//! - A primary and its fallback replicas count once in total.
+//! - A fallback replica counts only for a sloppy request.
+//! - A rebuilding replica counts like a fallback replica, and only while the read has a value (R17).
+//! - During a membership change, a write may need a quorum in each of two sets of primaries.
 //!
-//! In: levels, votes. Out: whether the votes are enough. Absent: messages, time, what the replicas hold.
+//! [`read`] and [`write`](mod@write) apply the rule as replies arrive, and choose the next node to contact.
+//! `read_cases.txt` and `write_cases.txt` contain examples. Scans count replicas per range themselves, in
+//! `scan`.
 
 use crate::catalog::Settings;
 use crate::id::NodeId;
@@ -18,33 +20,34 @@ mod quorum_test;
 pub(crate) mod read;
 pub(crate) mod write;
 
-/// What follows from one more answer.
+/// What to do after a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing is to be done now.
+    /// Keep waiting.
     Wait,
-    /// This node is to be asked next.
+    /// Send the request to this node.
     Ask(NodeId),
-    /// Enough replicas have answered.
+    /// Enough replicas have replied.
     Met,
-    /// An answer is missing, and nobody is left to ask for it.
+    /// A reply is missing, and there is no other node to try.
     Hopeless,
 }
 
-/// How many of a key's primaries must answer. A word counts the primaries that there are, so that a keyspace works on one node and
-/// grows with its cluster (E35).
+/// How many of a key's primaries must reply. Named levels scale with the number of primaries that exist, so
+/// that a keyspace works on one node and grows with its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Need {
-    /// So many of `n`, and at least that share of fewer. Two shares that overlap in `n` overlap in fewer.
+    /// `count` of `n`, or at least the same fraction if there are fewer primaries. Two shares that overlap in
+    /// `n` also overlap in fewer.
     Share { count: u32, n: u32 },
     /// More than half: any two such sets have a node in common.
     Majority,
-    /// So many, however few there are.
+    /// A fixed number, even if there are fewer primaries.
     Exactly(u32),
 }
 
 impl Need {
-    /// What a client's request needs.
+    /// Returns the requirement for a request's consistency level.
     pub(crate) fn of_level(settings: &Settings, level: Level, is_write: bool) -> Result<Need, Problem> {
         let n = settings.n;
         match level {
@@ -54,13 +57,13 @@ impl Need {
             Level::All => Ok(Need::Share { count: n, n }),
             Level::Count(count) if (1..=n).contains(&count) => Ok(Need::Exactly(count)),
             Level::Count(count) => {
-                let reason = format!("must be 1 to n = {n}, is {count}");
+                let reason = format!("must be 1 to n = {n}, got {count}");
                 Err(Problem::InvalidArgument { field: "level", reason })
             }
         }
     }
 
-    /// How many of these primaries that is.
+    /// Returns how many of these primaries must reply.
     pub(crate) fn among(self, primaries: &[NodeId]) -> u32 {
         let there = primaries.len() as u32;
         match self {
@@ -71,50 +74,51 @@ impl Need {
         }
     }
 
-    /// The same of a second set while members change. A number asks no more of that set than the set has.
+    /// Like `among`, for the second set during a membership change. The result is capped at the size of that
+    /// set.
     pub(crate) fn among_second(self, primaries: &[NodeId]) -> u32 {
         self.among(primaries).min(primaries.len() as u32)
     }
 }
 
-/// Any set of so many primaries has a node in common with the W that acknowledged a write.
+/// Returns the smallest number of primaries that must overlap every write quorum: N - W + 1.
 pub(crate) fn overlapping_writes(settings: &Settings) -> u32 {
     settings.n - settings.w.min(settings.n) + 1
 }
 
-/// One replica's answer, as the rule sees it.
+/// One replica's reply, as counted toward a quorum.
 #[derive(Clone, Copy, Debug)]
 struct Ack {
     node: NodeId,
-    /// The node whose copy this one is in the end: a stand-in's copy goes home to a primary.
+    /// The primary whose copy this reply represents. A fallback replica's hint is eventually replayed to it.
     place: NodeId,
     role: Role,
 }
 
-/// As what a replica answers.
+/// The role in which a replica replies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
     Primary,
-    StandIn,
+    Fallback,
     /// The replica may lack what it held before its disk was replaced.
-    Refilling,
+    Rebuilding,
 }
 
-/// The votes for one request.
+/// Counts the replies to one request.
 #[derive(Clone, Debug)]
-pub(crate) struct Tally {
+pub(crate) struct QuorumTracker {
     needed: u32,
     sloppy: bool,
-    /// At most one of each node, whether it counts or not.
+    /// At most one reply per node, including those that do not count.
     acks: Vec<Ack>,
     joint: Option<Box<Joint>>,
-    /// The read would not end in "not found" now. A later answer may bring the delete of its value.
+    /// Whether the read currently has a live value. A later reply may contain a delete of it.
     pub(crate) has_value: bool,
-    /// The bug `Mutant::DuplicateAcksCounted`.
+    /// Enables `Mutant::DuplicateAcksCounted`.
     pub(crate) counts_messages: bool,
 }
 
-/// Two sets of primaries, of which a write needs both.
+/// Two sets of primaries, in each of which a write needs a quorum.
 #[derive(Clone, Debug)]
 struct Joint {
     first: Primaries,
@@ -122,23 +126,35 @@ struct Joint {
     needed_of_second: u32,
 }
 
-impl Tally {
-    /// No votes yet; `needed` will be enough.
-    pub(crate) fn new(needed: u32, sloppy: bool) -> Tally {
-        assert!(needed > 0, "a quorum of nobody is none");
-        Tally { needed, sloppy, acks: Vec::new(), joint: None, has_value: false, counts_messages: false }
+impl QuorumTracker {
+    /// Creates a tracker that needs `needed` replies.
+    pub(crate) fn new(needed: u32, sloppy: bool) -> QuorumTracker {
+        assert!(needed > 0, "a quorum needs at least one replica");
+        QuorumTracker {
+            needed,
+            sloppy,
+            acks: Vec::new(),
+            joint: None,
+            has_value: false,
+            counts_messages: false,
+        }
     }
 
-    /// What was needed is needed of the places of `first`, and so many are needed of those of `second`.
-    pub(crate) fn and(self, first: Primaries, second: Primaries, needed_of_second: u32) -> Tally {
-        Tally { joint: Some(Box::new(Joint { first, second, needed_of_second })), ..self }
+    /// Makes the quorum joint: the original count applies to `first`, and `needed_of_second` to `second`.
+    pub(crate) fn with_joint(
+        self,
+        first: Primaries,
+        second: Primaries,
+        needed_of_second: u32,
+    ) -> QuorumTracker {
+        QuorumTracker { joint: Some(Box::new(Joint { first, second, needed_of_second })), ..self }
     }
 
     fn counts(&self, role: Role) -> bool {
         match role {
             Role::Primary => true,
-            Role::StandIn => self.sloppy,
-            Role::Refilling => self.sloppy && self.has_value,
+            Role::Fallback => self.sloppy,
+            Role::Rebuilding => self.sloppy && self.has_value,
         }
     }
 
@@ -147,19 +163,19 @@ impl Tally {
     }
 
     fn add(&mut self, ack: Ack) {
-        let is_twin = self.acks.iter().any(|other| other.node == ack.node)
+        let is_duplicate = self.acks.iter().any(|other| other.node == ack.node)
             || self.counted().any(|other| other.place == ack.place);
-        if !is_twin || self.counts_messages {
+        if !is_duplicate || self.counts_messages {
             self.acks.push(ack);
         }
     }
 
-    /// How many more votes are needed.
+    /// Returns how many more replies are needed.
     pub(crate) fn missing(&self) -> u32 {
         let Some(Joint { first, second, needed_of_second }) = self.joint.as_deref() else {
             return self.needed.saturating_sub(self.counted().count() as u32);
         };
-        // The copy of a stand-in that coordinates has no place, and is one for either set.
+        // A coordinating fallback replica represents no particular primary, so it counts for either set.
         let of = |set: &Primaries, other: &Primaries| {
             self.counted().filter(|ack| set.contains(&ack.place) || !other.contains(&ack.place)).count()
                 as u32
@@ -167,7 +183,7 @@ impl Tally {
         self.needed.saturating_sub(of(first, second)).max(needed_of_second.saturating_sub(of(second, first)))
     }
 
-    /// How many replicas have answered and do not count.
+    /// Returns how many replicas replied but do not count.
     fn uncounted(&self) -> u32 {
         (self.acks.len() - self.counted().count()) as u32
     }
@@ -180,21 +196,24 @@ impl Tally {
         self.needed
     }
 
-    /// Whether stand-ins count.
+    /// Returns whether fallback replicas count.
     pub(crate) fn is_sloppy(&self) -> bool {
         self.sloppy
     }
 
-    /// Who counted, for the reply.
+    /// Returns the replicas that counted, for the client's reply.
     pub(crate) fn into_acks(self) -> Acks {
-        let stand_ins = self.counted().filter(|ack| ack.role != Role::Primary);
+        let fallbacks = self.counted().filter(|ack| ack.role != Role::Primary);
         let acks = Acks {
             needed: self.needed,
             replicas: self.counted().map(|ack| ack.node).collect(),
-            stand_ins: stand_ins.map(|ack| ack.node).collect(),
-            thin: None,
+            fallbacks: fallbacks.map(|ack| ack.node).collect(),
+            under_replicated: None,
         };
-        debug_assert!(self.sloppy || !acks.is_sloppy(), "no stand-in counts for a strict request");
+        debug_assert!(
+            self.sloppy || !acks.is_sloppy(),
+            "fallback replicas do not count for a strict request"
+        );
         acks
     }
 }

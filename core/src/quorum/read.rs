@@ -1,27 +1,26 @@
-//! Which replicas a read has asked, which have answered, and who is asked next. Pure.
+//! Tracks which replicas a read has contacted and heard from, and chooses the next one.
 //!
 //! ```text
-//!   an answer ─ counts ─▶ `Met`, or `Wait`
-//!             └ does not ─▶ `Ask` the next replica ─ there is none, and all have answered ─▶ `Hopeless`
+//!   a reply ─ counts ─▶ `Met`, or `Wait`
+//!           └ does not ─▶ `Ask` the next replica ─ none is left, and all have replied ─▶ `Hopeless`
 //! ```
 //!
-//! In: the order in which to ask, answers. Out: verdicts, who lags. Absent: whose vote counts (the file above); states, messages
-//! and timers (`reads/gather`).
+//! The parent module defines which replies count. `reads/gather` handles states, messages and timers.
 
-use super::{Ack, Role, Tally, Verdict};
+use super::{Ack, QuorumTracker, Role, Verdict};
 use crate::id::{Millis, NodeId};
 use crate::request::Problem;
 use crate::ring::Primaries;
 use crate::version::Digest;
 
-/// What a replica said.
+/// A replica's reply to a read.
 #[derive(Clone, Copy)]
 pub(crate) enum Answer {
     /// The replica holds the state with this digest.
     Holds(Digest),
-    /// The same, but the replica may lack what it held before its disk was replaced (R17).
-    Refilling(Digest),
-    /// The replica cannot say.
+    /// Like `Holds`, but the replica may lack what it held before its disk was replaced (R17).
+    Rebuilding(Digest),
+    /// The replica could not serve the read.
     Refused,
 }
 
@@ -30,46 +29,49 @@ pub(crate) enum Answer {
 pub(crate) struct ReadQuorum {
     own: NodeId,
     pub(crate) primaries: Primaries,
-    pub(crate) tally: Tally,
-    /// Replicas that were not asked yet, best last.
+    pub(crate) tracker: QuorumTracker,
+    /// Replicas not yet contacted, best last.
     unasked: Vec<NodeId>,
-    /// Replicas that were asked, and when.
+    /// Replicas that were contacted, and when.
     asked: Vec<(NodeId, Millis)>,
-    /// What each replica holds; the own copy comes first.
+    /// The digest that each replica holds, starting with the local copy.
     answers: Vec<(NodeId, Digest)>,
-    /// Replicas that cannot say. A link may repeat a refusal.
+    /// Replicas that refused. Tracked because a refusal may be delivered twice.
     refused: Vec<NodeId>,
 }
 
 impl ReadQuorum {
-    /// A read at the coordinator `own` that has asked nobody yet.
-    pub(crate) fn new(own: NodeId, primaries: Primaries, tally: Tally) -> ReadQuorum {
-        let answers = Vec::with_capacity(tally.needed() as usize);
+    /// Creates the quorum for a read that node `own` coordinates.
+    pub(crate) fn new(own: NodeId, primaries: Primaries, tracker: QuorumTracker) -> ReadQuorum {
+        let answers = Vec::with_capacity(tracker.needed() as usize);
         let (unasked, asked, refused) = Default::default();
-        ReadQuorum { own, primaries, tally, unasked, asked, answers, refused }
+        ReadQuorum { own, primaries, tracker, unasked, asked, answers, refused }
     }
 
-    /// These are the other replicas that may be asked, best last.
-    pub(crate) fn may_ask(&mut self, others: Vec<NodeId>) {
-        debug_assert!(self.asked.is_empty(), "the order is fixed before anybody is asked");
+    /// Sets the other replicas that may be contacted, best last.
+    pub(crate) fn set_candidates(&mut self, others: Vec<NodeId>) {
+        debug_assert!(self.asked.is_empty(), "the order is fixed before any replica is contacted");
         debug_assert!(!others.contains(&self.own), "a coordinator sends itself no message");
         self.unasked = others;
     }
 
-    /// These nodes may be asked, too, after all others. Nobody is asked twice.
-    pub(crate) fn may_ask_last(&mut self, mut further: Vec<NodeId>) {
+    /// Adds candidates to try after all others. Nodes that are already known are skipped.
+    pub(crate) fn add_last_candidates(&mut self, mut further: Vec<NodeId>) {
         let known = self.others();
         further.retain(|node| *node != self.own && !known.contains(node));
         self.unasked.splice(0..0, further);
     }
 
-    /// Takes the own copy, which is read before any other. `has_value`: see [`Tally::has_value`].
+    /// Records the local copy, which is read first. For `has_value`, see [`QuorumTracker::has_value`].
     pub(crate) fn add_own(&mut self, answer: Answer, has_value: bool) {
-        debug_assert!(self.asked.is_empty() && self.answers.is_empty(), "the own copy comes first, and once");
+        debug_assert!(
+            self.asked.is_empty() && self.answers.is_empty(),
+            "the local copy is added first, and once"
+        );
         self.count(self.own, answer, has_value);
     }
 
-    /// Takes another replica's answer. The node of an `Ask` counts as asked `now`.
+    /// Records another replica's reply. If the verdict is `Ask`, that node is marked as contacted at `now`.
     pub(crate) fn add_result(
         &mut self,
         now: Millis,
@@ -86,11 +88,11 @@ impl ReadQuorum {
             }
             self.refused.push(from);
         }
-        let missing = self.tally.missing();
+        let missing = self.tracker.missing();
         self.count(from, answer, has_value);
-        if self.tally.is_met() {
+        if self.tracker.is_met() {
             Verdict::Met
-        } else if self.tally.missing() >= missing
+        } else if self.tracker.missing() >= missing
             && let Some(next) = self.ask_best(now)
         {
             Verdict::Ask(next)
@@ -102,18 +104,18 @@ impl ReadQuorum {
     }
 
     fn count(&mut self, node: NodeId, answer: Answer, has_value: bool) {
-        self.tally.has_value = has_value;
+        self.tracker.has_value = has_value;
         let (digest, role) = match answer {
             Answer::Holds(digest) if self.primaries.contains(&node) => (digest, Role::Primary),
-            Answer::Holds(digest) => (digest, Role::StandIn),
-            Answer::Refilling(digest) => (digest, Role::Refilling),
+            Answer::Holds(digest) => (digest, Role::Fallback),
+            Answer::Rebuilding(digest) => (digest, Role::Rebuilding),
             Answer::Refused => return,
         };
         self.answers.push((node, digest));
-        self.tally.add(Ack { node, place: node, role });
+        self.tracker.add(Ack { node, place: node, role });
     }
 
-    /// The best replica that was not asked yet. It counts as asked `now`.
+    /// Returns the best remaining candidate, and marks it as contacted at `now`.
     pub(crate) fn ask_best(&mut self, now: Millis) -> Option<NodeId> {
         let node = self.unasked.pop()?;
         debug_assert!(self.asked.iter().all(|(asked, _)| *asked != node), "a read asks a replica once");
@@ -121,7 +123,7 @@ impl ReadQuorum {
         Some(node)
     }
 
-    /// As [`ReadQuorum::ask_best`], from the other end.
+    /// Like [`ReadQuorum::ask_best`], but picks the worst candidate.
     pub(crate) fn ask_worst(&mut self, now: Millis) -> Option<NodeId> {
         self.unasked.reverse();
         let node = self.ask_best(now);
@@ -129,8 +131,8 @@ impl ReadQuorum {
         node
     }
 
-    /// Only replicas of this sort are asked from now on.
-    pub(crate) fn ask_only(&mut self, is_wanted: impl FnMut(&NodeId) -> bool) {
+    /// Keeps only the candidates that match the predicate.
+    pub(crate) fn retain_candidates(&mut self, is_wanted: impl FnMut(&NodeId) -> bool) {
         self.unasked.retain(is_wanted);
     }
 
@@ -138,12 +140,12 @@ impl ReadQuorum {
         !self.unasked.is_empty()
     }
 
-    /// Nobody is left to ask, and all who were asked have answered.
+    /// Returns whether no candidates remain and all contacted replicas have replied.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.unasked.is_empty() && self.awaited().all(|(node, _)| self.refused.contains(&node))
     }
 
-    /// The replicas that were asked and have not said what they hold, and when each was asked.
+    /// Returns the contacted replicas that have not reported a state, and when each was contacted.
     pub(crate) fn awaited(&self) -> impl Iterator<Item = (NodeId, Millis)> {
         self.asked.iter().copied().filter(|(node, _)| self.digest_of(*node).is_none())
     }
@@ -152,28 +154,29 @@ impl ReadQuorum {
         self.awaited().find(|(asked, _)| *asked == node).map(|(_, at)| at)
     }
 
-    /// The replicas that were asked or might be.
+    /// Returns the other replicas, both contacted ones and candidates.
     pub(crate) fn others(&self) -> Vec<NodeId> {
         self.asked.iter().map(|(node, _)| *node).chain(self.unasked.iter().copied()).collect()
     }
 
-    /// What a replica said that it holds.
+    /// Returns the digest that a replica reported.
     pub(crate) fn digest_of(&self, node: NodeId) -> Option<Digest> {
         self.answers.iter().find(|(answered, _)| *answered == node).map(|(_, digest)| *digest)
     }
 
-    /// The primaries that answered with another state than the joined one. A stand-in is never repaired: its hints go home.
+    /// Returns the primaries whose state differs from the joined one. Fallback replicas are not repaired,
+    /// because their hints are replayed anyway.
     pub(crate) fn lagging(&self, joined: Digest) -> impl Iterator<Item = NodeId> {
         let differing = self.answers.iter().filter(move |(_, digest)| *digest != joined);
         differing.map(|(node, _)| *node).filter(|node| self.primaries.contains(node))
     }
 
-    /// Whether enough replicas have answered, in words for a client.
+    /// Returns `Ok` if the quorum is met, or else the error for the client.
     pub(crate) fn result(&self) -> Result<(), Problem> {
-        let (needed, refilling) = (self.tally.needed(), self.tally.uncounted());
-        match self.tally.missing() {
+        let (needed, rebuilding) = (self.tracker.needed(), self.tracker.uncounted());
+        match self.tracker.missing() {
             0 => Ok(()),
-            missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, refilling }),
+            missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, rebuilding }),
         }
     }
 }

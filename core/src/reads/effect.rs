@@ -1,13 +1,12 @@
-//! What a key's state tells of one earlier write. Pure.
+//! Determines from a key's state whether an earlier write took effect.
 //!
-//! In: the write's request id or dot, what R replicas hold together. Out: whether the write was carried out. Absent: a log of writes;
-//! what the state has forgotten is unknown.
+//! There is no log of writes, so a write that the state no longer records is reported as unknown.
 
 use crate::id::{Dot, Millis};
 use crate::request::{WriteEffect, WriteId};
 use crate::version::{KeyState, RequestMark, Version};
 
-/// What has expired is judged by `now`.
+/// Looks up a write in the joined state of R replicas. Expiry is evaluated at `now`.
 pub(super) fn of(write: WriteId, state: &KeyState, now: Millis) -> WriteEffect {
     let dot = match (write, state) {
         (WriteId::Dot(dot), _) => Some(dot).filter(|dot| state.seen().contains(*dot)),

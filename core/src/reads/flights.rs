@@ -1,44 +1,41 @@
-//! Reads of one key that are under way at once, and which of them share an answer.
+//! Coalesces concurrent reads of a hot key.
 //!
-//! A flight is one read at a quorum on behalf of several clients. A read must see every write that
-//! was acknowledged before it began, so it may not share the answer of one that has already looked
-//! anywhere. It shares that of the *next* one:
+//! A flight is one quorum read on behalf of several clients. A read must see every write that was
+//! acknowledged before it began, so it cannot share the result of a flight that has already started. It
+//! shares the *next* one:
 //!
 //! ```text
-//!   read ─▶ nobody reads this key ─────────▶ flight A
-//!   read ─▶ A is under way ─▶ waits ─┐
-//!   read ─▶ A is under way ─▶ waits ─┴─ A is answered ─▶ flight B, for both
+//!   read ─▶ no flight for this key ──────▶ flight A
+//!   read ─▶ A is running ─▶ waits ─┐
+//!   read ─▶ A is running ─▶ waits ─┴─ A completes ─▶ flight B, for both
 //! ```
 //!
-//! So a key costs two reads at a time at most, whatever is asked of it, and a read takes at most one
-//! other's time longer. That is worth it only where several are under way most of the time:
-//! keys below `shared_reads_per_s` are read for each client alone.
-//!
-//! In: reads of hot keys by their route (what two must have in common to share an answer), their ends. Out: which read a client
-//! waits for. Absent: reading (`gather`), and the clients (`waiters`).
+//! A key therefore costs at most two reads at a time, and a client waits for at most one extra read. This
+//! pays off only if reads overlap most of the time, so keys below `shared_reads_per_s` are not coalesced.
+//! Reads share a flight only if they have the same route (see `waiters`).
 
 use crate::id::OpId;
 use std::collections::BTreeMap;
 
-/// The flights of each route: one in the air, and at most one that waits for it to land.
+/// The flights of each route: one running, and at most one queued behind it.
 pub(crate) struct Flights<Route> {
     by_route: BTreeMap<Route, Flight>,
 }
 
 struct Flight {
-    flying: OpId,
-    boarding: Option<OpId>,
+    running: OpId,
+    queued: Option<OpId>,
 }
 
-/// What a read that begins is to do.
+/// How a new read relates to the flights of its route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Seat {
-    /// Read at once.
-    Fly,
-    /// Wait for the one in the air to land.
-    Board,
-    /// Wait for this one.
-    With(OpId),
+pub(super) enum Assignment {
+    /// Start immediately.
+    Start,
+    /// Wait until the running flight completes.
+    Queue,
+    /// Share the result of this read.
+    Share(OpId),
 }
 
 impl<Route> Default for Flights<Route> {
@@ -48,42 +45,41 @@ impl<Route> Default for Flights<Route> {
 }
 
 impl<Route: Ord + Clone> Flights<Route> {
-    /// The place of a read that begins. With the bug `joins_flying` it shares the answer of one that has looked already (see
-    /// `Mutant::ReadJoinsRunningFlight`).
-    pub(super) fn seat(&mut self, route: &Route, op: OpId, joins_flying: bool) -> Seat {
+    /// Assigns a new read to a flight. `joins_running` enables `Mutant::ReadJoinsRunningFlight`.
+    pub(super) fn assign(&mut self, route: &Route, op: OpId, joins_running: bool) -> Assignment {
         let Some(flight) = self.by_route.get_mut(route) else {
-            self.by_route.insert(route.clone(), Flight { flying: op, boarding: None });
-            return Seat::Fly;
+            self.by_route.insert(route.clone(), Flight { running: op, queued: None });
+            return Assignment::Start;
         };
-        if joins_flying {
-            return Seat::With(flight.flying);
+        if joins_running {
+            return Assignment::Share(flight.running);
         }
-        match flight.boarding {
-            Some(boarding) => Seat::With(boarding),
+        match flight.queued {
+            Some(queued) => Assignment::Share(queued),
             None => {
-                flight.boarding = Some(op);
-                Seat::Board
+                flight.queued = Some(op);
+                Assignment::Queue
             }
         }
     }
 
-    /// The flight in the air has begun again, as `op`.
-    pub(super) fn flies_again(&mut self, route: &Route, op: OpId) {
-        self.by_route.get_mut(route).into_iter().for_each(|flight| flight.flying = op);
+    /// Records that the running flight was restarted as `op`.
+    pub(super) fn restarted(&mut self, route: &Route, op: OpId) {
+        self.by_route.get_mut(route).into_iter().for_each(|flight| flight.running = op);
     }
 
-    /// A read is over; answers the one that may begin now.
-    pub(super) fn landed(&mut self, route: &Route, op: OpId) -> Option<OpId> {
+    /// Records that a read finished, and returns the queued read that can start now.
+    pub(super) fn finished(&mut self, route: &Route, op: OpId) -> Option<OpId> {
         let flight = self.by_route.get_mut(route)?;
-        if flight.boarding == Some(op) {
-            // All who waited lost their patience before it took off.
-            flight.boarding = None;
+        if flight.queued == Some(op) {
+            // All of its waiters timed out before it started.
+            flight.queued = None;
             return None;
         }
-        assert_eq!(flight.flying, op, "one flight of a route is in the air");
-        match flight.boarding.take() {
+        assert_eq!(flight.running, op, "a route has one running flight");
+        match flight.queued.take() {
             Some(next) => {
-                flight.flying = next;
+                flight.running = next;
                 Some(next)
             }
             None => {
@@ -103,25 +99,32 @@ mod tests {
     const C: OpId = OpId(3);
 
     #[test]
-    fn a_read_shares_the_next_flight_and_never_the_one_in_the_air() {
+    fn a_read_shares_the_next_flight_and_never_the_running_one() {
         let mut flights = Flights::default();
-        assert_eq!(flights.seat(&"key", A, false), Seat::Fly);
-        assert_eq!(flights.seat(&"key", B, false), Seat::Board);
-        assert_eq!(flights.seat(&"key", C, false), Seat::With(B));
-        assert_eq!(flights.seat(&"another", C, false), Seat::Fly);
-        assert_eq!(flights.landed(&"key", A), Some(B));
-        assert_eq!(flights.seat(&"key", C, false), Seat::Board, "the second one has looked by now");
-        assert_eq!(flights.landed(&"key", B), Some(C));
-        assert_eq!(flights.landed(&"key", C), None);
-        assert_eq!(flights.seat(&"key", A, false), Seat::Fly, "nothing is left of them");
+        assert_eq!(flights.assign(&"key", A, false), Assignment::Start);
+        assert_eq!(flights.assign(&"key", B, false), Assignment::Queue);
+        assert_eq!(flights.assign(&"key", C, false), Assignment::Share(B));
+        assert_eq!(flights.assign(&"another", C, false), Assignment::Start);
+        assert_eq!(flights.finished(&"key", A), Some(B));
+        assert_eq!(
+            flights.assign(&"key", C, false),
+            Assignment::Queue,
+            "the second flight has already started"
+        );
+        assert_eq!(flights.finished(&"key", B), Some(C));
+        assert_eq!(flights.finished(&"key", C), None);
+        assert_eq!(flights.assign(&"key", A, false), Assignment::Start, "nothing is left of them");
     }
 
     #[test]
-    fn a_flight_that_nobody_waits_for_any_more_does_not_take_off() {
+    fn a_flight_without_waiters_does_not_start() {
         let mut flights = Flights::default();
-        assert_eq!([A, B].map(|op| flights.seat(&"key", op, false)), [Seat::Fly, Seat::Board]);
-        assert_eq!(flights.landed(&"key", B), None);
-        assert_eq!(flights.seat(&"key", C, false), Seat::Board);
-        assert_eq!(flights.landed(&"key", A), Some(C));
+        assert_eq!(
+            [A, B].map(|op| flights.assign(&"key", op, false)),
+            [Assignment::Start, Assignment::Queue]
+        );
+        assert_eq!(flights.finished(&"key", B), None);
+        assert_eq!(flights.assign(&"key", C, false), Assignment::Queue);
+        assert_eq!(flights.finished(&"key", A), Some(C));
     }
 }

@@ -1,156 +1,163 @@
-//! The room of the reads that this node coordinates: gets, queries, and its own looks at a key before a write.
+//! The reads that this node coordinates: gets, queries, and internal reads before a write.
 //!
 //! ```text
-//!   begin ─▶ a flight (`waiters`) ─▶ own copy, R-1 others (`gather`) ─▶ `repair` ─▶ view, reply (`show`)
+//!   begin ─▶ a flight (`waiters`) ─▶ local copy, R-1 others (`gather`) ─▶ `repair` ─▶ view, reply (`reply`)
 //! ```
 //!
-//! In: admitted requests; answers of replicas, storage and plugins. Out: questions to them; outcomes, as asks. Absent: the quorum
-//! rule (`quorum`), what a view is made of (`view`), answers to the reads of peers (`replica`).
+//! `quorum` decides which replies count, and `view` computes what the client sees. `replica` serves the reads
+//! that other nodes coordinate.
 
 mod effect;
 mod flights;
 mod gather;
-mod pace;
+mod latency;
 #[cfg(test)]
 mod reads_test;
 mod repair;
-mod show;
+mod reply;
 mod view_cache;
 mod waiters;
 
-use crate::admitted::{Admitted, Goal, Looked};
+use crate::admitted::{Admitted, Goal, PreReadResult};
+use crate::cluster_view::ClusterView;
 use crate::event::Record;
 use crate::id::{Dot, Millis, NodeId, OpId};
 use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
 use crate::quorum::read::ReadQuorum;
-use crate::quorum::{Need, Tally};
+use crate::quorum::{Need, QuorumTracker};
 use crate::request::{Outcome, Problem};
-use crate::sight::Sight;
+use crate::step::{Actions, Component, StepContext, Tasks, Timer};
 use crate::target::Target;
-use crate::turn::{Asks, Owner, Tasks, Timer, Turn};
 use crate::version::{Context, KeyState, Stamp};
 use flights::Flights;
-use pace::Paces;
+use latency::Latencies;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use view_cache::{CallId, ViewCache};
 use waiters::{Route, Waiter};
 
-/// Writes that a `Stale` names: gRPC carries an error in headers, which are small.
+/// The maximum number of writes that a `Stale` error lists. gRPC carries errors in headers, which are small.
 const MISSING_NAMED_MAX: usize = 16;
 
-/// What reads want of other rooms.
-pub(crate) enum Ask {
-    /// Call [`Reads::take_off`], with the copies that are in memory by then.
-    TakeOff(OpId),
-    /// This node stands in: gather its hints of the key, for [`Reads::own_copy`].
+/// Follow-up actions that the node performs for the read component.
+pub(crate) enum Action {
+    /// Call [`Reads::start`] with the copies that are in memory at that point.
+    Start(OpId),
+    /// This node is a fallback replica: read its hints for the key, and pass them to
+    /// [`Reads::on_local_copy`].
     Gather(OpId, Target),
-    /// The own copy lags: take this state in, then call [`Reads::repair_others`].
+    /// The local copy lags: merge this state into it, then call [`Reads::repair_others`].
     Repair { op: OpId, target: Target, state: KeyState, record: Record, others: Vec<NodeId> },
-    /// Tell whoever asked.
+    /// Deliver the outcome to the request's origin.
     Answer(Origin, Outcome),
-    /// A write has waited for this look at its key.
-    Looked(OpId, Looked),
-    /// A resolver has answered about the siblings that an owner's read found (R3).
-    Resolved(Looked, PluginAnswer),
-    /// A key holds siblings; the latest has this stamp.
+    /// Deliver the result of a pre-read to the write that waits for it.
+    PreReadDone(OpId, PreReadResult),
+    /// The resolver has answered for the siblings that the owner's write-back read found (R3).
+    Resolved(PreReadResult, PluginAnswer),
+    /// A key has siblings, the latest of which has this timestamp.
     Conflict(Target, Stamp),
-    /// A key holds operands that are still to be validated or joined.
-    Tend(Target),
+    /// A key has operands that still need to be validated or joined.
+    ProcessOperands(Target),
 }
 
-/// The read that an answer of storage or of a plugin is for.
+/// The read that a storage or plugin result belongs to.
 struct Task(OpId);
 
-impl crate::turn::Task for Task {
-    const OWNER: Owner = Owner::Reads;
+impl crate::step::Task for Task {
+    const COMPONENT: Component = Component::Reads;
 }
 
-/// See the head of this file.
+/// The state of all reads that this node coordinates.
 #[derive(Default)]
 pub(crate) struct Reads {
-    // Boxed: a read is large, and a map moves its values to make and close gaps.
+    // Boxed, because a read is large and the map moves its values on insertion and removal.
     reads: BTreeMap<OpId, Box<Read>>,
     flights: Flights<Route>,
-    paces: Paces,
+    latencies: Latencies,
     view_cache: ViewCache,
     tasks: Tasks<Task>,
-    pub(crate) asks: Asks<Ask>,
+    pub(crate) actions: Actions<Action>,
 }
 
-/// A read under way.
+/// A read in progress.
 #[derive(Clone)]
 struct Read {
     waiters: Vec<Waiter>,
-    /// Set where the read may be shared.
+    /// Set if the read may be shared.
     route: Option<Route>,
     target: Target,
     goal: Goal,
-    /// What the read must find, at whichever replica.
+    /// The context that the merged state must cover.
     at_least: Context,
     quorum: ReadQuorum,
     need: Need,
-    /// The read began here under an earlier plan, and this node has nothing to say of the key any more.
+    /// Whether the read started under an earlier plan, and this node is no longer a primary of the key.
     is_orphaned: bool,
-    /// The join of all answers so far.
+    /// The join of all replies so far.
     merged: KeyState,
-    /// What the plugin was asked, if its answer may serve other reads.
+    /// The cache key of the plugin call in flight, if its result is cacheable.
     call: Option<CallId>,
-    /// What has expired is judged by this time.
+    /// The time against which expiry is evaluated.
     viewed_at: Millis,
-    /// When the first waiter loses patience.
+    /// The earliest deadline among the waiters.
     deadline: Millis,
     hedge_at: Option<Millis>,
-    /// The budget left the read waiting once: next time the read asks one more replica regardless.
+    /// Whether the budget denied a hedge once. The next hedge is then sent regardless of the budget.
     hedge_was_refused: bool,
     awaits: Awaits,
 }
 
-/// What a read waits for.
+/// What a read is waiting for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaits {
-    /// Its start; another flight of its route may have to land first.
-    TakeOff,
+    /// The read has not started. It may have to wait for the running flight of its route.
+    Start,
     Replicas,
     /// The plugin's join of a query's fragments.
     Join,
-    /// What the reader is shown.
+    /// The final result for the client.
     View,
 }
 
 impl Read {
-    /// Whether the read has found all that it must.
+    /// Returns whether the merged state covers `at_least`.
     fn is_caught_up(&self) -> bool {
         self.at_least.is_within(&self.merged)
     }
 
-    /// Names what the read had to find and has not.
+    /// Returns the error that lists the required writes that were not found.
     fn stale(&self) -> Problem {
         let missing = self.at_least.seen.minus(&self.merged.seen());
         let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
         Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
     }
 
-    /// What the read found, without what had expired by then.
+    /// Returns the merged state without expired values.
     fn live(&self) -> Cow<'_, KeyState> {
         self.merged.live_at(self.viewed_at)
     }
 
-    fn into_looked(self) -> Looked {
+    fn into_pre_read_result(self) -> PreReadResult {
         let quorum = self.quorum.result();
         let caught_up = if self.is_caught_up() { Ok(()) } else { Err(self.stale()) };
-        Looked { target: self.target, state: self.merged, viewed_at: self.viewed_at, quorum, caught_up }
+        PreReadResult {
+            target: self.target,
+            state: self.merged,
+            viewed_at: self.viewed_at,
+            quorum,
+            caught_up,
+        }
     }
 }
 
 impl Reads {
-    /// A read begins. Reads of a hot key may share an answer.
+    /// Begins a read. Reads of a hot key may share a result.
     pub(crate) fn begin(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         admitted: Admitted,
         goal: Goal,
         at_least: Context,
@@ -158,19 +165,19 @@ impl Reads {
     ) {
         let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
         debug_assert!(
-            sloppy || primaries.contains(&turn.config.node),
+            sloppy || primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict read"
         );
         debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
-        turn.counters.reads += 1;
-        let other = turn
+        ctx.counters.reads += 1;
+        let other = ctx
             .mutant(Mutant::JoinerAnswersReads)
-            .then(|| sight.ring.other_primaries(target.token, target.n()));
+            .then(|| cluster_view.ring.other_primaries(target.token, target.n()));
         let primaries = other
             .flatten()
-            .filter(|(nodes, _)| nodes.contains(&turn.config.node))
+            .filter(|(nodes, _)| nodes.contains(&ctx.config.node))
             .map_or(primaries, |(nodes, _)| nodes.clone());
-        let tally = Tally::new(need.among(&primaries), sloppy);
+        let tracker = QuorumTracker::new(need.among(&primaries), sloppy);
         let read = Read {
             waiters: vec![Waiter { origin, deadline }],
             route: None,
@@ -178,52 +185,53 @@ impl Reads {
             target,
             goal,
             at_least,
-            quorum: ReadQuorum::new(turn.config.node, primaries, tally),
+            quorum: ReadQuorum::new(ctx.config.node, primaries, tracker),
             need,
             is_orphaned: false,
             call: None,
-            viewed_at: sight.membership.wall_time(turn.now),
+            viewed_at: cluster_view.membership.wall_time(ctx.now),
             deadline,
             hedge_at: None,
             hedge_was_refused: false,
-            awaits: Awaits::TakeOff,
+            awaits: Awaits::Start,
         };
-        self.board(turn, read, is_hot);
+        self.start_or_coalesce(ctx, read, is_hot);
     }
 
-    /// The plan is another: each read that has not gathered its answers begins again, under a number that no answer so far has.
-    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) {
-        let own = turn.config.node;
-        let is_gathering = |read: &Read| matches!(read.awaits, Awaits::TakeOff | Awaits::Replicas);
+    /// Restarts every read that is still gathering replies after a plan change. Each gets a new id, so that
+    /// replies from the old plan are ignored.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
+        let own = ctx.config.node;
+        let is_gathering = |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas);
         let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
         for (mut op, mut read) in gathering {
-            let primaries = sight.primaries(&read.target).clone();
-            let tally = Tally::new(read.need.among(&primaries), read.quorum.tally.is_sloppy());
+            let primaries = cluster_view.primaries(&read.target).clone();
+            let tracker = QuorumTracker::new(read.need.among(&primaries), read.quorum.tracker.is_sloppy());
             read.is_orphaned = !primaries.contains(&own);
-            read.quorum = ReadQuorum::new(own, primaries, tally);
-            if std::mem::replace(&mut read.awaits, Awaits::TakeOff) == Awaits::Replicas {
-                let former = std::mem::replace(&mut op, turn.op());
-                read.hedge_at.take().into_iter().for_each(|at| turn.clear_timer(at, Timer::Hedge(former)));
-                turn.clear_timer(read.deadline, Timer::Read(former));
-                turn.set_timer(read.deadline, Timer::Read(op));
-                read.route.iter().for_each(|route| self.flights.flies_again(route, op));
+            read.quorum = ReadQuorum::new(own, primaries, tracker);
+            if std::mem::replace(&mut read.awaits, Awaits::Start) == Awaits::Replicas {
+                let former = std::mem::replace(&mut op, ctx.op());
+                read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));
+                ctx.clear_timer(read.deadline, Timer::Read(former));
+                ctx.set_timer(read.deadline, Timer::Read(op));
+                read.route.iter().for_each(|route| self.flights.restarted(route, op));
                 read.merged = KeyState::empty(read.merged.kind());
-                self.asks.push(Ask::TakeOff(op));
+                self.actions.push(Action::Start(op));
             }
             self.reads.insert(op, read);
         }
     }
 
-    /// A peer's link is new: how fast the peer was says nothing any more.
-    pub(crate) fn link_is_new(&mut self, peer: NodeId) {
-        self.paces.forget(peer);
+    /// Discards a peer's latency history when its link is re-established.
+    pub(crate) fn on_link_up(&mut self, peer: NodeId) {
+        self.latencies.forget(peer);
     }
 
-    pub(crate) fn under_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.reads.len()
     }
 
-    /// What the kept answers of plugins take.
+    /// Returns the size of the cached plugin results.
     pub(crate) fn view_cache_bytes(&self) -> usize {
         self.view_cache.bytes()
     }

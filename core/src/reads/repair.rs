@@ -1,64 +1,65 @@
-//! Primaries that answered a read with less than the others are sent the joined raw state (R6).
+//! Read repair: sends the joined raw state to the primaries that replied with less (R6).
 //!
-//! The reader does not wait for them. In: a read that has gathered its answers. Out: states; then the read is shown. Absent: how
-//! a state is taken in (`replica`).
+//! The read continues without waiting for their acknowledgements.
 
-use super::{Ask, Reads};
+use super::{Action, Reads};
+use crate::cluster_view::ClusterView;
 use crate::event::{Effect, Notice, Record};
 use crate::id::{NodeId, OpId};
 use crate::limits::RECORD_BYTES_MAX;
 use crate::message::Message;
-use crate::sight::Sight;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use crate::version::codec;
 
 impl Reads {
-    /// Repairs the own copy first, if that lags, then the others.
-    pub(super) fn repair(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
+    /// Repairs the local copy first if it lags, then the other primaries.
+    pub(super) fn repair(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(read) = self.reads.get(&op) else { return };
         let mut lagging: Vec<NodeId> = match read.merged.is_empty() {
             true => Vec::new(),
             false => read.quorum.lagging(read.merged.digest()).collect(),
         };
-        let Some(&first) = lagging.first() else { return self.conclude(turn, sight, op) };
+        let Some(&first) = lagging.first() else { return self.conclude(ctx, cluster_view, op) };
         let record = codec::record(&read.merged);
         let size_bytes = record.head.len() + record.body.len();
         if size_bytes > RECORD_BYTES_MAX {
-            // Nobody can store the state. The replicas stay as they are until a client replaces some of the siblings.
-            turn.key_too_large(&read.target, size_bytes);
-            return self.conclude(turn, sight, op);
+            // The state is too large to store. The replicas stay as they are until a client replaces some of
+            // the siblings.
+            ctx.key_too_large(&read.target, size_bytes);
+            return self.conclude(ctx, cluster_view, op);
         }
-        if first != turn.config.node {
-            return self.repair_others(turn, sight, op, &record, &lagging);
+        if first != ctx.config.node {
+            return self.repair_others(ctx, cluster_view, op, &record, &lagging);
         }
-        note_repair(turn, lagging.remove(0));
+        note_repair(ctx, lagging.remove(0));
         let (target, state) = (read.target.clone(), read.merged.clone());
-        self.asks.push(Ask::Repair { op, target, state, record, others: lagging });
+        self.actions.push(Action::Repair { op, target, state, record, others: lagging });
     }
 
-    /// Sends the joined state to the peers that lag, and goes on with the read.
+    /// Sends the joined state to the lagging peers, and continues the read.
     pub(crate) fn repair_others(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         op: OpId,
         record: &Record,
         others: &[NodeId],
     ) {
         let Some(read) = self.reads.get(&op) else { return };
-        debug_assert!(!others.contains(&turn.config.node), "the own copy comes first, and once");
-        // A read may outlast a change of members. No collection asks a node that has left the key's scope (E29).
-        let is_in_scope = sight.ring.is_in_scope(turn.config.node, read.target.token, read.target.n());
+        debug_assert!(!others.contains(&ctx.config.node), "the local copy is repaired first, and once");
+        // A read may outlast a membership change. Tombstone GC does not consult a node that has left the
+        // key's scope, so such a node must not send states.
+        let is_in_scope = cluster_view.ring.is_in_scope(ctx.config.node, read.target.token, read.target.n());
         for &to in others.iter().filter(|_| is_in_scope) {
-            note_repair(turn, to);
+            note_repair(ctx, to);
             let (keyspace, key, record) = (read.target.entry.id, read.target.key.clone(), record.clone());
-            turn.send(to, Message::Replicate { plan: turn.plan, op: None, keyspace, key, record });
+            ctx.send(to, Message::Replicate { plan: ctx.plan, op: None, keyspace, key, record });
         }
-        self.conclude(turn, sight, op);
+        self.conclude(ctx, cluster_view, op);
     }
 }
 
-fn note_repair(turn: &mut Turn, replica: NodeId) {
-    turn.counters.read_repairs += 1;
-    turn.effects.push(Effect::Notice(Notice::ReadRepair { replica }));
+fn note_repair(ctx: &mut StepContext, replica: NodeId) {
+    ctx.counters.read_repairs += 1;
+    ctx.effects.push(Effect::Notice(Notice::ReadRepair { replica }));
 }

@@ -1,21 +1,18 @@
-//! Plugins' answers to the questions that reads ask, kept for the next read that asks the same.
+//! An LRU cache of the plugin results that reads use, bounded in bytes.
 //!
-//! A question is known by its key, the plugin, the policy's epoch and configuration, and *which*
-//! versions it is about; values are not hashed for it, as they may have megabytes:
+//! A call is identified by its key, the plugin, the policy's epoch and configuration, and *which* versions it
+//! covers. Values are not hashed, because they may be megabytes long:
 //!
-//! - Siblings are named by their dots, with what else the plugin is shown of each: stamp, content
-//!   type, whether it is a delete, and the length of its value. A dot has one content (a second one is a hard
-//!   error, reported wherever two copies meet, and a length that differs tells them apart here).
-//! - Fragments are named by their claims. A claim says exactly whose values a fragment contains; two
-//!   replicas that joined them in another order may hold other bytes, but by the laws of a lattice
-//!   the same state, so that a join of the one serves for the other.
+//! - Siblings are identified by their dots and the other inputs that the plugin gets: timestamp, content
+//!   type, whether it is a delete, and the value's length. A dot has only one value. A second value is a hard
+//!   error that is reported wherever two copies meet, and it is distinguished here if its length differs.
+//! - Fragments are identified by their claims, which say exactly whose values they contain. Replicas that
+//!   joined them in a different order may hold different bytes, but by the lattice laws they hold the same
+//!   state, so one join serves for both.
 //!
-//! What is named is what would be sent: after deletes were judged, and what has expired is a delete.
-//! So an answer cannot outlive its question. Answers are what clients are *shown*; a resolution that
-//! will be stored (R3) is always asked for anew. No answer, or a refusal, is not kept (R7), but for
-//! a join whose value is too large.
-//!
-//! In: questions, answers. Out: answers. Bounded in bytes; what was used longest ago goes first.
+//! The id describes the actual input, after deletes and expiry have been applied, so an entry cannot become
+//! stale. Cached results are only returned to clients: a resolution that will be stored is always recomputed
+//! (R3). Failures and rejections are not cached (R7), except for a join whose result is too large.
 
 use crate::catalog::KeyspaceEntry;
 use crate::plugin::{PluginAnswer, PluginCall};
@@ -24,23 +21,23 @@ use crate::version::KeyState;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// What an entry takes beside its value, about.
+/// The approximate overhead of an entry.
 const ENTRY_BYTES: usize = 256;
-/// One answer may take so much of the whole.
+/// One entry may use at most one over this of the cache.
 const SHARE_MAX: usize = 8;
 
-/// See the head of this file.
+/// The cache key of a plugin call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct CallId {
     storage_key: Bytes,
     digest: [u8; 16],
 }
 
-/// See the head of this file.
+/// An LRU cache of plugin results.
 #[derive(Default)]
 pub(crate) struct ViewCache {
     answers: BTreeMap<CallId, Cached>,
-    /// By their last use.
+    /// The entries, ordered by last use.
     order: BTreeMap<u64, CallId>,
     uses: u64,
     bytes: usize,
@@ -52,7 +49,7 @@ struct Cached {
     bytes: usize,
 }
 
-/// What `call`, about the live `state` of a key, asks. None: an answer would not serve another.
+/// Returns the cache key for `call` on the live `state` of a key, or `None` if the call is not cacheable.
 pub(super) fn call_id(target: &Target, state: &KeyState, call: &PluginCall) -> Option<CallId> {
     let mut hasher = blake3::Hasher::new();
     policy(&mut hasher, &target.entry)?;
@@ -109,19 +106,19 @@ fn sized(hasher: &mut blake3::Hasher, size: Option<usize>) {
 }
 
 impl ViewCache {
-    /// The answer, if it is known.
-    pub(super) fn get(&mut self, question: &CallId) -> Option<PluginAnswer> {
-        let cached = self.answers.get_mut(question)?;
+    /// Returns the cached result, if any.
+    pub(super) fn get(&mut self, id: &CallId) -> Option<PluginAnswer> {
+        let cached = self.answers.get_mut(id)?;
         self.uses += 1;
-        if let Some(question) = self.order.remove(&cached.used) {
-            self.order.insert(self.uses, question);
+        if let Some(id) = self.order.remove(&cached.used) {
+            self.order.insert(self.uses, id);
         }
         cached.used = self.uses;
         Some(cached.answer.clone())
     }
 
-    /// Keeps an answer, if it is one and is small enough.
-    pub(super) fn put(&mut self, question: CallId, answer: &PluginAnswer, bytes_max: usize) {
+    /// Caches a result, unless it is a failure or too large.
+    pub(super) fn put(&mut self, id: CallId, answer: &PluginAnswer, bytes_max: usize) {
         let size = match answer {
             PluginAnswer::Value(value) => value.len(),
             PluginAnswer::Keep { value, content_type } => {
@@ -129,36 +126,36 @@ impl ViewCache {
             }
             PluginAnswer::Delete => 0,
             PluginAnswer::Unresolved(reason) => reason.len(),
-            // The same operands come to no less.
+            // The same operands would exceed the limit again.
             PluginAnswer::TooLarge { .. } => 0,
             PluginAnswer::Valid
             | PluginAnswer::Rejected { .. }
             | PluginAnswer::Broke(_)
             | PluginAnswer::Failed(_) => return,
         };
-        let bytes = size + question.storage_key.len() + ENTRY_BYTES;
+        let bytes = size + id.storage_key.len() + ENTRY_BYTES;
         if bytes > bytes_max / SHARE_MAX {
             return;
         }
-        self.remove(&question);
+        self.remove(&id);
         while self.bytes + bytes > bytes_max {
             let Some((_, oldest)) = self.order.pop_first() else { break };
             self.remove(&oldest);
         }
         self.uses += 1;
         self.bytes += bytes;
-        self.order.insert(self.uses, question.clone());
-        self.answers.insert(question, Cached { answer: answer.clone(), used: self.uses, bytes });
+        self.order.insert(self.uses, id.clone());
+        self.answers.insert(id, Cached { answer: answer.clone(), used: self.uses, bytes });
     }
 
-    fn remove(&mut self, question: &CallId) {
-        if let Some(cached) = self.answers.remove(question) {
+    fn remove(&mut self, id: &CallId) {
+        if let Some(cached) = self.answers.remove(id) {
             self.bytes -= cached.bytes;
             self.order.remove(&cached.used);
         }
     }
 
-    /// What it takes.
+    /// Returns the size of the cache.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,23 +1,22 @@
-//! The clients who wait for a read: which of a hot key's reads serves them, and for how long each of them waits.
+//! Tracks the clients that wait for each read, and their deadlines.
 //!
-//! Reads of one key may share an answer (`flights`); every client keeps its own patience. In: reads that begin and end, time.
-//! Out: outcomes for those who wait. Absent: reading (`gather`).
+//! Reads of a hot key may share a result (see `flights`), but every client keeps its own timeout.
 
-use super::flights::Seat;
-use super::{Ask, Awaits, Read, Reads};
+use super::flights::Assignment;
+use super::{Action, Awaits, Read, Reads};
 use crate::admitted::Goal;
+use crate::cluster_view::ClusterView;
 use crate::id::{Millis, OpId};
 use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::plugin::PluginAnswer;
 use crate::quorum::Need;
 use crate::request::{Outcome, Problem};
-use crate::sight::Sight;
-use crate::turn::{Timer, Turn};
+use crate::step::{StepContext, Timer};
 use crate::version::Context;
 use bytes::Bytes;
 
-/// Reads that may share an answer: of one key, at as many replicas, for the same.
+/// What reads must have in common to share a result.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Route {
     storage_key: Bytes,
@@ -35,100 +34,106 @@ pub(super) struct Waiter {
 }
 
 impl Reads {
-    /// A read takes off at once, or with the next flight if its key is hot.
-    pub(super) fn board(&mut self, turn: &mut Turn, mut read: Read, is_hot: bool) {
-        let op = turn.op();
+    /// Starts a read immediately or, if its key is hot, adds it to the next flight.
+    pub(super) fn start_or_coalesce(&mut self, ctx: &mut StepContext, mut read: Read, is_hot: bool) {
+        let op = ctx.op();
         read.route = is_hot.then(|| Route {
             storage_key: read.target.storage_key.clone(),
             need: read.need,
-            sloppy: read.quorum.tally.is_sloppy(),
+            sloppy: read.quorum.tracker.is_sloppy(),
             goal: read.goal.clone(),
             at_least: read.at_least.clone(),
         });
-        let joins_flying = turn.mutant(Mutant::ReadJoinsRunningFlight);
-        match read.route.as_ref().map_or(Seat::Fly, |route| self.flights.seat(route, op, joins_flying)) {
-            Seat::With(other) => return self.go_with(turn, other, read),
-            Seat::Fly => self.asks.push(Ask::TakeOff(op)),
-            Seat::Board => {}
+        let joins_flying = ctx.mutant(Mutant::ReadJoinsRunningFlight);
+        match read
+            .route
+            .as_ref()
+            .map_or(Assignment::Start, |route| self.flights.assign(route, op, joins_flying))
+        {
+            Assignment::Share(other) => return self.coalesce(ctx, other, read),
+            Assignment::Start => self.actions.push(Action::Start(op)),
+            Assignment::Queue => {}
         }
-        turn.set_timer(read.deadline, Timer::Read(op));
+        ctx.set_timer(read.deadline, Timer::Read(op));
         self.reads.insert(op, Box::new(read));
     }
 
-    /// The read `op` takes over the clients of another read.
-    fn go_with(&mut self, turn: &mut Turn, op: OpId, joining: Read) {
+    /// Moves the waiters of `joining` to the read `op`.
+    fn coalesce(&mut self, ctx: &mut StepContext, op: OpId, joining: Read) {
         let Some(read) = self.reads.get_mut(&op) else { return };
         debug_assert!(
-            read.awaits == Awaits::TakeOff || turn.mutant(Mutant::ReadJoinsRunningFlight),
-            "a client shares only a read that has looked nowhere yet"
+            read.awaits == Awaits::Start || ctx.mutant(Mutant::ReadJoinsRunningFlight),
+            "a client shares only a read that has not started"
         );
-        turn.counters.reads_shared += joining.waiters.len() as u64;
+        ctx.counters.reads_shared += joining.waiters.len() as u64;
         read.waiters.extend(joining.waiters);
-        // The read takes the keyspace as it is now: nothing was read yet.
+        // Nothing has been read yet, so use the current keyspace settings.
         read.target = joining.target;
-        turn.clear_timer(read.deadline, Timer::Read(op));
+        ctx.clear_timer(read.deadline, Timer::Read(op));
         read.deadline = read.deadline.min(joining.deadline);
-        turn.set_timer(read.deadline, Timer::Read(op));
+        ctx.set_timer(read.deadline, Timer::Read(op));
     }
 
-    /// A read is over: its timers go, and the next flight of its route takes off.
-    pub(super) fn finish(&mut self, turn: &mut Turn, op: OpId) -> Option<Read> {
+    /// Removes a read and its timers, and starts the next flight of its route.
+    pub(super) fn finish(&mut self, ctx: &mut StepContext, op: OpId) -> Option<Read> {
         let read = self.reads.remove(&op)?;
-        turn.clear_timer(read.deadline, Timer::Read(op));
+        ctx.clear_timer(read.deadline, Timer::Read(op));
         if let Some(at) = read.hedge_at {
-            turn.clear_timer(at, Timer::Hedge(op));
+            ctx.clear_timer(at, Timer::Hedge(op));
         }
-        if let Some(next) = read.route.as_ref().and_then(|route| self.flights.landed(route, op)) {
-            debug_assert!(self.reads.contains_key(&next), "a flight that boards has a read");
-            self.asks.push(Ask::TakeOff(next));
+        if let Some(next) = read.route.as_ref().and_then(|route| self.flights.finished(route, op)) {
+            debug_assert!(self.reads.contains_key(&next), "a queued flight has a read");
+            self.actions.push(Action::Start(next));
         }
         Some(*read)
     }
 
-    /// Tells all of these waiters the same.
+    /// Sends the same outcome to all of these waiters.
     pub(super) fn answer(&mut self, waiters: &[Waiter], outcome: Outcome) {
         for (waiter, outcome) in waiters.iter().zip(std::iter::repeat_n(outcome, waiters.len())) {
-            self.asks.push(Ask::Answer(waiter.origin, outcome));
+            self.actions.push(Action::Answer(waiter.origin, outcome));
         }
     }
 
-    /// A read ends without a reply. A write that waits for the read is given what was found, and judges that itself.
-    pub(super) fn fail(&mut self, turn: &mut Turn, op: OpId, problem: Problem) {
-        let Some(read) = self.finish(turn, op) else { return };
+    /// Fails a read. A write that waits for a pre-read instead gets what was found, and decides for itself.
+    pub(super) fn fail(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem) {
+        let Some(read) = self.finish(ctx, op) else { return };
         match read.goal {
-            Goal::Look { write } => self.asks.push(Ask::Looked(write, read.into_looked())),
+            Goal::PreRead { write } => {
+                self.actions.push(Action::PreReadDone(write, read.into_pre_read_result()))
+            }
             _ => self.answer(&read.waiters, Outcome::Failed(problem)),
         }
     }
 
-    /// The patience of some or all of a read's waiters is over.
-    pub(crate) fn timed_out(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
+    /// Handles the timeout of some or all of a read's waiters.
+    pub(crate) fn timed_out(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(read) = self.reads.get_mut(&op) else { return };
-        let (late, patient): (Vec<Waiter>, Vec<Waiter>) =
-            read.waiters.iter().partition(|waiter| waiter.deadline <= turn.now);
+        let (late, remaining): (Vec<Waiter>, Vec<Waiter>) =
+            read.waiters.iter().partition(|waiter| waiter.deadline <= ctx.now);
         debug_assert!(!late.is_empty(), "a read's deadline is that of one of its waiters");
-        let is_over = patient.is_empty();
-        if let Some(next) = patient.iter().map(|waiter| waiter.deadline).min() {
-            (read.waiters, read.deadline) = (patient, next);
-            turn.set_timer(next, Timer::Read(op));
+        let is_over = remaining.is_empty();
+        if let Some(next) = remaining.iter().map(|waiter| waiter.deadline).min() {
+            (read.waiters, read.deadline) = (remaining, next);
+            ctx.set_timer(next, Timer::Read(op));
         }
         if let Awaits::Join | Awaits::View = read.awaits {
-            // The plugin has taken too long: the siblings are shown (R7), to the late waiters alone.
-            let shown = if is_over { op } else { self.part(turn, op, late) };
-            let answer = PluginAnswer::Failed("no answer within the request's time".into());
-            return self.view_done(turn, sight, shown, answer);
+            // The plugin took too long. The timed-out waiters get the unresolved siblings (R7).
+            let shown = if is_over { op } else { self.split_off(ctx, op, late) };
+            let answer = PluginAnswer::Failed("no answer before the request's deadline".into());
+            return self.view_done(ctx, cluster_view, shown, answer);
         }
-        read.note_silence(turn.now, &mut self.paces, op);
+        read.record_missing_replies(ctx.now, &mut self.latencies, op);
         let problem = read.quorum.result().err().unwrap_or_else(|| read.stale());
         match is_over {
-            true => self.fail(turn, op, problem),
+            true => self.fail(ctx, op, problem),
             false => self.answer(&late, Outcome::Failed(problem)),
         }
     }
 
-    /// Gives some waiters a read of their own, which has come as far as the shared one.
-    fn part(&mut self, turn: &mut Turn, op: OpId, waiters: Vec<Waiter>) -> OpId {
-        let parted = turn.op();
+    /// Moves some waiters to a copy of the shared read, and returns its id.
+    fn split_off(&mut self, ctx: &mut StepContext, op: OpId, waiters: Vec<Waiter>) -> OpId {
+        let parted = ctx.op();
         if let Some(mut read) = self.reads.get(&op).cloned() {
             (read.waiters, read.route) = (waiters, None);
             self.reads.insert(parted, read);

@@ -1,11 +1,11 @@
-//! One key with work under way: its draft, the jobs that wait for the draft, and what the key itself waits for.
+//! The state of one key that has work in progress.
 //!
-//! Three things go on side by side, each with a state of its own: the draft ([`Phase`]), at most one call of the plugin
-//! ([`Call`], [`Grace`]), and any number of batches on their way to the disk. Absent: what is done next (the file above).
+//! Three things advance independently: the draft ([`Phase`]), at most one plugin call ([`Call`], [`Grace`]),
+//! and any number of batches being written. The parent module decides what runs next.
 
+use super::bisect::Bisection;
 use super::jobs::{Completion, Jobs};
-use super::sorting::Sorting;
-use crate::draft::{Applying, Draft, Home, Phase};
+use crate::draft::{Applying, Destination, Draft, Phase};
 use crate::id::{Millis, OpId, Ticket};
 use crate::leaf::Share;
 use crate::target::Target;
@@ -13,12 +13,13 @@ use crate::version::DotSet;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// See the head of this file.
+/// A key's draft, its queued jobs, and the plugin call and batches that it waits for.
 pub(super) struct ActiveKey {
-    /// The key's name among the active keys.
+    /// The key's index in the map of active keys.
     pub(super) name: Bytes,
     pub(super) draft: Draft,
-    /// What the key adds to its leaf, as read or as of the last batch. None: the key was not read.
+    /// The key's contribution to its Merkle leaf, as read or as of the last batch. `None` if the key was not
+    /// read.
     pub(super) share: Option<Share>,
     pub(super) jobs: Jobs,
     /// Operations that wait for the plugin to be free.
@@ -26,51 +27,51 @@ pub(super) struct ActiveKey {
     pub(super) call: Option<Call>,
     pub(super) grace: Grace,
     /// The search for the operand that makes a join fail.
-    pub(super) sorting: Option<Sorting>,
-    /// These wait for the next batch, or for the last one if there is nothing to write.
+    pub(super) bisection: Option<Bisection>,
+    /// Notifications that wait for the next batch, or for the last one if there is nothing to write.
     pub(super) completions: Vec<Completion>,
-    /// How many batches are on their way to the disk.
+    /// The number of batches being written.
     pub(super) batches: u32,
     pub(super) last_batch: Option<Ticket>,
 }
 
-/// Whether a changed state waits a moment for the join of its operands before it goes to the disk.
+/// Whether a changed state waits briefly for the join of its operands before it is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grace {
     /// The state will wait for the next join.
     Offered,
-    /// The state waits now, and so do all jobs.
+    /// The state is waiting, and so are all jobs.
     Running,
-    /// A join came too late: no state waits again while the key stays active.
+    /// A join was too slow, so no state waits again while the key stays active.
     Spent,
 }
 
-/// A call of the plugin that is not answered yet.
+/// A plugin call in flight.
 pub(super) struct Call {
     pub(super) id: OpId,
-    pub(super) about: About,
-    /// The epoch of the policy for which the answer holds.
+    pub(super) purpose: Purpose,
+    /// The policy epoch under which the call was made.
     pub(super) epoch: u64,
-    /// When the grace ends, or else when the call is given up.
+    /// When the grace period ends or, outside one, when the call times out.
     pub(super) until: Millis,
 }
 
-/// What a call is about.
-pub(super) enum About {
-    /// May this operand be joined?
+/// The purpose of a plugin call.
+pub(super) enum Purpose {
+    /// Validating this operand.
     Validate(DotSet),
-    /// The join of these operands.
+    /// Joining these operands.
     Join(Vec<DotSet>),
-    /// The state after an operation.
+    /// Applying an operation.
     Apply(Box<Applying>),
 }
 
 impl Call {
-    /// The operation that the plugin was asked to apply.
+    /// Returns the operation that the call applies, if any.
     pub(super) fn applying(&self) -> Option<&Applying> {
-        match &self.about {
-            About::Apply(applying) => Some(applying),
-            About::Validate(_) | About::Join(_) => None,
+        match &self.purpose {
+            Purpose::Apply(applying) => Some(applying),
+            Purpose::Validate(_) | Purpose::Join(_) => None,
         }
     }
 }
@@ -85,23 +86,23 @@ impl ActiveKey {
             operations: VecDeque::new(),
             call: None,
             grace: Grace::Offered,
-            sorting: None,
+            bisection: None,
             completions: Vec::new(),
             batches: 0,
             last_batch: None,
         }
     }
 
-    /// A register is active only for the moment in which its batch is made, and never among the active keys.
-    pub(super) fn of_register(target: Target, home: Home) -> ActiveKey {
-        ActiveKey::new(Bytes::new(), Draft::of_register(target, home))
+    /// Creates a temporary active key for building an `lww` key's batch. It is never put in the map.
+    pub(super) fn of_register(target: Target, destination: Destination) -> ActiveKey {
+        ActiveKey::new(Bytes::new(), Draft::of_register(target, destination))
     }
 
     pub(super) fn has_work(&self) -> bool {
         !self.jobs.is_empty() || !self.operations.is_empty()
     }
 
-    /// Nothing is left to do or to wait for: the active key can be forgotten.
+    /// Returns whether the key has nothing to do or wait for, so that it can be dropped.
     pub(super) fn is_idle(&self) -> bool {
         self.draft.phase() != Phase::Reading && self.call.is_none() && self.batches == 0 && !self.has_work()
     }

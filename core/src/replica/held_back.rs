@@ -1,14 +1,16 @@
-//! While a chunk is ingested, no key of its slots is loaded: a draft would not know of what comes beneath it.
+//! Keeps the keys of a chunk's slots from being loaded while the chunk is ingested, because a draft would
+//! miss the ingested data.
 //!
-//! Work on such a key waits. A state that nobody waits for is dropped, so that a hot key comes to rest; the pass of the change finds it. In:
-//! slots. Out: whether their keys are at rest. Absent: registers, which are written unread.
+//! Work on such a key waits. An incoming state that needs no acknowledgement is dropped, so that a hot key
+//! becomes idle; a later pass of the membership change repairs it. `lww` keys are unaffected, because they
+//! are written without being read.
 
 use super::{ActiveKey, Neighbours, Replica};
-use crate::draft::{Home, Phase};
+use crate::draft::{Destination, Phase};
 use crate::id::{KeyspaceId, OpId};
 use crate::ring::Slot;
+use crate::step::StepContext;
 use crate::target::Target;
-use crate::turn::Turn;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -17,7 +19,7 @@ fn lies_in(slots: &[(KeyspaceId, Slot)], target: &Target) -> bool {
 }
 
 impl Replica {
-    /// No key of these slots, which are in order, is loaded from now on.
+    /// Stops loading the keys of these slots, which must be sorted.
     pub(crate) fn hold_back(&mut self, import: OpId, slots: Arc<[(KeyspaceId, Slot)]>) {
         self.held_back.insert(import, slots);
     }
@@ -28,19 +30,19 @@ impl Replica {
 
     fn held_back_for(&self, import: OpId) -> impl Iterator<Item = &ActiveKey> {
         let slots = self.held_back.get(&import).map_or(&[][..], |slots| slots);
-        let own = self.active.values().filter(|active| active.draft.home == Home::Object);
+        let own = self.active.values().filter(|active| active.draft.destination == Destination::Object);
         own.filter(move |active| lies_in(slots, &active.draft.target)).map(|active| &**active)
     }
 
-    /// Whether no key of an import's slots is loaded any more.
-    pub(crate) fn is_at_rest(&self, import: OpId) -> bool {
+    /// Returns whether no key in an import's slots is still loaded.
+    pub(crate) fn is_quiescent(&self, import: OpId) -> bool {
         self.held_back_for(import).all(|active| active.draft.phase() == Phase::Unread && active.batches == 0)
     }
 
-    /// The import is over.
-    pub(crate) fn let_through(&mut self, turn: &mut Turn, rooms: &mut impl Neighbours, import: OpId) {
+    /// Resumes the work that an import held back.
+    pub(crate) fn release(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, import: OpId) {
         let waiting: Vec<Bytes> = self.held_back_for(import).map(|active| active.name.clone()).collect();
         self.held_back.remove(&import);
-        waiting.iter().for_each(|name| self.work(turn, rooms, name));
+        waiting.iter().for_each(|name| self.work(ctx, components, name));
     }
 }

@@ -1,10 +1,11 @@
-//! What waits for one key's state, in order and bounded.
+//! The bounded queue of jobs for one key.
 //!
-//! Writes of this node's clients are bounded by what it takes on at all. Peers' states are never refused
-//! (R12): where many wait (a plugin joins, a disk is slow), those that stand side by side are
-//! joined into one, which is what doing them one after the other comes to. Those who wait to be told are
-//! bounded by forgetting the oldest peers' requests: no acknowledgement is always an honest answer, and
-//! whoever waited so long has given up. In: jobs. Out: the next one. Absent: doing them.
+//! Admission control bounds the writes of local clients. States from peers are never rejected (R12). If many
+//! are queued, because of a slow join or disk, adjacent ones are merged, which is equivalent to applying them
+//! in order.
+//!
+//! Pending acknowledgements are bounded by dropping the oldest peer requests. Omitting an acknowledgement is
+//! always safe, and a peer that has waited that long has timed out.
 
 use crate::event::Record;
 use crate::handoff::Kept;
@@ -12,53 +13,53 @@ use crate::id::{ActorId, Dot, NodeId, OpId};
 use crate::version::KeyState;
 use std::collections::VecDeque;
 
-/// Jobs beyond which states of peers are joined where they wait.
-const APART_MAX: usize = 8;
-/// Peers told of one write.
+/// The queue length at which adjacent peer states are merged.
+const MERGE_THRESHOLD: usize = 8;
+/// The number of completions per write beyond which the oldest peer requests are dropped.
 const COMPLETIONS_MAX: usize = 1_024;
 
-/// Something to do with a key's state.
+/// A unit of work on a key's state.
 pub(super) enum Job {
-    /// Take in a peer's state.
+    /// Merge a peer's state.
     Sync { state: KeyState, record: Option<Record>, completions: Vec<Completion> },
-    /// Take a peer's bytes for one's own, if causality is equal: the scrub has judged.
+    /// Replace the local bytes with a peer's, as the scrub decided, if their causal metadata is still equal.
     Replace { state: KeyState, record: Record },
-    /// Lend the draft to one of this node's own writes.
+    /// Apply a locally coordinated write.
     Write(OpId),
-    /// Look whether operands can be validated or joined.
-    Tend,
-    /// Let go of what all members have agreed to collect.
+    /// Check whether operands can be validated or joined.
+    ProcessOperands,
+    /// Remove what all members have agreed to garbage collect.
     Close(Completion),
 }
 
-/// Who is told once a state is durable.
+/// Who is notified once a state is durable.
 pub(crate) enum Completion {
-    /// A peer's coordinator.
+    /// A coordinator on another node.
     Peer { to: NodeId, op: OpId },
-    /// Local writes, by their replication, and who issued their dots.
+    /// The replication of locally coordinated writes, and the actor that issued their dots.
     Own { replication: OpId, actor: ActorId },
-    /// The count of a target's hints.
+    /// Hinted handoff, which counts the hints for each target.
     HintStored(Kept),
-    /// A batch of an exchange.
-    Taken { id: OpId },
-    /// States of a member that gives its keys.
-    Given { intake: OpId },
-    /// The owner of a collection's round.
-    Closed { owner: NodeId, round: OpId },
+    /// A batch of an anti-entropy exchange.
+    AntiEntropy { id: OpId },
+    /// A batch of states received during rebalancing.
+    Transfer { intake: OpId },
+    /// The coordinator of a tombstone GC round.
+    Closed { coordinator: NodeId, round: OpId },
 }
 
-/// See the head of this file.
+/// A key's queued jobs, in order.
 #[derive(Default)]
 pub(super) struct Jobs {
-    /// The next one. Most keys never have a second, and so no queue.
+    /// The next job. It is stored inline because most keys never have a second.
     first: Option<Job>,
     behind: VecDeque<Job>,
 }
 
 impl Jobs {
-    /// Puts a job behind all others. Answers dots that carry one value in one peer's state and another in another's.
+    /// Appends a job. If that merges two peer states, returns the dots that have different values in them.
     pub(super) fn push(&mut self, job: Job) -> Vec<Dot> {
-        let crowded = self.len() >= APART_MAX;
+        let crowded = self.len() >= MERGE_THRESHOLD;
         match (job, self.behind.back_mut()) {
             (
                 Job::Sync { state, completions, .. },
@@ -78,7 +79,7 @@ impl Jobs {
         }
     }
 
-    /// Puts a job back that was begun and has to wait.
+    /// Puts back a job that was started but has to wait.
     pub(super) fn push_front(&mut self, job: Job) {
         if let Some(second) = self.first.replace(job) {
             self.behind.push_front(second);
@@ -98,7 +99,7 @@ impl Jobs {
     }
 }
 
-/// Adds those who are to be told; beyond a bound the oldest of the peers are forgotten.
+/// Appends completions, and drops the oldest peer requests beyond the limit.
 pub(super) fn extend(completions: &mut Vec<Completion>, more: Vec<Completion>) {
     if completions.is_empty() {
         *completions = more;
@@ -146,16 +147,16 @@ mod tests {
         for counter in 1..=10_000 {
             assert!(jobs.push(sync(counter % 100 + 1)).is_empty());
         }
-        assert_eq!(jobs.len(), APART_MAX);
+        assert_eq!(jobs.len(), MERGE_THRESHOLD);
         let mut seen = DotSet::new();
-        let mut told = 0;
+        let mut completed = 0;
         while let Some(job) = jobs.pop() {
-            let Job::Sync { state, completions, .. } = job else { panic!("a write from nowhere") };
+            let Job::Sync { state, completions, .. } = job else { panic!("unexpected job type") };
             seen.join(&state.seen());
-            told += completions.len();
+            completed += completions.len();
         }
         assert_eq!(seen.actors(), 100);
-        assert_eq!(told, APART_MAX - 1 + COMPLETIONS_MAX);
+        assert_eq!(completed, MERGE_THRESHOLD - 1 + COMPLETIONS_MAX);
     }
 
     #[test]
@@ -166,12 +167,12 @@ mod tests {
         (1..=20).for_each(|counter| assert!(jobs.push(sync(counter)).is_empty()));
         let order: Vec<bool> =
             std::iter::from_fn(|| jobs.pop()).map(|job| matches!(job, Job::Write(_))).collect();
-        assert_eq!(order.iter().position(|is_write| *is_write), Some(APART_MAX));
-        assert_eq!(order.len(), APART_MAX + 2);
+        assert_eq!(order.iter().position(|is_write| *is_write), Some(MERGE_THRESHOLD));
+        assert_eq!(order.len(), MERGE_THRESHOLD + 2);
     }
 
     #[test]
-    fn of_those_who_are_told_the_oldest_peers_are_forgotten_and_own_writes_never() {
+    fn the_oldest_peer_completions_are_dropped_and_local_ones_never() {
         let mut completions = vec![Completion::Own { replication: OpId(7), actor: ActorId(1) }];
         for op in 0..5_000 {
             extend(&mut completions, vec![Completion::Peer { to: NodeId(1), op: OpId(op) }]);

@@ -1,10 +1,10 @@
-//! What a plugin's answers make of an active key: verdicts on its operands, their join, an operation's result.
+//! Applies plugin results to an active key: validations, joins and operations.
 //!
-//! In: an active key, answers. Out: a changed draft, or a rest. Absent: when the plugin is called (`tend`), and resolutions, which
-//! no replica makes.
+//! A success changes the draft. A failure starts a backoff, or a search for the operand that caused it.
+//! `operands` decides when to call the plugin.
 
-use super::active::{About, ActiveKey, Call};
-use super::sorting::Sorting;
+use super::active::{ActiveKey, Call, Purpose};
+use super::bisect::Bisection;
 use super::{Neighbours, Replica, Task};
 use crate::draft::{Applied, Draft};
 use crate::event::{Effect, Notice};
@@ -12,79 +12,83 @@ use crate::id::{OpId, Ticket};
 use crate::mutant::Mutant;
 use crate::plugin::PluginAnswer;
 use crate::plugin_calls::{plugin_failed, reason, within_limit};
-use crate::turn::Turn;
-use crate::version::{DotSet, KeyState, Standing};
+use crate::step::StepContext;
+use crate::version::{DotSet, KeyState, ValidationStatus};
 use bytes::Bytes;
 
 impl Replica {
-    /// The plugin has answered an active key's call.
+    /// Handles the result of an active key's plugin call.
     pub(crate) fn plugin_done(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         ticket: Ticket,
         answer: PluginAnswer,
     ) {
         if let Some(Task::Call { name, id }) = self.tasks.remove(ticket) {
-            self.answered(turn, rooms, &name, id, answer);
+            self.on_plugin_result(ctx, components, &name, id, answer);
         }
     }
 
-    /// An answer counts if the active key still waits for the call `id`.
-    pub(super) fn answered(
+    /// Applies a plugin result, if the active key still waits for the call `id`.
+    pub(super) fn on_plugin_result(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         name: &Bytes,
         id: OpId,
         answer: PluginAnswer,
     ) {
         let Some(mut active) = self.active.remove(name) else { return };
         if active.call.as_ref().is_some_and(|call| call.id == id)
-            && let Some(Call { about, epoch, .. }) = self.end_call(turn, &mut active)
+            && let Some(Call { purpose, epoch, .. }) = self.end_call(ctx, &mut active)
         {
-            match about {
-                About::Validate(claim) => self.judged(turn, &mut active, &claim, epoch, answer),
-                About::Join(claims) => self.joined(turn, &mut active, &claims, epoch, answer),
-                About::Apply(applying) => {
+            match purpose {
+                Purpose::Validate(claim) => {
+                    self.on_validation_result(ctx, &mut active, &claim, epoch, answer)
+                }
+                Purpose::Join(claims) => self.on_join_result(ctx, &mut active, &claims, epoch, answer),
+                Purpose::Apply(applying) => {
                     if let Applied::NeedsPlugin =
-                        rooms.answered(turn, &mut active.draft, &applying, epoch, answer)
+                        components.on_operation_result(ctx, &mut active.draft, &applying, epoch, answer)
                     {
                         active.operations.push_front(applying.op);
                     }
                 }
             }
         }
-        self.go_on(turn, rooms, active);
+        self.advance(ctx, components, active);
     }
 
-    /// The plugin has looked at an operand, or has failed to.
-    fn judged(
+    /// Applies the result of validating an operand.
+    fn on_validation_result(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         active: &mut ActiveKey,
         claim: &DotSet,
         epoch: u64,
         answer: PluginAnswer,
     ) {
         match answer {
-            PluginAnswer::Valid => drop(judge(&mut active.draft, claim, Standing::valid(epoch))),
+            PluginAnswer::Valid => {
+                drop(set_validation_status(&mut active.draft, claim, ValidationStatus::valid(epoch)))
+            }
             PluginAnswer::Rejected { .. } => {
-                set_aside(turn, &mut active.draft, claim, epoch, &reason(answer));
+                quarantine(ctx, &mut active.draft, claim, epoch, &reason(answer));
             }
             other => {
                 let reason = reason(other);
-                plugin_failed(turn, &active.draft.target.entry, format!("validate: {reason}"));
-                active.sorting = None;
-                self.rests.failed(turn, &active.name, reason, false);
+                plugin_failed(ctx, &active.draft.target.entry, format!("validate: {reason}"));
+                active.bisection = None;
+                self.backoffs.failed(ctx, &active.name, reason, false);
             }
         }
     }
 
-    /// The plugin has joined operands, or has failed to.
-    fn joined(
+    /// Applies the result of joining operands.
+    fn on_join_result(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         active: &mut ActiveKey,
         claims: &[DotSet],
         epoch: u64,
@@ -93,59 +97,59 @@ impl Replica {
         let Some(KeyState::Lattice(fragments)) = active.draft.state_mut() else { return };
         let answer = match within_limit(answer) {
             PluginAnswer::Value(value) => {
-                fragments.joined(claims, value, Standing::valid(epoch));
+                fragments.joined(claims, value, ValidationStatus::valid(epoch));
                 active.draft.changed(None);
-                if let Some(sorting) = &mut active.sorting {
-                    sorting.joined(claims);
+                if let Some(bisection) = &mut active.bisection {
+                    bisection.joined(claims);
                 }
                 return;
             }
             other => other,
         };
         let first = fragments.iter().next().map(|fragment| fragment.value.clone());
-        if turn.mutant(Mutant::FailedJoinIsAValue)
+        if ctx.mutant(Mutant::FailedJoinIsAValue)
             && let Some(operand) = first
         {
-            fragments.joined(claims, operand, Standing::valid(epoch));
+            fragments.joined(claims, operand, ValidationStatus::valid(epoch));
             active.draft.changed(None);
             return;
         }
-        let lies_with_operands = matches!(answer, PluginAnswer::Rejected { .. } | PluginAnswer::Broke(_));
+        let is_caused_by_operands = matches!(answer, PluginAnswer::Rejected { .. } | PluginAnswer::Broke(_));
         let is_too_large = matches!(answer, PluginAnswer::TooLarge { .. });
         let reason = reason(answer);
-        plugin_failed(turn, &active.draft.target.entry, format!("join: {reason}"));
-        match &mut active.sorting {
-            Some(sorting) if lies_with_operands => sorting.failed(claims, &reason),
-            None if lies_with_operands => active.sorting = Some(Sorting::of(claims)),
+        plugin_failed(ctx, &active.draft.target.entry, format!("join: {reason}"));
+        match &mut active.bisection {
+            Some(bisection) if is_caused_by_operands => bisection.failed(claims, &reason),
+            None if is_caused_by_operands => active.bisection = Some(Bisection::of(claims)),
             _ => {
-                active.sorting = None;
-                self.rests.failed(turn, &active.name, reason, is_too_large);
+                active.bisection = None;
+                self.backoffs.failed(ctx, &active.name, reason, is_too_large);
             }
         }
     }
 }
 
-/// An operand stays apart from the others, with the reason. Answers whether that is new.
-pub(super) fn set_aside(
-    turn: &mut Turn,
+/// Quarantines an operand. Returns whether its status changed.
+pub(super) fn quarantine(
+    ctx: &mut StepContext,
     draft: &mut Draft,
     claim: &DotSet,
     epoch: u64,
     reason: &str,
 ) -> bool {
-    if !judge(draft, claim, Standing::aside(epoch, reason)) {
+    if !set_validation_status(draft, claim, ValidationStatus::quarantined(epoch, reason)) {
         return false;
     }
-    turn.counters.set_aside += 1;
+    ctx.counters.quarantined += 1;
     let (keyspace, key) = (draft.target.entry.name.clone(), draft.target.key.clone());
-    turn.effects.push(Effect::Notice(Notice::SetAside { keyspace, key, reason: reason.to_owned() }));
+    ctx.effects.push(Effect::Notice(Notice::Quarantined { keyspace, key, reason: reason.to_owned() }));
     true
 }
 
-/// Gives an operand its standing. Answers whether the standing is new.
-fn judge(draft: &mut Draft, claim: &DotSet, standing: Standing) -> bool {
+/// Sets an operand's validation status. Returns whether it changed.
+fn set_validation_status(draft: &mut Draft, claim: &DotSet, validation_status: ValidationStatus) -> bool {
     let Some(KeyState::Lattice(fragments)) = draft.state_mut() else { return false };
-    let is_new = fragments.judge(claim, standing);
+    let is_new = fragments.set_validation_status(claim, validation_status);
     if is_new {
         draft.changed(None);
     }

@@ -1,14 +1,15 @@
-//! What the replica needs of other rooms in the middle of its work on a key.
+//! The synchronous calls that the replica makes to other components while it works on a key.
 //!
-//! One batch holds a key's state, its leaf and its markers, and the state holds the dots of this node's own writes. So these
-//! answers cannot wait until the replica's visit is over, as an [`Ask`](super::Ask) does. The list is closed, and only the node
-//! implements it. No call on the list can reach the replica again.
+//! One batch contains a key's state, Merkle leaf and markers, and the state contains the dots of local
+//! writes. These calls therefore cannot be deferred until the handler returns, as an
+//! [`Action`](super::Action) is. Only the node implements the trait, and none of its methods can re-enter the
+//! replica.
 
 use super::Completion;
 use crate::anti_entropy::TreeWrite;
+use crate::cluster_view::ClusterView;
 use crate::draft::{Applied, Applying, Attempt, Draft};
 use crate::event::{Record, WriteOp};
-use crate::fence::{Graves, LetGo};
 use crate::handoff::Kept;
 use crate::id::{Millis, NodeId, OpId};
 use crate::leaf::Share;
@@ -16,87 +17,95 @@ use crate::membership::Membership;
 use crate::message::Refusal;
 use crate::plugin::PluginAnswer;
 use crate::request::Problem;
-use crate::sight::Sight;
+use crate::step::StepContext;
 use crate::target::Target;
-use crate::turn::Turn;
+use crate::tombstone_gc::{CloseOutcome, GcMarkers};
 use crate::version::KeyState;
 
-/// See the head of this file.
+/// The replica's interface to other components.
 pub(crate) trait Neighbours {
-    fn sight(&self) -> Sight<'_>;
+    fn cluster_view(&self) -> ClusterView<'_>;
 
-    /// The membership hears of this node's dots and stamps that come in.
+    /// Returns the membership, which must observe incoming dots and timestamps.
     fn membership(&mut self) -> &mut Membership;
 
-    /// Tells those who wait that something is durable, or why not.
-    fn complete(&mut self, turn: &mut Turn, completions: Vec<Completion>, result: Result<(), Refusal>);
+    /// Notifies the waiters that a state is durable, or why it is not.
+    fn complete(&mut self, ctx: &mut StepContext, completions: Vec<Completion>, result: Result<(), Refusal>);
 
-    // Of `writes`, which knows each of this node's own writes by its number:
+    // Provided by `writes`, which identifies each local write by its `OpId`:
 
-    /// Lends a draft to a write. `applying`: an operation on the draft that the plugin has not answered yet.
-    fn apply(&mut self, turn: &mut Turn, draft: &mut Draft, op: OpId, applying: Option<&Applying>)
-    -> Applied;
-
-    /// Lends a draft to an operation while the plugin is free.
-    fn attempt(&mut self, turn: &mut Turn, draft: &mut Draft, op: OpId) -> Attempt;
-
-    /// Lends a draft to an operation that the plugin has answered under the policy of `epoch`.
-    fn answered(
+    /// Applies a write to a draft. `applying` is the draft's operation that awaits a plugin result, if any.
+    fn apply(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
+        draft: &mut Draft,
+        op: OpId,
+        applying: Option<&Applying>,
+    ) -> Applied;
+
+    /// Tries to start an operation on a draft while the plugin is free.
+    fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt;
+
+    /// Applies the plugin's result for an operation, which was computed under policy `epoch`.
+    fn on_operation_result(
+        &mut self,
+        ctx: &mut StepContext,
         draft: &mut Draft,
         applying: &Applying,
         epoch: u64,
         answer: PluginAnswer,
     ) -> Applied;
 
-    /// Sends a draft's unsent writes to the other replicas. Answers the replication, and the primaries that need a marker.
-    fn replicate(&mut self, turn: &mut Turn, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>);
+    /// Sends a draft's unsent writes to the other replicas. Returns the replication's id, and the primaries
+    /// that need a marker.
+    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>);
 
-    /// A write gets no draft: nothing of the write is stored.
-    fn refuse(&mut self, turn: &mut Turn, op: OpId, problem: Problem);
+    /// Rejects a write that was not applied. Nothing is stored.
+    fn refuse(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem);
 
-    /// The draft that held a write was lost before it was sent.
-    fn give_up(&mut self, turn: &mut Turn, op: OpId);
+    /// Abandons a write whose draft was lost before it was replicated.
+    fn give_up(&mut self, ctx: &mut StepContext, op: OpId);
 
-    // Of `fence`:
+    // Provided by tombstone GC:
 
-    /// Graves sift what comes in, and hear of every write under them.
-    fn graves(&mut self) -> &mut Graves;
+    /// Returns the GC markers, which filter out collected versions and record new writes to their keys.
+    fn gc_markers(&mut self) -> &mut GcMarkers;
 
-    /// A state is about to be stored: something of it may be collected some day.
+    /// Reports a state that is about to be stored, in case part of it can be collected later.
     fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState);
 
-    /// What becomes of a state whose grave is closed. None: nothing.
-    fn let_go(&mut self, target: &Target, state: &KeyState) -> Option<LetGo>;
+    /// Returns how garbage collection changes a state whose GC marker is closed, or `None` if it does not.
+    fn collect(&mut self, target: &Target, state: &KeyState) -> Option<CloseOutcome>;
 
-    // Of `anti_entropy`:
+    // Provided by `anti_entropy`:
 
-    /// What a batch must hold for a key's leaf. `shares`: what the key added to the leaf and what it adds now, if both are known.
+    /// Returns the Merkle leaf update to include in a batch. `shares` is the key's old and new contribution,
+    /// if both are known.
     fn change_leaf(
         &mut self,
         target: &Target,
         shares: Option<(Share, Share)>,
     ) -> (Option<WriteOp>, TreeWrite);
 
-    /// The batch with a leaf's change is durable, or has failed.
+    /// Reports that the batch with a leaf update is durable or has failed.
     fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool);
 
-    // Of `handoff`:
+    // Provided by `handoff`:
 
-    /// What a batch must hold to keep a state as hints for these primaries. None: there is no room for any of the hints.
+    /// Returns the operations that store a state as hints for these primaries, or `None` if there is no space
+    /// for any of them.
     fn keep_hints(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         primaries: &[NodeId],
         record: &Record,
     ) -> Option<(Vec<WriteOp>, Vec<Kept>)>;
 
-    /// What a batch must hold to mark the own copy as owed to these primaries.
+    /// Returns the operations that mark the local copy as still to be sent to these primaries.
     fn keep_markers(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         of: &Target,
         primaries: &[NodeId],
     ) -> (Vec<WriteOp>, Vec<Kept>);

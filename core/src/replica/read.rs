@@ -1,9 +1,8 @@
-//! A copy is read: for an active key, or for a peer.
-//!
-//! In: answers of storage, peers' questions. Out: states, decoded or raw. Absent: quorums.
+//! Reads the local copy of a key, to load an active key or to serve a peer.
 
-use super::{ActiveKey, Ask, Job, Neighbours, Replica, Task};
-use crate::draft::Home;
+use super::{Action, ActiveKey, Job, Neighbours, Replica, Task};
+use crate::cluster_view::ClusterView;
+use crate::draft::Destination;
 use crate::event::{Effect, Record, StorageFailure};
 use crate::handoff::Recipient;
 use crate::id::{KeyspaceId, NodeId, OpId, Ticket};
@@ -11,14 +10,13 @@ use crate::leaf::Share;
 use crate::message::{Message, ReadAnswer, Refusal};
 use crate::placement::Copies;
 use crate::request::Problem;
-use crate::sight::Sight;
+use crate::step::StepContext;
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::Turn;
 use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
 
-/// A peer's question for a key's state, unless the state has this digest.
+/// A peer's request for a key's state. The state is omitted if its digest equals `unless`.
 #[derive(Clone, Copy)]
 pub(crate) struct PeerRead {
     pub(crate) from: NodeId,
@@ -27,22 +25,22 @@ pub(crate) struct PeerRead {
 }
 
 impl Replica {
-    /// Asks for an active key's state.
-    pub(super) fn load(&mut self, turn: &mut Turn, active: &mut ActiveKey) {
+    /// Starts reading an active key's state.
+    pub(super) fn load(&mut self, ctx: &mut StepContext, active: &mut ActiveKey) {
         active.draft.begin_reading();
         let name = active.name.clone();
-        if active.draft.home != Home::Object {
-            return self.asks.push(Ask::Gather(active.draft.target.clone(), Recipient::Active(name)));
+        if active.draft.destination != Destination::Object {
+            return self.actions.push(Action::Gather(active.draft.target.clone(), Recipient::Active(name)));
         }
-        let ticket = self.tasks.ticket(turn, Task::Load(name.clone()));
-        turn.effects.push(Effect::Read { ticket, key: name });
+        let ticket = self.tasks.ticket(ctx, Task::Load(name.clone()));
+        ctx.effects.push(Effect::Read { ticket, key: name });
     }
 
-    /// Storage has read a record.
+    /// Handles the result of a storage read.
     pub(crate) fn read(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         ticket: Ticket,
         result: Result<Option<Record>, StorageFailure>,
     ) {
@@ -50,98 +48,102 @@ impl Replica {
             Some(Task::Load(name)) => {
                 let Some(active) = self.active.get(&name) else { return };
                 let value_bytes = result.iter().flatten().map(|record| record.body.len()).sum();
-                let state = turn.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
-                self.loaded(turn, rooms, &name, state, value_bytes);
+                let state = ctx.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
+                self.loaded(ctx, components, &name, state, value_bytes);
             }
-            Some(Task::Show(read)) => read.answer_from_disk(turn, &rooms.sight(), result),
+            Some(Task::PeerRead(read)) => read.answer_from_disk(ctx, &components.cluster_view(), result),
             Some(Task::Store(_) | Task::Call { .. }) | None => {}
         }
     }
 
-    /// An active key's state is known, or why not. Of an own copy: the body of its record has so many bytes.
+    /// Continues an active key whose state was read, or could not be. For a local copy, `value_bytes` is the
+    /// size of the record's body.
     pub(crate) fn loaded(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         name: &Bytes,
         state: Result<KeyState, String>,
         value_bytes: usize,
     ) {
         let Some(mut active) = self.active.remove(name) else { return };
-        assert_eq!(active.batches, 0, "a key is read only while no batch of the key is under way");
+        assert_eq!(active.batches, 0, "a key is read only while none of its batches is in flight");
         let state = match state {
             Ok(state) => state,
-            Err(reason) => return self.unreadable(turn, rooms, &mut active, &reason),
+            Err(reason) => return self.unreadable(ctx, components, &mut active, &reason),
         };
         active.share = Some(Share::of(&active.draft.target.key, &state, value_bytes));
-        active.draft.load(match active.draft.home {
-            Home::Object => rooms.graves().unless_buried(name, state),
-            Home::Hints(_) => state,
+        active.draft.load(match active.draft.destination {
+            Destination::Object => components.gc_markers().or_reaped_state(name, state),
+            Destination::Hints(_) => state,
         });
-        self.go_on(turn, rooms, active);
+        self.advance(ctx, components, active);
     }
 
-    /// Damaged is never "not found": nothing is done with a key whose state cannot be read.
+    /// Fails all work on a key whose state cannot be read. A damaged key must never be treated as "not
+    /// found".
     fn unreadable(
         &mut self,
-        turn: &mut Turn,
-        rooms: &mut impl Neighbours,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
         active: &mut ActiveKey,
         reason: &str,
     ) {
-        self.tend_after_failure(turn, active);
+        self.retry_operands_after_failure(ctx, active);
         let operations = active.operations.drain(..).map(Job::Write);
         for job in operations.chain(std::iter::from_fn(|| active.jobs.pop())) {
             match job {
-                Job::Write(op) => rooms.refuse(turn, op, Problem::Storage { reason: reason.to_owned() }),
-                Job::Close(completion) => rooms.complete(turn, vec![completion], Err(Refusal::Storage)),
-                Job::Sync { completions, .. } => rooms.complete(turn, completions, Err(Refusal::Storage)),
-                Job::Replace { .. } | Job::Tend => {}
+                Job::Write(op) => components.refuse(ctx, op, Problem::Storage { reason: reason.to_owned() }),
+                Job::Close(completion) => components.complete(ctx, vec![completion], Err(Refusal::Storage)),
+                Job::Sync { completions, .. } => components.complete(ctx, completions, Err(Refusal::Storage)),
+                Job::Replace { .. } | Job::ProcessOperands => {}
             }
         }
     }
 
-    /// A peer asks for this node's copy, or, `as_stand_in`, for what this node keeps as hints.
-    pub(crate) fn show(
+    /// Serves a peer's read from the local copy or, if `as_fallback` is set, from hints.
+    pub(crate) fn serve_read(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         read: PeerRead,
         keyspace: KeyspaceId,
         key: &[u8],
-        as_stand_in: bool,
+        as_fallback: bool,
     ) {
-        let Some(entry) = sight.keyspaces.by_id(keyspace).filter(|_| !key.is_empty()) else {
-            return read.reply(turn, ReadAnswer::Refused(Refusal::UnknownKeyspace));
+        let Some(entry) = cluster_view.keyspaces.by_id(keyspace).filter(|_| !key.is_empty()) else {
+            return read.reply(ctx, ReadAnswer::Refused(Refusal::UnknownKeyspace));
         };
-        if as_stand_in {
+        if as_fallback {
             let PeerRead { from: to, op, unless } = read;
-            return self.asks.push(Ask::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
+            return self
+                .actions
+                .push(Action::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
         }
         let storage_key = storage_key::object(keyspace, key);
         if let Some(state) = self.state(&storage_key) {
-            let answer = match sight.answers_in_full() {
+            let answer = match cluster_view.has_complete_data() {
                 true => read.answer(state, || codec::record(state)),
-                false => ReadAnswer::Refilling((!state.is_empty()).then(|| codec::record(state))),
+                false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),
             };
-            return read.reply(turn, answer);
+            return read.reply(ctx, answer);
         }
-        let ticket = self.tasks.ticket(turn, Task::Show(read));
-        turn.effects.push(Effect::Read { ticket, key: storage_key });
+        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read));
+        ctx.effects.push(Effect::Read { ticket, key: storage_key });
     }
 }
 
 impl PeerRead {
     fn answer_from_disk(
         self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         result: Result<Option<Record>, StorageFailure>,
     ) {
         let answer = match result {
-            Ok(record) if !sight.answers_in_full() => match record.as_ref().map(codec::state) {
+            Ok(record) if !cluster_view.has_complete_data() => match record.as_ref().map(codec::state) {
                 Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
-                _ => ReadAnswer::Refilling(record),
+                _ => ReadAnswer::Rebuilding(record),
             },
             Ok(None) => ReadAnswer::State(None),
             Ok(Some(record)) => match codec::state(&record) {
@@ -150,7 +152,7 @@ impl PeerRead {
             },
             Err(_) => ReadAnswer::Refused(Refusal::Storage),
         };
-        self.reply(turn, answer);
+        self.reply(ctx, answer);
     }
 
     fn answer(self, state: &KeyState, record: impl FnOnce() -> Record) -> ReadAnswer {
@@ -160,7 +162,7 @@ impl PeerRead {
         ReadAnswer::State((!state.is_empty()).then(record))
     }
 
-    fn reply(self, turn: &mut Turn, answer: ReadAnswer) {
-        turn.send(self.from, Message::ReadReply { plan: turn.plan, op: self.op, answer });
+    fn reply(self, ctx: &mut StepContext, answer: ReadAnswer) {
+        ctx.send(self.from, Message::ReadReply { plan: ctx.plan, op: self.op, answer });
     }
 }

@@ -1,7 +1,8 @@
-//! The keys of a page of a scan.
+//! The keys in a page of a scan.
 //!
-//! Nearly every key holds one value, alike at all replicas. Such keys stay in the rows that storage gave, and whoever writes the reply reads
-//! them there. In: items, rows. Out: what a get of each key would answer. Absent: which keys there are (`scan`).
+//! Nearly every key has a single value that is the same on all replicas. Such keys stay in the rows that
+//! storage returned, and the reply is encoded directly from there. Other keys become individual items with
+//! the result of a get.
 
 use super::{
     Acks, GetReply, Presence, Problem, Resolution, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX,
@@ -12,12 +13,12 @@ use crate::rows::{LENGTHS_BYTES_MAX, Rows};
 use crate::storage_key;
 use crate::version::Stamp;
 use crate::version::codec::Lone;
-use crate::version::context::SealKey;
+use crate::version::context::SigningKey;
 use bytes::{Bytes, BytesMut};
 
-/// What a reply says of a lone value beyond the bytes of its row, at most.
+/// The most that a reply adds to the size of a single-value row.
 const ITEM_OVERHEAD_BYTES: usize = 100;
-// A page is cut between pieces, so each piece must fit.
+// A page is split only between pieces, so each piece must fit in one.
 const _: () = assert!(
     SCAN_BYTES_MAX as usize
         + LoneValues::ROW_BYTES_MAX
@@ -25,59 +26,61 @@ const _: () = assert!(
         <= SCAN_PAGE_BYTES_MAX
 );
 
-/// One key of a page, or several that follow one another.
+/// One key of a page, or a run of consecutive keys.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Piece {
-    /// Any key.
+    /// One key in any state.
     Item(Item),
-    /// Keys of one value each.
+    /// Consecutive keys that each have a single value.
     Values(LoneValues),
 }
 
-/// A key that was found.
+/// A key that a scan found.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Item {
-    /// The whole key.
+    /// The full key, including any sort key.
     pub key: Bytes,
-    /// What a get would answer, without the replicas that did, or why it would not. None: keys alone were wanted.
+    /// The result of a get for this key, without acknowledgements. `None` if only keys were requested.
     pub got: Option<Box<Result<GetReply, Problem>>>,
 }
 
-/// Keys that each hold one value of one write; at least one.
+/// One or more keys that each have a single value from a single write.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LoneValues {
-    /// Each is of an object, and has a head that [`Lone`] reads.
+    /// Each row is an object whose head [`Lone`] can decode.
     pub(crate) rows: Rows,
     pub(crate) keyspace: KeyspaceId,
-    pub(crate) seal_key: SealKey,
+    pub(crate) signing_key: SigningKey,
     pub(crate) is_bare: bool,
 }
 
-/// All that a get of a key with one value answers; the fields are those of [`SiblingView`] and [`GetReply`].
+/// The result of a get for a key with a single value. The fields match those of [`SiblingView`] and
+/// [`GetReply`].
 pub struct LoneValue<'a> {
-    /// The whole key.
+    /// The full key, including any sort key.
     pub key: &'a [u8],
-    /// The bytes.
+    /// The value.
     pub value: &'a [u8],
-    /// Bytes in which the value lies, for whoever wants it without a copy.
+    /// The buffer that contains `value`, for taking a slice without copying.
     pub holder: &'a Bytes,
-    /// The write that put them.
+    /// The write's dot.
     pub dot: Dot,
-    /// When, by the coordinator's hybrid clock.
+    /// The coordinator's hybrid logical timestamp.
     pub stamp: Stamp,
-    /// As the writer gave it.
+    /// The content type that the writer gave.
     pub content_type: Option<&'a [u8]>,
-    /// When the value will be gone, if it will.
+    /// When the value expires, if it does.
     pub expires_at: Option<Millis>,
-    /// Covers everything that was seen.
+    /// A context token that covers everything that the read saw.
     pub context: &'a [u8],
 }
 
 impl LoneValues {
-    /// A larger row is an item of its own.
+    /// A larger row becomes an individual item.
     pub(crate) const ROW_BYTES_MAX: usize = 256 << 10;
 
-    /// Each whole key, its value, and bytes in which the value lies. None: the reader wants all that [`LoneValues::for_each`] shows.
+    /// Returns each key, its value and the buffer that contains the value. Returns `None` if the client wants
+    /// metadata too; use [`LoneValues::for_each`] then.
     #[inline]
     pub fn bare(&self) -> Option<impl Iterator<Item = (&[u8], &[u8], &Bytes)>> {
         let values =
@@ -85,7 +88,7 @@ impl LoneValues {
         self.is_bare.then_some(values)
     }
 
-    /// Shows the keys in order. Their contexts are sealed now.
+    /// Calls `show` for each key in order, and signs each context token on the way.
     #[inline]
     pub fn for_each(&self, mut show: impl FnMut(LoneValue)) {
         let mut context = BytesMut::with_capacity(64);
@@ -94,7 +97,7 @@ impl LoneValues {
                 unreachable!("the scan has read this row")
             };
             context.clear();
-            self.seal_key
+            self.signing_key
                 .append(&mut context, self.keyspace, key, lone.context_stamp(), |token| lone.put_seen(token));
             let Lone { dot, stamp, content_type, expires_at, .. } = lone;
             show(LoneValue {
@@ -140,7 +143,7 @@ impl Piece {
         }
     }
 
-    /// About how many bytes the piece takes in a reply.
+    /// Returns the approximate size of the piece in a reply.
     pub fn size_bytes(&self) -> usize {
         match self {
             Piece::Values(values) => values.rows.size_bytes() + values.rows.count() * ITEM_OVERHEAD_BYTES,

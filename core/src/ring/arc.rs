@@ -1,20 +1,20 @@
-//! Arcs: the parts of the circle in which members change, one part at a time (E15).
+//! Arcs: the parts of the ring that move one at a time during a membership change, and sets of them.
 //!
-//! The circle has 1,024 sectors of 64 slots. An arc is sectors that follow one another. In: slots, bytes that are never trusted. Out: arcs
-//! and sets of them. Absent: which arc is next (`keyspaces::steward`).
+//! The ring has 1,024 sectors of 64 slots, and an arc is a run of consecutive sectors. The rebalancer chooses
+//! the next arc.
 
 use super::Slot;
 use crate::wire::{Malformed, Reader};
 use bytes::{BufMut, BytesMut};
 use std::fmt;
 
-/// Of the whole circle.
+/// The number of sectors in the ring.
 pub const SECTORS: u16 = 1_024;
-/// Slots of a sector.
+/// The number of slots in a sector.
 pub(super) const SECTOR_SLOTS: u16 = 64;
 const SET_BYTES: usize = SECTORS as usize / 8;
 
-/// At least one sector, and those that follow it.
+/// A non-empty run of consecutive sectors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RingArc {
     first: u16,
@@ -22,25 +22,25 @@ pub struct RingArc {
 }
 
 impl RingArc {
-    /// The circle.
+    /// The whole ring.
     pub const WHOLE: RingArc = RingArc { first: 0, last: SECTORS - 1 };
 
-    /// Its first slot.
+    /// Returns the arc's first slot.
     pub fn first(self) -> Slot {
         Slot(self.first * SECTOR_SLOTS)
     }
 
-    /// Its last slot, included.
+    /// Returns the arc's last slot, inclusive.
     pub fn last(self) -> Slot {
         Slot(self.last * SECTOR_SLOTS + (SECTOR_SLOTS - 1))
     }
 
-    /// Whether a slot lies in it.
+    /// Returns whether the arc contains a slot.
     pub fn contains(self, slot: Slot) -> bool {
         (self.first()..=self.last()).contains(&slot)
     }
 
-    /// Its part of the circle, 0 to 1.
+    /// Returns the arc's fraction of the ring.
     pub fn share(self) -> f64 {
         f64::from(self.last - self.first + 1) / f64::from(SECTORS)
     }
@@ -56,54 +56,54 @@ impl RingArc {
     }
 }
 
-/// Any sectors. As bytes: sector s is the bit `1 << s % 8` of byte `s / 8`.
+/// A set of sectors. Sector s is the bit `1 << s % 8` of byte `s / 8`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Arcs(pub [u8; SET_BYTES]);
 
 impl Arcs {
-    /// No sector.
+    /// The empty set.
     pub const NONE: Arcs = Arcs([0; SET_BYTES]);
-    /// The circle.
+    /// The whole ring.
     pub const ALL: Arcs = Arcs([u8::MAX; SET_BYTES]);
 
     fn has(&self, sector: u16) -> bool {
         self.0[usize::from(sector / 8)] & 1 << (sector % 8) != 0
     }
 
-    /// Whether a slot lies in them.
+    /// Returns whether the set contains a slot.
     pub fn contains(&self, slot: Slot) -> bool {
         self.has(slot.0 / SECTOR_SLOTS)
     }
 
-    /// Whether all of the others lie in them.
+    /// Returns whether this set is a superset of `others`.
     pub fn cover(&self, others: impl Into<Arcs>) -> bool {
         others.into().without(*self) == Arcs::NONE
     }
 
-    /// These and the others.
+    /// Returns the union.
     pub fn with(self, others: impl Into<Arcs>) -> Arcs {
         let others = others.into();
         Arcs(std::array::from_fn(|at| self.0[at] | others.0[at]))
     }
 
-    /// These but for the others.
+    /// Returns the difference.
     pub fn without(self, others: impl Into<Arcs>) -> Arcs {
         let others = others.into();
         Arcs(std::array::from_fn(|at| self.0[at] & !others.0[at]))
     }
 
-    /// What of these lies in the others.
+    /// Returns the intersection.
     pub fn within(self, others: impl Into<Arcs>) -> Arcs {
         self.without(Arcs::ALL.without(others))
     }
 
-    /// Their part of the circle, 0 to 1.
+    /// Returns the set's fraction of the ring.
     pub fn share(&self) -> f64 {
         f64::from(self.0.iter().map(|byte| byte.count_ones()).sum::<u32>()) / f64::from(SECTORS)
     }
 
-    /// The arcs that they consist of, in order, cut at each multiple of so many sectors.
-    pub fn cut(self, sectors: u16) -> impl Iterator<Item = RingArc> {
+    /// Splits the set into arcs, in order. An arc also ends at each multiple of `sectors`.
+    pub fn split(self, sectors: u16) -> impl Iterator<Item = RingArc> {
         let mut next = 0;
         std::iter::from_fn(move || {
             let first = (next..SECTORS).find(|sector| self.has(*sector))?;
@@ -141,7 +141,7 @@ impl From<RingArc> for Arcs {
 
 impl fmt::Debug for Arcs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.cut(SECTORS).map(|arc| arc.first..=arc.last)).finish()
+        f.debug_list().entries(self.split(SECTORS).map(|arc| arc.first..=arc.last)).finish()
     }
 }
 
@@ -155,9 +155,9 @@ mod tests {
         let arcs = Arcs::from(arc(3, 5)).with(arc(250, 700)).with(arc(1_023, 1_023)).without(arc(600, 600));
         let expected =
             [arc(3, 5), arc(250, 255), arc(256, 511), arc(512, 599), arc(601, 700), arc(1_023, 1_023)];
-        assert_eq!(arcs.cut(256).collect::<Vec<_>>(), expected);
+        assert_eq!(arcs.split(256).collect::<Vec<_>>(), expected);
         for sectors in [0, 1, 7, SECTORS] {
-            assert_eq!(arcs.cut(sectors).fold(Arcs::NONE, Arcs::with), arcs);
+            assert_eq!(arcs.split(sectors).fold(Arcs::NONE, Arcs::with), arcs);
         }
         assert!(Slot::all().all(|slot| arcs.contains(slot) == expected.iter().any(|arc| arc.contains(slot))));
     }

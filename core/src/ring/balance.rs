@@ -1,19 +1,20 @@
-//! Shares within 5 % of their due (E36): a node whose hashed tokens give it too much or too little gets a few tokens fewer or more.
+//! Balances the ring, so that each node's share is within 5% of its fair share.
 //!
-//! Tokens are nested, so a trim moves only the keys of the tokens that come or go. A node within the bound keeps the trim that it has.
-//! Trims are worked out once and kept in the layout, so no two releases have to agree on this search. In: nodes. Out: their trims. Absent:
-//! when a cluster is balanced (`layout::edits`).
+//! A node whose hashed ring tokens give it too much or too little gets a few tokens fewer or more. Tokens are
+//! nested, so a trim moves only the keys of the tokens that are added or removed. A node within the bound
+//! keeps its trim. Trims are computed once, by `layout::edits`, and stored in the layout, so releases need
+//! not agree on this search.
 
 use super::{Ring, RingNode, SLOT_BITS};
 use std::collections::BTreeMap;
 
-/// Shares are evened for keyspaces of so many copies.
+/// The replication factor for which shares are balanced.
 const COPIES: usize = 3;
-/// A node is trimmed if its share is further than this from its due,
+/// A node is trimmed if its share differs from its fair share by more than this fraction.
 const BOUND: f64 = 0.05;
-/// and then until it is about so far.
+/// The deviation that trimming aims for.
 const AIM: f64 = 0.046;
-/// Each round builds one ring.
+/// Maximum number of search rounds. Each builds one ring.
 const ROUNDS_MAX: usize = 24;
 
 /// A factor on a node's weight, in thousandths.
@@ -21,13 +22,14 @@ const ROUNDS_MAX: usize = 24;
 pub struct Trim(u16);
 
 impl Trim {
-    /// The weight as it is.
+    /// No correction.
     pub const NONE: Trim = Trim(1_000);
-    /// Further trims would even three copies at too high a price for keyspaces of one or two.
+    /// The range of trims. Larger ones would balance three copies at too high a cost to keyspaces with one or
+    /// two.
     const LEAST: u16 = 500;
     const MOST: u16 = 2_000;
 
-    /// None: no trim is so large or so small.
+    /// Returns `None` if the trim is out of range.
     pub(crate) fn of_permille(permille: u16) -> Option<Trim> {
         (Trim::LEAST..=Trim::MOST).contains(&permille).then_some(Trim(permille))
     }
@@ -45,7 +47,8 @@ impl Trim {
     }
 }
 
-/// Trims these nodes until each holds its due within 5 %. Where that cannot be, they get the trims that come nearest.
+/// Trims the nodes until each is within 5% of its fair share. If that is impossible, they get the trims that
+/// come closest.
 pub fn balance(nodes: &mut Vec<RingNode>) {
     let mut ring = Ring::new(nodes.clone());
     let mut least_excess = f64::INFINITY;
@@ -71,9 +74,11 @@ pub fn balance(nodes: &mut Vec<RingNode>) {
 }
 
 impl Ring {
-    /// What each of [`Ring::nodes`] holds of a keyspace of three copies, in parts of its due; 1 for a node without weight.
+    /// Returns, for each of [`Ring::nodes`], its share of a keyspace with three copies divided by its fair
+    /// share. It is 1 for a node without weight.
     ///
-    /// The rule of zones decides what a zone holds. A node is due its part of that by weight, and one copy of each key at most.
+    /// Zone-aware placement determines what each zone holds. A node's fair share is its part of that by
+    /// weight, but at most one copy of each key.
     pub fn loads(&self) -> Vec<f64> {
         let shares = self.shares();
         let mut zones: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -92,7 +97,7 @@ impl Ring {
         loads
     }
 
-    /// Of which part of all slots each node is a primary.
+    /// Returns, for each node, the fraction of all slots of which it is a primary.
     fn shares(&self) -> Vec<f64> {
         let mut shares = vec![0.0; self.nodes.len()];
         self.walk_back(COPIES, |first, last, walk| {
@@ -103,7 +108,7 @@ impl Ring {
     }
 }
 
-/// Parts of `total` in proportion to these weights, none above 1: what one cannot take goes to the others.
+/// Divides `total` in proportion to the weights. No part exceeds 1; the excess goes to the others.
 fn divide(mut total: f64, weights: &[f64]) -> Vec<f64> {
     let mut heaviest_first: Vec<usize> = (0..weights.len()).collect();
     heaviest_first.sort_by(|a, b| weights[*b].total_cmp(&weights[*a]));

@@ -1,16 +1,16 @@
-//! The ring: which nodes hold a key.
+//! The consistent-hashing ring, which decides which nodes hold a key.
 //!
 //! ```text
-//!      token = BLAKE3(keyspace, partition key)[..8]
+//!      ring token = BLAKE3(keyspace, partition key)[..8]
 //!        │
-//!   ─────●──▶─┬───────┬──┬──────────┬─── … a circle of 2^64 tokens
+//!   ─────●──▶─┬───────┬──┬──────────┬─── … a circle of 2^64 ring tokens
 //!            b.17    a.3 c.201     b.44      virtual nodes: a walk clockwise meets b, a, c
 //! ```
 //!
-//! In: the members with zone and weight. Out: for each token, the order in which distinct nodes
-//! are met: the preference list (DeCandia et al., Dynamo, SOSP 2007, §4.2–4.3). Tokens follow
-//! from the node's seed alone, so a layout is as small as its list of members. While members change there are two rings (`overlap`).
-//! Absent: who is up, and how a layout changes.
+//! The order in which the walk from a ring token meets distinct nodes is its preference list (DeCandia et
+//! al., Dynamo, SOSP 2007, sections 4.2 and 4.3). A node's ring tokens are derived from its seed, so a layout
+//! is as small as its list of members. During a membership change there are two rings (`overlap`). The ring
+//! does not know which nodes are up.
 
 mod arc;
 mod balance;
@@ -19,74 +19,75 @@ mod preference;
 
 pub use arc::{Arcs, RingArc, SECTORS};
 pub use balance::{Trim, balance};
-pub use overlap::{Duty, Overlap, Passage};
+pub use overlap::{Overlap, Transition, WriteRole};
 use preference::Territories;
-pub use preference::{Primaries, STAND_INS_MAX, Scope, Territory};
+pub use preference::{FALLBACKS_MAX, Primaries, Scope, Territory};
 
 use crate::id::{KeyspaceId, NodeId};
 use crate::key;
 use std::sync::{Arc, OnceLock};
 
-/// Virtual nodes for each unit of weight.
+/// The default number of virtual nodes for each unit of weight.
 pub const VNODES_DEFAULT: u32 = 256;
 
-/// The greatest weight of a node.
+/// Maximum weight of a node.
 pub const WEIGHT_MAX: f64 = 1024.0;
 
-/// Names a placement: the version of the chain that made it. A message about keys carries that of its sender.
+/// Identifies a placement of keys by the metadata version that created it. A data message carries its
+/// sender's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PlanVersion(pub u64);
 
 impl PlanVersion {
-    /// Of the members with which a cluster begins.
+    /// The plan of a cluster's founders.
     pub const FIRST: PlanVersion = PlanVersion(1);
 }
 
-/// A position on the circle.
+/// A position on the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+pub struct RingToken(pub u64);
 
-impl Token {
-    /// The slot that it lies in.
+impl RingToken {
+    /// Returns the slot that contains this ring token.
     pub fn slot(self) -> Slot {
         Slot((self.0 >> (64 - SLOT_BITS)) as u16)
     }
 }
 
-/// Leading bits of a token that name its slot.
+/// The number of leading bits of a ring token that identify its slot.
 pub const SLOT_BITS: u32 = 16;
 
-/// One of 2^16 equal parts of the circle: the unit of placement, of repair and of collection. All
-/// keys of a slot have the same preference list, whatever the layout, so that what is kept
-/// by slot outlives a change of it.
+/// One of 2^16 equal parts of the ring: the unit of placement, repair and tombstone GC. All keys of a slot
+/// have the same preference list in any layout, so data that is kept by slot stays valid when the layout
+/// changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Slot(pub u16);
 
 impl Slot {
-    /// All of them, in token order.
+    /// Returns all slots, in ring order.
     pub fn all() -> impl Iterator<Item = Slot> {
         (0..=u16::MAX).map(Slot)
     }
 
-    /// Its first token.
-    pub fn first_token(self) -> Token {
-        Token(u64::from(self.0) << (64 - SLOT_BITS))
+    /// Returns the slot's first ring token.
+    pub fn first_token(self) -> RingToken {
+        RingToken(u64::from(self.0) << (64 - SLOT_BITS))
     }
 
-    /// Its last token.
-    pub fn last_token(self) -> Token {
-        Token(self.first_token().0 | (u64::MAX >> SLOT_BITS))
+    /// Returns the slot's last ring token.
+    pub fn last_token(self) -> RingToken {
+        RingToken(self.first_token().0 | (u64::MAX >> SLOT_BITS))
     }
 }
 
-/// Where a key stands on the circle: all keys of a partition stand at one place.
-pub fn token(keyspace: KeyspaceId, key: &[u8]) -> Token {
+/// Returns a key's position on the ring. All keys of a partition have the same position.
+pub fn token(keyspace: KeyspaceId, key: &[u8]) -> RingToken {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&keyspace.0.to_be_bytes());
     hasher.update(key::parts(key).0);
     let mut first = [0; 8];
     first.copy_from_slice(&hasher.finalize().as_bytes()[..8]);
-    Token(u64::from_be_bytes(first))
+    RingToken(u64::from_be_bytes(first))
 }
 
 /// A member of the cluster as the ring sees it.
@@ -94,47 +95,49 @@ pub fn token(keyspace: KeyspaceId, key: &[u8]) -> Token {
 pub struct RingNode {
     /// Its id.
     pub id: NodeId,
-    /// Its tokens follow from it: the id's number, or the seed of the node that this one has replaced (E12).
+    /// The seed of its ring tokens. It is derived from the id, except that a replacement takes the seed of
+    /// the node that it replaces, so that no other keys move.
     pub seed: u64,
-    /// Nodes of one zone fail together; empty = no zones.
+    /// Its failure domain, or empty if zones are not used.
     pub zone: String,
-    /// Share of the keys relative to the others; 0 takes part without holding any.
+    /// Its share of the keys, relative to the other nodes. With 0, it is a member that holds none.
     pub weight: f64,
     /// Virtual nodes for each unit of weight.
     pub vnodes: u32,
-    /// Makes up for the luck of its tokens.
+    /// A correction of the weight that compensates for unevenly hashed ring tokens.
     pub trim: Trim,
 }
 
 impl RingNode {
-    /// A node whose tokens follow from its id.
+    /// Creates a node whose ring tokens are derived from its id.
     pub fn new(id: NodeId, zone: &str, weight: f64, vnodes: u32) -> RingNode {
         RingNode { id, seed: id.0, zone: zone.to_owned(), weight, vnodes, trim: Trim::NONE }
     }
 
-    /// The weight from which its tokens follow.
+    /// Returns the weight after trimming, which determines the number of ring tokens.
     pub fn trimmed_weight(&self) -> f64 {
         (self.weight * self.trim.factor()).clamp(0.0, WEIGHT_MAX)
     }
 
-    /// How many virtual nodes it has.
+    /// Returns the number of virtual nodes.
     fn points(&self) -> u32 {
         let points = (self.trimmed_weight() * f64::from(self.vnodes)).round() as u32;
         if self.weight > 0.0 { points.max(1) } else { 0 }
     }
 }
 
-/// How the tokens of a member follow from its weight. The two functions agree for weights of 0 and 1.
+/// How a member's ring tokens are derived from its weight. The two functions agree for weights of 0 and 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenFunction {
-    /// As many equal parts as tokens, so that another weight moves every token. For clusters whose keys were placed so.
+    /// Divides the ring into one equal part for each token, so a change of weight moves every token. Only for
+    /// clusters whose keys were placed this way.
     EqualParts = 1,
-    /// More weight only adds tokens.
+    /// More weight only adds ring tokens.
     Nested = 2,
 }
 
 impl TokenFunction {
-    /// The node to which a [`Ring`] gives the tokens of this function.
+    /// Returns an equivalent node to which a [`Ring`] gives the tokens of this function.
     pub fn apply(self, node: &RingNode) -> RingNode {
         match self {
             TokenFunction::EqualParts if node.weight > 0.0 => {
@@ -145,24 +148,24 @@ impl TokenFunction {
     }
 }
 
-/// All virtual nodes in token order.
+/// The ring: all virtual nodes in token order.
 #[derive(Clone, Debug)]
 pub struct Ring {
     nodes: Vec<RingNode>,
-    /// (token, index into `nodes`), sorted by token; unique tokens.
+    /// Pairs of a ring token and an index into `nodes`, sorted by token. The tokens are unique.
     points: Arc<[(u64, u32)]>,
-    /// By the number of copies of a key: worked out when it is first asked for.
+    /// The placement for each replication factor, computed on first use.
     by_copies: Arc<[OnceLock<Territories>]>,
-    /// How many nodes have virtual nodes.
+    /// The number of nodes that have virtual nodes.
     holders: usize,
-    /// How many stand-ins a key has at most.
-    stand_ins_max: usize,
-    next: Option<Box<(Ring, Passage)>>,
+    /// Maximum number of fallback replicas of a key.
+    fallbacks_max: usize,
+    next: Option<Box<(Ring, Transition)>>,
     version: PlanVersion,
 }
 
 impl Ring {
-    /// The ring of these members; the order in which they are given does not matter.
+    /// Builds the ring of these members. Their order does not matter.
     pub fn new(mut nodes: Vec<RingNode>) -> Ring {
         nodes.sort_by_key(|node| node.id);
         nodes.dedup_by_key(|node| node.id);
@@ -170,55 +173,56 @@ impl Ring {
         for (index, node) in nodes.iter().enumerate() {
             points.extend(vnode_tokens(node).map(|token| (token, index as u32)));
         }
-        // Equal tokens of two nodes: the smaller id keeps it, on every node alike.
+        // If two nodes have the same ring token, the smaller id keeps it, so that all nodes agree.
         points.sort_unstable();
         points.dedup_by_key(|(token, _)| *token);
         let (points, by_copies) = (points.into(), vec![OnceLock::new(); nodes.len() + 1].into());
         let holders = nodes.iter().filter(|node| node.points() > 0).count();
-        let (stand_ins_max, version) = (STAND_INS_MAX, PlanVersion::FIRST);
-        Ring { nodes, points, by_copies, holders, stand_ins_max, next: None, version }
+        let (fallbacks_max, version) = (FALLBACKS_MAX, PlanVersion::FIRST);
+        Ring { nodes, points, by_copies, holders, fallbacks_max, next: None, version }
     }
 
-    /// As [`Ring::new`], and at once where this ring or its next one has the same members: a change has two plans for each arc.
-    pub(crate) fn anew(&self, mut nodes: Vec<RingNode>) -> Ring {
+    /// Like [`Ring::new`], but reuses this ring or its next one if that has the same members. A change has
+    /// two plans for each arc, so this is frequent.
+    pub(crate) fn rebuild(&self, mut nodes: Vec<RingNode>) -> Ring {
         nodes.sort_by_key(|node| node.id);
         let mut known = [self].into_iter().chain(self.next().map(|(next, _)| next));
         match known.find(|ring| ring.nodes == nodes) {
-            Some(ring) => Ring { next: None, stand_ins_max: STAND_INS_MAX, ..ring.clone() },
+            Some(ring) => Ring { next: None, fallbacks_max: FALLBACKS_MAX, ..ring.clone() },
             None => Ring::new(nodes),
         }
     }
 
-    /// The same ring, in which a key has at most so many stand-ins, and never more than [`STAND_INS_MAX`].
-    pub fn with_stand_ins(self, stand_ins_max: usize) -> Ring {
-        Ring { stand_ins_max, ..self }
+    /// Limits the number of fallback replicas of a key. It never exceeds [`FALLBACKS_MAX`].
+    pub fn with_fallbacks(self, fallbacks_max: usize) -> Ring {
+        Ring { fallbacks_max, ..self }
     }
 
-    /// The same ring, as that of a later plan.
-    pub(crate) fn of_plan(self, version: PlanVersion) -> Ring {
+    /// Sets the ring's plan version.
+    pub(crate) fn with_version(self, version: PlanVersion) -> Ring {
         Ring { version, ..self }
     }
 
-    /// The plan of which this is the ring.
+    /// Returns the ring's plan version.
     pub fn version(&self) -> PlanVersion {
         self.version
     }
 
-    /// How many primaries a key has in a keyspace of `n` copies: fewer in a small cluster (E35).
+    /// Returns the number of primaries for the replication factor `n`. It is lower if fewer nodes hold keys.
     pub fn copies(&self, n: usize) -> usize {
         n.min(self.holders)
     }
 
-    /// The members, by id.
+    /// Returns the members, sorted by id.
     pub fn nodes(&self) -> &[RingNode] {
         &self.nodes
     }
 
-    /// The share of all slots for which `node` is the first primary, 0 to 1.
+    /// Returns the fraction of all slots for which `node` is the first primary.
     pub fn share(&self, node: NodeId) -> f64 {
-        let slot = |token: u64| u64::from(Token(token).slot().0);
+        let slot = |token: u64| u64::from(RingToken(token).slot().0);
         let Some((last, _)) = self.points.last() else { return 0.0 };
-        // A point has the slots that begin after the point before it, and not after itself.
+        // A point owns the slots that begin after the previous point and not after itself.
         let mut previous = None;
         let mut owned = 0;
         for (token, index) in self.points.iter() {
@@ -234,9 +238,12 @@ impl Ring {
     }
 }
 
-/// The tokens of a node's virtual nodes. The circle has `vnodes` equal parts, and each unit of weight puts one token into each part, at
-/// a hashed place. Against tokens hashed anywhere this takes the luck of the count out of the spread (see the test). A fraction of a
-/// unit takes the parts in the order of their reversed bits, which is even at any length: more weight only adds tokens.
+/// Returns the ring tokens of a node's virtual nodes.
+///
+/// The ring is divided into `vnodes` equal parts, and each unit of weight puts one token at a hashed position
+/// in each part. That spreads keys more evenly than hashing tokens to anywhere on the ring (see the tests). A
+/// fractional unit fills the parts in bit-reversed order, which is even at any length, so more weight only
+/// adds tokens.
 fn vnode_tokens(node: &RingNode) -> impl Iterator<Item = u64> {
     let (seed, parts) = (node.seed, node.vnodes.max(1));
     let width = u64::MAX / u64::from(parts);

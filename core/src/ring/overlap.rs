@@ -1,111 +1,114 @@
-//! Two rings at once, while members change: in each arc one is read, and the primaries of the other may be written, too (E16).
+//! The two rings of a membership change: in each arc one is read, and the primaries of the other may be
+//! written too.
 //!
-//! Stand-ins are those of the first ring throughout, and no primary of either ring is one. In: two rings, and how far the change is.
-//! Out: who holds a key by either of them. Absent: which ring is read when, and why that is safe (`layout::moving`).
+//! Fallback replicas come from the first ring throughout, and exclude the primaries of both rings.
+//! `layout::moving` decides which ring is read when, and explains why that is safe.
 
 use super::arc::SECTOR_SLOTS;
-use super::{Arcs, Primaries, Ring, RingArc, Slot, Territory, Token};
+use super::{Arcs, Primaries, Ring, RingArc, RingToken, Slot, Territory};
 use crate::id::NodeId;
 
-/// How far the keys are on their way from one ring to the next.
+/// The progress of the keys from one ring to the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Passage {
-    /// Here the next ring is read.
+pub struct Transition {
+    /// The arcs in which the next ring is read.
     pub reads_next: Arcs,
-    /// Here a write needs its quorum in both rings.
+    /// The arc in which a write needs a quorum in both rings.
     pub joint: Option<RingArc>,
-    /// The keys are on their way back to the first ring.
+    /// Whether the keys are moving back to the first ring.
     pub leads_back: bool,
 }
 
-/// What the primaries of the ring that is not read are to a write.
+/// The role in a write of the primaries of the ring that is not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Duty {
-    /// They are sent a copy, and nobody waits for them.
+pub enum WriteRole {
+    /// They are sent a copy, but nobody waits for them.
     Copy,
-    /// A write needs its quorum of them, too.
+    /// The write needs a quorum of them too.
     Quorum,
 }
 
-/// Slots that follow one another and have the same primaries in each of the two rings.
+/// Consecutive slots that have the same primaries in each of the two rings.
 pub struct Overlap<'a> {
-    /// The first of them.
+    /// The first slot.
     pub first: Slot,
-    /// The last, included.
+    /// The last slot, inclusive.
     pub last: Slot,
-    /// Their primaries by the ring that is read.
+    /// The primaries in the ring that is read.
     pub read: &'a Primaries,
-    /// Their primaries by the other ring; the same if that one is not written.
+    /// The primaries in the other ring, or the same as `read` if that ring is not written.
     pub other: &'a Primaries,
-    /// Of those.
-    pub duty: Option<Duty>,
+    /// The role of `other` in writes, if they are written.
+    pub duty: Option<WriteRole>,
 }
 
 impl Overlap<'_> {
-    /// Whether some node gains or loses these slots.
+    /// Returns whether some node gains or loses these slots.
     pub(crate) fn moves(&self) -> bool {
         self.read.len() != self.other.len() || self.read.iter().any(|node| !self.other.contains(node))
     }
 }
 
 impl Ring {
-    /// This ring, while its keys are on their way to `next`.
-    pub fn beside(self, next: Ring, passage: Passage) -> Ring {
+    /// Returns this ring in transition to `next`.
+    pub fn with_next(self, next: Ring, passage: Transition) -> Ring {
         Ring { next: Some(Box::new((next, passage))), ..self }
     }
 
-    /// The ring to which the keys are on their way, and how far they are.
-    pub fn next(&self) -> Option<&(Ring, Passage)> {
+    /// Returns the ring that the keys are moving to, and their progress.
+    pub fn next(&self) -> Option<&(Ring, Transition)> {
         self.next.as_deref()
     }
 
-    /// The ring that is read at a slot, and the other one if it is written.
-    pub(super) fn sides(&self, slot: Slot) -> (&Ring, Option<(&Ring, Duty)>) {
+    /// Returns the ring that is read at a slot, and the other one if it is written.
+    pub(super) fn sides(&self, slot: Slot) -> (&Ring, Option<(&Ring, WriteRole)>) {
         let Some((next, passage)) = self.next() else { return (self, None) };
         let reads_next = passage.reads_next.contains(slot);
         let (read, other) = if reads_next { (next, self) } else { (self, next) };
         let duty = match passage.joint {
-            Some(arc) if arc.contains(slot) => Some(Duty::Quorum),
-            _ => (reads_next == passage.leads_back).then_some(Duty::Copy),
+            Some(arc) if arc.contains(slot) => Some(WriteRole::Quorum),
+            _ => (reads_next == passage.leads_back).then_some(WriteRole::Copy),
         };
         (read, duty.map(|duty| (other, duty)))
     }
 
-    /// The primaries of `token` by the ring that is not read, if those are written.
-    pub fn other_primaries(&self, token: Token, n: usize) -> Option<(&Primaries, Duty)> {
+    /// Returns the primaries of `token` in the ring that is not read, if they are written.
+    pub fn other_primaries(&self, token: RingToken, n: usize) -> Option<(&Primaries, WriteRole)> {
         let (ring, duty) = self.sides(token.slot()).1?;
         Some((&ring.territory(token.slot(), n).primaries, duty))
     }
 
-    /// The second set of primaries of which a write needs its quorum, if there is one.
-    pub fn second_primaries(&self, token: Token, n: usize) -> Option<&Primaries> {
-        self.other_primaries(token, n).filter(|(_, duty)| *duty == Duty::Quorum).map(|(nodes, _)| nodes)
+    /// Returns the second set of primaries of which a write needs a quorum, if there is one.
+    pub fn second_primaries(&self, token: RingToken, n: usize) -> Option<&Primaries> {
+        self.other_primaries(token, n).filter(|(_, duty)| *duty == WriteRole::Quorum).map(|(nodes, _)| nodes)
     }
 
-    /// Whether `node` is a primary of `token` by a ring that is written: only such a node keeps the key as its own.
-    pub fn holds(&self, node: NodeId, token: Token, n: usize) -> bool {
+    /// Returns whether `node` is a primary of `token` in a ring that is written. Only such a node stores the
+    /// key as a replica.
+    pub fn holds(&self, node: NodeId, token: RingToken, n: usize) -> bool {
         self.primaries(token, n).contains(&node)
             || self.other_primaries(token, n).is_some_and(|(nodes, _)| nodes.contains(&node))
     }
 
-    /// Whether `node` may keep hints of `token`. A former primary may not until the change ends: its actor has dots in the key (E28).
-    pub fn stands_in(&self, node: NodeId, token: Token, n: usize) -> bool {
-        let is_next = |(next, _): &(Ring, Passage)| next.primaries(token, n).contains(&node);
-        self.stand_ins(token, n).contains(&node) && !self.next().is_some_and(is_next)
+    /// Returns whether `node` may store hints for `token`. A former primary may not until the change ends,
+    /// because the key has dots of its current actor.
+    pub fn is_fallback(&self, node: NodeId, token: RingToken, n: usize) -> bool {
+        let is_next = |(next, _): &(Ring, Transition)| next.primaries(token, n).contains(&node);
+        self.fallbacks(token, n).contains(&node) && !self.next().is_some_and(is_next)
     }
 
-    /// Whether `node` is a primary of any key by either ring.
+    /// Returns whether `node` is a primary of any key in either ring.
     pub fn holds_any(&self, node: NodeId) -> bool {
         self.nodes.iter().any(|role| role.id == node && role.weight > 0.0)
             || self.next().is_some_and(|(next, _)| next.holds_any(node))
     }
 
-    /// All slots of an arc, in order, where there are `n` copies of a key.
+    /// Returns the overlaps of an arc in order, for the replication factor `n`.
     pub fn overlaps(&self, arc: RingArc, n: usize) -> impl Iterator<Item = Overlap<'_>> {
         self.overlaps_between(arc.first(), arc.last(), n)
     }
 
-    /// The same of the slots from one to another, included.
+    /// Like [`Ring::overlaps`], for an inclusive range of slots.
     pub(crate) fn overlaps_between(
         &self,
         first: Slot,
@@ -116,7 +119,7 @@ impl Ring {
             let (ring, beside) = self.sides(first);
             let read = ring.territory(first, n);
             let other = beside.map_or(read, |(ring, _)| ring.territory(first, n));
-            let last = self.alike_upto(first, read.last.min(other.last).min(end));
+            let last = self.same_stage_until(first, read.last.min(other.last).min(end));
             let duty = beside.map(|(_, duty)| duty);
             Overlap { first, last, read: &read.primaries, other: &other.primaries, duty }
         };
@@ -125,8 +128,8 @@ impl Ring {
         })
     }
 
-    /// The last slot up to `end` that is as far in its passage as `first` is.
-    fn alike_upto(&self, first: Slot, end: Slot) -> Slot {
+    /// Returns the last slot up to `end` that is in the same stage of the transition as `first`.
+    fn same_stage_until(&self, first: Slot, end: Slot) -> Slot {
         let Some((_, passage)) = self.next() else { return end };
         let stage =
             |slot| (passage.reads_next.contains(slot), passage.joint.is_some_and(|arc| arc.contains(slot)));
@@ -135,10 +138,11 @@ impl Ring {
         later.into_iter().find(|slot| stage(*slot) != stage(first)).map_or(end, |slot| Slot(slot.0 - 1))
     }
 
-    /// All slots, in order, each with the nodes whose copies count for a write. Repair is among those nodes (E25).
+    /// Returns all slots in order, each with the nodes whose copies count for a write. Repair runs among
+    /// those nodes.
     pub(crate) fn replicas(&self, n: usize) -> impl Iterator<Item = Territory> + '_ {
         self.overlaps(RingArc::WHOLE, n).map(|Overlap { first, last, read, other, duty }| {
-            let further = other.iter().filter(|node| duty == Some(Duty::Quorum) && !read.contains(node));
+            let further = other.iter().filter(|node| duty == Some(WriteRole::Quorum) && !read.contains(node));
             Territory { first, last, primaries: read.iter().chain(further).copied().collect() }
         })
     }

@@ -1,50 +1,52 @@
-//! The preference list: the nodes that a walk clockwise from a token meets, each once.
+//! The preference list: the distinct nodes that a clockwise walk from a ring token meets.
 //!
-//! In: a ring and a token. Out: node ids; the first N are the primaries, the rest the stand-ins
-//! in their order. Zones: the primaries take a node of a zone not yet present while there is
-//! one, so that N copies lie in min(N, zones) zones. The ring is walked once for each N; a request
-//! looks its nodes up by binary search. Absent: who is up.
+//! The first N are the primaries, and the rest are the fallback replicas, in order. With zones, the primaries
+//! prefer nodes of zones that are not represented yet, so N copies lie in min(N, zones) zones. The ring is
+//! walked once for each N, and a request finds its nodes by binary search.
 
 use super::arc::SECTOR_SLOTS;
-use super::{Ring, Slot, Token};
+use super::{Ring, RingToken, Slot};
 use crate::id::NodeId;
 use std::sync::Arc;
 
-/// The nodes that are to hold a key, in the order of the walk. Cloning one copies a pointer.
+/// The nodes that should hold a key, in walk order. Cloning copies only a pointer.
 pub type Primaries = Arc<[NodeId]>;
 
-/// The primaries and stand-ins of a slot, by id. While no members change, no other node stores or sends a state of the slot (E14).
+/// The primaries and fallback replicas of a slot, sorted by id. Outside of membership changes, no other node
+/// stores or sends a state of the slot.
 pub type Scope = Vec<NodeId>;
 
-/// Slots that follow one another and have the same primaries.
+/// Consecutive slots that have the same primaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Territory {
-    /// The first of them.
+    /// The first slot.
     pub first: Slot,
-    /// The last, included.
+    /// The last slot, inclusive.
     pub last: Slot,
-    /// Of all its slots.
+    /// The primaries of all these slots.
     pub primaries: Primaries,
 }
 
-/// A key has so many stand-ins at most: no other node ever keeps a copy of it (P2).
-pub const STAND_INS_MAX: usize = 8;
+/// Maximum number of fallback replicas of a key. No node beyond them ever stores a copy of it (P2).
+pub const FALLBACKS_MAX: usize = 8;
 
-/// The placement of all slots for one number of copies.
+/// The placement of all slots for one replication factor.
 #[derive(Clone, Debug)]
 pub(super) struct Territories {
     by_primaries: Vec<Territory>,
-    /// The place of the territory in which each sector begins, and then that of the last one: a request looks at two or three.
+    /// For each sector, the index of the territory in which it begins, followed by the index of the last one.
+    /// A lookup then examines only two or three.
     by_sector: Box<[u16]>,
-    /// The last slot of each run of slots that have the same stand-ins, and those.
-    stand_ins: Vec<(Slot, Box<[NodeId]>)>,
+    /// For each run of slots with the same fallback replicas, its last slot and those replicas.
+    fallbacks: Vec<(Slot, Box<[NodeId]>)>,
 }
 
 impl Ring {
-    /// Shows each stretch of slots, from the last one to the first, with the nodes that a walk from there meets, as indices. Of those the
-    /// first `n` are spread over zones; stand-ins follow in plain walk order.
+    /// Visits each slot range, from last to first, with the indices of the nodes that a walk from there
+    /// meets. The first `n` are spread over zones, and fallback replicas follow in walk order.
     ///
-    /// The walk from a point is the walk from the next point with the point's own node put first. So no weights make this quadratic.
+    /// The walk from a point is the walk from the next point with the point's own node moved to the front, so
+    /// this is not quadratic for any weights.
     pub(super) fn walk_back(&self, n: usize, mut visit: impl FnMut(Slot, Slot, &[u32])) {
         let mut is_met = vec![false; self.nodes.len()];
         let nodes = self.points.iter().map(|(_, index)| *index);
@@ -59,8 +61,8 @@ impl Ring {
         };
         let mut last = Slot(u16::MAX);
         for (token, index) in self.points.iter().rev() {
-            // By slot, so that a slot has one list.
-            let slot = Token(*token).slot();
+            // Work by slot, so that each slot has exactly one list.
+            let slot = RingToken(*token).slot();
             if slot < last {
                 show(Slot(slot.0 + 1), last, &walk);
                 last = slot;
@@ -71,9 +73,10 @@ impl Ring {
         show(Slot(0), last, &walk);
     }
 
-    /// The first `count` nodes of the walk from the slot of `token`, found the plain way.
+    /// Returns the first `count` nodes of the walk from the slot of `token`. This is the naive reference
+    /// implementation.
     #[cfg(test)]
-    pub(crate) fn preference(&self, token: Token, n: usize, count: usize) -> Vec<NodeId> {
+    pub(crate) fn preference(&self, token: RingToken, n: usize, count: usize) -> Vec<NodeId> {
         let start = self.points.partition_point(|(point, _)| *point < token.slot().first_token().0);
         let mut walk = Vec::new();
         for (_, index) in self.points[start..].iter().chain(&self.points[..start]) {
@@ -87,12 +90,13 @@ impl Ring {
         walk.into_iter().take(count).map(|index| self.nodes[index as usize].id).collect()
     }
 
-    /// The primaries of `token`: as many as there are to be copies, or all nodes.
-    pub fn primaries(&self, token: Token, n: usize) -> &Primaries {
+    /// Returns the `n` primaries of `token`, or all nodes if there are fewer.
+    pub fn primaries(&self, token: RingToken, n: usize) -> &Primaries {
         &self.sides(token.slot()).0.territory(token.slot(), n).primaries
     }
 
-    /// The territory of `slot` by this ring alone. There is one, since the last territory ends with the last slot.
+    /// Returns the territory of `slot` in this ring alone. It exists, because the last territory ends with
+    /// the last slot.
     pub(super) fn territory(&self, slot: Slot, n: usize) -> &Territory {
         let Territories { by_primaries, by_sector, .. } = self.walked(n);
         let sector = usize::from(slot.0 / SECTOR_SLOTS);
@@ -100,28 +104,28 @@ impl Ring {
         &by_primaries[first + by_primaries[first..last].partition_point(|territory| territory.last < slot)]
     }
 
-    /// All slots, in order, in territories that have the same primaries by this ring alone where there are `n` copies of a key.
+    /// Returns the territories of this ring alone in order, for the replication factor `n`.
     pub fn territories(&self, n: usize) -> &[Territory] {
         &self.walked(n).by_primaries
     }
 
-    /// The nodes that stand in for the primaries of `token`, nearest first.
-    pub fn stand_ins(&self, token: Token, n: usize) -> &[NodeId] {
-        let runs = &self.walked(n).stand_ins;
+    /// Returns the fallback replicas of `token`, nearest first.
+    pub fn fallbacks(&self, token: RingToken, n: usize) -> &[NodeId] {
+        let runs = &self.walked(n).fallbacks;
         let nodes = &runs[runs.partition_point(|(last, _)| *last < token.slot())].1;
-        &nodes[..nodes.len().min(self.stand_ins_max)]
+        &nodes[..nodes.len().min(self.fallbacks_max)]
     }
 
-    /// The scope of `token` while no members change.
-    pub fn scope(&self, token: Token, n: usize) -> Scope {
-        let mut scope = [self.primaries(token, n), self.stand_ins(token, n)].concat();
+    /// Returns the scope of `token` outside of membership changes.
+    pub fn scope(&self, token: RingToken, n: usize) -> Scope {
+        let mut scope = [self.primaries(token, n), self.fallbacks(token, n)].concat();
         scope.sort_unstable();
         scope
     }
 
-    /// Whether `node` holds `token` by either ring, or may stand in for those who do.
-    pub fn is_in_scope(&self, node: NodeId, token: Token, n: usize) -> bool {
-        self.holds(node, token, n) || self.stand_ins(token, n).contains(&node)
+    /// Returns whether `node` is a primary of `token` in either ring, or one of its fallback replicas.
+    pub fn is_in_scope(&self, node: NodeId, token: RingToken, n: usize) -> bool {
+        self.holds(node, token, n) || self.fallbacks(token, n).contains(&node)
     }
 
     fn walked(&self, n: usize) -> &Territories {
@@ -129,13 +133,13 @@ impl Ring {
     }
 
     fn walk_all(&self, n: usize) -> Territories {
-        let mut stand_ins: Vec<(Slot, Box<[NodeId]>)> = Vec::new();
+        let mut fallbacks: Vec<(Slot, Box<[NodeId]>)> = Vec::new();
         let mut territories: Vec<Territory> = Vec::new();
         self.walk_back(n, |first, last, walk| {
             let ids = walk.iter().map(|index| self.nodes[*index as usize].id);
-            let (primaries, further) = (ids.clone().take(n), ids.skip(n).take(STAND_INS_MAX));
-            if stand_ins.last().is_none_or(|(_, nodes)| !further.clone().eq(nodes.iter().copied())) {
-                stand_ins.push((last, further.collect()));
+            let (primaries, further) = (ids.clone().take(n), ids.skip(n).take(FALLBACKS_MAX));
+            if fallbacks.last().is_none_or(|(_, nodes)| !further.clone().eq(nodes.iter().copied())) {
+                fallbacks.push((last, further.collect()));
             }
             match territories.last_mut() {
                 Some(behind) if primaries.clone().eq(behind.primaries.iter().copied()) => {
@@ -145,10 +149,10 @@ impl Ring {
             }
         });
         territories.reverse();
-        stand_ins.reverse();
+        fallbacks.reverse();
         let place = |slot: Slot| territories.partition_point(|territory| territory.last < slot) as u16;
         let by_sector = Slot::all().step_by(SECTOR_SLOTS.into()).chain([Slot(u16::MAX)]).map(place).collect();
-        Territories { by_primaries: territories, by_sector, stand_ins }
+        Territories { by_primaries: territories, by_sector, fallbacks }
     }
 
     /// Moves nodes of zones not yet present to the front, among the first `n`, keeping the walk

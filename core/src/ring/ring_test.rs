@@ -1,4 +1,4 @@
-//! The ring over real hash outputs: spread, movement, distinctness, zones.
+//! Tests of the ring with real hashes: spread, movement, distinct nodes and zones.
 
 use super::*;
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ fn plain(count: usize) -> Ring {
     Ring::new((0..count).map(|i| node(&format!("node-{i}"), "", 1.0)).collect())
 }
 
-fn keys(count: u32) -> impl Iterator<Item = Token> {
+fn keys(count: u32) -> impl Iterator<Item = RingToken> {
     (0..count).map(|i| token(KeyspaceId(1), format!("user/{i}/profile").as_bytes()))
 }
 
-/// Standard deviation of the replicas each node holds, relative to its due.
+/// Returns the standard deviation of each node's replicas, relative to its fair share.
 fn deviation(ring: &Ring, n: usize, keys_total: u32) -> f64 {
     let mut held: BTreeMap<NodeId, f64> = ring.nodes().iter().map(|node| (node.id, 0.0)).collect();
     for token in keys(keys_total) {
@@ -38,7 +38,7 @@ fn replicas_spread_over_the_nodes_within_five_percent() {
     }
 }
 
-/// Not the luck of one set of names: over many clusters the deviation is small on average, too.
+/// Averages over many clusters, so that the result does not depend on one lucky set of names.
 #[test]
 fn first_primaries_spread_within_five_percent_on_average_over_names() {
     let clusters = 40;
@@ -113,8 +113,8 @@ fn primaries_lie_in_as_many_zones_as_there_are() {
 
 #[test]
 fn small_and_empty_rings_give_short_lists() {
-    assert!(Ring::new(vec![]).preference(Token(7), 3, 3).is_empty());
-    assert_eq!(plain(1).preference(Token(7), 3, 3).len(), 1);
+    assert!(Ring::new(vec![]).preference(RingToken(7), 3, 3).is_empty());
+    assert_eq!(plain(1).preference(RingToken(7), 3, 3).len(), 1);
     assert!((plain(1).share(NodeId::from_name("node-0")) - 1.0).abs() < 1e-9);
 }
 
@@ -129,8 +129,8 @@ fn territories_are_all_slots_in_order_and_say_what_a_walk_says() {
             assert_eq!(Some(territory.first.0), next);
             for slot in [territory.first, territory.last] {
                 assert_eq!(territory.primaries[..], ring.preference(slot.first_token(), n, n));
-                let all = [&territory.primaries, ring.stand_ins(slot.last_token(), n)].concat();
-                assert_eq!(all, ring.preference(slot.first_token(), n, n + STAND_INS_MAX));
+                let all = [&territory.primaries, ring.fallbacks(slot.last_token(), n)].concat();
+                assert_eq!(all, ring.preference(slot.first_token(), n, n + FALLBACKS_MAX));
                 assert_eq!(*ring.primaries(slot.last_token(), n), territory.primaries);
             }
             next = territory.last.0.checked_add(1);

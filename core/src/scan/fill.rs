@@ -1,19 +1,19 @@
-//! Fills a page with what enough replicas have answered.
+//! Fills a scan's page from the replies of enough replicas.
 //!
-//! In: the answers for some slots. Out: keys or counts, keys to repair, and what is left of the range. Absent: who is asked.
+//! This yields the keys or counts, the keys that need repair, and the rest of the range.
 
 use super::join::{Copies, Joined};
 use super::{Ended, Found, Held, Leg, RECORDS_MAX};
 use crate::mutant::Mutant;
 use crate::request::{LoneValues, Show};
+use crate::step::StepContext;
 use crate::storage_key;
-use crate::turn::Turn;
 use crate::version::codec::Lone;
 use bytes::Bytes;
 
-/// Records that a replica is asked for at least, if there are so many.
+/// A lower bound on the number of records requested from a replica in later rounds.
 const RECORDS_MIN: usize = 16;
-/// Keys that one page has repaired. Anti-entropy sees to a replica that lags by more.
+/// The maximum number of keys that one page repairs. Anti-entropy handles a replica that lags by more.
 const REPAIRS_MAX: usize = 16;
 
 impl<W> Leg<W> {
@@ -22,14 +22,14 @@ impl<W> Leg<W> {
         Ended::Page { found: self.found, counts: self.counts, differing: self.differing, rest }
     }
 
-    /// Takes what enough replicas hold; whether the page ends with that.
-    pub(super) fn takes_in(&mut self, turn: &Turn) -> bool {
-        // What one of them has not looked at it may hold.
+    /// Adds the joined replies to the page. Returns whether the page is complete.
+    pub(super) fn merge_replies(&mut self, ctx: &StepContext) -> bool {
+        // Stop where the shortest reply ends, because that replica may hold keys beyond it.
         let mut upto = self.part.end().clone();
         for answer in &self.answers {
             upto = self.part.earlier(&upto, &answer.upto).clone();
         }
-        if turn.mutant(Mutant::ListSkips) {
+        if ctx.mutant(Mutant::ListSkips) {
             let far = self.answers.iter().map(|answer| &answer.upto);
             upto = if self.part.backwards { far.min() } else { far.max() }.unwrap_or(&upto).clone();
         }
@@ -44,24 +44,30 @@ impl<W> Leg<W> {
         let (mut joined, mut taken) = (Joined::new(&answers, &looked_at), 0);
         loop {
             taken += self.take_lone_values(&mut joined);
-            if let Some(last) = joined.last_key().filter(|_| self.room().is_none()) {
+            if let Some(last) = joined.last_key().filter(|_| self.remaining_capacity().is_none()) {
                 let last = Bytes::copy_from_slice(last);
-                self.wanted.range.go_to(if looked_at.backwards { last } else { storage_key::after(&last) });
+                self.wanted.range.advance_to(if looked_at.backwards {
+                    last
+                } else {
+                    storage_key::after(&last)
+                });
                 return true;
             }
             let Some((storage_key, copies)) = joined.next() else { break };
             self.take_key(storage_key, copies, answers.len());
             taken += 1;
         }
-        self.wanted.range.go_to(upto);
-        // With values there are as many as their bytes allow, and heads of further ones would be read for nothing.
+        self.wanted.range.advance_to(upto);
+        // With values, the byte limit bounds the number of keys, so the heads of many more would be read for
+        // nothing.
         self.records_max =
             (if with_values { taken.max(RECORDS_MIN) } else { self.records_max } * 2).min(RECORDS_MAX);
-        self.wanted.range.is_empty() || turn.now >= self.enough_at
+        self.wanted.range.is_empty() || ctx.now >= self.enough_at
     }
 
-    /// How many keys and bytes the page may still take; None: the page is full. The key that passes the bytes is the last one.
-    fn room(&self) -> Option<(usize, usize)> {
+    /// Returns how many more keys and bytes fit in the page, or `None` if it is full. The key that exceeds
+    /// the byte limit is the last one.
+    fn remaining_capacity(&self) -> Option<(usize, usize)> {
         let (keys_max, bytes_max) = match self.wanted.show {
             Show::Values { bytes_max } => (self.wanted.limit, bytes_max as usize),
             Show::Keys => (self.wanted.limit, usize::MAX),
@@ -71,9 +77,10 @@ impl<W> Leg<W> {
             .then(|| (keys_max - self.found_keys, bytes_max - self.found_bytes))
     }
 
-    /// Takes the keys ahead that hold one live value, alike at all replicas, without building their states; how many.
+    /// Adds the next keys that have one live value and are identical on all replicas, without decoding their
+    /// states. Returns their number.
     fn take_lone_values(&mut self, joined: &mut Joined) -> usize {
-        let Some((keys_max, bytes_max)) = self.room() else { return 0 };
+        let Some((keys_max, bytes_max)) = self.remaining_capacity() else { return 0 };
         let (wall, with_values) = (self.wanted.wall, matches!(self.wanted.show, Show::Values { .. }));
         let (mut keys, mut bytes, mut value_bytes) = (0, 0, 0);
         let rows = joined.alike(|row| {
@@ -95,7 +102,7 @@ impl<W> Leg<W> {
         match self.wanted.show {
             Show::Values { .. } => self.found.push(Found::Values(rows)),
             Show::Keys => {
-                self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::Unsaid)))
+                self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::NotRequested)))
             }
             Show::Counts | Show::KeptCounts => {
                 self.counts.keys += keys as u64;
@@ -106,7 +113,7 @@ impl<W> Leg<W> {
         keys
     }
 
-    /// Takes any key, of which so many replicas were asked.
+    /// Adds an arbitrary key. `replicas` is the number of replies.
     fn take_key(&mut self, storage_key: Bytes, copies: Copies, replicas: usize) {
         let (wall, show) = (self.wanted.wall, self.wanted.show);
         if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {

@@ -1,7 +1,7 @@
-//! The pages of several replicas, joined key by key. Pure.
+//! Joins the pages of several replicas, key by key. This module is pure.
 //!
-//! In: records in the order of their keys, one list of each replica. Out: what each key holds at all of them together, or what the keys come
-//! to. Absent: who is asked, and where a page ends.
+//! The input is one list of records per replica, in key order. The output is the joined state of each key, or
+//! the counts of the keys.
 
 use super::{Answer, Held, Range};
 use crate::event::Record;
@@ -12,11 +12,11 @@ use crate::version::KeyState;
 use crate::version::codec;
 use bytes::Bytes;
 
-/// What replicas hold of one key.
+/// The replicas' copies of one key.
 pub(super) struct Copies {
-    /// The first one that came with values; without any, one whose body may be missing.
+    /// The first record that came with values or, if none did, one whose body may be missing.
     record: Record,
-    /// The heads that differ from that one. As a rule there are none.
+    /// The heads that differ from that record's. Usually there are none.
     other_heads: Vec<Bytes>,
     /// How many replicas hold the key.
     holders: usize,
@@ -41,17 +41,18 @@ impl Copies {
         }
     }
 
-    /// Whether all of so many replicas hold the same. Heads may differ in what is no part of a key's causality.
+    /// Returns whether all `replicas` hold the same state. Heads may differ in fields that are not part of
+    /// causality.
     pub(super) fn are_equal(&self, replicas: usize) -> bool {
         let digest = |head| codec::outline(head).ok().map(|state| state.digest());
         self.holders >= replicas
             && self.other_heads.iter().all(|head| digest(head) == digest(&self.record.head))
     }
 
-    /// What the copies come to; None: nothing that is live.
+    /// Returns the join of the copies, or `None` if nothing is live.
     #[inline]
     pub(super) fn joined(self, wall: Millis, with_values: bool) -> Option<Held> {
-        // All say the same, and one has sent all of it.
+        // Fast path: all heads are equal, and one replica sent the whole record.
         if with_values
             && self.other_heads.is_empty()
             && let Ok(state) = codec::state(&self.record)
@@ -63,19 +64,19 @@ impl Copies {
             match (codec::outline(head), &mut state) {
                 (Ok(theirs), Some(mine)) => drop(mine.sync(&theirs)),
                 (Ok(theirs), None) => state = Some(theirs),
-                // One that cannot be read is there, and a get says what is wrong with it.
-                (Err(_), _) => return Some(if with_values { Held::Apart } else { Held::Unsaid }),
+                // An undecodable key is listed, and a get reports the error.
+                (Err(_), _) => return Some(if with_values { Held::NeedsGet } else { Held::NotRequested }),
             }
         }
         let state = state.filter(|state| state.is_live(wall))?;
         if !with_values {
-            return Some(Held::Unsaid);
+            return Some(Held::NotRequested);
         }
         let whole = codec::state(&self.record).ok().filter(|whole| whole.digest() == state.digest());
-        Some(whole.map_or(Held::Apart, |state| Held::State(Box::new(state))))
+        Some(whole.map_or(Held::NeedsGet, |state| Held::State(Box::new(state))))
     }
 
-    /// Adds what the copies hold, if that is something.
+    /// Adds the joined copies to `counts`, if they are live.
     pub(super) fn count(&self, wall: Millis, counts: &mut Counts) {
         let states = self.heads().filter_map(|head| codec::sized(head).ok());
         let state = states.reduce(|mut mine, theirs| {
@@ -95,29 +96,30 @@ impl Copies {
     }
 }
 
-/// The answers of replicas, key by key.
+/// An iterator over the replicas' replies, key by key.
 pub(super) struct Joined<'a> {
     /// Each replica's rows, and how far they were read.
     answers: Vec<(&'a Rows, Cursor<'a>)>,
     range: &'a Range,
-    /// The key that was given last. A peer whose records are in no order is taken at its word no further.
+    /// The last key returned. Records that a peer sent out of order are skipped.
     last: Option<&'a [u8]>,
 }
 
 impl<'a> Joined<'a> {
-    /// Only keys of `range` are given.
+    /// Creates an iterator that returns only keys within `range`.
     pub(super) fn new(answers: &'a [Answer], range: &'a Range) -> Joined<'a> {
         let answers = answers.iter().map(|answer| (&answer.records, answer.records.iter())).collect();
         Joined { answers, range, last: None }
     }
 
-    /// The key that was given last.
+    /// Returns the last key returned.
     pub(super) fn last_key(&self) -> Option<&'a [u8]> {
         self.last
     }
 
-    /// Goes past the keys ahead that have the same head at all replicas, for as long as `takes` takes them. Their rows are of a replica that
-    /// has sent values, if one has. None: there are no such keys.
+    /// Consumes the next keys that have the same head on all replicas, for as long as `takes` accepts them.
+    /// Returns their rows, from a replica that sent values if there is one, or `None` if there are no such
+    /// keys.
     #[inline]
     pub(super) fn alike(&mut self, mut takes: impl FnMut(Row<'a>) -> bool) -> Option<Rows> {
         let mean_bytes = |rows: &Rows| rows.size_bytes() / rows.count().max(1);
@@ -139,7 +141,7 @@ impl<'a> Joined<'a> {
     }
 }
 
-/// Whether a key is in what is left of a range behind the key `last`.
+/// Returns whether `key` lies in the part of a range after the key `last`.
 #[inline(always)]
 fn is_ahead(range: &Range, last: Option<&[u8]>, key: &[u8]) -> bool {
     match last {
@@ -176,8 +178,9 @@ impl Iterator for Joined<'_> {
 mod tests {
     use super::*;
 
-    /// Each letter is a key; a capital has another head. What was alike comes in brackets, any other key with its holders.
-    fn told(replicas: &[&str], backwards: bool) -> String {
+    /// Describes the join of some replies. Each letter is a key, and a capital has a different head. In the
+    /// result, identical keys are in brackets, and any other key is followed by its number of holders.
+    fn describe(replicas: &[&str], backwards: bool) -> String {
         let row = |letter: u8| {
             (
                 vec![letter.to_ascii_lowercase()].into(),
@@ -190,13 +193,13 @@ mod tests {
                 .map(|keys| Answer { records: keys.bytes().map(row).collect(), upto: Bytes::new() }),
         );
         let range = Range { from: "b".into(), to: "y".into(), backwards };
-        let (mut joined, mut told) = (Joined::new(&answers, &range), String::new());
+        let (mut joined, mut text) = (Joined::new(&answers, &range), String::new());
         loop {
             if let Some(rows) = joined.alike(|_| true) {
-                told += &format!("[{}]", String::from_iter(rows.iter().map(|row| row.key[0] as char)));
+                text += &format!("[{}]", String::from_iter(rows.iter().map(|row| row.key[0] as char)));
             }
-            let Some((key, copies)) = joined.next() else { return told };
-            told += &format!("{}{}", key[0] as char, copies.holders);
+            let Some((key, copies)) = joined.next() else { return text };
+            text += &format!("{}{}", key[0] as char, copies.holders);
         }
     }
 
@@ -211,7 +214,7 @@ mod tests {
             (&["abddcey", "abddcey"], false, "b2[d]e2"),
             (&["yedeba"], true, "e1[d]b1"),
         ] {
-            assert_eq!(told(replicas, backwards), expected, "{replicas:?}");
+            assert_eq!(describe(replicas, backwards), expected, "{replicas:?}");
         }
     }
 }

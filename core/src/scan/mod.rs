@@ -1,16 +1,18 @@
-//! The keys of a keyspace or a partition, in order, a page at a time, with or without what they hold.
+//! Scans: lists the keys of a keyspace or partition in order, a page at a time, with or without their values.
 //!
 //! ```text
-//!   what is left of the range ─▶ slots ahead with the same primaries ─▶ records of R of them ─▶ joined, key by key ─▶ live ones ─┐
-//!    ▲                                                                                                                         │
-//!    └──────────────────────── the next slots, until the page is full ◀────────────────────────────────────────────────────────┘
+//!   the rest of the range ─▶ next slots with the same primaries ─▶ records from R of them ─▶ joined by key ─▶ live keys ─┐
+//!    ▲                                                                                                                  │
+//!    └──────────────────────────────── the next slots, until the page is full ◀─────────────────────────────────────────┘
 //! ```
 //!
-//! One replica is asked for values, the others for heads alone. A key that R replicas hold alike, or whose values the first replica has all, is
-//! found with its state; another one has to be got. A page says where the next one begins, and nothing is kept between two pages: a place is a
-//! storage key, good after any restart and under any layout. Each key is found as a get with the same R would find it at that moment; a page is no
-//! snapshot. What only stand-ins hold is not found. In: questions, records of replicas. Out: pages of states. Absent: what a reader is shown
-//! (`coordinator::scan`).
+//! One replica is asked for values, and the others only for heads. A key is returned with its state if R
+//! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get.
+//!
+//! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
+//! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
+//! so a page is not a snapshot. Data that only fallback replicas hold is not found. `coordinator::scan` turns
+//! pages into client replies.
 
 mod fill;
 mod join;
@@ -26,126 +28,126 @@ use crate::placement::Placement;
 use crate::quorum::Need;
 use crate::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
 use crate::ring::{Primaries, Ring, Slot};
+use crate::step::{self, Component, PageSize, StepContext, Tasks, Timer};
 use crate::storage_key;
-use crate::turn::{self, Owner, PageSize, Tasks, Timer, Turn};
 use crate::version::KeyState;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Scans under way at one node, and questions of peers.
-const UNDER_WAY_MAX: usize = 64;
-/// Records that a replica tells at once, at most.
+/// The maximum number of scans in progress on one node, and separately of peers' scan requests.
+const IN_FLIGHT_MAX: usize = 64;
+/// The maximum number of records in one reply of a replica.
 const RECORDS_MAX: usize = 1_024;
-/// The heads of a page in bytes.
+/// The maximum size of a page of heads.
 const HEADS_BYTES_MAX: usize = 128 << 10;
-/// A page with values, in bytes.
+/// The maximum size of a page with values.
 const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
-/// After so long another replica is asked, too.
+/// The other replicas are also queried if replies are still missing after this long.
 const LATE_MS: u64 = 100;
-/// When somebody who was sent away should come back.
+/// The retry delay suggested to a client whose scan is rejected for overload.
 const RETRY_AFTER_MS: u32 = 200;
 
-/// What somebody wants to know.
-pub(crate) struct Wanted {
+/// A request for one page of a scan.
+pub(crate) struct ScanRequest {
     pub(crate) entry: Arc<KeyspaceEntry>,
-    /// One that goes backwards lies in one slot.
+    /// The range to scan. A backward range lies within one slot.
     pub(crate) range: Range,
-    /// So many keys.
+    /// The maximum number of keys.
     pub(crate) limit: usize,
-    /// What of them.
+    /// What to return for each key.
     pub(crate) show: Show,
-    /// Replicas that must answer for each key.
+    /// How many replicas must reply for each key.
     pub(crate) need: Need,
-    /// By this time it is judged what has expired.
+    /// The wall-clock time against which expiry is evaluated.
     pub(crate) wall: Millis,
-    /// When whoever asks loses patience.
+    /// When the request times out.
     pub(crate) deadline: Millis,
 }
 
-/// Keys that hold something.
+/// Live keys that a scan found.
 pub(crate) enum Found {
-    /// By its storage key.
+    /// One key, by its storage key.
     Key(Bytes, Held),
-    /// Objects of one live value each, alike at all R replicas.
+    /// Keys with one live value each, identical on all R replicas.
     Values(Rows),
 }
 
-/// What a key holds.
+/// What a scan knows of a key's contents.
 pub(crate) enum Held {
-    /// Nobody wants to know.
-    Unsaid,
-    /// This, at R replicas together.
+    /// The contents were not requested.
+    NotRequested,
+    /// The joined state of R replicas.
     State(Box<KeyState>),
-    /// No replica has sent all of it, or it does not decode: a get will tell.
-    Apart,
+    /// No replica sent the whole state, or it does not decode, so the key needs a get.
+    NeedsGet,
 }
 
-/// What became of a question.
+/// The outcome of a scan request.
 pub(crate) enum Ended {
-    /// There may be more though the page is short, or empty.
+    /// One page. More keys may follow even if it is short or empty.
     Page {
         found: Vec<Found>,
-        /// Instead of them, where they were to be counted.
+        /// The counts, instead of `found`, if counts were requested.
         counts: Counts,
-        /// Storage keys in which the replicas that answered differ, a few at most.
+        /// A limited number of storage keys on which the replying replicas differ.
         differing: Vec<Bytes>,
-        /// What is left of the range; None: nothing.
+        /// The rest of the range, or `None` if the scan is complete.
         rest: Option<Range>,
     },
     Failed(Problem),
 }
 
-/// All that are under way, for askers of the type `W`.
+/// The scans in progress. `W` identifies the requester of each.
 pub(crate) struct Scans<W> {
-    /// By the round that each is in.
+    /// The scans by the id of their current round of requests.
     rounds: BTreeMap<OpId, Leg<W>>,
-    /// Peers' questions that wait for the disk.
+    /// The number of peers' requests that are waiting for the disk.
     serving: usize,
     tasks: Tasks<Task>,
     ended: Vec<(W, Ended)>,
 }
 
-/// What a page of records is for.
+/// The purpose of a page of records that is being read.
 enum Task {
     Own(OpId),
     Peer { to: NodeId, op: OpId, end: Bytes },
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Scans;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Scans;
 }
 
-/// One question to the replicas of some slots.
+/// The state of one page, at its current range of slots.
 struct Leg<W> {
-    whose: W,
-    wanted: Wanted,
-    /// The part of the range that these slots hold.
+    requester: W,
+    wanted: ScanRequest,
+    /// The part of the range that lies in these slots.
     part: Range,
     found: Vec<Found>,
     found_keys: usize,
     found_bytes: usize,
     differing: Vec<Bytes>,
     counts: Counts,
-    /// Records that each replica is asked for: as many as there is room for, and more where few of them were live.
+    /// How many records to request from each replica: enough to fill the page, and more if few were live.
     records_max: usize,
     /// How many of these slots' replicas must answer.
     needed: usize,
     answers: Vec<Answer>,
     unasked: Vec<NodeId>,
-    /// Those that were asked and have not answered. Each answers once, however often a message arrives.
+    /// The replicas whose replies are outstanding. Each counts once, even if its reply is duplicated.
     waiting: Vec<NodeId>,
-    refilling: u32,
-    /// When it asks another replica, or ends.
+    rebuilding: u32,
+    /// When to query the other replicas, or to time out.
     due: Millis,
-    /// From then on a page ends as it is, if it has got anywhere.
+    /// After this time, the page ends with what has been found so far.
     enough_at: Millis,
 }
 
-/// What one replica holds.
+/// One replica's reply.
 struct Answer {
     records: Rows,
-    /// It was not looked further than that.
+    /// How far the replica scanned.
     upto: Bytes,
 }
 
@@ -156,30 +158,36 @@ impl<W> Default for Scans<W> {
 }
 
 impl<W: Copy> Scans<W> {
-    /// Answers that are ready, each for whoever asked.
+    /// Takes the finished pages, each with its requester.
     pub(crate) fn ended(&mut self) -> Vec<(W, Ended)> {
         std::mem::take(&mut self.ended)
     }
 
-    /// How many are under way.
+    /// Returns the number of scans in progress.
     pub(crate) fn len(&self) -> usize {
         self.rounds.len()
     }
 
-    /// Somebody wants a page.
-    pub(crate) fn begin(&mut self, turn: &mut Turn, place: &Placement, whose: W, wanted: Wanted) {
-        if self.rounds.len() >= UNDER_WAY_MAX {
+    /// Starts scanning a page.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        requester: W,
+        wanted: ScanRequest,
+    ) {
+        if self.rounds.len() >= IN_FLIGHT_MAX {
             let problem = Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS };
-            return self.ended.push((whose, Ended::Failed(problem)));
+            return self.ended.push((requester, Ended::Failed(problem)));
         }
         if wanted.range.is_empty() {
             let (found, differing) = (Vec::new(), Vec::new());
             let nothing = Ended::Page { found, counts: Counts::default(), differing, rest: None };
-            return self.ended.push((whose, nothing));
+            return self.ended.push((requester, nothing));
         }
-        let enough_at = turn.now.after(wanted.deadline.since(turn.now) / 2);
+        let enough_at = ctx.now.after(wanted.deadline.since(ctx.now) / 2);
         let round = Leg {
-            whose,
+            requester,
             part: wanted.range.clone(),
             records_max: if wanted.show == Show::Counts {
                 RECORDS_MAX
@@ -196,29 +204,29 @@ impl<W: Copy> Scans<W> {
             answers: Vec::new(),
             unasked: Vec::new(),
             waiting: Vec::new(),
-            refilling: 0,
-            due: turn.now,
+            rebuilding: 0,
+            due: ctx.now,
             enough_at,
         };
-        self.go_on(turn, place, round);
+        self.advance(ctx, place, round);
     }
 
-    /// The plan is another: each scan asks anew for the slots that it has come to.
-    pub(crate) fn replan(&mut self, turn: &mut Turn, place: &Placement) {
+    /// Handles a plan change: each scan repeats its requests for its current slots.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, place: &Placement) {
         for (op, round) in std::mem::take(&mut self.rounds) {
-            turn.clear_timer(round.due, Timer::Scan(op));
-            self.go_on(turn, place, round);
+            ctx.clear_timer(round.due, Timer::Scan(op));
+            self.advance(ctx, place, round);
         }
     }
 
-    /// Asks the replicas of the next slots.
-    fn go_on(&mut self, turn: &mut Turn, place: &Placement, mut round: Leg<W>) {
+    /// Queries the replicas of the next slots.
+    fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut round: Leg<W>) {
         let (end, primaries) = ahead(place.ring, &round.wanted.entry, &round.wanted.range.from);
         let needed = round.wanted.need.among(&primaries) as usize;
         round.needed = needed;
         let mut replicas: Vec<NodeId> =
             primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
-        // Its own costs no message.
+        // Prefer this node, which needs no network message.
         replicas.sort_by_key(|node| *node != place.own);
         let reachable = replicas.len();
         if reachable < needed {
@@ -229,19 +237,19 @@ impl<W: Copy> Scans<W> {
         round.part.to = round.part.to.min(end);
         round.answers.clear();
         round.waiting.clear();
-        round.refilling = 0;
-        let op = turn.op();
+        round.rebuilding = 0;
+        let op = ctx.op();
         for (nth, replica) in replicas.into_iter().enumerate() {
-            self.ask(turn, place, (op, replica), &mut round, nth == 0);
+            self.ask(ctx, place, (op, replica), &mut round, nth == 0);
         }
-        round.due = turn.now.after(LATE_MS).min(round.wanted.deadline);
-        turn.set_timer(round.due, Timer::Scan(op));
+        round.due = ctx.now.after(LATE_MS).min(round.wanted.deadline);
+        ctx.set_timer(round.due, Timer::Scan(op));
         self.rounds.insert(op, round);
     }
 
     fn ask(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         (op, replica): (OpId, NodeId),
         round: &mut Leg<W>,
@@ -257,89 +265,89 @@ impl<W: Copy> Scans<W> {
         };
         if replica == place.own {
             let page = page(records_max, bytes_max, with_values);
-            return self.tasks.page(turn, Task::Own(op), range, page);
+            return self.tasks.page(ctx, Task::Own(op), range, page);
         }
         let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
-        turn.send(
+        ctx.send(
             replica,
-            Message::Pages(turn.plan, Pages::Wanted { op, range, records_max, bytes_max, with_values }),
+            Message::Pages(ctx.plan, Pages::Request { op, range, records_max, bytes_max, with_values }),
         );
     }
 
-    /// Replicas are late, or somebody's patience is over.
-    pub(crate) fn woken(&mut self, turn: &mut Turn, place: &Placement, op: OpId) {
+    /// Handles a scan's timer: ends the scan at its deadline, or else queries the remaining replicas.
+    pub(crate) fn woken(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) {
         let Some(mut round) = self.rounds.remove(&op) else { return };
-        if turn.now >= round.wanted.deadline {
+        if ctx.now >= round.wanted.deadline {
             let answered = round.answers.len() as u32;
             return self.give_up(round, answered);
         }
         for replica in std::mem::take(&mut round.unasked) {
             if place.is_reachable(replica) {
-                self.ask(turn, place, (op, replica), &mut round, true);
+                self.ask(ctx, place, (op, replica), &mut round, true);
             }
         }
         round.due = round.wanted.deadline;
-        turn.set_timer(round.due, Timer::Scan(op));
+        ctx.set_timer(round.due, Timer::Scan(op));
         self.rounds.insert(op, round);
     }
 
-    /// A peer asks, or answers.
-    pub(crate) fn message(&mut self, turn: &mut Turn, place: &Placement, from: NodeId, message: Pages) {
+    /// Handles a peer's scan request or reply.
+    pub(crate) fn message(&mut self, ctx: &mut StepContext, place: &Placement, from: NodeId, message: Pages) {
         match message {
-            Pages::Wanted { op, range, records_max, bytes_max, with_values } => {
+            Pages::Request { op, range, records_max, bytes_max, with_values } => {
                 let keyspace = storage_key::keyspace_of(&range.from);
                 let (begin, end) = storage_key::objects(keyspace);
                 let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
-                if is_outside || range.is_empty() || self.serving >= UNDER_WAY_MAX {
-                    return turn.send(from, Message::Pages(turn.plan, Pages::Unable { op }));
+                if is_outside || range.is_empty() || self.serving >= IN_FLIGHT_MAX {
+                    return ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
                 }
                 self.serving += 1;
                 let task = Task::Peer { to: from, op, end: range.end().clone() };
                 let page = page(records_max as usize, bytes_max as usize, with_values);
-                self.tasks.page(turn, task, range, page);
+                self.tasks.page(ctx, task, range, page);
             }
-            Pages::Held { op, records, upto, in_full } => {
-                self.answered(turn, place, (op, from), Some(Answer { records, upto }), in_full);
+            Pages::Reply { op, records, upto, in_full } => {
+                self.answered(ctx, place, (op, from), Some(Answer { records, upto }), in_full);
             }
-            Pages::Unable { op } => self.answered(turn, place, (op, from), None, true),
+            Pages::Unable { op } => self.answered(ctx, place, (op, from), None, true),
         }
     }
 
-    /// A page of this node's own records has come.
+    /// Handles a page of this node's own records.
     pub(crate) fn scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        let in_full = !place.members.is_refilling || turn.mutant(Mutant::ListsUnfilled);
-        // Of what is damaged nobody knows whether it is there.
+        let in_full = !place.members.is_rebuilding || ctx.mutant(Mutant::ListsUnfilled);
+        // It is unknown which keys a damaged range holds, so the page is unusable.
         let page = result.ok().filter(|page| page.damaged.is_empty());
         match self.tasks.remove(ticket) {
             Some(Task::Own(op)) => {
                 let Some(end) = self.rounds.get(&op).map(|round| round.part.end().clone()) else { return };
                 let answer = page.map(|page| Answer { records: page.rows, upto: page.next.unwrap_or(end) });
-                self.answered(turn, place, (op, place.own), answer, in_full);
+                self.answered(ctx, place, (op, place.own), answer, in_full);
             }
             Some(Task::Peer { to, op, end }) => {
                 self.serving -= 1;
                 let reply = match page {
                     Some(ScanPage { rows: records, next, .. }) => {
-                        Pages::Held { op, records, upto: next.unwrap_or(end), in_full }
+                        Pages::Reply { op, records, upto: next.unwrap_or(end), in_full }
                     }
                     None => Pages::Unable { op },
                 };
-                turn.send(to, Message::Pages(turn.plan, reply));
+                ctx.send(to, Message::Pages(ctx.plan, reply));
             }
             None => {}
         }
     }
 
-    /// A replica has answered; None: it cannot say.
+    /// Handles a replica's reply. `answer` is `None` if the replica is unable to reply.
     fn answered(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         (op, by): (OpId, NodeId),
         answer: Option<Answer>,
@@ -349,15 +357,15 @@ impl<W: Copy> Scans<W> {
         let Some(at) = self.rounds.get_mut(&op).and_then(waits) else { return };
         let Some(mut round) = self.rounds.remove(&op) else { return };
         round.waiting.swap_remove(at);
-        round.refilling += u32::from(!in_full);
+        round.rebuilding += u32::from(!in_full);
         round.unasked.retain(|replica| place.is_reachable(*replica));
-        // One that is being refilled may lack what was acknowledged before (R17).
+        // A replica that is being rebuilt may lack acknowledged writes (R17).
         match answer.filter(|_| in_full) {
             Some(answer) => round.answers.push(answer),
             None => match round.unasked.pop() {
-                Some(replica) => self.ask(turn, place, (op, replica), &mut round, true),
+                Some(replica) => self.ask(ctx, place, (op, replica), &mut round, true),
                 None if round.answers.len() + round.waiting.len() < round.needed => {
-                    turn.clear_timer(round.due, Timer::Scan(op));
+                    ctx.clear_timer(round.due, Timer::Scan(op));
                     let answered = round.answers.len() as u32;
                     return self.give_up(round, answered);
                 }
@@ -368,22 +376,22 @@ impl<W: Copy> Scans<W> {
             self.rounds.insert(op, round);
             return;
         }
-        turn.clear_timer(round.due, Timer::Scan(op));
-        if round.takes_in(turn) {
-            return self.ended.push((round.whose, round.into_page()));
+        ctx.clear_timer(round.due, Timer::Scan(op));
+        if round.merge_replies(ctx) {
+            return self.ended.push((round.requester, round.into_page()));
         }
-        self.go_on(turn, place, round);
+        self.advance(ctx, place, round);
     }
 
-    /// Too few replicas can answer: what was found before is told first.
+    /// Ends a scan for lack of replicas. Returns what was found so far, if anything, and otherwise an error.
     fn give_up(&mut self, round: Leg<W>, reachable: u32) {
-        let whose = round.whose;
+        let whose = round.requester;
         let ended = match round.found.is_empty() && round.counts.keys == 0 {
             false => round.into_page(),
             true => Ended::Failed(Problem::NotEnoughReplicas {
                 needed: round.needed as u32,
                 reachable,
-                refilling: round.refilling,
+                rebuilding: round.rebuilding,
             }),
         };
         self.ended.push((whose, ended));
@@ -396,7 +404,7 @@ fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
     size(records, bytes).in_rows()
 }
 
-/// Where the slots end that follow a place and whose keys the same nodes hold, and these nodes.
+/// Returns the end of the consecutive slots at `from` that have the same primaries, and those primaries.
 fn ahead(ring: &Ring, entry: &KeyspaceEntry, from: &Bytes) -> (Bytes, Primaries) {
     let (slot, n) = (storage_key::slot_at(from), entry.settings.n as usize);
     let primaries = ring.primaries(slot.first_token(), n).clone();

@@ -1,4 +1,4 @@
-//! Scans, told as stories of whole clusters.
+//! Scenario tests of scans on whole clusters.
 
 use crate::catalog::{KeyspaceEntry, Policy};
 use crate::id::RequestId;
@@ -7,8 +7,8 @@ use crate::request::{
     Acks, Basis, Counts, GetReply, Item, Level, Operation, Outcome, Piece, Problem, SCAN_BYTES_MAX,
     SCAN_KEYS_MAX, Scan, ScanReply, Segment, Show, SiblingView,
 };
+use crate::scenario::{Cluster, named};
 use crate::storage_key;
-use crate::story::{Cluster, named};
 use bytes::Bytes;
 
 const KEYS: usize = 40;
@@ -22,7 +22,7 @@ fn write(cluster: &mut Cluster, number: usize, level: Level) {
     cluster.wrote(0, level, "v", Basis::Blind);
 }
 
-/// A keyspace `k` with all keys from 0 on.
+/// Returns a cluster with a keyspace `k` that holds `KEYS` keys.
 fn filled(members: usize) -> Cluster {
     let mut cluster = Cluster::new(members);
     cluster.keyspace("k", Policy::Siblings);
@@ -60,11 +60,11 @@ fn what_was_deleted_or_has_expired_is_not_listed_and_a_key_with_a_value_beside_a
         basis: Basis::Context(context),
         request_id: crate::id::RequestId([7; 16]),
     };
-    assert!(matches!(cluster.ask(0, Level::All, delete(context)), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(0, Level::All, delete(context)), Outcome::Wrote(_)));
     cluster.key = name(4).into();
     let before = cluster.get(0, Level::All).context;
     cluster.wrote(1, Level::All, "beside", Basis::Blind);
-    assert!(matches!(cluster.ask(0, Level::All, delete(before)), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(0, Level::All, delete(before)), Outcome::Wrote(_)));
     cluster.key = name(5).into();
     let put = Operation::Put {
         value: "short".into(),
@@ -73,26 +73,26 @@ fn what_was_deleted_or_has_expired_is_not_listed_and_a_key_with_a_value_beside_a
         request_id: crate::id::RequestId([8; 16]),
         ttl_ms: Some(1_000),
     };
-    assert!(matches!(cluster.ask(0, Level::All, put), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(0, Level::All, put), Outcome::Wrote(_)));
     assert_eq!(sorted(cluster.list(2, Level::Quorum, 16).unwrap()), all_but(&[3]));
-    cluster.live(1_500);
+    cluster.run_for(1_500);
     assert_eq!(sorted(cluster.list(2, Level::Quorum, 16).unwrap()), all_but(&[3, 5]));
 }
 
 #[test]
 fn a_key_that_a_quorum_has_acknowledged_is_listed_by_every_quorum() {
     let mut cluster = filled(3);
-    cluster.cut.extend([(0, 2), (2, 0), (1, 2), (2, 1)]);
+    cluster.blocked_links.extend([(0, 2), (2, 0), (1, 2), (2, 1)]);
     write(&mut cluster, KEYS, Level::Quorum);
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     for node in 0..3 {
         let keys = cluster.list(node, Level::Quorum, 16).unwrap();
         assert_eq!(keys.len(), KEYS + 1, "node {node}");
     }
 }
 
-/// How many of the keys are listed that a quorum holds, at a node that holds half of them. Of those that all hold every other one was
-/// deleted, so that replicas that show equally many have not looked equally far.
+/// Returns how many keys a quorum scan lists through a node that missed half of them. Every other key that
+/// all replicas hold is deleted, so that replies with equally many live keys end at different positions.
 fn listed_where_half_is_missing(prepare: impl Fn(&mut Cluster)) -> usize {
     let mut cluster = filled(3);
     prepare(&mut cluster);
@@ -101,13 +101,13 @@ fn listed_where_half_is_missing(prepare: impl Fn(&mut Cluster)) -> usize {
         let basis = Basis::Context(cluster.get(0, Level::All).context);
         let request_id = crate::id::RequestId([number as u8 + 1; 16]);
         assert!(matches!(
-            cluster.ask(0, Level::All, Operation::Delete { basis, request_id }),
+            cluster.request(0, Level::All, Operation::Delete { basis, request_id }),
             Outcome::Wrote(_)
         ));
     }
-    cluster.cut.extend([(0, 2), (2, 0), (1, 2), (2, 1)]);
+    cluster.blocked_links.extend([(0, 2), (2, 0), (1, 2), (2, 1)]);
     (KEYS..2 * KEYS).for_each(|number| write(&mut cluster, number, Level::Quorum));
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.list(2, Level::Quorum, 4).unwrap().len()
 }
 
@@ -123,13 +123,13 @@ fn a_page_that_ends_further_on_is_noticed() {
         cluster
             .nodes
             .iter_mut()
-            .for_each(|node| node.desk.config.mutant = Some(crate::mutant::Mutant::ListSkips));
+            .for_each(|node| node.node_services.config.mutant = Some(crate::mutant::Mutant::ListSkips));
     };
     assert!(listed_where_half_is_missing(has_bug) < 2 * KEYS - KEYS / 2);
 }
 
 #[test]
-fn a_replica_that_is_silent_holds_a_listing_up_for_a_moment_and_one_too_few_end_it() {
+fn a_silent_replica_delays_a_listing_briefly_and_too_few_replicas_fail_it() {
     let mut cluster = filled(3);
     cluster.stopped.insert(1);
     let begun = cluster.now;
@@ -142,7 +142,7 @@ fn a_replica_that_is_silent_holds_a_listing_up_for_a_moment_and_one_too_few_end_
 
 fn fields_refused(cluster: &mut Cluster, partition: &'static str, scan: Scan) -> &'static str {
     cluster.key = partition.into();
-    match cluster.ask(0, Level::One, Operation::Scan(scan)) {
+    match cluster.request(0, Level::One, Operation::Scan(scan)) {
         Outcome::Failed(Problem::InvalidArgument { field, .. }) => field,
         Outcome::Failed(Problem::TooLarge { what, .. }) => what,
         other => panic!("{other:?}"),
@@ -159,9 +159,9 @@ fn scans_that_cannot_be_are_refused_by_name() {
     };
     cluster.key = Bytes::new();
     let Outcome::Scanned(ScanReply { next: Some(page), .. }) =
-        cluster.ask(0, Level::One, Operation::Scan(scan()))
+        cluster.request(0, Level::One, Operation::Scan(scan()))
     else {
-        panic!("there are more keys than one")
+        panic!("expected more than one page")
     };
     let forged: Bytes = page.iter().enumerate().map(|(at, byte)| byte ^ u8::from(at > 0)).collect();
     for (partition, scan, expected) in [
@@ -181,7 +181,7 @@ fn scans_that_cannot_be_are_refused_by_name() {
     }
     let pair = key::joined(b"p", b"s").unwrap();
     cluster.key = pair;
-    let refused = cluster.ask(0, Level::One, Operation::Scan(scan()));
+    let refused = cluster.request(0, Level::One, Operation::Scan(scan()));
     assert!(matches!(refused, Outcome::Failed(Problem::InvalidArgument { field: "key", .. })), "{refused:?}");
 }
 
@@ -194,7 +194,7 @@ fn a_prefix_outside_the_range_gives_an_empty_last_page() {
         for backwards in [false, true] {
             let sort = range.clone().and(SortRange::of_prefix(prefix.as_bytes()));
             let scan = Scan { sort, backwards, limit: 100, ..Scan::default() };
-            match cluster.ask(0, Level::Quorum, Operation::Scan(scan)) {
+            match cluster.request(0, Level::Quorum, Operation::Scan(scan)) {
                 Outcome::Scanned(page) => {
                     assert!(
                         page.pieces.is_empty() && page.next.is_none() && page.sort.is_empty(),
@@ -207,7 +207,8 @@ fn a_prefix_outside_the_range_gives_an_empty_last_page() {
     }
 }
 
-/// A partition `p` with sort keys from `00` on, and the value of each; other partitions around it.
+/// Returns a cluster with a partition `p` whose sort keys count up from `00`, and with other partitions
+/// around it.
 fn partition(policy: Policy, sorts: usize) -> Cluster {
     let mut cluster = Cluster::new(4);
     cluster.keyspace("k", policy);
@@ -221,11 +222,11 @@ fn partition(policy: Policy, sorts: usize) -> Cluster {
     cluster
 }
 
-/// What a scan shows, as `sort key=value`, several values apart by `|`.
+/// Formats the items of a scan as `sort key=value`, with siblings separated by `|`.
 fn shown(items: Vec<Item>) -> Vec<String> {
     let value = |sibling: SiblingView| String::from_utf8(sibling.content.unwrap().to_vec()).unwrap();
     let item = |item: Item| {
-        let reply = item.got.clone().expect("values were wanted").expect("it was got");
+        let reply = item.got.clone().expect("values were requested").expect("the get succeeded");
         let values: Vec<String> = reply.siblings.into_iter().map(value).collect();
         format!("{}={}", String::from_utf8_lossy(key::parts(&item.key).1), values.join("|"))
     };
@@ -269,12 +270,12 @@ fn a_partition_is_read_in_the_order_of_its_sort_keys_both_ways() {
 }
 
 #[test]
-fn a_key_that_replicas_hold_apart_is_shown_as_a_get_shows_it() {
+fn a_key_on_which_replicas_differ_is_shown_as_a_get_shows_it() {
     let mut cluster = partition(Policy::Siblings, 4);
-    cluster.cut.extend([(0, 2), (2, 0), (1, 2), (2, 1), (0, 3), (3, 0), (1, 3), (3, 1)]);
+    cluster.blocked_links.extend([(0, 2), (2, 0), (1, 2), (2, 1), (0, 3), (3, 0), (1, 3), (3, 1)]);
     for (node, value) in [(0, "one"), (1, "two")] {
         cluster.key = key::joined(b"p", b"02").unwrap();
-        cluster.ask(
+        cluster.request(
             node,
             Level::One,
             Operation::Put {
@@ -286,7 +287,7 @@ fn a_key_that_replicas_hold_apart_is_shown_as_a_get_shows_it() {
             },
         );
     }
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     let expected = ["00=p00", "01=p01", "02=p02|one|two", "03=p03"];
     for node in 0..4 {
         let mut found = shown(cluster.scan(node, Level::All, "p", values()).unwrap());
@@ -305,7 +306,7 @@ fn what_was_deleted_is_in_no_scan_and_may_be_written_with_the_context_that_a_sca
     cluster.key = items[1].key.clone();
     let delete =
         Operation::Delete { basis: Basis::Context(context(&items[1])), request_id: RequestId([9; 16]) };
-    assert!(matches!(cluster.ask(0, Level::All, delete), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(0, Level::All, delete), Outcome::Wrote(_)));
     cluster.key = items[2].key.clone();
     cluster.wrote(2, Level::All, "new", Basis::Context(context(&items[2])));
     assert_eq!(shown(cluster.scan(3, Level::Quorum, "p", values()).unwrap()), ["00=p00", "02=new"]);
@@ -317,7 +318,7 @@ fn keys_are_counted_with_their_versions_and_conflicts() {
     let count = |cluster: &mut Cluster, partition: &'static str, sort: SortRange| {
         cluster.key = partition.into();
         let scan = Scan { show: Show::Counts, sort, limit: 1, ..Scan::default() };
-        match cluster.ask(1, Level::Quorum, Operation::Scan(scan)) {
+        match cluster.request(1, Level::Quorum, Operation::Scan(scan)) {
             Outcome::Scanned(ScanReply { pieces, next: None, counts, .. }) if pieces.is_empty() => counts,
             other => panic!("{other:?}"),
         }
@@ -385,8 +386,8 @@ fn a_scan_has_a_replica_repaired_that_missed_puts_and_deletes() {
     cluster.key = name(3).into();
     let basis = Basis::Context(cluster.get(0, Level::Quorum).context);
     let delete = Operation::Delete { basis, request_id: RequestId([9; 16]) };
-    assert!(matches!(cluster.ask(0, Level::Quorum, delete), Outcome::Wrote(_)));
-    cluster.cut.clear();
+    assert!(matches!(cluster.request(0, Level::Quorum, delete), Outcome::Wrote(_)));
+    cluster.blocked_links.clear();
     let expected = sorted(all_but(&[3]).into_iter().chain([name(KEYS)]).collect());
     assert_eq!(sorted(cluster.list(2, Level::One, 100).unwrap()), all_but(&[]), "the replica lags");
     assert_eq!(sorted(cluster.list(0, Level::All, 100).unwrap()), expected);
@@ -404,9 +405,9 @@ fn an_item_says_all_that_a_get_of_its_key_says() {
             request_id: RequestId([9; 16]),
             ttl_ms: Some(60_000),
         };
-        assert!(matches!(cluster.ask(0, Level::All, put), Outcome::Wrote(_)));
+        assert!(matches!(cluster.request(0, Level::All, put), Outcome::Wrote(_)));
         cluster.key = "q".into();
-        let Outcome::Scanned(page) = cluster.ask(1, Level::Quorum, Operation::Scan(values())) else {
+        let Outcome::Scanned(page) = cluster.request(1, Level::Quorum, Operation::Scan(values())) else {
             panic!("no page")
         };
         assert!(matches!(page.pieces[..], [Piece::Values(_)]), "{page:?}");

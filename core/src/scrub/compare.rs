@@ -1,11 +1,9 @@
-//! Two replicas hold their contents of the same keys against each other.
+//! Compares the contents of the same keys on two replicas.
 //!
-//! The answerer reads heads only, which hold the digests of values: whether its own bytes match those is for its own pass
-//! to see. Of two contents under equal causality the larger digest wins, on all replicas alike, so that whoever notices
-//! first, all end with the same; each side that holds the lesser fetches the other's.
-//!
-//! In: keys with the asker's digests, pages of own heads. Out: those that differ, fetches, notices. Absent: the
-//! replacement (`replace`).
+//! The responder reads only heads, which contain the digests of the values. Its own pass checks that its
+//! bytes match those. If two contents have equal causality, the one with the larger digest wins. Every
+//! replica applies the same rule, so all converge whichever notices first. The side with the smaller digest
+//! fetches the other's record (see `replace`).
 
 use super::replace::Reason;
 use super::{SERVED_MAX, Scrub, Task};
@@ -14,23 +12,24 @@ use crate::id::{KeyspaceId, NodeId};
 use crate::message::Message;
 use crate::message::scrub::{Check, KeyContent};
 use crate::placement::Placement;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, Kind, codec};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
 const PAGE_RECORDS: usize = 512;
 const PAGE_BYTES: usize = 256 << 10;
-/// Pages read for one question: the asker's keys may lie far apart among ours.
+/// The maximum number of pages read for one request. The requester's keys may lie far apart among the local
+/// ones.
 const PAGES_MAX: u32 = 16;
 
-/// A peer's question, while own heads are read for it.
+/// A peer's comparison request, kept while the local heads are read.
 pub(super) struct Comparing {
     peer: NodeId,
     keyspace: KeyspaceId,
-    /// By storage key; taken out as they are found.
+    /// The peer's keys by storage key. Each is removed when it is found.
     keys: BTreeMap<Bytes, KeyContent>,
     differs: Vec<(KeyContent, Digest)>,
     to: Bytes,
@@ -38,17 +37,17 @@ pub(super) struct Comparing {
 }
 
 impl Scrub {
-    /// A peer has looked at these keys.
-    pub(super) fn compare_asked(
+    /// Handles a peer's request to compare the contents of these keys.
+    pub(super) fn on_compare_request(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         peer: NodeId,
         keyspace: KeyspaceId,
         keys: Vec<KeyContent>,
     ) {
         if place.keyspaces.by_id(keyspace).is_none() || self.serving >= SERVED_MAX {
-            // The next pass asks again.
+            // The peer's next pass repeats the request.
             return;
         }
         let named = keys.into_iter().filter(|key| !key.key.is_empty());
@@ -58,19 +57,19 @@ impl Scrub {
         let (from, to) = (first.clone(), storage_key::after(last));
         self.serving += 1;
         let comparing = Comparing { peer, keyspace, keys, differs: Vec::new(), to, pages: 0 };
-        self.read_compared(turn, from, comparing);
+        self.read_compared(ctx, from, comparing);
     }
 
-    fn read_compared(&mut self, turn: &mut Turn, from: Bytes, comparing: Comparing) {
+    fn read_compared(&mut self, ctx: &mut StepContext, from: Bytes, comparing: Comparing) {
         let to = comparing.to.clone();
         let page = PageSize::heads(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(turn, Task::Compare(comparing), (from, to), page);
+        self.tasks.scan(ctx, Task::Compare(comparing), (from, to), page);
     }
 
-    /// Own heads have come.
+    /// Compares a page of local heads with the peer's keys.
     pub(super) fn compared(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         mut comparing: Comparing,
         result: Result<ScanPage, StorageFailure>,
@@ -93,7 +92,7 @@ impl Scrub {
             && !comparing.keys.is_empty()
             && comparing.pages < PAGES_MAX
         {
-            return self.read_compared(turn, next, comparing);
+            return self.read_compared(ctx, next, comparing);
         }
         self.serving -= 1;
         let Comparing { peer, keyspace, differs: keys, .. } = comparing;
@@ -101,16 +100,16 @@ impl Scrub {
             return;
         }
         for (asked, mine) in &keys {
-            self.diverged(turn, place, peer, keyspace, asked, *mine, asked.content);
+            self.diverged(ctx, place, peer, keyspace, asked, *mine, asked.content);
         }
-        let message = Message::Scrub(turn.plan, Check::Differs { keyspace, keys });
-        turn.send(peer, message);
+        let message = Message::Scrub(ctx.plan, Check::Differs { keyspace, keys });
+        ctx.send(peer, message);
     }
 
-    /// A peer holds other contents of these keys.
+    /// Handles a peer's reply that it holds different contents for these keys.
     pub(super) fn differs(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         peer: NodeId,
         keyspace: KeyspaceId,
@@ -118,16 +117,16 @@ impl Scrub {
     ) {
         for (asked, theirs) in keys {
             if !asked.key.is_empty() && asked.content != theirs {
-                self.diverged(turn, place, peer, keyspace, &asked, asked.content, theirs);
+                self.diverged(ctx, place, peer, keyspace, &asked, asked.content, theirs);
             }
         }
     }
 
-    /// Equal causality, two contents.
+    /// Reports two contents with equal causality, and fetches the peer's if it wins.
     #[expect(clippy::too_many_arguments, reason = "a key and both sides of it")]
     fn diverged(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         peer: NodeId,
         keyspace: KeyspaceId,
@@ -137,15 +136,15 @@ impl Scrub {
     ) {
         let Some(entry) = place.keyspaces.by_id(keyspace) else { return };
         self.seen.divergences += 1;
-        // Only where a plugin makes what is stored can it have made two of one.
+        // A plugin can be the cause only if it produces the stored states.
         let makes_states = entry.settings.policy.kind() == Kind::Lattice;
         let suspect = entry.settings.policy.plugin().filter(|_| makes_states).map(|plugin| plugin.hash);
         let (name, key_bytes) = (entry.name.clone(), key.key.clone());
         let notice = Notice::Divergence { keyspace: name, key: key_bytes, mine, theirs, peer, suspect };
-        turn.effects.push(Effect::Notice(notice));
+        ctx.effects.push(Effect::Notice(notice));
         if mine < theirs {
             let target = Target::new(entry, &key.key);
-            self.want(turn, peer, &target, Some(key.causal), Reason::Lost { mine, winner: theirs });
+            self.fetch_record(ctx, peer, &target, Some(key.causal), Reason::Lost { mine, winner: theirs });
         }
     }
 }

@@ -1,46 +1,47 @@
-//! Evidence: two contents that one write history should not have, and what may be lost, kept until somebody looks.
+//! Evidence records, which preserve for later inspection the contents that the scrub replaced and the ranges
+//! that may have lost keys.
 //!
 //! ```text
 //!   record   head: format 1 │ at │ peer │ digest of own │ digest of the other      body: both records
 //!   loss     head: format 2 │ at │ from │ to │ the peers that could not read all of it either
 //! ```
 //!
-//! One for each key or range, the newest, and [`EVIDENCE_MAX`] in all. In: both records, ranges. Out: a record under
-//! `storage_key::evidence`. Absent: who is to blame.
+//! They are stored under `storage_key::evidence`. Only the newest is kept for each key or range, and at most
+//! [`EVIDENCE_MAX`] in total.
 
 use super::{Scrub, Task};
 use crate::event::{Durability, Record, ScanPage, StorageFailure, WriteOp};
 use crate::id::{Millis, NodeId};
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use crate::wire::{Malformed, Reader, Writer};
 use bytes::{BufMut, Bytes, BytesMut};
 
 const FORMAT: u8 = 1;
 const LOSS_FORMAT: u8 = 2;
-/// Kept in all; what is beyond is counted only.
+/// The maximum number of evidence records. Further ones are only counted.
 const EVIDENCE_MAX: usize = 1024;
 
-/// What was found here and what took its place.
+/// A local record that the scrub replaced, and its replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
-    /// When, by this node's clock.
+    /// When the record was replaced, by this node's clock.
     pub at: Millis,
-    /// Whose record took the place.
+    /// The peer that supplied the replacement.
     pub peer: NodeId,
-    /// Of the content that was here; None if its bytes did not match their own digest.
+    /// The digest of the local content, or `None` if its bytes did not match their own digest.
     pub mine: Option<Digest>,
-    /// Of the content that took its place; None if that cannot be compared.
+    /// The digest of the replacement's content, or `None` if that content is not comparable.
     pub winner: Option<Digest>,
-    /// What was here.
+    /// The local record that was replaced.
     pub own: Record,
-    /// What took its place.
+    /// The replacement.
     pub taken: Record,
 }
 
 impl Evidence {
-    /// Its record.
+    /// Encodes the evidence.
     pub fn record(&self) -> Record {
         let mut head = BytesMut::with_capacity(64);
         head.put_u8(FORMAT);
@@ -56,7 +57,7 @@ impl Evidence {
         Record { head: head.freeze(), body: body.freeze() }
     }
 
-    /// What a record says.
+    /// Decodes an evidence record.
     pub fn decode(record: &Record) -> Result<Evidence, Malformed> {
         let mut head = Reader::new(record.head.clone());
         if head.u8("evidence format")? != FORMAT {
@@ -78,21 +79,21 @@ impl Evidence {
     }
 }
 
-/// A range that was given up though another replica could not read all of it either.
+/// A damaged range that was discarded although another replica could not fully read it either.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// When, by this node's clock.
+    /// When the range was discarded, by this node's clock.
     pub at: Millis,
-    /// The first storage key that may be lost; inclusive.
+    /// The first storage key that may be lost, inclusive.
     pub from: Bytes,
-    /// The end; exclusive.
+    /// The exclusive end of the range.
     pub to: Bytes,
-    /// Who else has lost some of it.
+    /// The peers that also lost part of the range.
     pub peers: Vec<NodeId>,
 }
 
 impl Loss {
-    /// Its record.
+    /// Encodes the loss.
     pub fn record(&self) -> Record {
         let mut head = BytesMut::with_capacity(64);
         head.put_u8(LOSS_FORMAT);
@@ -104,7 +105,7 @@ impl Loss {
         Record { head: head.freeze(), body: Bytes::new() }
     }
 
-    /// What a record says.
+    /// Decodes a loss record.
     pub fn decode(record: &Record) -> Result<Loss, Malformed> {
         let mut head = Reader::new(record.head.clone());
         if head.u8("loss format")? != LOSS_FORMAT {
@@ -121,27 +122,27 @@ impl Loss {
 }
 
 impl Scrub {
-    /// Reads how much there is.
-    pub(super) fn count_evidence(&mut self, turn: &mut Turn) {
+    /// Starts counting the evidence records on disk.
+    pub(super) fn count_evidence(&mut self, ctx: &mut StepContext) {
         let (from, to) = storage_key::evidences();
         let page = PageSize::heads(2 * EVIDENCE_MAX, 1 << 20);
-        self.tasks.scan(turn, Task::Evidence, (from, to), page);
+        self.tasks.scan(ctx, Task::Evidence, (from, to), page);
     }
 
-    /// What is there already counts against the bound.
+    /// Counts the existing evidence records against the limit.
     pub(super) fn evidence_counted(&mut self, result: Result<ScanPage, StorageFailure>) {
         if let Ok(page) = result {
             self.evidence += page.entries.len();
         }
     }
 
-    pub(super) fn keep_evidence(&mut self, turn: &mut Turn, of: &Bytes, record: Record) {
+    pub(super) fn keep_evidence(&mut self, ctx: &mut StepContext, of: &Bytes, record: Record) {
         if self.evidence >= EVIDENCE_MAX {
             self.seen.evidence_dropped += 1;
             return;
         }
         self.evidence += 1;
         let op = WriteOp::Put { key: storage_key::evidence(of), record };
-        turn.write(vec![op], Durability::Sync);
+        ctx.write(vec![op], Durability::Sync);
     }
 }

@@ -1,28 +1,27 @@
-//! The scrub: values are read, slowly, and held against their digests and against the other replicas' (R10).
+//! The scrub: slowly reads all values, and checks them against their digests and against the other replicas
+//! (R10).
 //!
 //! ```text
-//!   due ─▶ a page of own records ─▶ bytes ≠ digest in the head: rot ──────────────────┐
-//!              │      └▶ keys, causality and content of each ─▶ another primary       │ page
-//!              │                equal causality, other content: a divergence          │ compare
-//!              │                     the larger digest wins ─▶ the loser fetches ◀────┘ replace
-//!              └▶ ranges that storage cannot read ─▶ written anew from all primaries ─▶ excised     refill
+//!   due ─▶ a page of local records ─▶ bytes ≠ digest in the head: rot ─────────────────┐
+//!              │      └▶ each key's causality and content ─▶ another primary           │ page
+//!              │                equal causality, different content: a divergence       │ compare
+//!              │                     the larger digest wins ─▶ the loser fetches ◀─────┘ replace
+//!              └▶ unreadable ranges ─▶ rewritten from all primaries ─▶ excised           rebuild
 //! ```
 //!
-//! Anti-entropy compares causality, which says nothing of values: a plugin that answers twice in different ways, or a disk
-//! that changes bytes, leaves replicas equal in its eyes. The scrub goes through all keys of a node, a page at
-//! a time and at a bounded rate, then rests until the period is over. Where a pass stands is not kept over a restart.
-//!
-//! In: its own timer, pages, peers' answers, ranges that the shell's verifier found damaged. Out: questions, repairs,
-//! notices, evidence. Absent: differences of causality, which are anti-entropy's.
+//! Anti-entropy compares only causality, so it cannot detect a nondeterministic plugin or a disk that
+//! corrupts bytes. The scrub covers those cases. It reads all keys of a node, a page at a time and at a
+//! limited rate, then waits for the end of its period. The position of a pass is not persisted. The scrub
+//! also repairs the damaged ranges that other components and the server's verifier report.
 
 mod compare;
 #[cfg(test)]
-mod door_test;
+mod component_test;
 mod evidence;
 mod page;
 mod progress;
 mod ranges;
-mod refill;
+mod rebuild;
 mod replace;
 #[cfg(test)]
 mod scrub_test;
@@ -34,102 +33,106 @@ use crate::event::{Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::step::{self, Component, StepContext, Tasks, Timer};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{self, Owner, Tasks, Timer, Turn};
 use crate::version::KeyState;
 use bytes::Bytes;
-use progress::Refill;
+use progress::Rebuild;
 use ranges::Ranges;
 use replace::Replacement;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The first pass begins so long after the start at latest.
+/// The maximum delay between startup and the first pass.
 const FIRST_PASS_MS: u64 = 60_000;
-/// How long after something that did not work it is tried again, at latest.
+/// The maximum delay before a failed step is retried.
 const RETRY_MS: u64 = 30_000;
-/// The same for a damaged range: its reads fail meanwhile, and a change of members waits.
+/// The retry delay for a damaged range. It is short because reads of the range fail and membership changes
+/// wait in the meantime.
 const DAMAGE_RETRY_MS: u64 = 1_000;
-/// Pages of peers that are read at a time; beyond, they are told that it cannot be done now.
+/// The maximum number of pages read for peers at a time. Further requests are not served.
 const SERVED_MAX: usize = 8;
 
-/// What the scrub is about, and what it has seen.
+/// The scrub component: its current pass, its repairs, and its counters.
 #[derive(Default)]
 pub(crate) struct Scrub {
-    pass: Option<Tour>,
+    pass: Option<ScrubPass>,
     pass_started: Option<Millis>,
     timer: Option<Millis>,
-    /// Single records that were asked for.
-    wanted: BTreeMap<OpId, replace::Fetching>,
-    /// What cannot be read, as far as it is known.
+    /// The single records that are being fetched from peers.
+    fetches: BTreeMap<OpId, replace::Fetching>,
+    /// The ranges that are known to be unreadable.
     damaged: Ranges,
-    refill: Option<Refill>,
-    /// What was written anew while the disk knew of no damage later than that of this number.
-    written_anew: (u64, Ranges),
-    /// Pages of ours that are being read for peers.
+    rebuild: Option<Rebuild>,
+    /// A damage number, and the ranges that were rewritten while it was the disk's latest.
+    rewritten: (u64, Ranges),
+    /// The number of pages being read for peers.
     serving: usize,
-    /// Records of evidence on disk.
+    /// The number of evidence records on disk.
     evidence: usize,
-    seen: Seen,
-    /// The last damage that was known when this node took its actor on account of damage.
+    seen: ScrubCounters,
+    /// The latest damage number at the time this node last took a new actor because of damage.
     renewed_at: Option<u64>,
-    /// What it waits for from storage.
+    /// Pending storage operations.
     tasks: Tasks<Task>,
-    asks: Vec<Ask>,
-    /// Other rooms may have been asked something for the refill: [`Scrub::go_on`] follows.
+    actions: Vec<Action>,
+    /// Whether [`Scrub::resume`] must be called once the rebuild's queued actions were carried out.
     is_waiting: bool,
 }
 
-/// What an answer of storage is for.
+/// The purpose of a pending storage operation.
 enum Task {
-    /// Own records, to be held against their digests.
+    /// Reads local records to check them against their digests.
     Page(page::OwnPage),
-    /// Own heads, which a peer's keys are held against.
+    /// Reads local heads to compare them with a peer's keys.
     Compare(compare::Comparing),
-    /// Own records for a peer.
+    /// Reads local records for a peer.
     Fetch(replace::Serving),
-    /// Evidence, to be counted.
+    /// Counts the evidence records.
     Evidence,
-    /// The number of the last damage.
+    /// Reads the number of the latest damage.
     Damage,
-    /// One's own record, which a peer's is to replace.
+    /// Reads a local record that a peer's record will replace.
     Own(OpId),
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Scrub;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Scrub;
 }
 
-/// What this room wants of others.
-pub(crate) enum Ask {
-    /// A peer's state is to take the place of one's own: take out what was collected, then [`Scrub::replace`].
-    Sift { replacement: Box<Replacement>, state: KeyState, record: Record },
-    /// Put this in the place of what is stored, whose causality is equal; or else cannot be read at all.
+/// A follow-up action that `Node` carries out for the scrub.
+pub(crate) enum Action {
+    /// Filter a peer's replacement state through the GC markers, then call [`Scrub::replace`].
+    Filter { replacement: Box<Replacement>, state: KeyState, record: Record },
+    /// Replace the stored record, which either has the same causality or cannot be decoded.
     Replace { target: Target, state: KeyState, record: Record, is_equal: bool },
-    /// So much was sent to a peer to repair what it lacked.
+    /// Count the keys and bytes that were sent to repair a peer.
     Sent { peer: NodeId, keyspace: KeyspaceId, keys: u64, bytes: u64 },
-    /// Merge a record into a range that is written anew, durably: [`Scrub::write_begun`], then [`Scrub::written`].
+    /// Durably merge a record into a range that is being rebuilt. Call [`Scrub::write_begun`] first, and
+    /// [`Scrub::written`] on completion.
     Merge { target: Target, record: Record },
-    /// Write this node's own records of a range anew, as above.
+    /// Rewrite this node's internal records in a range, with the same calls as for `Merge`.
     RewriteOwn { from: Bytes, to: Bytes },
-    /// Doubt leaves of these slots, as above; then [`Scrub::leaves_doubted`].
-    DoubtLeaves { keyspace: KeyspaceId, first: Slot, last: Slot },
-    /// A range is written anew: let the disk give it up. Dots of this node's actor may be lost with it: then it `renews` itself.
+    /// Mark the leaves of these slots as stale, with the same calls as for `Merge`. Then call
+    /// [`Scrub::on_leaves_invalidated`].
+    InvalidateLeaves { keyspace: KeyspaceId, first: Slot, last: Slot },
+    /// Have storage discard the damaged data of a rebuilt range. If `renews` is set, dots of this node's
+    /// actor may be lost with it, so the node takes a new actor.
     Excise { from: Bytes, to: Bytes, seen: u64, renews: bool },
 }
 
-/// A walk over all keys of this node.
-struct Tour {
-    /// Not yet begun.
+/// One pass of the scrub over all keys of this node.
+struct ScrubPass {
+    /// The keyspaces that the pass has not started yet.
     keyspaces: VecDeque<KeyspaceId>,
     keyspace: KeyspaceId,
     cursor: Bytes,
     to: Bytes,
 }
 
-/// Counts since the start.
+/// Counters since startup.
 #[derive(Clone, Copy, Debug, Default)]
-struct Seen {
+struct ScrubCounters {
     passes: u64,
     records: u64,
     bytes: u64,
@@ -140,71 +143,80 @@ struct Seen {
     evidence_dropped: u64,
 }
 
-/// The scrub as an operator sees it.
+/// The status of the scrub, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubView {
-    /// Where the pass under way has come to; None between passes.
+    /// The position of the current pass, or `None` between passes.
     pub slot: Option<(KeyspaceId, Slot)>,
-    /// When it began, or the one before.
+    /// When the current or the previous pass began.
     pub pass_started_ms: Option<u64>,
-    /// Whole passes since the start.
+    /// The number of complete passes since startup.
     pub passes: u64,
-    /// Records read and checked.
+    /// The number of records read and checked.
     pub records: u64,
-    /// Their bytes.
+    /// The total size of those records.
     pub bytes: u64,
-    /// Records whose bytes were not those that were written, and ranges that the disk could not give.
+    /// The number of corrupt records and unreadable ranges found.
     pub rot_found: u64,
-    /// Keys with equal causality and unequal content on two replicas.
+    /// The number of keys found with equal causality but different content on two replicas.
     pub divergences: u64,
-    /// Records and ranges that were repaired.
+    /// The number of records and ranges repaired.
     pub repaired: u64,
-    /// Of the ranges, those that another replica could not read as a whole either: keys may be lost.
+    /// The number of repaired ranges that another replica could not fully read either. Keys in them may be
+    /// lost.
     pub lost: u64,
-    /// Ranges that wait for their repair, or for a replica that can help.
+    /// The number of damaged ranges that wait for their repair, or for a replica to repair them from.
     pub damaged: usize,
-    /// Diverging versions that are kept.
+    /// The number of evidence records that are stored.
     pub evidence: usize,
-    /// Those that were not, because there were too many.
+    /// The number of evidence records that were not stored because of the limit.
     pub evidence_dropped: u64,
 }
 
 impl Scrub {
-    /// What it asks of others since this was last called.
-    pub(crate) fn asks(&mut self) -> Vec<Ask> {
-        std::mem::take(&mut self.asks)
+    /// Returns the actions queued since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
-    /// A page that this room had asked for has come, or why there is none.
+    /// Handles the result of a scan that this component started.
     pub(crate) fn scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Page(page)) => self.page_read(turn, place, page, result),
-            Some(Task::Compare(comparing)) => self.compared(turn, place, comparing, result),
-            Some(Task::Fetch(serving)) => self.fetch_read(turn, place, serving, result),
+            Some(Task::Page(page)) => self.page_read(ctx, place, page, result),
+            Some(Task::Compare(comparing)) => self.compared(ctx, place, comparing, result),
+            Some(Task::Fetch(serving)) => self.fetch_read(ctx, place, serving, result),
             Some(Task::Evidence) => self.evidence_counted(result),
-            Some(Task::Damage) => self.damage_numbered(turn, place, result),
+            Some(Task::Damage) => self.damage_numbered(ctx, place, result),
             Some(Task::Own(_)) | None => {}
         }
     }
 
-    /// A record that this room had asked for has come, or why not.
+    /// Handles the result of a read that this component started.
     pub(crate) fn read(&mut self, ticket: Ticket, result: Result<Option<Record>, StorageFailure>) {
         if let Some(Task::Own(op)) = self.tasks.remove(ticket) {
             self.own_read(op, result);
         }
     }
 
-    /// The scrub as an operator sees it.
+    /// Returns the status of the scrub.
     pub(crate) fn view(&self) -> ScrubView {
-        let Seen { passes, records, bytes, rot_found, divergences, repaired, lost, evidence_dropped } =
-            self.seen;
-        let place = |pass: &Tour| (pass.keyspace, storage_key::slot_at(&pass.cursor));
+        let ScrubCounters {
+            passes,
+            records,
+            bytes,
+            rot_found,
+            divergences,
+            repaired,
+            lost,
+            evidence_dropped,
+        } = self.seen;
+        let place = |pass: &ScrubPass| (pass.keyspace, storage_key::slot_at(&pass.cursor));
         ScrubView {
             slot: self.pass.as_ref().map(place),
             pass_started_ms: self.pass_started.map(|at| at.0),
@@ -215,91 +227,93 @@ impl Scrub {
             divergences,
             repaired,
             lost,
-            damaged: self.damaged.len() + usize::from(self.refill.is_some()),
+            damaged: self.damaged.len() + usize::from(self.rebuild.is_some()),
             evidence: self.evidence,
             evidence_dropped,
         }
     }
 
-    /// Begins the scrub's own time: call once.
-    pub(crate) fn start(&mut self, turn: &mut Turn) {
-        let first = turn.config.scrub_period_ms.min(FIRST_PASS_MS);
-        let delay = turn.random() % first.max(1);
-        self.wake_in(turn, delay);
-        self.count_evidence(turn);
+    /// Starts the scrub's timer. Call this once.
+    pub(crate) fn start(&mut self, ctx: &mut StepContext) {
+        let first = ctx.config.scrub_period_ms.min(FIRST_PASS_MS);
+        let delay = ctx.random() % first.max(1);
+        self.wake_in(ctx, delay);
+        self.count_evidence(ctx);
     }
 
-    /// The scrub's next turn comes after `delay_ms`.
-    fn wake_in(&mut self, turn: &mut Turn, delay_ms: u64) {
-        let at = turn.now.after(delay_ms.max(1));
+    /// Schedules the scrub's next step after `delay_ms`.
+    fn wake_in(&mut self, ctx: &mut StepContext, delay_ms: u64) {
+        let at = ctx.now.after(delay_ms.max(1));
         if let Some(before) = self.timer.replace(at) {
-            turn.clear_timer(before, Timer::Scrub);
+            ctx.clear_timer(before, Timer::Scrub);
         }
-        turn.set_timer(at, Timer::Scrub);
+        ctx.set_timer(at, Timer::Scrub);
     }
 
-    /// The scrub's turn: a repair that waits goes first. This node's own records wait until it is known which leaves stand for keys.
-    pub(crate) fn woken(&mut self, turn: &mut Turn, place: &Placement, leaves_are_known: bool) {
+    /// Handles the scrub's timer. A pending repair takes priority over the pass. This node's internal records
+    /// are repaired only once the leaves are loaded.
+    pub(crate) fn woken(&mut self, ctx: &mut StepContext, place: &Placement, leaves_are_known: bool) {
         self.timer = None;
-        self.forget_wanted(turn.now);
+        self.expire_fetches(ctx.now);
         if !place.members.is_serving {
-            let delay = self.look_ms(turn);
-            return self.wake_in(turn, delay);
+            let delay = self.poll_interval_ms(ctx);
+            return self.wake_in(ctx, delay);
         }
-        if !self.refill_due(turn, place, leaves_are_known) {
-            self.walk_on(turn, place);
+        if !self.rebuild_due(ctx, place, leaves_are_known) {
+            self.continue_pass(ctx, place);
         }
     }
 
-    /// Whether something is to follow what other rooms were asked to do.
+    /// Returns whether [`Scrub::resume`] has work to do.
     pub(crate) fn is_waiting(&self) -> bool {
         self.is_waiting
     }
 
-    /// Other rooms have done what they were asked for the refill. One that is over has set the next turn itself.
-    pub(crate) fn go_on(&mut self, turn: &mut Turn) {
+    /// Schedules the rebuild's next step, after its queued actions were carried out. A finished rebuild has
+    /// already set the timer.
+    pub(crate) fn resume(&mut self, ctx: &mut StepContext) {
         self.is_waiting = false;
-        self.await_refill(turn);
+        self.await_rebuild(ctx);
     }
 
-    /// How often it looks whether something has to be done between passes.
-    fn look_ms(&self, turn: &Turn) -> u64 {
+    /// Returns the interval at which to check for work between passes.
+    fn poll_interval_ms(&self, ctx: &StepContext) -> u64 {
         let most = if self.damaged.len() > 0 { DAMAGE_RETRY_MS } else { RETRY_MS };
-        turn.config.scrub_period_ms.clamp(1, most)
+        ctx.config.scrub_period_ms.clamp(1, most)
     }
 
-    /// The next page of the walk.
-    fn walk_on(&mut self, turn: &mut Turn, place: &Placement) {
-        if self.pass.is_none() && !self.begin_pass(turn, place) {
+    /// Reads the next page of the pass, starting a pass if one is due.
+    fn continue_pass(&mut self, ctx: &mut StepContext, place: &Placement) {
+        if self.pass.is_none() && !self.begin_pass(ctx, place) {
             return;
         }
-        self.read_page(turn);
-        // Should the page never come.
-        self.wake_in(turn, RETRY_MS);
+        self.read_page(ctx);
+        // Retry in case the page never arrives.
+        self.wake_in(ctx, RETRY_MS);
     }
 
-    /// Whether a pass has begun; else the time for it has not come, or there is nothing to go through.
-    fn begin_pass(&mut self, turn: &mut Turn, place: &Placement) -> bool {
-        let period = turn.config.scrub_period_ms.max(1);
-        let begins = self.pass_started.map_or(turn.now, |at| at.after(period));
-        if turn.now < begins {
-            let delay = (begins.0 - turn.now.0).min(self.look_ms(turn));
-            self.wake_in(turn, delay);
+    /// Starts a pass. Returns `false` if none is due yet, or there are no keyspaces.
+    fn begin_pass(&mut self, ctx: &mut StepContext, place: &Placement) -> bool {
+        let period = ctx.config.scrub_period_ms.max(1);
+        let begins = self.pass_started.map_or(ctx.now, |at| at.after(period));
+        if ctx.now < begins {
+            let delay = (begins.0 - ctx.now.0).min(self.poll_interval_ms(ctx));
+            self.wake_in(ctx, delay);
             return false;
         }
         let ids = place.keyspaces.all().map(|keyspace| keyspace.id);
         let mut keyspaces: VecDeque<KeyspaceId> = ids.collect();
-        self.pass_started = Some(turn.now);
+        self.pass_started = Some(ctx.now);
         let Some(keyspace) = keyspaces.pop_front() else {
-            self.wake_in(turn, period);
+            self.wake_in(ctx, period);
             return false;
         };
         let (cursor, to) = storage_key::objects(keyspace);
-        self.pass = Some(Tour { keyspaces, keyspace, cursor, to });
+        self.pass = Some(ScrubPass { keyspaces, keyspace, cursor, to });
         true
     }
 
-    /// The pass goes on at `next`, or with the next keyspace, or is over.
+    /// Moves the pass on to `next` or to the next keyspace, or ends it.
     fn advance_pass(&mut self, next: Option<Bytes>) {
         let Some(pass) = self.pass.as_mut() else { return };
         if let Some(next) = next {
@@ -319,8 +333,8 @@ impl Scrub {
     }
 }
 
-/// How long reading so many bytes is to last.
-fn pace_ms(turn: &Turn, bytes: usize) -> u64 {
-    let rate = turn.config.scrub_bytes_per_s.max(1);
+/// Returns how long reading this many bytes should take at the scrub's rate.
+fn pace_ms(ctx: &StepContext, bytes: usize) -> u64 {
+    let rate = ctx.config.scrub_bytes_per_s.max(1);
     (bytes as u64).saturating_mul(1_000) / rate
 }

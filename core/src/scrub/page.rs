@@ -1,7 +1,7 @@
-//! A page of this node's own records: each is held against the digest in its head.
+//! Checks a page of this node's records against the digests in their heads.
 //!
-//! In: pages of the walk. Out: what does not match, ranges that could not be read, and for each peer the keys that
-//! it is to compare. Absent: what comes of those; see `compare`, `replace`, `refill`.
+//! Corrupt records go to `replace`, and unreadable ranges to `rebuild`. The keys of intact records are sent
+//! to another primary, which compares their contents (see `compare`).
 
 use super::replace::Reason;
 use super::{RETRY_MS, Scrub, Task, pace_ms};
@@ -11,58 +11,58 @@ use crate::message::Message;
 use crate::message::scrub::{Check, KEYS_MAX, KeyContent};
 use crate::placement::Placement;
 use crate::ring::Slot;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Records of a page: some hundreds of microseconds of this node's time.
+/// The number of records in a page. Processing a page takes a few hundred microseconds.
 const PAGE_RECORDS: usize = 256;
-/// Bytes of a page: hashing them is most of that time.
+/// The size of a page. Hashing these bytes takes most of that time.
 const PAGE_BYTES: usize = 256 << 10;
 const _: () = assert!(PAGE_RECORDS <= KEYS_MAX);
 
-/// Where a page was read.
+/// The position of a page that is being read.
 pub(super) struct OwnPage {
     keyspace: KeyspaceId,
     from: Bytes,
 }
 
-/// One record, held against itself.
+/// The result of checking one record.
 struct Checked {
     key: Bytes,
     causal: Digest,
-    /// None: replicas may differ in it.
+    /// The content digest, or `None` if replicas may legitimately differ in the content.
     content: Option<Digest>,
-    sound: bool,
+    is_valid: bool,
 }
 
 impl Scrub {
-    pub(super) fn read_page(&mut self, turn: &mut Turn) {
+    pub(super) fn read_page(&mut self, ctx: &mut StepContext) {
         let Some(pass) = self.pass.as_ref() else { return };
         let (keyspace, from, to) = (pass.keyspace, pass.cursor.clone(), pass.to.clone());
         let page = PageSize::records(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(turn, Task::Page(OwnPage { keyspace, from: from.clone() }), (from, to), page);
+        self.tasks.scan(ctx, Task::Page(OwnPage { keyspace, from: from.clone() }), (from, to), page);
     }
 
-    /// A page of own records has come.
+    /// Checks a page of local records.
     pub(super) fn page_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         read: OwnPage,
         result: Result<ScanPage, StorageFailure>,
     ) {
         let pass = self.pass.as_ref();
         if pass.is_none_or(|pass| (pass.keyspace, &pass.cursor) != (read.keyspace, &read.from)) {
-            // It came after the patience with it.
+            // The page arrived after its timeout.
             return;
         }
         let Ok(page) = result else {
-            let delay = turn.config.scrub_period_ms.min(RETRY_MS);
-            return self.wake_in(turn, delay);
+            let delay = ctx.config.scrub_period_ms.min(RETRY_MS);
+            return self.wake_in(ctx, delay);
         };
         let bytes =
             page.entries.iter().map(|(key, record)| key.len() + record.head.len() + record.body.len());
@@ -84,9 +84,9 @@ impl Scrub {
                 };
                 peer_of_slot = Some((slot, peer));
                 let checked = check(key, record);
-                if !checked.as_ref().is_some_and(|checked| checked.sound) {
+                if !checked.as_ref().is_some_and(|checked| checked.is_valid) {
                     let causal = checked.map(|checked| checked.causal);
-                    self.rot_found(turn, &target, causal, peer);
+                    self.rot_found(ctx, &target, causal, peer);
                     continue;
                 }
                 if let (Some(Checked { key, causal, content: Some(content), .. }), Some(peer)) =
@@ -97,15 +97,16 @@ impl Scrub {
             }
             for (to, keys) in compare {
                 let check = Check::Compare { keyspace: read.keyspace, keys };
-                turn.send(to, Message::Scrub(turn.plan, check));
+                ctx.send(to, Message::Scrub(ctx.plan, check));
             }
         }
         self.advance_pass(page.next);
-        let delay = pace_ms(turn, bytes);
-        self.wake_in(turn, delay);
+        let delay = pace_ms(ctx, bytes);
+        self.wake_in(ctx, delay);
     }
 
-    /// Another primary of a key that can be asked, in turn from pass to pass; None if this node is no primary.
+    /// Returns another reachable primary of a key, rotating from pass to pass. Returns `None` if there is
+    /// none, or if this node is not a primary.
     fn peer_of(&self, place: &Placement, target: &Target) -> Option<NodeId> {
         let primaries = place.ring.primaries(target.token, target.n());
         primaries.contains(&place.own).then_some(())?;
@@ -115,20 +116,26 @@ impl Scrub {
         others.get(pass % others.len().max(1)).copied()
     }
 
-    /// A record is not what was written.
-    fn rot_found(&mut self, turn: &mut Turn, target: &Target, causal: Option<Digest>, peer: Option<NodeId>) {
+    /// Reports a corrupt record, and fetches a replacement from `peer`.
+    fn rot_found(
+        &mut self,
+        ctx: &mut StepContext,
+        target: &Target,
+        causal: Option<Digest>,
+        peer: Option<NodeId>,
+    ) {
         self.seen.rot_found += 1;
-        let reason = "its bytes are not those that were written".to_owned();
-        turn.corrupt_record(target.storage_key.clone(), reason);
+        let reason = "stored bytes do not match their digest".to_owned();
+        ctx.corrupt_record(target.storage_key.clone(), reason);
         if let Some(peer) = peer {
-            self.want(turn, peer, target, causal, Reason::Rot);
+            self.fetch_record(ctx, peer, target, causal, Reason::Rot);
         }
     }
 }
 
-/// None if it does not decode.
+/// Checks a record against its own digest. Returns `None` if it does not decode.
 fn check(key: Bytes, record: &crate::event::Record) -> Option<Checked> {
     let causal = codec::outline(&record.head).ok()?.digest();
     let content = codec::content_digest(&record.head).ok()?;
-    Some(Checked { key, causal, content, sound: codec::is_sound(record) })
+    Some(Checked { key, causal, content, is_valid: codec::is_sound(record) })
 }

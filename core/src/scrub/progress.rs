@@ -1,11 +1,13 @@
-//! How far the repair of a damaged range has come: who is asked next, for what, and what need not be sent.
+//! The progress of a damaged range's rebuild: which peer to ask next, for which keys, and which of them it
+//! need not send.
 //!
 //! ```text
 //!   section: slots with the same other primaries
-//!     [cursor, upto) ─▶ first peer: a page, which ends at upto ─▶ each other peer: that page, but for what is taken ─▶ cursor = upto
+//!     [cursor, upto) ─▶ first peer: a page, which ends at upto
+//!                    ─▶ each other peer: the same page, without what was received ─▶ cursor = upto
 //! ```
 //!
-//! In: what peers told. Out: the next question. Absent: messages, records and writes, see `refill`.
+//! `rebuild` sends the messages and performs the writes.
 
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::message::scrub::KEYS_MAX;
@@ -21,43 +23,44 @@ pub(super) struct Section {
     pub(super) peers: Vec<NodeId>,
 }
 
-/// A range being written anew.
-pub(super) struct Refill {
+/// The state of rebuilding one damaged range.
+pub(super) struct Rebuild {
     pub(super) keyspace: KeyspaceId,
     pub(super) from: Bytes,
     pub(super) to: Bytes,
-    /// Of the damage that may be given up; None until the disk has told.
+    /// The number of the latest damage that may be discarded, or `None` until storage has reported it.
     pub(super) seen: Option<u64>,
     pub(super) sections: Vec<Section>,
-    /// The section that is being written anew, and which of its peers is asked.
+    /// The index of the section being rebuilt. `peer` is the index of its current peer.
     pub(super) section: usize,
     pub(super) peer: usize,
-    /// What lies before it is written anew.
+    /// Everything before this key is rebuilt.
     pub(super) cursor: Bytes,
-    /// As far as all peers that were asked from there have told what they hold.
+    /// The key up to which all peers asked so far have sent what they hold after `cursor`.
     pub(super) upto: Bytes,
-    /// What came from there on, by storage key, and its causality: nobody is to send it again.
+    /// The causality digests of the records received after `cursor`, by storage key. Peers need not send
+    /// those again.
     pub(super) taken: BTreeMap<Bytes, Digest>,
-    /// Those that could not read all of it.
+    /// The peers that could not read all of the range.
     pub(super) gaps: BTreeSet<NodeId>,
     pub(super) op: Option<OpId>,
     pub(super) writes: usize,
     pub(super) failed: bool,
-    /// The range was removed from the disk, with its damage: the repair is not tried again.
+    /// Whether the range was removed from the disk together with its damage. The rebuild is then not retried.
     pub(super) is_removed: bool,
-    /// Not before, for the pace's sake.
+    /// The earliest time of the next step, because of the rate limit.
     pub(super) ready_at: Millis,
     pub(super) until: Millis,
 }
 
-impl Refill {
+impl Rebuild {
     pub(super) fn new(
         keyspace: KeyspaceId,
         (from, to): (Bytes, Bytes),
         sections: Vec<Section>,
         until: Millis,
-    ) -> Refill {
-        let mut refill = Refill {
+    ) -> Rebuild {
+        let mut rebuild = Rebuild {
             keyspace,
             cursor: from.clone(),
             upto: from.clone(),
@@ -76,21 +79,22 @@ impl Refill {
             ready_at: Millis(0),
             until,
         };
-        refill.enter_section();
-        refill
+        rebuild.enter_section();
+        rebuild
     }
 
-    /// Nothing is waited for.
+    /// Returns whether no reply or write is outstanding.
     pub(super) fn is_ready(&self) -> bool {
         self.seen.is_some() && self.op.is_none() && self.writes == 0
     }
 
-    /// Who is asked now; None: all have told all.
-    pub(super) fn asked(&self) -> Option<NodeId> {
+    /// Returns the peer to ask now, or `None` once all peers have sent everything.
+    pub(super) fn current_peer(&self) -> Option<NodeId> {
         self.sections.get(self.section)?.peers.get(self.peer).copied()
     }
 
-    /// Stands where its section begins, or, after the last one, at the start again.
+    /// Moves the cursor to the start of the current section or, after the last one, back to the start of the
+    /// range.
     fn enter_section(&mut self) {
         self.taken.clear();
         let section = self.sections.get(self.section);
@@ -98,10 +102,11 @@ impl Refill {
         self.upto = section.map_or(self.to.clone(), |section| section.to.clone());
     }
 
-    /// A peer has told what it holds up to `upto`: now the next one, or all of them go on from there.
-    pub(super) fn peer_told(&mut self) {
+    /// Advances after a peer has sent what it holds up to `upto`: to the next peer, or to the next page with
+    /// the first peer.
+    pub(super) fn on_peer_replied(&mut self) {
         self.peer += 1;
-        if self.upto > self.cursor && self.asked().is_some() {
+        if self.upto > self.cursor && self.current_peer().is_some() {
             return;
         }
         self.peer = 0;
@@ -116,8 +121,8 @@ impl Refill {
         }
     }
 
-    /// What the next peer is asked: a range, and what it need not send of it.
-    pub(super) fn question(&mut self) -> (Bytes, Bytes, Vec<(Bytes, Digest)>) {
+    /// Returns the next request: a range, and the records in it that the peer need not send.
+    pub(super) fn next_request(&mut self) -> (Bytes, Bytes, Vec<(Bytes, Digest)>) {
         let mut taken = self.taken.range(self.cursor.clone()..self.upto.clone());
         let known = taken.by_ref().take(KEYS_MAX).map(|(key, digest)| (key.clone(), *digest)).collect();
         if let Some((next, _)) = taken.next() {

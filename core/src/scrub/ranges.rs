@@ -1,24 +1,22 @@
-//! Damaged ranges that wait for their repair, and how far it has come.
-//!
-//! In: ranges as they are found, repairs that had to stop. Out: which is due. Absent: the repair itself, see `refill`; how far one has come, see `progress`.
+//! The queue of damaged ranges that wait to be rebuilt, each with the progress of an interrupted rebuild.
 
-use super::progress::Refill;
+use super::progress::Rebuild;
 use crate::id::Millis;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Ranges remembered; those beyond are found again.
+/// The maximum number of queued ranges. Further ones are found again later.
 const RANGES_MAX: usize = 1024;
 
-/// Damaged ranges, apart from one another.
+/// A set of damaged ranges, none of which contains another.
 #[derive(Default)]
 pub(super) struct Ranges(BTreeMap<(Bytes, Bytes), Waiting>);
 
 struct Waiting {
-    /// It is not tried before.
+    /// The rebuild is not tried before this time.
     at: Millis,
-    /// A repair that had to stop, to go on where it was.
-    begun: Option<Refill>,
+    /// An interrupted rebuild, to be resumed where it stopped.
+    begun: Option<Rebuild>,
 }
 
 impl Ranges {
@@ -26,13 +24,13 @@ impl Ranges {
         self.0.len()
     }
 
-    /// Whether a range lies within one of them.
+    /// Returns whether `range` lies within one of the ranges.
     pub(super) fn covers(&self, range: &(Bytes, Bytes)) -> bool {
         self.0.keys().any(|(from, to)| *from <= range.0 && range.1 <= *to)
     }
 
-    /// Whether it was not known.
-    pub(super) fn add(&mut self, range: (Bytes, Bytes), at: Millis, begun: Option<Refill>) -> bool {
+    /// Adds a range. Returns `false` if it is already covered or empty, or if the set is full.
+    pub(super) fn add(&mut self, range: (Bytes, Bytes), at: Millis, begun: Option<Rebuild>) -> bool {
         if self.covers(&range) || self.0.len() >= RANGES_MAX || range.0 >= range.1 {
             return false;
         }
@@ -41,18 +39,19 @@ impl Ranges {
         true
     }
 
-    /// What lies within a range is repaired with it. Asked for once more, a peer that was damaged meanwhile could not give it,
-    /// and keys were called lost that are on this disk.
+    /// Removes the ranges that lie within `range`, since they are rebuilt with it. Fetching them again from a
+    /// peer that has been damaged in the meantime would report keys as lost that are on this disk.
     pub(super) fn forget(&mut self, range: &(Bytes, Bytes)) {
         self.0.retain(|(from, to), _| !(range.0 <= *from && *to <= range.1));
     }
 
-    /// Takes out the one that has been due longest, of those whose first key is able to be repaired now.
+    /// Removes and returns the range that has been due longest, among those whose first key `is_able`
+    /// accepts.
     pub(super) fn take_due(
         &mut self,
         now: Millis,
         is_able: impl Fn(&Bytes) -> bool,
-    ) -> Option<((Bytes, Bytes), Option<Refill>)> {
+    ) -> Option<((Bytes, Bytes), Option<Rebuild>)> {
         let due = self.0.iter().filter(|((from, _), waiting)| waiting.at <= now && is_able(from));
         let range = due.min_by_key(|(_, waiting)| waiting.at).map(|(range, _)| range.clone())?;
         self.0.remove(&range).map(|waiting| (range, waiting.begun))

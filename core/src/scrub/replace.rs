@@ -1,24 +1,24 @@
-//! One record is fetched from a peer and takes the place of one's own, if causality is still equal.
+//! Replaces a corrupt or diverged record with a peer's copy, provided that their causality is still equal.
 //!
-//! In: keys that rotted or lost, peers' pages. Out: questions, evidence, replacements. Serves such questions, too.
-//! Absent: whole ranges (`refill`) and which content wins (`compare`).
+//! The replaced record is kept as evidence. This module also serves the fetch requests of peers, including
+//! those for a `rebuild`.
 
 use super::evidence::Evidence;
-use super::{Ask, SERVED_MAX, Scrub, Task};
+use super::{Action, SERVED_MAX, Scrub, Task};
 use crate::event::{Effect, Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, Millis, NodeId, OpId};
 use crate::message::Message;
 use crate::message::scrub::{Check, Found};
 use crate::placement::Placement;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, KeyState, codec};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Fetches under way; what is beyond is found by the next pass.
-const WANTED_MAX: usize = 64;
+/// The maximum number of fetches in flight. The next pass finds any further records again.
+const FETCHES_MAX: usize = 64;
 const PAGE_RECORDS: usize = 256;
 const PAGE_BYTES: usize = 512 << 10;
 
@@ -27,22 +27,22 @@ const PAGE_BYTES: usize = 512 << 10;
 pub(super) enum Reason {
     /// Its bytes do not match its own digest.
     Rot,
-    /// Another content won.
+    /// A different content won the comparison.
     Lost { mine: Digest, winner: Digest },
 }
 
-/// A record that was asked for, or has come and waits for one's own to be read.
+/// A record that was requested from a peer, or has arrived and waits for the local record to be read.
 pub(super) struct Fetching {
     peer: NodeId,
     target: Target,
-    /// None: one's own does not decode.
+    /// The local record's causality digest, or `None` if it does not decode.
     causal: Option<Digest>,
     reason: Reason,
     until: Millis,
-    came: Option<(KeyState, Record)>,
+    received: Option<(KeyState, Record)>,
 }
 
-/// A peer's state that may take the place of one's own, and why.
+/// The context of a pending replacement: the local record, and why it is replaced.
 pub(crate) struct Replacement {
     peer: NodeId,
     pub(crate) target: Target,
@@ -56,77 +56,84 @@ pub(super) struct Serving {
     peer: NodeId,
     op: OpId,
     keyspace: KeyspaceId,
-    /// By storage key: what the peer has already, if its causality is this.
+    /// The records that the peer already has, as causality digests by storage key.
     known: BTreeMap<Bytes, Digest>,
 }
 
 impl Scrub {
-    /// Asks a peer for its record of a key.
-    pub(super) fn want(
+    /// Requests a peer's record of a key.
+    pub(super) fn fetch_record(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         peer: NodeId,
         target: &Target,
         causal: Option<Digest>,
         reason: Reason,
     ) {
-        let wanted = &self.wanted;
+        let wanted = &self.fetches;
         let is_known = wanted.values().any(|wanted| wanted.target.storage_key == target.storage_key);
-        if is_known || wanted.len() >= WANTED_MAX {
+        if is_known || wanted.len() >= FETCHES_MAX {
             return;
         }
-        let op = turn.op();
-        let until = turn.now.after(4 * turn.config.timeout_ms);
-        let wanted = Fetching { peer, target: target.clone(), causal, reason, until, came: None };
-        self.wanted.insert(op, wanted);
+        let op = ctx.op();
+        let until = ctx.now.after(4 * ctx.config.timeout_ms);
+        let wanted = Fetching { peer, target: target.clone(), causal, reason, until, received: None };
+        self.fetches.insert(op, wanted);
         let range = (target.storage_key.clone(), storage_key::after(&target.storage_key));
-        fetch_range(turn, peer, op, target.entry.id, range, Vec::new());
+        fetch_range(ctx, peer, op, target.entry.id, range, Vec::new());
     }
 
-    /// Ends the patience with records that did not come.
-    pub(super) fn forget_wanted(&mut self, now: Millis) {
-        self.wanted.retain(|_, wanted| wanted.until > now);
+    /// Drops the fetches that have timed out.
+    pub(super) fn expire_fetches(&mut self, now: Millis) {
+        self.fetches.retain(|_, wanted| wanted.until > now);
     }
 
-    /// A message of the scrub.
-    pub(crate) fn message(&mut self, turn: &mut Turn, place: &Placement, from: NodeId, check: Check) {
+    /// Handles a scrub message from a peer.
+    pub(crate) fn message(&mut self, ctx: &mut StepContext, place: &Placement, from: NodeId, check: Check) {
         match check {
-            Check::Compare { keyspace, keys } => self.compare_asked(turn, place, from, keyspace, keys),
-            Check::Differs { keyspace, keys } => self.differs(turn, place, from, keyspace, keys),
+            Check::Compare { keyspace, keys } => self.on_compare_request(ctx, place, from, keyspace, keys),
+            Check::Differs { keyspace, keys } => self.differs(ctx, place, from, keyspace, keys),
             Check::Fetch { op, keyspace, from: first, to, known } => {
                 let known = known.into_iter().collect();
-                self.fetch_asked(turn, place, Serving { peer: from, op, keyspace, known }, first, to)
+                self.on_fetch_request(ctx, place, Serving { peer: from, op, keyspace, known }, first, to)
             }
             Check::Fetched { op, records, next, found } => {
-                if self.wanted.contains_key(&op) {
-                    self.wanted_came(turn, from, op, records);
+                if self.fetches.contains_key(&op) {
+                    self.on_record_fetched(ctx, from, op, records);
                 } else {
-                    self.refill_came(turn, place, from, op, records, next, found);
+                    self.on_rebuild_page(ctx, place, from, op, records, next, found);
                 }
             }
         }
     }
 
-    /// A peer wants to know what is here in a range of one keyspace.
-    fn fetch_asked(&mut self, turn: &mut Turn, place: &Placement, serving: Serving, from: Bytes, to: Bytes) {
+    /// Handles a peer's request for the records in a range of one keyspace.
+    fn on_fetch_request(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        serving: Serving,
+        from: Bytes,
+        to: Bytes,
+    ) {
         let (first, end) = storage_key::objects(serving.keyspace);
         let (from, to) = (from.max(first), to.min(end));
         let is_known = place.keyspaces.by_id(serving.keyspace).is_some();
         if !is_known || from >= to || self.serving >= SERVED_MAX {
             let nothing =
                 Check::Fetched { op: serving.op, records: Vec::new(), next: None, found: Found::Unable };
-            turn.send(serving.peer, Message::Scrub(turn.plan, nothing));
+            ctx.send(serving.peer, Message::Scrub(ctx.plan, nothing));
             return;
         }
         self.serving += 1;
         let page = PageSize::records(PAGE_RECORDS, PAGE_BYTES);
-        self.tasks.scan(turn, Task::Fetch(serving), (from, to), page);
+        self.tasks.scan(ctx, Task::Fetch(serving), (from, to), page);
     }
 
-    /// The page that a peer wants has been read.
+    /// Replies to a peer's fetch with the page that was read.
     pub(super) fn fetch_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         serving: Serving,
         result: Result<ScanPage, StorageFailure>,
@@ -143,9 +150,9 @@ impl Scrub {
             if serving.known.get(key).is_some_and(is_known) {
                 return false;
             }
-            let sound = codec::is_sound(record);
-            whole &= sound;
-            sound
+            let is_valid = codec::is_sound(record);
+            whole &= is_valid;
+            is_valid
         });
         let found = match (is_able, whole) {
             (true, true) => Found::Whole,
@@ -154,15 +161,21 @@ impl Scrub {
         };
         let bytes = records.iter().map(|(key, record)| key.len() + record.head.len() + record.body.len());
         let (keys, bytes) = (records.len() as u64, bytes.sum::<usize>() as u64);
-        self.asks.push(Ask::Sent { peer: serving.peer, keyspace: serving.keyspace, keys, bytes });
+        self.actions.push(Action::Sent { peer: serving.peer, keyspace: serving.keyspace, keys, bytes });
         let check = Check::Fetched { op: serving.op, records, next: page.next, found };
-        turn.send(serving.peer, Message::Scrub(turn.plan, check));
+        ctx.send(serving.peer, Message::Scrub(ctx.plan, check));
     }
 
-    /// A peer's record of a key that was asked for.
-    fn wanted_came(&mut self, turn: &mut Turn, from: NodeId, op: OpId, records: Vec<(Bytes, Record)>) {
-        let Some(wanted) = self.wanted.get_mut(&op) else { return };
-        if wanted.peer != from || wanted.came.is_some() {
+    /// Handles a peer's reply to the fetch of a single record.
+    fn on_record_fetched(
+        &mut self,
+        ctx: &mut StepContext,
+        from: NodeId,
+        op: OpId,
+        records: Vec<(Bytes, Record)>,
+    ) {
+        let Some(wanted) = self.fetches.get_mut(&op) else { return };
+        if wanted.peer != from || wanted.received.is_some() {
             return;
         }
         let key = wanted.target.storage_key.clone();
@@ -178,31 +191,37 @@ impl Scrub {
             };
             (state.kind() == kind && causal_fits && content_fits).then_some((state, record))
         });
-        // Otherwise it is another by now: the next pass sees what is to be done.
+        // An unusable record has changed in the meantime. The next pass checks the key again.
         match usable {
-            Some(came) => wanted.came = Some(came),
+            Some(received) => wanted.received = Some(received),
             None => {
-                self.wanted.remove(&op);
+                self.fetches.remove(&op);
                 return;
             }
         }
-        let ticket = self.tasks.ticket(turn, Task::Own(op));
-        turn.effects.push(Effect::Read { ticket, key });
+        let ticket = self.tasks.ticket(ctx, Task::Own(op));
+        ctx.effects.push(Effect::Read { ticket, key });
     }
 
-    /// One's own record, which the peer's is to replace.
+    /// Continues a replacement once the local record is read.
     pub(super) fn own_read(&mut self, op: OpId, result: Result<Option<Record>, StorageFailure>) {
-        let Some(Fetching { peer, target, causal, reason, came, .. }) = self.wanted.remove(&op) else {
+        let Some(Fetching { peer, target, causal, reason, received, .. }) = self.fetches.remove(&op) else {
             return;
         };
-        if let (Some((state, record)), Ok(Some(own))) = (came, result) {
+        if let (Some((state, record)), Ok(Some(own))) = (received, result) {
             let replacement = Box::new(Replacement { peer, target, causal, reason, own });
-            self.asks.push(Ask::Sift { replacement, state, record });
+            self.actions.push(Action::Filter { replacement, state, record });
         }
     }
 
-    /// What is left of a peer's state takes the place of one's own, if causality is still equal.
-    pub(crate) fn replace(&mut self, turn: &mut Turn, by: Replacement, state: KeyState, record: Record) {
+    /// Replaces the local record with the peer's filtered state, if their causality is still equal.
+    pub(crate) fn replace(
+        &mut self,
+        ctx: &mut StepContext,
+        by: Replacement,
+        state: KeyState,
+        record: Record,
+    ) {
         let Replacement { peer, target, causal, reason, own } = by;
         let own_state = codec::state(&own);
         let is_equal = own_state.as_ref().is_ok_and(|own| own.digest() == state.digest());
@@ -214,22 +233,22 @@ impl Scrub {
             Reason::Lost { mine, winner } => (Some(mine), Some(winner)),
             Reason::Rot => (None, codec::content_digest(&record.head).ok().flatten()),
         };
-        let evidence = Evidence { at: turn.now, peer, mine, winner, own, taken: record.clone() };
-        self.keep_evidence(turn, &target.storage_key, evidence.record());
+        let evidence = Evidence { at: ctx.now, peer, mine, winner, own, taken: record.clone() };
+        self.keep_evidence(ctx, &target.storage_key, evidence.record());
         self.seen.repaired += 1;
-        self.asks.push(Ask::Replace { target, state, record, is_equal });
+        self.actions.push(Action::Replace { target, state, record, is_equal });
     }
 }
 
-/// Asks a peer for what it holds in a range, but for what is known.
+/// Requests a peer's records in a range, except those in `known`.
 pub(super) fn fetch_range(
-    turn: &mut Turn,
+    ctx: &mut StepContext,
     peer: NodeId,
     op: OpId,
     keyspace: KeyspaceId,
     (from, to): (Bytes, Bytes),
     known: Vec<(Bytes, Digest)>,
 ) {
-    let message = Message::Scrub(turn.plan, Check::Fetch { op, keyspace, from, to, known });
-    turn.send(peer, message);
+    let message = Message::Scrub(ctx.plan, Check::Fetch { op, keyspace, from, to, known });
+    ctx.send(peer, message);
 }

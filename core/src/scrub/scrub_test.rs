@@ -1,4 +1,4 @@
-//! The scrub, told as short stories of three nodes and their disks.
+//! Scenario tests of the scrub with three nodes and their disks.
 
 use super::{Evidence, Loss};
 use crate::catalog::{Policy, Settings};
@@ -6,9 +6,9 @@ use crate::event::{Event, Notice, Record};
 use crate::id::NodeId;
 use crate::request::{Basis, Level};
 use crate::ring::token;
+use crate::scenario::{Cluster, JOIN, named, values};
 use crate::storage_key;
-use crate::story::{Cluster, JOIN, named, values};
-use crate::version::{Content, Fragment, Fragments, KeyState, Register, Siblings, Standing, codec};
+use crate::version::{Content, Fragment, Fragments, KeyState, Register, Siblings, ValidationStatus, codec};
 use bytes::Bytes;
 
 const KEY: &[u8] = b"key";
@@ -16,7 +16,7 @@ const KEY: &[u8] = b"key";
 fn cluster(policy: Policy) -> (Cluster, Bytes) {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
-        node.desk.config.scrub_period_ms = 1_000;
+        node.node_services.config.scrub_period_ms = 1_000;
     }
     cluster.keyspace("k", policy);
     cluster.wrote(0, Level::All, "the value", Basis::Blind);
@@ -24,13 +24,13 @@ fn cluster(policy: Policy) -> (Cluster, Bytes) {
     (cluster, storage_key::object(keyspace, KEY))
 }
 
-/// Some passes of everybody's.
+/// Lets every node run a few scrub passes.
 fn scrub(cluster: &mut Cluster) {
-    cluster.pass(60_000);
-    (0..30).for_each(|_| cluster.pass(400));
+    cluster.advance(60_000);
+    (0..30).for_each(|_| cluster.advance(400));
 }
 
-/// The same causality with another value.
+/// Returns a record with the same causality and a different value.
 fn with_value(record: &Record, value: &'static str) -> Record {
     let other = Bytes::from_static(value.as_bytes());
     codec::record(&match codec::state(record).unwrap() {
@@ -46,7 +46,7 @@ fn with_value(record: &Record, value: &'static str) -> Record {
         }
         KeyState::Lattice(fragments) => {
             let claim = fragments.iter().next().unwrap().claim.clone();
-            let one = vec![Fragment::new(claim, other, Standing::valid(1))];
+            let one = vec![Fragment::new(claim, other, ValidationStatus::valid(1))];
             let (epoch, removed, stamp) = (fragments.epoch, fragments.removed.clone(), fragments.stamp);
             KeyState::Lattice(Fragments::from_parts(epoch, removed, stamp, one).unwrap())
         }
@@ -82,16 +82,16 @@ fn equal_replicas_are_read_pass_after_pass_and_nothing_is_found() {
 fn a_value_that_rotted_is_taken_from_a_replica_and_kept_as_evidence() {
     for policy in policies() {
         let (mut cluster, key) = cluster(policy);
-        let sound = cluster.disks[0][&key].clone();
-        let mut rotten = sound.clone();
+        let is_valid = cluster.disks[0][&key].clone();
+        let mut rotten = is_valid.clone();
         rotten.body = Bytes::from_static(b"the walue");
         cluster.disks[1].insert(key.clone(), rotten.clone());
         scrub(&mut cluster);
-        assert_eq!(cluster.disks[1][&key], sound);
+        assert_eq!(cluster.disks[1][&key], is_valid);
         let view = cluster.nodes[1].scrub();
         assert_eq!((view.rot_found, view.repaired, view.evidence), (1, 1, 1), "{view:?}");
         let evidence = Evidence::decode(&cluster.disks[1][&storage_key::evidence(&key)]).unwrap();
-        assert_eq!((evidence.own, evidence.taken, evidence.mine), (rotten, sound, None));
+        assert_eq!((evidence.own, evidence.taken, evidence.mine), (rotten, is_valid, None));
         assert_eq!(divergences(&cluster), []);
         assert!(cluster.notices.iter().any(|notice| matches!(notice, Notice::CorruptRecord { .. })));
     }
@@ -123,9 +123,9 @@ fn of_two_contents_under_one_causality_the_larger_digest_wins_everywhere_and_the
             }
             let repaired: u64 = cluster.nodes.iter().map(|node| node.scrub().repaired).sum();
             assert_eq!(repaired, if loser == &other { 1 } else { 2 });
-            let told = divergences(&cluster);
-            assert!(!told.is_empty());
-            for notice in told {
+            let reported = divergences(&cluster);
+            assert!(!reported.is_empty());
+            for notice in reported {
                 let Notice::Divergence { keyspace, key, mine, theirs, suspect, .. } = notice else {
                     continue;
                 };
@@ -141,16 +141,16 @@ fn what_replicas_may_store_differently_is_not_held_against_them() {
     let (cluster, key) = cluster(Policy::Lattice(named("join")));
     let record = &cluster.disks[0][&key];
     let KeyState::Lattice(fragments) = codec::state(record).unwrap() else { panic!("a lattice") };
-    let mut apart: Vec<Fragment> = fragments.iter().cloned().collect();
+    let mut unmerged: Vec<Fragment> = fragments.iter().cloned().collect();
     let (epoch, removed, stamp) = (fragments.epoch, fragments.removed.clone(), fragments.stamp);
     let dot = crate::id::Dot { actor: crate::id::ActorId(9), counter: 1 };
     let claim = crate::version::DotSet::single(dot, 0);
-    apart.push(Fragment::new(claim, Bytes::from_static(b"x"), Standing::valid(1)));
-    apart.sort_by(|a, b| a.claim.cmp(&b.claim));
-    let apart =
-        codec::record(&KeyState::Lattice(Fragments::from_parts(epoch, removed, stamp, apart).unwrap()));
-    assert_eq!(codec::content_digest(&apart.head), Ok(None));
-    assert!(codec::is_sound(&apart));
+    unmerged.push(Fragment::new(claim, Bytes::from_static(b"x"), ValidationStatus::valid(1)));
+    unmerged.sort_by(|a, b| a.claim.cmp(&b.claim));
+    let unmerged =
+        codec::record(&KeyState::Lattice(Fragments::from_parts(epoch, removed, stamp, unmerged).unwrap()));
+    assert_eq!(codec::content_digest(&unmerged.head), Ok(None));
+    assert!(codec::is_sound(&unmerged));
     let KeyState::Causal(siblings) = ({
         let (cluster, key) = self::cluster(Policy::Siblings);
         codec::state(&cluster.disks[0][&key]).unwrap()
@@ -163,7 +163,7 @@ fn what_replicas_may_store_differently_is_not_held_against_them() {
     assert_eq!(codec::content_digest(&codec::record(&expiring).head), Ok(None));
 }
 
-/// All that one node's disk has of the keyspace is lost.
+/// Makes one node lose all its data of the keyspace, and returns the damaged range.
 fn lose_disk_range(cluster: &mut Cluster, at: usize, key: &Bytes) -> (Bytes, Bytes) {
     let (from, to) = storage_key::objects(storage_key::keyspace_of(key));
     cluster.disks[at].retain(|key, _| !(from <= *key && *key < to));
@@ -175,34 +175,34 @@ fn lose_disk_range(cluster: &mut Cluster, at: usize, key: &Bytes) -> (Bytes, Byt
 fn a_range_that_the_disk_cannot_read_is_written_anew_from_all_primaries_and_given_up() {
     for policy in policies() {
         let (mut cluster, key) = cluster(policy);
-        let sound = cluster.disks[0][&key].clone();
+        let is_valid = cluster.disks[0][&key].clone();
         let range = lose_disk_range(&mut cluster, 1, &key);
-        // One of the others is away: without it nothing is certain.
+        // The rebuild must wait while another primary is unreachable.
         cluster.isolate(2);
         let peer = NodeId::from_name("n2");
         cluster.queue.push_back((1, Event::Link { peer, up: false }));
         cluster.queue.push_back((1, Event::Damaged { ranges: vec![range] }));
         cluster.run();
-        (0..10).for_each(|_| cluster.pass(1_000));
+        (0..10).for_each(|_| cluster.advance(1_000));
         assert_eq!((cluster.damage[1].len(), cluster.nodes[1].scrub().damaged), (1, 1));
         assert!(cluster.nodes[1].scrub().rot_found >= 1);
-        cluster.cut.clear();
+        cluster.blocked_links.clear();
         cluster.queue.push_back((1, Event::Link { peer, up: true }));
         scrub(&mut cluster);
         assert_eq!((cluster.damage[1].len(), cluster.nodes[1].scrub().damaged), (0, 0));
-        assert_eq!(cluster.disks[1][&key], sound);
+        assert_eq!(cluster.disks[1][&key], is_valid);
         assert!(cluster.nodes[1].scrub().repaired >= 1);
         assert_eq!(values(&cluster.get(1, Level::One)), ["the value"]);
     }
 }
 
-/// The scrub has its usual period, and rests. Then the second node cannot read any of five keyspaces.
+/// Lets the scrub go idle with its default period, then damages five keyspaces on the second node.
 fn five_keyspaces_rot(mut cluster: Cluster) -> Cluster {
     for name in ["k", "l", "m", "n", "o"] {
         cluster.keyspace(name, Policy::Siblings);
     }
     cluster.wrote(0, Level::All, "the value", Basis::Blind);
-    cluster.live(70_000);
+    cluster.run_for(70_000);
     let keyspaces = cluster.nodes[1].catalog().keyspaces.values();
     let ranges: Vec<_> = keyspaces.map(|entry| storage_key::objects(entry.id)).collect();
     cluster.damage[1] = ranges.clone();
@@ -213,7 +213,7 @@ fn five_keyspaces_rot(mut cluster: Cluster) -> Cluster {
 #[test]
 fn damaged_keyspaces_are_repaired_one_after_the_other_without_a_rest() {
     let mut cluster = five_keyspaces_rot(Cluster::new(3));
-    cluster.live(3_000);
+    cluster.run_for(3_000);
     assert_eq!(cluster.damage[1], []);
 }
 
@@ -222,11 +222,11 @@ fn a_repair_begins_soon_after_a_primary_is_back() {
     let mut cluster = five_keyspaces_rot(Cluster::new(3));
     cluster.isolate(2);
     cluster.link(1, 2, false);
-    cluster.live(2_000);
+    cluster.run_for(2_000);
     assert_eq!(cluster.damage[1].len(), 5);
-    cluster.cut.clear();
+    cluster.blocked_links.clear();
     cluster.link(1, 2, true);
-    cluster.live(15_000);
+    cluster.run_for(15_000);
     assert_eq!(cluster.damage[1], []);
 }
 
@@ -235,7 +235,7 @@ fn a_range_that_nobody_else_holds_does_not_hold_up_the_others() {
     let mut cluster = Cluster::new(3);
     cluster.keyspace_with("alone", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
     let mut cluster = five_keyspaces_rot(cluster);
-    cluster.live(10_000);
+    cluster.run_for(10_000);
     let alone = cluster.nodes[1].catalog().keyspaces["alone"].id;
     assert_eq!(cluster.damage[1], [storage_key::objects(alone)]);
 }
@@ -250,7 +250,7 @@ fn a_range_that_lies_within_another_is_repaired_with_it() {
     for range in [within.clone(), (from.clone(), to), (from, key.clone()), within] {
         cluster.queue.push_back((1, Event::Damaged { ranges: vec![range] }));
         cluster.run();
-        (0..3).for_each(|_| cluster.pass(1_000));
+        (0..3).for_each(|_| cluster.advance(1_000));
     }
     assert_eq!(cluster.nodes[1].scrub().damaged, 1);
     cluster.queue.push_back((1, Event::Link { peer, up: true }));
@@ -293,20 +293,20 @@ fn damaged_leaves_turn_stale_and_their_range_is_given_up() {
     cluster.damage[0].push(range.clone());
     cluster.queue.push_back((0, Event::Damaged { ranges: vec![range] }));
     cluster.run();
-    (0..5).for_each(|_| cluster.pass(1_000));
+    (0..5).for_each(|_| cluster.advance(1_000));
     assert_eq!(cluster.damage[0], []);
     let record = crate::leaf::LeafRecord::decode(&cluster.disks[0][&leaf]).unwrap();
     assert!(record.stale || cluster.nodes[0].leaf(keyspace, slot).is_some());
 }
 
-/// The first node's own records cannot be read, and it is told; then they are repaired.
+/// Damages the first node's internal records, reports the damage, and waits for the repair.
 fn own_records_are_lost(cluster: &mut Cluster) {
-    let range = storage_key::own_all();
+    let range = storage_key::system_all();
     cluster.disks[0].retain(|key, _| !(range.0 <= *key && *key < range.1));
     cluster.damage[0].push(range.clone());
     cluster.queue.push_back((0, Event::Damaged { ranges: vec![range] }));
     cluster.run();
-    (0..5).for_each(|_| cluster.pass(1_000));
+    (0..5).for_each(|_| cluster.advance(1_000));
     assert_eq!(cluster.damage[0], []);
 }
 
@@ -332,20 +332,20 @@ fn a_key_that_damage_hid_with_its_leaf_reaches_the_replicas_that_lack_it() {
     cluster.damage[0] = ranges.clone();
     (0..3).for_each(|node| cluster.boot(node));
     cluster.queue.push_back((0, Event::Damaged { ranges }));
-    cluster.live(120_000);
+    cluster.run_for(120_000);
     assert_eq!(cluster.damage[0], []);
     assert!(cluster.disks.iter().all(|disk| disk.contains_key(&key)));
 }
 
 #[test]
-fn a_late_word_of_damage_that_was_repaired_loses_nothing_to_a_peer_that_is_damaged_by_then() {
+fn a_late_report_of_repaired_damage_loses_nothing_to_a_peer_that_is_damaged_by_then() {
     let (mut cluster, key) = cluster(Policy::Siblings);
     let ranges = vec![(key.clone(), storage_key::after(&key))];
     cluster.disks[0].remove(&key);
     for damaged in [0, 1] {
         cluster.damage[damaged] = ranges.clone();
         cluster.queue.push_back((0, Event::Damaged { ranges: ranges.clone() }));
-        cluster.live(5_000);
+        cluster.run_for(5_000);
     }
     assert_eq!((cluster.nodes[0].scrub().repaired, cluster.nodes[0].scrub().lost), (2, 0));
 }
@@ -356,17 +356,18 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
         let (mut cluster, key) = cluster(policy);
         let keyspace = storage_key::keyspace_of(&key);
         let (from, to) = storage_key::objects(keyspace);
-        let sound = cluster.disks[0][&key].clone();
+        let is_valid = cluster.disks[0][&key].clone();
         let named = |node: &crate::Node| node.membership.identity().now().named;
         let actors: Vec<_> =
             cluster.nodes.iter().map(|node| (node.membership.actor(), named(node))).collect();
-        // Of five keys the first is nowhere but in the range that both lost, the others in some sound place.
+        // Of five keys, the first exists only in the range that both nodes lost. The others are intact
+        // somewhere.
         let names: Vec<Bytes> = (0..5).map(|n| storage_key::object(keyspace, &[b'a' + n])).collect();
         let (lost, first, second) = ((names[0].clone(), storage_key::after(&names[0])), &names[1], &names[2]);
         let holders: [(&Bytes, &[usize]); 4] =
             [(first, &[0]), (second, &[1]), (&names[3], &[2]), (&names[4], &[0, 1, 2])];
         for (name, nodes) in holders {
-            nodes.iter().for_each(|node| drop(cluster.disks[*node].insert(name.clone(), sound.clone())));
+            nodes.iter().for_each(|node| drop(cluster.disks[*node].insert(name.clone(), is_valid.clone())));
         }
         let single = |key: &Bytes| (key.clone(), storage_key::after(key));
         for (node, other) in [(0, second), (1, first)] {
@@ -380,13 +381,13 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
         assert_eq!((&cluster.damage[0], &cluster.damage[1]), (&vec![], &vec![]));
         for node in [0, 1] {
             for name in [&key, first, second] {
-                assert_eq!(cluster.disks[node].get(name), Some(&sound), "node {node}");
+                assert_eq!(cluster.disks[node].get(name), Some(&is_valid), "node {node}");
             }
-            // Whose actor no context names has lost no dots of it.
+            // A node whose actor no context names has lost none of its dots, and keeps the actor.
             let (before, was_named) = actors[node];
             assert_eq!(cluster.nodes[node].membership.actor() != before, was_named);
         }
-        let told: Vec<_> = cluster
+        let reported: Vec<_> = cluster
             .notices
             .iter()
             .filter_map(|notice| match notice {
@@ -396,12 +397,12 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
                 _ => None,
             })
             .collect();
-        assert!(told.iter().any(|(name, ..)| *name == "k"));
-        assert!(told.iter().any(|(_, from, to, _)| **from <= lost.0 && lost.1 <= **to));
-        // Where the other had lost nothing, nothing is said to be lost.
-        assert!(told.iter().all(|(_, from, ..)| *from != first && *from != second));
+        assert!(reported.iter().any(|(name, ..)| *name == "k"));
+        assert!(reported.iter().any(|(_, from, to, _)| **from <= lost.0 && lost.1 <= **to));
+        // A range that the other node can read is not reported as lost.
+        assert!(reported.iter().all(|(_, from, ..)| *from != first && *from != second));
         let views: u64 = cluster.nodes.iter().map(|node| node.scrub().lost).sum();
-        assert_eq!(views, told.len() as u64);
+        assert_eq!(views, reported.len() as u64);
         let kept = (0..2).filter_map(|node| cluster.disks[node].get(&storage_key::evidence(&lost.0)));
         let kept: Vec<Loss> = kept.map(|record| Loss::decode(record).unwrap()).collect();
         assert!(!kept.is_empty() && kept.iter().all(|loss| (&loss.from, &loss.to) == (&lost.0, &lost.1)));
@@ -414,8 +415,8 @@ fn two_that_lost_the_same_range_take_in_what_anybody_can_read_and_say_what_may_b
 fn who_a_node_is_and_what_it_knows_is_written_anew_from_memory() {
     let (mut cluster, _) = cluster(Policy::Siblings);
     let [one, other] = [1, 2].map(|node| storage_key::member(cluster.id(node)));
-    let keys = [storage_key::identity(), storage_key::document(), storage_key::stamp_bound(), one, other];
-    cluster.pass(20_000);
+    let keys = [storage_key::identity(), storage_key::metadata(), storage_key::stamp_bound(), one, other];
+    cluster.advance(20_000);
     let before: Vec<_> = keys.iter().map(|key| cluster.disks[0].get(key).cloned()).collect();
     assert!(before.iter().all(Option::is_some));
     own_records_are_lost(&mut cluster);
@@ -430,7 +431,7 @@ fn who_a_node_is_and_what_it_knows_is_written_anew_from_memory() {
 #[test]
 fn a_range_over_everything_is_given_up_as_a_whole() {
     let (mut cluster, key) = cluster(Policy::Siblings);
-    let sound = cluster.disks[0][&key].clone();
+    let is_valid = cluster.disks[0][&key].clone();
     let range = (Bytes::new(), storage_key::end());
     cluster.disks[1].clear();
     cluster.damage[1].push(range.clone());
@@ -438,5 +439,5 @@ fn a_range_over_everything_is_given_up_as_a_whole() {
     cluster.run();
     scrub(&mut cluster);
     assert_eq!((cluster.damage[1].len(), cluster.nodes[1].scrub().damaged), (0, 0));
-    assert_eq!(cluster.disks[1].get(&key), Some(&sound));
+    assert_eq!(cluster.disks[1].get(&key), Some(&is_valid));
 }

@@ -1,13 +1,14 @@
-//! A dropped keyspace that can be restored does not hold up a change of members, and its keys move with the others.
+//! Tests that a dropped but restorable keyspace does not block a membership change, and that its keys move
+//! with the others.
 
 use super::transfer_test::{KEYS, commit, filled, name, reads_all, stored, until};
 use crate::admin::{AdminReply, AdminRequest};
 use crate::layout::{Edit, Phase};
 use crate::request::{Basis, Level};
-use crate::story::{Cluster, values};
+use crate::scenario::{Cluster, values};
 
 fn succeed(cluster: &mut Cluster, request: AdminRequest) {
-    let reply = cluster.operate(0, request);
+    let reply = cluster.admin_request(0, request);
     assert!(!matches!(reply, AdminReply::Failed(_)), "{reply:?}");
 }
 
@@ -28,7 +29,7 @@ fn a_dead_node_is_replaced_and_the_dropped_keyspace_is_restored_with_all_its_cop
     cluster.wrote(0, Level::Quorum, "hinted", Basis::Blind);
     drop_for_a_day(&mut cluster);
     cluster.boot(1);
-    cluster.live(15_000);
+    cluster.run_for(15_000);
     commit(&mut cluster, vec![Edit::Lose(name(2)), Edit::Replace(name(2), name(joiner))]);
     until(&mut cluster, None);
     assert_eq!([0, 1, joiner].map(|node| stored(&cluster, node)), [KEYS + 1; 3]);
@@ -58,7 +59,7 @@ fn a_replaced_disk_is_rebuilt_with_the_keys_of_a_dropped_keyspace() {
     cluster.crash(2, true);
     cluster.disks[2].clear();
     cluster.boot(2);
-    cluster.live(30_000);
-    assert!(!cluster.nodes[2].is_refilling());
+    cluster.run_for(30_000);
+    assert!(!cluster.nodes[2].is_rebuilding());
     assert_eq!(stored(&cluster, 2), KEYS);
 }

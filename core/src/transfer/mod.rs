@@ -1,31 +1,35 @@
-//! The room that moves keys when members change: each member gives what it holds to those who are to hold it.
+//! Moves data during rebalancing: each member sends the keys that it holds to the nodes that will hold them.
 //!
 //! ```text
-//!   an arc waits   chunks of the keys that others gain                    copy ═▶ unlogged     the bytes travel here
-//!   Join           a tour over the same keys, begun after Join is durable ─▶ offer, give       the proof: heads, and what came meanwhile
-//!   Settled        a tour over the keys that this node holds no more ─▶ offer to all their primaries, give ─▶ remove by spans
-//!                  a search for hints of keys for which this node stands in no more            strays
+//!   an arc waits   chunks of the keys that others gain: the bulk of the data               copy ═▶ unlogged
+//!   Join           a pass over the same keys, begun after Join is durable ─▶ offer, give    verification, batch
+//!   Settled        a sweep of the keys that this node no longer holds
+//!                  ─▶ offer to all their primaries, give ─▶ remove by spans                 verification, unlogged
+//!                  a search for hints of keys whose scope this node has left                strays
 //! ```
 //!
-//! Nothing of a tour is stored: after a restart a tour begins again, and finds by the digests that most is done. The last tour also runs
-//! after each boot, and over the arcs that have arrived while the disk is nearly full (E27). In: plans, pages, chunks, peers' messages
-//! (`tour`, `parcel` give; `receive` takes). Out: chunks, states, removals, how far this node is. Absent: when the next phase begins
-//! (`keyspaces::steward`).
+//! Passes and sweeps are *verification scans*: they offer the digests of their keys, and send the states that
+//! the receiver lacks (see `receive`). The pass proves that the new holders have everything, including what
+//! was written during the copy.
+//!
+//! A verification scan is not persisted. After a restart it begins again, and the digests show that most of
+//! the work is done. The sweep also runs after each restart, and early over the arcs that have arrived if the
+//! disk is nearly full. The rebalancer decides when the next phase begins.
 
 #[cfg(test)]
 mod arcs_test;
+mod batch;
 mod copy;
 #[cfg(test)]
 mod dropped_test;
-mod parcel;
 mod progress;
 mod receive;
 mod routes;
 mod strays;
-mod tour;
 #[cfg(test)]
 mod transfer_test;
 mod unlogged;
+mod verification;
 
 pub use crate::message::transfer::Transfer;
 
@@ -37,9 +41,9 @@ use crate::id::{KeyspaceId, Millis, NodeId, OpId, Ticket};
 use crate::layout::Phase;
 use crate::placement::Placement;
 use crate::ring::{Arcs, PlanVersion, Slot};
+use crate::step::{self, Component, StepContext, Tasks};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{self, Owner, Tasks, Turn};
 use crate::version::{KeyState, Stamp};
 use bytes::Bytes;
 use copy::{Copying, Sending};
@@ -47,113 +51,116 @@ use receive::{Comparison, Intake};
 use routes::Purpose;
 use std::collections::BTreeMap;
 use strays::StrayHints;
-use tour::Tour;
 use unlogged::{Slots, Unlogged};
+use verification::Verification;
 
-/// See the head of this file.
+/// The transfer component, which sends, receives and removes data during rebalancing.
 #[derive(Default)]
 pub(crate) struct Transfers {
-    tour: Option<Tour>,
+    verification: Option<Verification>,
     copying: Copying,
-    /// The pass of the present plan has ended.
+    /// Whether the pass of the current plan has finished.
     has_passed: bool,
-    /// Here this disk holds no key of which this node is no primary.
+    /// The arcs in which this disk holds no key for which this node is not a primary.
     swept: Arcs,
     pub(crate) disk: DiskUse,
     stray_hints: StrayHints,
-    /// The target of the last such hint that was found.
+    /// The target of the last stray hint that was found.
     stray_hint_for: Option<NodeId>,
-    /// The tick that was taken when nothing was left to do in the present phase.
+    /// The tick that was taken when this node finished its part of the current phase.
     pub(crate) phase_tick: Option<u64>,
-    /// Imports and removals under way.
+    /// The imports and removals in progress.
     unlogged: BTreeMap<OpId, Unlogged>,
-    /// States of peers that are being stored.
+    /// The peers' states that are being stored.
     intakes: BTreeMap<OpId, Intake>,
-    /// Offers of peers that are being answered.
+    /// The number of peers' offers that are being answered.
     comparisons: usize,
     budget: Budget,
     wake_at: Option<Millis>,
     tasks: Tasks<Task>,
-    asks: Vec<Ask>,
+    actions: Vec<Action>,
 }
 
-/// What an answer of storage is for. A tour and each step of a parcel have a number, so that a late answer finds nobody.
+/// The purpose of a pending storage operation. A verification scan and each step of a batch have their own
+/// id, so late results are ignored.
 enum Task {
-    /// All writes before this tour are done.
+    /// A barrier that precedes this verification scan.
     Begun(OpId),
-    /// Heads for this tour.
+    /// Reads heads for this verification scan.
     Heads(OpId),
-    /// States for this parcel.
+    /// Reads states for this batch.
     States(OpId),
-    /// How far an earlier boot came with copying.
+    /// Reads the copy progress from before the restart.
     Progress,
-    /// What became of a chunk.
+    /// Sends a chunk.
     Chunk(Sending),
     /// A step of this import or removal.
     Unlogged(OpId),
-    /// All writes before this search for stray hints are done.
+    /// A barrier that precedes this search for stray hints.
     HintsStored(OpId),
-    /// Heads for this search.
+    /// Reads hint heads for this search.
     Hints(OpId),
-    /// Own heads for a peer's offer.
+    /// Reads local heads for a peer's offer.
     Compare(Comparison),
-    /// All writes before this answer are durable.
+    /// A barrier that precedes this reply.
     Answer(NodeId, OpId, Transfer),
 }
 
-impl turn::Task for Task {
-    const OWNER: Owner = Owner::Transfers;
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Transfers;
 }
 
-/// What this room wants of others.
-#[expect(clippy::large_enum_variant, reason = "nearly all asks are of the large one")]
-pub(crate) enum Ask {
-    /// Take in a peer's state as replication does, and say [`Transfers::taken`] once it is durable.
-    TakeIn { target: Target, state: KeyState, record: Record, intake: OpId },
-    /// Take the leaves of these slots to be under a write, note a register of this stamp, then call [`Transfers::doubted`].
-    Doubt { id: OpId, slots: Vec<(KeyspaceId, Slot)>, stamp: Option<Stamp> },
-    /// Load no key of these slots, then call [`Transfers::import_on`].
+/// A follow-up action that `Node` carries out for the transfer component.
+#[expect(clippy::large_enum_variant, reason = "nearly all actions are of the large variant")]
+pub(crate) enum Action {
+    /// Merge a peer's state as replication does, and call [`Transfers::on_ingested`] once it is durable.
+    Ingest { target: Target, state: KeyState, record: Record, intake: OpId },
+    /// Mark the leaves of these slots as stale with a write in flight, record `stamp` as an observed `lww`
+    /// timestamp, then call [`Transfers::on_leaves_invalidated`].
+    InvalidateLeaves { id: OpId, slots: Vec<(KeyspaceId, Slot)>, stamp: Option<Stamp> },
+    /// Stop loading keys of these slots, then call [`Transfers::poll_imports`].
     HoldBack(OpId, Slots),
-    /// Trust the leaves and load the keys of these slots again. `are_marked`: the disk knows that the leaves are stale. `is_emptied`: the slots have no keys now.
+    /// Complete the writes of these leaves, and allow keys of these slots to be loaded again. `are_marked` is
+    /// whether the leaves are marked stale on disk, and `is_emptied` whether the slots now have no keys.
     Release { id: OpId, slots: Slots, leaves: Vec<TreeWrite>, are_marked: bool, is_emptied: bool },
-    /// These ranges cannot be read.
+    /// Report ranges that cannot be read.
     Damaged(Vec<(Bytes, Bytes)>),
-    /// Nothing is left in these ranges.
+    /// Report ranges that were removed from the disk.
     Removed(Vec<(Bytes, Bytes)>),
 }
 
-/// How far one node is with its part of a phase.
+/// One node's progress with its part of a rebalancing phase.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TransferView {
-    /// Nothing is left to give or to remove.
+    /// Whether nothing is left to send or to remove.
     pub is_done: bool,
-    /// How much of its keys the node has looked through, 0 to 1.
+    /// The fraction of its keys that the node has processed, from 0 to 1.
     pub progress: f64,
-    /// Keys that the node has given since its start,
+    /// The number of keys that the node has sent since startup.
     pub keys_sent: u64,
-    /// and their bytes.
+    /// The total size of those keys, in bytes.
     pub bytes_sent: u64,
-    /// For how long it has not got on, in milliseconds.
+    /// How long the node has made no progress, in milliseconds.
     pub idle_ms: u64,
-    /// Members that do not take what they are given.
+    /// The members that are not accepting what this node sends.
     pub waits_for: Vec<NodeId>,
-    /// The pace of its last chunk, while it sends chunks.
+    /// The transfer rate of the last chunk, while the node is sending chunks.
     pub bytes_per_s: u64,
-    /// How long copying will take at the pace so far.
+    /// The estimated time left for copying, at the rate so far.
     pub left_ms: Option<u64>,
-    /// Who did not take its last chunk, and why.
+    /// The node that rejected the last chunk, and the reason.
     pub last_error: Option<(NodeId, String)>,
 }
 
 impl Transfers {
-    /// What it asks of others since this was last called.
-    pub(crate) fn asks(&mut self) -> Vec<Ask> {
-        std::mem::take(&mut self.asks)
+    /// Returns the actions queued since the last call.
+    pub(crate) fn take_actions(&mut self) -> Vec<Action> {
+        std::mem::take(&mut self.actions)
     }
 
-    /// The plan is another: what was begun under the former one counts no more.
+    /// Handles a plan change by discarding the work begun under the previous plan.
     pub(crate) fn replan(&mut self, has_other_holders: bool) {
-        (self.tour, self.has_passed, self.stray_hints) = (None, false, StrayHints::Possible);
+        (self.verification, self.has_passed, self.stray_hints) = (None, false, StrayHints::Possible);
         (self.stray_hint_for, self.phase_tick) = (None, None);
         if has_other_holders {
             self.swept = Arcs::NONE;
@@ -161,17 +168,18 @@ impl Transfers {
         }
     }
 
-    /// Whether this disk is known to hold no key of which this node is no primary. The fence rests until then (E26).
+    /// Returns whether this disk is known to hold no key for which this node is not a primary. Tombstone GC
+    /// is paused until then.
     pub(crate) fn is_swept(&self, plan: PlanVersion) -> bool {
         self.swept == Arcs::ALL || plan == PlanVersion::FIRST
     }
 
-    /// Whether this node has given and removed all that the present phase asks of it.
+    /// Returns whether this node has sent and removed everything that the current phase requires.
     pub(crate) fn is_done(&self, place: &Placement) -> bool {
         let layout = place.keyspaces.layout();
         match layout.phase() {
             Some(Phase::Copy) => layout.moving.iter().all(|moving| self.copying.is_done(moving)),
-            // Nobody reads here, and no collection resumes, while a chunk is on its way into the tables (E40).
+            // Reads must not move here, and tombstone GC must not resume, while a chunk is being imported.
             _ if !self.unlogged.is_empty() => false,
             Some(Phase::Join) => self.has_passed,
             Some(Phase::Switch | Phase::Back) => true,
@@ -180,18 +188,22 @@ impl Transfers {
         }
     }
 
-    /// How far this node is. The counts of keys and bytes are the node's.
+    /// Returns this node's progress. `Node` fills in the numbers of keys and bytes.
     pub(crate) fn view(&self, now: Millis, place: &Placement) -> TransferView {
-        let (is_done, tour) =
-            (self.is_done(place), self.tour.as_ref().map(|tour| (tour.purpose(), tour.view(now, place))));
-        match (&place.keyspaces.layout().moving, tour) {
+        let (is_done, verification) = (
+            self.is_done(place),
+            self.verification
+                .as_ref()
+                .map(|verification| (verification.purpose(), verification.view(now, place))),
+        );
+        match (&place.keyspaces.layout().moving, verification) {
             (_, Some((Purpose::Pass, view))) => view,
-            (Some(moving), tour) if moving.phase != Phase::Settled => {
+            (Some(moving), verification) if moving.phase != Phase::Settled => {
                 let view = TransferView {
                     is_done: is_done && self.copying.is_done(moving),
                     ..self.copying.view(now, place, moving)
                 };
-                match tour {
+                match verification {
                     Some((Purpose::Rehearsal, TransferView { idle_ms, waits_for, .. })) => {
                         TransferView { idle_ms, waits_for, ..view }
                     }
@@ -207,31 +219,37 @@ impl Transfers {
         }
     }
 
-    /// A peer asks, or answers.
-    pub(crate) fn message(&mut self, turn: &mut Turn, place: &Placement, from: NodeId, message: Transfer) {
+    /// Handles a peer's transfer request or reply.
+    pub(crate) fn message(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        from: NodeId,
+        message: Transfer,
+    ) {
         match message {
-            Transfer::Offer { op, keyspace, keys } => self.offered(turn, place, (from, op), keyspace, keys),
-            Transfer::Give { op, keyspace, states } => self.given(turn, place, (from, op), keyspace, states),
-            answer => self.answered(turn, place, from, answer),
+            Transfer::Offer { op, keyspace, keys } => self.offered(ctx, place, (from, op), keyspace, keys),
+            Transfer::Give { op, keyspace, states } => self.given(ctx, place, (from, op), keyspace, states),
+            answer => self.answered(ctx, place, from, answer),
         }
     }
 
-    /// A page that this room had asked for has come, or why there is none.
+    /// Handles the result of a scan that this component started.
     pub(crate) fn scanned(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         ticket: Ticket,
         result: Result<ScanPage, StorageFailure>,
     ) {
         if let Some(page) = result.as_ref().ok().filter(|page| !page.damaged.is_empty()) {
-            self.asks.push(Ask::Damaged(page.damaged.clone()));
+            self.actions.push(Action::Damaged(page.damaged.clone()));
         }
         match self.tasks.remove(ticket) {
-            Some(Task::Heads(tour)) => self.heads_read(turn, place, tour, result),
-            Some(Task::States(parcel)) => self.states_read(turn, place, parcel, result),
-            Some(Task::Compare(comparison)) => self.compared(turn, comparison, result),
-            Some(Task::Hints(search)) => self.hints_read(turn, place, search, result),
+            Some(Task::Heads(verification)) => self.heads_read(ctx, place, verification, result),
+            Some(Task::States(batch)) => self.states_read(ctx, place, batch, result),
+            Some(Task::Compare(comparison)) => self.compared(ctx, comparison, result),
+            Some(Task::Hints(search)) => self.hints_read(ctx, place, search, result),
             Some(
                 Task::Begun(_)
                 | Task::Progress
@@ -244,16 +262,16 @@ impl Transfers {
         }
     }
 
-    /// A write of this room is durable, or has failed.
-    pub(crate) fn written(&mut self, turn: &mut Turn, place: &Placement, ticket: Ticket, is_ok: bool) {
+    /// Handles the completion of a write that this component submitted.
+    pub(crate) fn written(&mut self, ctx: &mut StepContext, place: &Placement, ticket: Ticket, is_ok: bool) {
         match self.tasks.remove(ticket) {
-            Some(Task::Begun(tour)) => self.stored(turn, place, tour, is_ok),
-            Some(Task::Unlogged(id)) => self.step_done(turn, place, id, is_ok),
+            Some(Task::Begun(verification)) => self.stored(ctx, place, verification, is_ok),
+            Some(Task::Unlogged(id)) => self.step_done(ctx, place, id, is_ok),
             Some(Task::Answer(to, op, answer)) => {
-                parcel::send(turn, to, if is_ok { answer } else { Transfer::Unable { op } })
+                batch::send(ctx, to, if is_ok { answer } else { Transfer::Unable { op } })
             }
             Some(Task::HintsStored(search)) => {
-                self.seek_from(turn, search, is_ok.then(|| storage_key::hints_all().0))
+                self.seek_from(ctx, search, is_ok.then(|| storage_key::hints_all().0))
             }
             Some(
                 Task::Heads(_)
@@ -267,10 +285,10 @@ impl Transfers {
         }
     }
 
-    /// Goes on with `task` once all writes that were submitted before are durable.
-    fn after_barrier(&mut self, turn: &mut Turn, task: Task) {
+    /// Continues with `task` once all writes submitted so far are durable.
+    fn after_barrier(&mut self, ctx: &mut StepContext, task: Task) {
         let (ticket, ops) =
-            (self.tasks.ticket(turn, task), vec![WriteOp::Remove { key: storage_key::barrier() }]);
-        turn.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
+            (self.tasks.ticket(ctx, task), vec![WriteOp::Remove { key: storage_key::barrier() }]);
+        ctx.effects.push(Effect::Write { ticket, ops, durability: Durability::Sync });
     }
 }

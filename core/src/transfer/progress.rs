@@ -1,11 +1,10 @@
-//! How far a node is with copying, as its disk keeps it: a restart repeats one chunk (E40).
+//! The stored progress of copying, which lets a restarted node repeat only one chunk.
 //!
 //! ```text
 //!   body   format 1 │ mark u64 │ sectors of an arc │ copied arcs │ count │ (arc │ receiver u64 │ storage key) …
 //! ```
 //!
-//! The record is not synced, and nothing but time depends on it. In: bytes of the disk, never trusted. Out: the record. Absent: what is
-//! copied next (`copy`).
+//! The record is not synced, since losing it only costs time. It is validated when read.
 
 use crate::event::{Record, WriteOp};
 use crate::id::NodeId;
@@ -18,19 +17,19 @@ use std::collections::BTreeMap;
 
 const FORMAT: u8 = 1;
 
-/// See the head of this file.
+/// How far this node has copied its data for one membership change.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Progress {
-    /// Of the change for which it holds.
+    /// Identifies the change that this progress belongs to. See [`Progress::mark`].
     pub(super) mark: u64,
-    /// So many make an arc, by what this node stored when it began.
+    /// The number of sectors per arc, chosen by how much this node stored when it began.
     pub(super) arc_sectors: u16,
     pub(super) copied: Arcs,
-    /// Of arcs that were begun.
+    /// The cursors of the arcs that are partly copied.
     pub(super) cursors: BTreeMap<RingArc, Cursor>,
 }
 
-/// Receivers come in the order of their ids.
+/// The position within an arc. Receivers are served in the order of their ids.
 #[derive(Debug, PartialEq)]
 pub(super) struct Cursor {
     pub(super) to: NodeId,
@@ -43,12 +42,13 @@ impl Progress {
         Progress { mark, arc_sectors, ..Progress::default() }
     }
 
-    /// Names the change under way with the disks that take part. A new disk lacks what was sent, and a lost one has others send.
+    /// Returns a hash of the current change and of the disks involved. Progress is reset if a disk changes: a
+    /// new disk lacks what was sent, and a lost one makes other nodes send its keys.
     pub(super) fn mark(place: &Placement) -> u64 {
         let (layout, mut hasher) = (place.keyspaces.layout(), blake3::Hasher::new());
         let disks =
             layout.involved().into_iter().filter_map(|node| layout.disks.get(&node).map(|disk| disk.0));
-        for word in [place.keyspaces.document().head.generation, layout.placed.0].into_iter().chain(disks) {
+        for word in [place.keyspaces.metadata().head.generation, layout.placed.0].into_iter().chain(disks) {
             hasher.update(&word.to_be_bytes());
         }
         let hash = hasher.finalize();

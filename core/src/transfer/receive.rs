@@ -1,39 +1,40 @@
-//! The side that is given keys. It keeps nothing between two questions, and answers only for what is durable.
+//! The receiving side of a verification scan. It keeps no state between requests.
 //!
-//! A source removes its copy on this node's word, so the word holds whatever the keyspace's durability is. In: offers and states, never
-//! trusted. Out: answers; states, to be taken in as replication takes them. Absent: the giving side (`parcel`).
+//! A source removes its copy based on this node's reply, so replies cover only durable data, whatever the
+//! keyspace's durability. Offers and states are not trusted, and states are merged like replicated ones.
+//! `batch` is the sending side.
 
-use super::parcel::send;
-use super::{Ask, Task, Transfer, Transfers};
+use super::batch::send;
+use super::{Action, Task, Transfer, Transfers};
 use crate::event::{Durability, Record, ScanPage, StorageFailure};
 use crate::id::{KeyspaceId, NodeId, OpId};
 use crate::message::transfer::KEYS_MAX;
 use crate::placement::Placement;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
 use crate::target::Target;
-use crate::turn::{PageSize, Turn};
 use crate::version::{Digest, codec};
 use bytes::Bytes;
 
-/// Offers, and messages with states, that are at work at once.
-const UNDER_WAY_MAX: usize = 128;
-/// The heads of a page in bytes.
+/// The maximum number of offers processed at once, and separately of messages with states.
+const IN_FLIGHT_MAX: usize = 128;
+/// The maximum size of a page of heads.
 const PAGE_BYTES: usize = 256 << 10;
 
-/// Who asks, and under which number.
-type Asker = (NodeId, OpId);
+/// The node that sent a request, and the request's id.
+type Requester = (NodeId, OpId);
 
-/// An offer, while own heads are read.
+/// An offer, kept while the local heads are read.
 pub(super) struct Comparison {
-    asker: Asker,
+    requester: Requester,
     keys: Vec<(Bytes, Digest)>,
-    /// Of the first keys, as far as they were looked for.
+    /// Whether each key is wanted, for the keys compared so far.
     wanted: Vec<bool>,
 }
 
-/// The states of one message, while they are stored.
+/// The states of one message, tracked while they are stored.
 pub(super) struct Intake {
-    asker: Asker,
+    requester: Requester,
     left: usize,
     is_ok: bool,
     durability: Durability,
@@ -42,53 +43,53 @@ pub(super) struct Intake {
 impl Transfers {
     pub(super) fn offered(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
-        asker: Asker,
+        requester: Requester,
         keyspace: KeyspaceId,
         keys: Vec<(Bytes, Digest)>,
     ) {
-        let is_sound = keys.is_sorted_by(|one, next| one.0 < next.0)
+        let is_valid = keys.is_sorted_by(|one, next| one.0 < next.0)
             && keys
                 .iter()
                 .all(|(key, _)| storage_key::parse_object(key).is_some_and(|(of, _)| of == keyspace));
-        if !is_sound || place.keyspaces.by_id(keyspace).is_none() || self.comparisons >= UNDER_WAY_MAX {
-            return send(turn, asker.0, Transfer::Unable { op: asker.1 });
+        if !is_valid || place.keyspaces.by_id(keyspace).is_none() || self.comparisons >= IN_FLIGHT_MAX {
+            return send(ctx, requester.0, Transfer::Unable { op: requester.1 });
         }
         self.comparisons += 1;
-        self.compare(turn, Comparison { asker, keys, wanted: Vec::new() });
+        self.compare(ctx, Comparison { requester, keys, wanted: Vec::new() });
     }
 
-    /// Reads own heads from the first key on that was not looked for, or answers.
-    fn compare(&mut self, turn: &mut Turn, comparison: Comparison) {
+    /// Reads the local heads from the first key that was not compared yet, or replies if none is left.
+    fn compare(&mut self, ctx: &mut StepContext, comparison: Comparison) {
         if let (Some((first, _)), Some((last, _))) =
             (comparison.keys.get(comparison.wanted.len()), comparison.keys.last())
         {
             let range = (first.clone(), storage_key::after(last));
             return self.tasks.scan(
-                turn,
+                ctx,
                 Task::Compare(comparison),
                 range,
                 PageSize::heads(KEYS_MAX, PAGE_BYTES),
             );
         }
         self.comparisons -= 1;
-        let Comparison { asker: (to, op), wanted, .. } = comparison;
+        let Comparison { requester: (to, op), wanted, .. } = comparison;
         match wanted.contains(&false) {
-            true => self.after_barrier(turn, Task::Answer(to, op, Transfer::Wanted { op, wanted })),
-            false => send(turn, to, Transfer::Wanted { op, wanted }),
+            true => self.after_barrier(ctx, Task::Answer(to, op, Transfer::Wanted { op, wanted })),
+            false => send(ctx, to, Transfer::Wanted { op, wanted }),
         }
     }
 
     pub(super) fn compared(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         mut comparison: Comparison,
         result: Result<ScanPage, StorageFailure>,
     ) {
         let Ok(page) = result else {
             self.comparisons -= 1;
-            return send(turn, comparison.asker.0, Transfer::Unable { op: comparison.asker.1 });
+            return send(ctx, comparison.requester.0, Transfer::Unable { op: comparison.requester.1 });
         };
         let own_digest = |storage_key: &Bytes| {
             let at = page.entries.binary_search_by(|(key, _)| key.cmp(storage_key)).ok()?;
@@ -100,59 +101,59 @@ impl Transfers {
         comparison
             .wanted
             .extend(keys[..looked_for].iter().map(|(key, digest)| own_digest(key) != Some(*digest)));
-        self.compare(turn, comparison);
+        self.compare(ctx, comparison);
     }
 
     pub(super) fn given(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
-        asker: Asker,
+        requester: Requester,
         keyspace: KeyspaceId,
         states: Vec<(Bytes, Record)>,
     ) {
-        let Some(entry) = place.keyspaces.by_id(keyspace).filter(|_| self.intakes.len() < UNDER_WAY_MAX)
+        let Some(entry) = place.keyspaces.by_id(keyspace).filter(|_| self.intakes.len() < IN_FLIGHT_MAX)
         else {
-            return send(turn, asker.0, Transfer::Unable { op: asker.1 });
+            return send(ctx, requester.0, Transfer::Unable { op: requester.1 });
         };
-        let (intake, durability) = (turn.op(), entry.settings.durability);
-        // One more than there are, until all have been handed on.
-        self.intakes.insert(intake, Intake { asker, left: states.len() + 1, is_ok: true, durability });
+        let (intake, durability) = (ctx.op(), entry.settings.durability);
+        // The extra count is released once all states have been dispatched.
+        self.intakes.insert(intake, Intake { requester, left: states.len() + 1, is_ok: true, durability });
         for (key, record) in states {
             match codec::state(&record)
                 .ok()
                 .filter(|state| state.kind() == entry.settings.policy.kind() && !key.is_empty())
             {
-                Some(state) => self.asks.push(Ask::TakeIn {
+                Some(state) => self.actions.push(Action::Ingest {
                     target: Target::new(entry.clone(), &key),
                     state,
                     record,
                     intake,
                 }),
-                // Nobody can do anything with such a record, and asking for it again would hold the change up for ever.
+                // Such a record is unusable, and requesting it again would block the change forever.
                 None => {
-                    turn.counters.corrupt_records += 1;
-                    self.taken(turn, intake, true);
+                    ctx.counters.corrupt_records += 1;
+                    self.on_ingested(ctx, intake, true);
                 }
             }
         }
-        self.taken(turn, intake, true);
+        self.on_ingested(ctx, intake, true);
     }
 
-    /// One state of a message is stored, or will not be.
-    pub(crate) fn taken(&mut self, turn: &mut Turn, id: OpId, is_ok: bool) {
+    /// Records that one state of a message is stored or has failed, and replies after the last one.
+    pub(crate) fn on_ingested(&mut self, ctx: &mut StepContext, id: OpId, is_ok: bool) {
         let Some(intake) = self.intakes.get_mut(&id) else { return };
         (intake.left, intake.is_ok) = (intake.left - 1, intake.is_ok && is_ok);
         if intake.left > 0 {
             return;
         }
-        let Some(Intake { asker: (to, op), is_ok, durability, .. }) = self.intakes.remove(&id) else {
+        let Some(Intake { requester: (to, op), is_ok, durability, .. }) = self.intakes.remove(&id) else {
             return;
         };
         match (is_ok, durability) {
-            (false, _) => send(turn, to, Transfer::Unable { op }),
-            (true, Durability::Sync) => send(turn, to, Transfer::Taken { op }),
-            (true, _) => self.after_barrier(turn, Task::Answer(to, op, Transfer::Taken { op })),
+            (false, _) => send(ctx, to, Transfer::Unable { op }),
+            (true, Durability::Sync) => send(ctx, to, Transfer::Taken { op }),
+            (true, _) => self.after_barrier(ctx, Task::Answer(to, op, Transfer::Taken { op })),
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Which slots a node gives to whom. Pure.
+//! Computes which slots this node sends to which receivers. This module is pure.
 //!
-//! In: the layout and its ring. Out: for each number of copies, stretches of slots with their receivers, worked out once. Absent: why
-//! these receivers suffice (`layout::preview`).
+//! Routes are derived from the layout and its ring, and cached per replica count. `layout::preview` explains
+//! why these receivers are sufficient.
 
 use crate::catalog::KeyspaceEntry;
 use crate::id::{KeyspaceId, NodeId};
@@ -13,20 +13,20 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Why keys are given.
+/// Why keys are being sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// Others gain them, and each of those is sent them once, in chunks.
+    /// Other nodes gain the keys. Each of them is sent the keys once, in chunks.
     Copy,
-    /// Those must hold all that this node has acknowledged.
+    /// The gaining nodes must hold everything that this node has acknowledged.
     Pass,
-    /// The same, before their arc's turn: a pass that is rehearsed is short, and gets through.
+    /// Like `Pass`, but ahead of the arc's `Join` phase, so that the real pass is short and succeeds.
     Rehearsal,
-    /// This node holds them no more, and removes them afterwards.
+    /// This node no longer holds the keys, and removes them afterwards.
     Sweep,
 }
 
-/// Slots that follow one another, and who is to have their keys.
+/// Consecutive slots, and the nodes that must receive their keys.
 pub(super) struct Route {
     pub(super) first: Slot,
     pub(super) last: Slot,
@@ -37,23 +37,23 @@ pub(super) struct Route {
 pub(super) struct Routes {
     pub(super) purpose: Purpose,
     pub(super) arcs: Arcs,
-    planted: Option<Mutant>,
+    mutant: Option<Mutant>,
     by_copies: BTreeMap<usize, Vec<Route>>,
 }
 
 impl Routes {
-    pub(super) fn new(purpose: Purpose, arcs: Arcs, planted: Option<Mutant>) -> Routes {
-        Routes { purpose, arcs, planted, by_copies: BTreeMap::new() }
+    pub(super) fn new(purpose: Purpose, arcs: Arcs, mutant: Option<Mutant>) -> Routes {
+        Routes { purpose, arcs, mutant, by_copies: BTreeMap::new() }
     }
 
-    /// The route of `slot`, if it has one, and all routes after that slot.
+    /// Returns the route of `slot`, if it has one, and all routes after that slot.
     pub(super) fn from(&mut self, place: &Placement, copies: usize, slot: Slot) -> &[Route] {
-        let Routes { purpose, arcs, planted, .. } = *self;
+        let Routes { purpose, arcs, mutant, .. } = *self;
         let routes = self.by_copies.entry(copies).or_insert_with(|| {
             let mut routes: Vec<Route> = Vec::new();
-            for overlap in arcs.cut(SECTORS).flat_map(|arc| place.ring.overlaps(arc, copies)) {
+            for overlap in arcs.split(SECTORS).flat_map(|arc| place.ring.overlaps(arc, copies)) {
                 let (Overlap { first, last, .. }, receivers) =
-                    (&overlap, receivers(place, purpose, planted, &overlap));
+                    (&overlap, receivers(place, purpose, mutant, &overlap));
                 match routes.last_mut() {
                     Some(before) if before.last.0 + 1 == first.0 && before.receivers == receivers => {
                         before.last = *last
@@ -68,7 +68,7 @@ impl Routes {
     }
 }
 
-/// The keyspaces that have storage keys from `cursor` on, each with the first slot of those.
+/// Returns the keyspaces with storage keys at or after `cursor`, each with the first such slot.
 pub(super) fn keyspaces_from<'a>(
     place: &'a Placement,
     cursor: &Bytes,
@@ -78,7 +78,8 @@ pub(super) fn keyspaces_from<'a>(
     entries.map(move |entry| (entry.clone(), if entry.id == at { slot } else { Slot(0) }))
 }
 
-/// How much of all keys of the slots from `first` to `last` lies before `cursor`, 0 to 1, if keyspaces are alike.
+/// Returns the fraction of the keys in the slots from `first` to `last` that lies before `cursor`, assuming
+/// equally large keyspaces.
 pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), cursor: &Bytes) -> f64 {
     let all = place.keyspaces.ids_from(KeyspaceId(0)).count().max(1);
     let left = place.keyspaces.ids_from(storage_key::keyspace_of(cursor)).count();
@@ -87,10 +88,10 @@ pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), curso
         .min(1.0)
 }
 
-fn receivers(place: &Placement, purpose: Purpose, planted: Option<Mutant>, overlap: &Overlap) -> Vec<NodeId> {
+fn receivers(place: &Placement, purpose: Purpose, mutant: Option<Mutant>, overlap: &Overlap) -> Vec<NodeId> {
     let (layout, Overlap { read, other, .. }) = (place.keyspaces.layout(), overlap);
     match purpose {
-        Purpose::Copy | Purpose::Pass | Purpose::Rehearsal if planted == Some(Mutant::PassFromAnyReplica) => {
+        Purpose::Copy | Purpose::Pass | Purpose::Rehearsal if mutant == Some(Mutant::PassFromAnyReplica) => {
             let source = read.iter().find(|node| other.contains(node)).or(read.first());
             other.iter().copied().filter(|node| source == Some(&place.own) && !read.contains(node)).collect()
         }

@@ -1,65 +1,67 @@
-//! A change does not end while a member keeps a hint of a key whose scope it has left: no collection would ask that member (E29).
+//! The search for stray hints, which are hints of keys whose scope this node has left.
+//!
+//! A membership change must not end while a member stores one, because tombstone GC would no longer consult
+//! that member. `handoff` delivers the hints; this module only checks that they are gone.
 //!
 //! ```text
-//!   no work on such a key ─▶ barrier ─▶ heads of all hints, page by page ─▶ none is of such a key: none will ever be
+//!   no work on such a key ─▶ barrier ─▶ heads of all hints, page by page ─▶ none is stray, and none ever will be
 //! ```
-//!
-//! In: the periods of Settled, pages. Out: whether this node keeps only what its scopes allow. Absent: how the hints leave (`handoff`).
 
 use super::{Task, Transfers};
 use crate::event::{ScanPage, StorageFailure};
 use crate::id::OpId;
 use crate::message::transfer::KEYS_MAX;
 use crate::placement::Placement;
+use crate::step::{PageSize, StepContext};
 use crate::storage_key;
-use crate::turn::{PageSize, Turn};
 use bytes::Bytes;
 
-/// The heads of a page in bytes.
+/// The maximum size of a page of heads.
 const PAGE_BYTES: usize = 128 << 10;
 
-/// What is known under the present plan of hints beyond this node's scopes.
+/// Whether this node has stray hints under the current plan.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum StrayHints {
     #[default]
     Possible,
-    /// By the search of this number.
-    Sought(OpId),
+    /// The search with this id is in progress.
+    Searching(OpId),
     Gone,
 }
 
 impl Transfers {
-    /// A period of Settled in which no work is under way on a key beyond this node's scopes.
-    pub(crate) fn seek_stray_hints(&mut self, turn: &mut Turn, place: &Placement, keeps_hints: bool) {
+    /// Starts a search. Called in each period of the `Settled` phase in which no work is in flight on a key
+    /// outside this node's scopes.
+    pub(crate) fn seek_stray_hints(&mut self, ctx: &mut StepContext, place: &Placement, keeps_hints: bool) {
         if self.stray_hints != StrayHints::Possible || !place.keyspaces.is_plan_durable() {
             return;
         }
         if !keeps_hints {
             return self.stray_hints = StrayHints::Gone;
         }
-        let search = turn.op();
-        self.stray_hints = StrayHints::Sought(search);
-        self.after_barrier(turn, Task::HintsStored(search));
+        let search = ctx.op();
+        self.stray_hints = StrayHints::Searching(search);
+        self.after_barrier(ctx, Task::HintsStored(search));
     }
 
-    /// The search goes on from a storage key. None: it has failed, and begins again in the next period.
-    pub(super) fn seek_from(&mut self, turn: &mut Turn, search: OpId, from: Option<Bytes>) {
-        if self.stray_hints != StrayHints::Sought(search) {
+    /// Continues the search at `from`. `None` means that it failed, and starts over in the next period.
+    pub(super) fn seek_from(&mut self, ctx: &mut StepContext, search: OpId, from: Option<Bytes>) {
+        if self.stray_hints != StrayHints::Searching(search) {
             return;
         }
         let Some(from) = from else { return self.stray_hints = StrayHints::Possible };
         let range = (from, storage_key::hints_all().1);
-        self.tasks.scan(turn, Task::Hints(search), range, PageSize::heads(KEYS_MAX, PAGE_BYTES));
+        self.tasks.scan(ctx, Task::Hints(search), range, PageSize::heads(KEYS_MAX, PAGE_BYTES));
     }
 
     pub(super) fn hints_read(
         &mut self,
-        turn: &mut Turn,
+        ctx: &mut StepContext,
         place: &Placement,
         search: OpId,
         result: Result<ScanPage, StorageFailure>,
     ) {
-        if self.stray_hints != StrayHints::Sought(search) {
+        if self.stray_hints != StrayHints::Searching(search) {
             return;
         }
         let mut hints =
@@ -68,7 +70,7 @@ impl Transfers {
         self.stray_hint_for = stray_for.or(self.stray_hint_for);
         match result.ok().filter(|page| page.damaged.is_empty() && stray_for.is_none()) {
             Some(ScanPage { next: None, .. }) => self.stray_hints = StrayHints::Gone,
-            page => self.seek_from(turn, search, page.and_then(|page| page.next)),
+            page => self.seek_from(ctx, search, page.and_then(|page| page.next)),
         }
     }
 }

@@ -1,21 +1,20 @@
-//! Which of many sets of dots lie within another of them, without comparing every pair.
+//! Finds which of many dot sets are subsets of another, without comparing every pair.
 //!
-//! A set lies within another only if its first span lies within a span of the other. So all spans are looked at in the
-//! order of (actor, begin), with those that are still open on a stack: only sets that hold the first span of a set are
-//! compared with it. Operands of distinct puts share no span, so that each is compared with the few joined values around it.
-//!
-//! In: distinct sets in ascending order. Out: which of them another contains. Absent: values.
+//! A set can be a subset of another only if its first span lies within one of the other's spans. All spans
+//! are therefore swept in order of (actor, start) with a stack of open spans, and a set is compared only with
+//! those that contain its first span. Operands of distinct puts share no span, so each is compared with only
+//! a few joined values.
 
 use super::{DotSet, Span};
 use std::cmp::Reverse;
 
-/// For each of `claims` (distinct, ascending) whether it lies within another of them.
+/// Returns, for each claim, whether it is a subset of another. `claims` must be distinct and ascending.
 pub(super) fn within_another(claims: &[&DotSet]) -> Vec<bool> {
     let mut spans: Vec<(Span, bool, usize)> = Vec::with_capacity(claims.len());
     for (index, claim) in claims.iter().enumerate() {
         spans.extend(claim.spans().iter().enumerate().map(|(nth, span)| (*span, nth == 0, index)));
     }
-    // Of two spans that begin together the longer one is opened first.
+    // Of two spans with the same start, open the longer one first.
     spans.sort_unstable_by_key(|(span, _, index)| (span.actor, span.after, Reverse(span.upto), *index));
     let mut within = vec![false; claims.len()];
     let mut open: Vec<(Span, usize)> = Vec::new();

@@ -1,74 +1,72 @@
-//! Sets of dots: what a replica has seen of a key, what a client has, what a value contains.
+//! Sets of dots, which represent what a replica or client has seen of a key, and what a value contains.
 //!
-//! Counters run over all keys of an actor, so a key's dots of one actor have gaps between them.
-//! A set keeps spans `(after, upto]` between consecutive dots *of this key*: a coordinator
-//! knows its own last dot of a key, so a new dot's span begins there. Normally that is one span
-//! `(0, n]` for each actor, the version vector of the semantics (§3). But a set never claims a dot
-//! that it does not hold (R13): not when a client saw its own put and not the sibling before it,
-//! not when a fragment could not be joined with the one before it (R5).
-//! See `docs/decisions/causal-contexts.md`.
+//! An actor has one counter for all keys, so its dots for one key have gaps. A set stores spans `(after,
+//! upto]` between consecutive dots *of this key*: a coordinator knows its last dot of the key, and starts a
+//! new dot's span there. Normally that gives one span `(0, n]` per actor, which is a version vector.
 //!
-//! In: dots. Out: coverage. Absent: values.
+//! Unlike a version vector, a set never claims a dot that it has not seen (R13). That matters when a client
+//! saw its own put but not the sibling before it, or when a fragment could not be joined with an earlier one
+//! (R5). See `docs/decisions/causal-contexts.md`.
 
 use crate::id::{ActorId, Dot};
 
 /// Dots `actor:n` with `after < n ≤ upto`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Span {
-    /// Whose.
+    /// The actor.
     pub actor: ActorId,
-    /// Exclusive.
+    /// The lower bound, exclusive.
     pub after: u64,
-    /// Inclusive.
+    /// The upper bound, inclusive.
     pub upto: u64,
 }
 
-/// Spans by actor, then ascending, none touching the next.
+/// A set of dots, stored as spans that are sorted by actor and counter and neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DotSet {
     spans: Vec<Span>,
 }
 
 impl DotSet {
-    /// No dots.
+    /// Returns the empty set.
     pub fn new() -> DotSet {
         DotSet::default()
     }
 
-    /// Only `dot`, which follows `previous`, its actor's last dot of this key (0: none).
+    /// Returns the set of one dot. `previous` is its actor's previous counter for this key, or 0.
     pub fn single(dot: Dot, previous: u64) -> DotSet {
         assert!(previous < dot.counter, "a dot follows the one before it");
         DotSet { spans: vec![Span { actor: dot.actor, after: previous, upto: dot.counter }] }
     }
 
-    /// All dots of all of these, whatever their number at the cost of sorting their spans once.
+    /// Returns the union of any number of sets, with a single sort of their spans.
     pub fn union<'a>(sets: impl Iterator<Item = &'a DotSet>) -> DotSet {
         let mut all = DotSet { spans: sets.flat_map(|set| set.spans.iter().copied()).collect() };
         all.merge();
         all
     }
 
-    /// From decoded spans; None unless they are in canonical form.
+    /// Builds a set from decoded spans. Returns `None` unless they are in canonical form.
     pub fn from_spans(spans: Vec<Span>) -> Option<DotSet> {
         let forward = spans.iter().all(|span| span.after < span.upto);
-        let apart = spans.windows(2).all(|pair| {
+        let disjoint = spans.windows(2).all(|pair| {
             pair[0].actor < pair[1].actor || (pair[0].actor == pair[1].actor && pair[0].upto < pair[1].after)
         });
-        (forward && apart).then_some(DotSet { spans })
+        (forward && disjoint).then_some(DotSet { spans })
     }
 
-    /// By actor, then ascending.
+    /// Returns the spans, sorted by actor and counter.
     pub fn spans(&self) -> &[Span] {
         &self.spans
     }
 
-    /// Whether `dot` is one of them.
+    /// Returns whether the set contains `dot`.
     pub fn contains(&self, dot: Dot) -> bool {
         let at = self.spans.partition_point(|span| (span.actor, span.upto) < (dot.actor, dot.counter));
         self.spans.get(at).is_some_and(|span| span.actor == dot.actor && span.after < dot.counter)
     }
 
-    /// The highest counter of `actor`; 0 if none.
+    /// Returns the highest counter of `actor`, or 0 if it has none.
     pub fn last(&self, actor: ActorId) -> u64 {
         let after = self.spans.partition_point(|span| span.actor <= actor);
         match after.checked_sub(1).map(|index| self.spans[index]) {
@@ -77,12 +75,12 @@ impl DotSet {
         }
     }
 
-    /// Also `dot`, which its actor has just issued for this key, knowing this set.
+    /// Adds a newly issued dot, whose span starts at its actor's last dot in this set.
     pub fn issue(&mut self, dot: Dot) {
         self.join(&DotSet::single(dot, self.last(dot.actor)));
     }
 
-    /// Also all of `other`.
+    /// Adds all dots of `other`.
     pub fn join(&mut self, other: &DotSet) {
         if let Some(first) = other.spans.iter().position(|span| !self.widen(span)) {
             self.spans.extend_from_slice(&other.spans[first..]);
@@ -90,7 +88,8 @@ impl DotSet {
         }
     }
 
-    /// Takes in a span that meets exactly one span of these, as most do. False: it meets none or several, and nothing has changed.
+    /// Adds a span that touches exactly one existing span, which is the common case. Otherwise changes
+    /// nothing and returns false.
     fn widen(&mut self, span: &Span) -> bool {
         let at = self.spans.partition_point(|own| (own.actor, own.upto) < (span.actor, span.after));
         let meets = |own: &Span| own.actor == span.actor && own.after <= span.upto;
@@ -104,7 +103,7 @@ impl DotSet {
         }
     }
 
-    /// Canonical form of spans in any order.
+    /// Restores canonical form.
     fn merge(&mut self) {
         self.spans.sort_unstable();
         self.spans.dedup_by(|span, last| {
@@ -116,7 +115,7 @@ impl DotSet {
         });
     }
 
-    /// Whether every dot of this is one of `other`.
+    /// Returns whether this is a subset of `other`.
     pub fn within(&self, other: &DotSet) -> bool {
         #[cfg(test)]
         COMPARISONS.set(COMPARISONS.get() + 1);
@@ -127,18 +126,18 @@ impl DotSet {
         })
     }
 
-    /// The dots of this that are not dots of `other`.
+    /// Returns the dots that are not in `other`.
     pub fn minus(&self, other: &DotSet) -> DotSet {
         let mut left = DotSet::new();
         for span in &self.spans {
             let mut after = span.after;
             let meets =
-                |cut: &&Span| cut.actor == span.actor && cut.after < span.upto && span.after < cut.upto;
-            for cut in other.spans.iter().filter(meets) {
-                if after < cut.after {
-                    left.push(Span { after, upto: cut.after, ..*span });
+                |hole: &&Span| hole.actor == span.actor && hole.after < span.upto && span.after < hole.upto;
+            for hole in other.spans.iter().filter(meets) {
+                if after < hole.after {
+                    left.push(Span { after, upto: hole.after, ..*span });
                 }
-                after = cut.upto;
+                after = hole.upto;
             }
             if after < span.upto {
                 left.push(Span { after, ..*span });
@@ -147,18 +146,18 @@ impl DotSet {
         left
     }
 
-    /// How many actors.
+    /// Returns the number of distinct actors.
     pub fn actors(&self) -> usize {
         let first = |index: &usize| *index == 0 || self.spans[index - 1].actor != self.spans[*index].actor;
         (0..self.spans.len()).filter(first).count()
     }
 
-    /// Also this span, which comes after all of them.
+    /// Appends a span, which must sort after all existing ones.
     pub(super) fn push(&mut self, span: Span) {
         self.spans.push(span);
     }
 
-    /// No dots.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.spans.is_empty()
     }
@@ -169,7 +168,7 @@ thread_local! {
     static COMPARISONS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
 }
 
-/// How many times sets were compared by this thread: what tests count instead of time.
+/// Returns how many subset checks this thread has made. Tests use it instead of measuring time.
 #[cfg(test)]
 pub(crate) fn comparisons() -> u64 {
     COMPARISONS.get()

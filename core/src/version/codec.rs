@@ -1,25 +1,26 @@
-//! The bytes of a state: on disk as a record (head and body apart), between nodes as one buffer.
+//! Encodes a state as a record. On disk the head and body are separate; between nodes they share one buffer.
 //!
 //! ```text
-//!   head  format 1 │ kind │ …                       clock and metadata, no values
+//!   head  format 1 │ kind │ …                       causal context and metadata, no values
 //!     causal   dots seen │ count │ per sibling: dot, version-head │ requests done?
 //!     lww      0 or 1 │ dot, version-head
-//!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, standing, length, value digest
+//!     lattice  epoch │ dots removed │ stamp │ count │ per fragment: claim, hollow dots, validation status,
+//!              length, value digest
 //!   version-head  flags │ stamp │ length or "as sibling i" │ value digest │ type? │ request? │ receipt?
 //!                 │ expires at?
 //!   requests done  count │ per request of a replaced version: stamp, dot, request
 //!   body  the values one after another
 //! ```
 //!
-//! So a clock is read without its values. Byte-equal siblings share one copy and keep all their
-//! dots (R1). In: states, or bytes of a disk or peer, never trusted. Out: the other. Absent:
-//! compression and checksums, which are storage's.
+//! The causal context can therefore be read without the values. Identical siblings share one copy of their
+//! value and keep all their dots (R1). Input from a disk or peer is untrusted. Compression and checksums are
+//! left to storage.
 
 use super::context::{put_dots, read_dots, read_stamp, take_stamp};
 use super::done::{DONE_MAX, Done, DoneSet};
 use super::{
     Content, Digest, DotSet, Fragment, Fragments, KeyState, Kind, Receipt, Register, RequestMark, Siblings,
-    Stamp, Standing, Version,
+    Stamp, ValidationStatus, Version,
 };
 use crate::id::{ActorId, Dot, Millis, PluginHash};
 use crate::record::Record;
@@ -34,7 +35,7 @@ pub(crate) use lone::Lone;
 const FORMAT: u8 = 1;
 const CAUSAL: u8 = 1;
 const LWW: u8 = 2;
-/// Written by release 7e2c27e: fragments without hollow dots and without a standing. Only read.
+/// An older format, whose fragments have no hollow dots or validation status. It is read but never written.
 const OLD_LATTICE: u8 = 3;
 const LATTICE: u8 = 4;
 
@@ -47,17 +48,18 @@ const EXPIRES: u8 = 32;
 
 const UNVALIDATED: u8 = 0;
 const VALID: u8 = 1;
-const ASIDE: u8 = 2;
+const QUARANTINED: u8 = 2;
 
-/// Bytes of a value's digest in the head: BLAKE3, cut. The scrub compares them (R10).
+/// The size of a value's digest in the head, which is a truncated BLAKE3 hash. The scrub compares these
+/// digests (R10).
 const VALUE_DIGEST_BYTES: usize = 16;
 
-/// What a request that is done mostly takes in a head.
+/// The typical encoded size of a completed request.
 const DONE_BYTES: usize = 36;
-/// And at most: stamp, dot, mark.
+/// The maximum encoded size of a completed request: stamp, dot and mark.
 const DONE_BYTES_MAX: usize = 2 * VARINT_BYTES_MAX + 8 + VARINT_BYTES_MAX + 16;
 
-/// The record of a state.
+/// Encodes a state as a record.
 pub fn record(state: &KeyState) -> Record {
     let done = if let KeyState::Causal(siblings) = state { siblings.done().iter().len() } else { 0 };
     let mut head = BytesMut::with_capacity(128 + done * DONE_BYTES);
@@ -92,7 +94,7 @@ pub fn record(state: &KeyState) -> Record {
             for fragment in fragments.iter() {
                 put_dots(&mut head, &fragment.claim);
                 put_dots(&mut head, &fragment.hollow);
-                put_standing(&mut head, &fragment.standing);
+                put_validation_status(&mut head, &fragment.validation_status);
                 head.varint(fragment.value.len() as u64);
                 head.put_slice(&value_digest(&fragment.value));
                 values.push(fragment.value.clone());
@@ -112,7 +114,7 @@ pub fn record(state: &KeyState) -> Record {
     Record { head: head.freeze(), body }
 }
 
-/// The state of a record of a disk or peer.
+/// Decodes a record from a disk or peer.
 pub fn state(record: &Record) -> Result<KeyState, Malformed> {
     let mut values = Values::Of(Reader::new(record.body.clone()));
     let state = read_state(&record.head, &mut values)?;
@@ -122,31 +124,32 @@ pub fn state(record: &Record) -> Result<KeyState, Malformed> {
     Ok(state)
 }
 
-/// The state of a record's head alone: every value is empty, all else is as it is, the digest too.
+/// Decodes only a record's head. All values are empty, but the rest of the state, and so its digest, is
+/// unchanged.
 pub fn outline(head: &Bytes) -> Result<KeyState, Malformed> {
-    weighed(head).map(|(state, _)| state)
+    outline_with_size(head).map(|(state, _)| state)
 }
 
-/// As [`outline`], and how long the record's body is.
-pub fn weighed(head: &Bytes) -> Result<(KeyState, usize), Malformed> {
+/// Like [`outline`], but also returns the size of the record's body.
+pub fn outline_with_size(head: &Bytes) -> Result<(KeyState, usize), Malformed> {
     let mut body_bytes = 0;
     let state = read_state(head, &mut Values::Empty(&mut body_bytes))?;
     Ok((state, body_bytes))
 }
 
-/// What the values of two records' join come to, of their heads alone.
+/// Returns the total size of the values in the join of two records, using only their heads.
 pub fn joined_bytes(mine: &Bytes, theirs: &Bytes) -> Result<u64, Malformed> {
     let mut joined = sized(mine)?;
     let _ = joined.sync(&sized(theirs)?);
     Ok(sized_bytes(&joined))
 }
 
-/// The state of a record's head alone, with the size of each value in its place: for [`sized_bytes`].
+/// Decodes only a record's head, replacing each value with a stub that holds its size. See [`sized_bytes`].
 pub fn sized(head: &Bytes) -> Result<KeyState, Malformed> {
     read_state(head, &mut Values::Sizes)
 }
 
-/// What the values of a state come to that was read by [`sized`]; equal ones count once.
+/// Returns the total size of the values of a state from [`sized`]. Identical siblings count once.
 pub fn sized_bytes(state: &KeyState) -> u64 {
     let size = |stub: &Bytes| {
         let mut bytes = [0; 8];
@@ -166,26 +169,27 @@ pub fn sized_bytes(state: &KeyState) -> u64 {
     }
 }
 
-/// Where the values of a head come from.
+/// The source of values while decoding a head.
 enum Values<'a> {
     Of(Reader),
-    /// Nowhere; their lengths are added up.
+    /// Values are empty, and their lengths are summed.
     Empty(&'a mut usize),
-    /// Each is its length and its digest.
+    /// Each value is a stub of its length and digest.
     Sizes,
 }
 
-/// Whether a record's values are those that the digests in its head are of.
+/// Returns whether a record's values match the digests in its head.
 pub fn is_sound(record: &Record) -> bool {
     let Ok(state) = state(record) else { return false };
     let head = self::record(&state).head;
-    // An old head is written back in other bytes, with the same lengths and digests of values.
+    // A head in the old format re-encodes to different bytes, but with the same value lengths and digests.
     head == record.head || (record.head[1] == OLD_LATTICE && sized(&head) == sized(&record.head))
 }
 
-/// The digest of what is stored, of the head alone: values by their own digests, and all that was said of them.
-/// None where replicas may store the same in different ways: values that expire, whose bytes each lets go by its own clock,
-/// and lattice states that are joined here and in fragments there.
+/// Returns a digest of a record's values and their metadata, using only its head.
+///
+/// Returns `None` if correct replicas may store the same state differently. That is the case for expiring
+/// values, which each replica drops by its own clock, and for lattices that are not fully joined.
 pub fn content_digest(head: &Bytes) -> Result<Option<Digest>, Malformed> {
     let state = outline(head)?;
     let comparable = match &state {
@@ -197,9 +201,11 @@ pub fn content_digest(head: &Bytes) -> Result<Option<Digest>, Malformed> {
         return Ok(None);
     }
     let said = match &state {
-        // Its value's digest comes last; before it are what the causal digest has, and a stamp that depends on the way.
+        // Use only the value's digest, which comes last. The rest is in the causal digest, or is a timestamp
+        // that depends on the merge order.
         KeyState::Lattice(_) => &head[head.len() - VALUE_DIGEST_BYTES..],
-        // Which replaced versions a replica has met depends on the way, too.
+        // Exclude the completed requests, which depend on the replaced versions that a replica happened to
+        // see.
         KeyState::Causal(siblings) => {
             let mut done = BytesMut::new();
             put_done(&mut done, siblings.done());
@@ -242,12 +248,12 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
             let mut fragments = Vec::with_capacity(count);
             for _ in 0..count {
                 let claim = read_dots(&mut head)?;
-                let (hollow, standing) = match kind {
-                    OLD_LATTICE => (DotSet::new(), Standing::valid(0)),
-                    _ => (read_dots(&mut head)?, read_standing(&mut head)?),
+                let (hollow, validation_status) = match kind {
+                    OLD_LATTICE => (DotSet::new(), ValidationStatus::valid(0)),
+                    _ => (read_dots(&mut head)?, read_validation_status(&mut head)?),
                 };
                 let value = read_value(&mut head, values)?;
-                fragments.push(Fragment { claim, hollow, value, standing });
+                fragments.push(Fragment { claim, hollow, value, validation_status });
             }
             KeyState::Lattice(
                 Fragments::from_parts(epoch, removed, stamp, fragments).ok_or(Malformed("fragment order"))?,
@@ -259,7 +265,7 @@ fn read_state(head: &Bytes, values: &mut Values) -> Result<KeyState, Malformed> 
     Ok(state)
 }
 
-/// The kind of state that a head belongs to.
+/// Returns the kind of state that a head encodes.
 pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
     match head {
         [FORMAT, CAUSAL, ..] => Ok(Kind::Causal),
@@ -269,8 +275,8 @@ pub fn kind(head: &[u8]) -> Result<Kind, Malformed> {
     }
 }
 
-/// By what registers are ordered ([`Register::order`]), of a head alone and without reading all of it. None: it is no
-/// register's.
+/// Returns the [`Register::order`] of a head without decoding all of it, or `None` if it is not an `lww`
+/// head.
 pub fn register_order(head: &Bytes) -> Option<Option<(Stamp, Dot)>> {
     match head.strip_prefix(&[FORMAT, LWW])? {
         [0] => Some(None),
@@ -284,7 +290,7 @@ pub fn register_order(head: &Bytes) -> Option<Option<(Stamp, Dot)>> {
     }
 }
 
-/// Appends a record as one run of bytes.
+/// Appends a record's head and body, each with a length prefix.
 pub fn put_record(buffer: &mut BytesMut, record: &Record) {
     buffer.bytes(&record.head);
     buffer.bytes(&record.body);
@@ -295,7 +301,8 @@ pub fn read_record(reader: &mut Reader) -> Result<Record, Malformed> {
     Ok(Record { head: reader.bytes("record head")?, body: reader.bytes("record body")? })
 }
 
-/// See [`Digest`]: context, live dots and what kind each is; no stamps of clients, no values.
+/// Returns the [`Digest`] of a state: its context, live dots and the kind of each version. It excludes
+/// values, and timestamps except in an `lww` key.
 pub fn digest(state: &KeyState) -> Digest {
     let mut buffer = BytesMut::with_capacity(128);
     match state {
@@ -315,17 +322,18 @@ pub fn digest(state: &KeyState) -> Digest {
                 put_causality(&mut buffer, version);
             }
         }
-        // Merged here and fragments there is equal: what was seen and what was removed decide.
+        // Only the seen and removed dots count, so a joined value equals its unjoined valid fragments.
         KeyState::Lattice(fragments) => {
             buffer.put_u8(LATTICE);
             buffer.varint(fragments.epoch);
             put_dots(&mut buffer, &fragments.removed);
             put_dots(&mut buffer, &DotSet::union(fragments.valid().map(|fragment| &fragment.claim)));
             put_dots(&mut buffer, &DotSet::union(fragments.valid().map(|fragment| &fragment.hollow)));
-            // What is joined with nothing is shown as such, so it differs from what is joined.
+            // Unvalidated and quarantined operands are visible to clients as such, so they must affect the
+            // digest.
             for fragment in fragments.unjoined() {
                 put_dots(&mut buffer, &fragment.claim);
-                put_standing(&mut buffer, &fragment.standing);
+                put_validation_status(&mut buffer, &fragment.validation_status);
             }
         }
     }
@@ -334,7 +342,8 @@ pub fn digest(state: &KeyState) -> Digest {
     Digest(digest)
 }
 
-/// A delete, a value, or one that expires, whether or not its bytes are still there.
+/// Encodes whether a version is a delete, a value or an expiring value. For the last, it does not matter
+/// whether the bytes were dropped.
 fn put_causality(buffer: &mut BytesMut, version: &Version) {
     match version.expires_at {
         Some(at) => {
@@ -345,7 +354,7 @@ fn put_causality(buffer: &mut BytesMut, version: &Version) {
     }
 }
 
-/// The end of a head, if there is any.
+/// Appends the completed requests, if there are any, to the end of a head.
 fn put_done(head: &mut BytesMut, done: &DoneSet) {
     if done.iter().len() == 0 {
         return;
@@ -370,7 +379,7 @@ fn read_done(head: &mut Reader) -> Result<DoneSet, Malformed> {
     if count == 0 || count > DONE_MAX {
         return Err(Malformed("requests done"));
     }
-    // The write for which a state is read adds one.
+    // Leave space for the entry that a write to this state will add.
     let mut entries = Vec::with_capacity(DONE_MAX.min(count + 1));
     for _ in 0..count {
         entries.push(head.read("request done", take_done)?);
@@ -450,37 +459,37 @@ fn put_version(
     }
 }
 
-fn put_standing(head: &mut BytesMut, standing: &Standing) {
-    match (standing.is_valid(), standing.reason()) {
+fn put_validation_status(head: &mut BytesMut, validation_status: &ValidationStatus) {
+    match (validation_status.is_valid(), validation_status.reason()) {
         (true, _) => {
             head.put_u8(VALID);
-            head.varint(standing.epoch());
+            head.varint(validation_status.epoch());
         }
         (false, Some(reason)) => {
-            head.put_u8(ASIDE);
-            head.varint(standing.epoch());
+            head.put_u8(QUARANTINED);
+            head.varint(validation_status.epoch());
             head.bytes(reason.as_bytes());
         }
         (false, None) => head.put_u8(UNVALIDATED),
     }
 }
 
-fn read_standing(head: &mut Reader) -> Result<Standing, Malformed> {
-    match head.u8("standing")? {
-        UNVALIDATED => Ok(Standing::UNVALIDATED),
-        VALID => Ok(Standing::valid(head.varint("epoch of a standing")?)),
-        ASIDE => {
-            let epoch = head.varint("epoch of a standing")?;
-            let reason = head.string("reason of a standing")?;
-            let standing = Standing::aside(epoch, &reason);
-            // Longer, or with characters that this node would not have kept: not what a node writes.
-            if standing.reason() == Some(&reason) {
-                Ok(standing)
+fn read_validation_status(head: &mut Reader) -> Result<ValidationStatus, Malformed> {
+    match head.u8("validation status")? {
+        UNVALIDATED => Ok(ValidationStatus::UNVALIDATED),
+        VALID => Ok(ValidationStatus::valid(head.varint("validation epoch")?)),
+        QUARANTINED => {
+            let epoch = head.varint("validation epoch")?;
+            let reason = head.string("quarantine reason")?;
+            let validation_status = ValidationStatus::quarantined(epoch, &reason);
+            // A node never writes a reason that is too long or has control characters.
+            if validation_status.reason() == Some(&reason) {
+                Ok(validation_status)
             } else {
-                Err(Malformed("reason of a standing"))
+                Err(Malformed("quarantine reason"))
             }
         }
-        _ => Err(Malformed("standing")),
+        _ => Err(Malformed("validation status")),
     }
 }
 

@@ -1,61 +1,62 @@
-//! Requests whose versions were replaced lately: a retry of one is told from a new write wherever it comes (R19).
+//! Remembers the requests whose versions were recently replaced, so that any replica can recognize a retry
+//! (R19).
 //!
-//! A version carries the mark of the request that stored it. Once another write has replaced the version, the mark would be gone with it, and a
-//! client that had not heard of its success and asked another node, or the same after a restart, would bring the replaced value
-//! back. So a key remembers the last few of such marks, as part of its state: they are replicated, repaired and buried with it. They are no
-//! part of its causality: two states that differ in nothing else are equal.
+//! A version carries the mark of the request that stored it, and the mark would disappear when the version is
+//! replaced. A client that missed its reply and retried on another node, or after a restart, would then
+//! resurrect the replaced value. A key therefore keeps the last few such marks in its state, where they are
+//! replicated, repaired and collected with it. They are not causal metadata: states that differ only in them
+//! have the same digest.
 //!
-//! In: versions that go. Out: the dot of a request. Bounded in number and by the age at which a version was
-//! replaced: what is older than any retry is not kept.
+//! The set is bounded in size, and entries older than the retry window are dropped.
 
 use super::{RequestMark, Stamp, Version};
 use crate::id::Dot;
 
-/// How long a client may go on retrying.
+/// How long a client may keep retrying a write.
 pub const RETRY_WINDOW_MS: u64 = 60_000;
-/// Requests that a key remembers.
+/// The maximum number of completed requests that a key remembers.
 pub(crate) const DONE_MAX: usize = 8;
 
-/// One of them; the order is that of time.
+/// A completed request. Entries are ordered by time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Done {
     /// When its version was written.
     pub stamp: Stamp,
-    /// Its dot.
+    /// The dot of its version.
     pub dot: Dot,
-    /// Its mark.
+    /// The request's mark.
     pub request: RequestMark,
 }
 
-/// The latest, in ascending order.
+/// A key's most recent completed requests, in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DoneSet(Vec<Done>);
 
 impl DoneSet {
-    /// From decoded parts; None unless they ascend and are no more than are kept.
+    /// Builds a set from decoded entries. Returns `None` unless they ascend and are within the limit.
     pub(crate) fn from_parts(entries: Vec<Done>) -> Option<DoneSet> {
         let ascending = entries.windows(2).all(|pair| pair[0] < pair[1]);
         (ascending && entries.len() <= DONE_MAX).then_some(DoneSet(entries))
     }
 
-    /// In ascending order.
+    /// Returns the entries in ascending order.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Done> {
         self.0.iter()
     }
 
-    /// A version goes.
+    /// Records the request of a version that is being replaced.
     pub(crate) fn note(&mut self, dot: Dot, version: &Version) {
         if let Some(request) = version.request {
             self.insert(Done { stamp: version.stamp, dot, request });
         }
     }
 
-    /// Also what `other` remembers.
+    /// Adds the entries of `other`.
     pub(crate) fn join(&mut self, other: &DoneSet) {
         other.0.iter().for_each(|done| self.insert(*done));
     }
 
-    /// The oldest one makes room.
+    /// Inserts an entry, and evicts the oldest if the set is full.
     fn insert(&mut self, done: Done) {
         match self.0.binary_search(&done) {
             Err(place) if self.0.len() < DONE_MAX => self.0.insert(place, done),
@@ -67,7 +68,7 @@ impl DoneSet {
         }
     }
 
-    /// Without those that nobody retries at `now` any more.
+    /// Drops the entries that are outside the retry window at `now`.
     pub(crate) fn forget_older(&mut self, now: Stamp) {
         self.0.retain(|done| done.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.millis);
     }

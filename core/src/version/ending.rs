@@ -1,19 +1,18 @@
-//! States of which nothing is live any more, and contexts of actors that are dead: what may be
-//! collected, and what is left of it. Pure.
+//! Determines what in a state is eligible for garbage collection: keys with nothing live, and the spans of
+//! dead actors.
 //!
-//! In: a state, a time, dead actors. Out: when all of it is gone, the state without its bytes, whom it may do without.
-//! Absent: what it is without spans of the dead (`seal`); whether that is safe, which is the fence's (`fence`).
+//! `checkpoint` removes such spans from a state, and tombstone GC decides when collecting is safe.
 
 use super::{Content, DotSet, Fragment, Fragments, KeyState, Register, Version};
 use crate::id::{ActorId, Dot, Millis};
 use bytes::Bytes;
 
 impl KeyState {
-    /// From when on nothing of it is live, if nobody writes: not later than now where that is
-    /// so already; None: never.
+    /// Returns the time from which nothing in the state is live, barring further writes, or `None` if that
+    /// never happens. The time may be in the past.
     ///
-    /// A lattice that was reset never is: the number of its epoch must outlive its values, or a
-    /// replica that remembers it would take later puts for older ones.
+    /// A lattice that was reset is never gone. Its epoch must outlive its values, or a replica that remembers
+    /// the epoch would treat later puts as older.
     pub fn gone_at(&self) -> Option<Millis> {
         let ends = |version: &Version| match version.content {
             Content::Tombstone => Some(version.expires_at.unwrap_or_default()),
@@ -36,13 +35,16 @@ impl KeyState {
         }
     }
 
-    /// Whether it was written and nothing of it is live at `now`.
+    /// Returns whether the key was written and has nothing live at `now`.
     pub fn is_gone(&self, now: Millis) -> bool {
         self.gone_at().is_some_and(|at| at <= now)
     }
 
-    /// From when on it may be collected; None: never. A register stays until the time has passed its stamp: a member that has
-    /// no grave of it would stamp a new write below it, and those that have one would take that write for a late one (R15).
+    /// Returns the time from which the state may be collected, or `None` for never.
+    ///
+    /// An `lww` key stays until the clock has passed its timestamp. Otherwise a member without its GC marker
+    /// could give a new write a lower timestamp, and members with the marker would reject that write as a
+    /// late copy (R15).
     pub fn collectable_at(&self) -> Option<Millis> {
         match self {
             KeyState::Lww(register) => Some(self.gone_at()?.max(Millis(register.stamp().millis))),
@@ -50,7 +52,7 @@ impl KeyState {
         }
     }
 
-    /// The same causality with no bytes of values: equal in its digest.
+    /// Returns the state with empty values. It has the same digest.
     pub fn outline(&self) -> KeyState {
         let bare = |version: &Version| Version {
             content: match version.content {
@@ -79,7 +81,7 @@ impl KeyState {
         }
     }
 
-    /// Whether bytes of a value are there, expired or not.
+    /// Returns whether the state holds the bytes of any value, expired or not.
     pub fn has_values(&self) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.values().next().is_some(),
@@ -90,7 +92,7 @@ impl KeyState {
         }
     }
 
-    /// Dots of live versions; of a lattice none.
+    /// Returns the dots of the live versions. Empty for a lattice.
     pub fn live_dots(&self) -> Vec<Dot> {
         match self {
             KeyState::Causal(siblings) => siblings.iter().map(|(dot, _)| *dot).collect(),
@@ -99,8 +101,8 @@ impl KeyState {
         }
     }
 
-    /// Actors for which `is_dead` and whose spans may be retired (R14): of siblings those that the context names though none
-    /// of their versions is live; of a lattice all that are named, where it is one joined value.
+    /// Returns the dead actors whose spans may be retired (R14). For siblings, these are the ones without a
+    /// live version. For a lattice, they are all of them, but only if it is a single joined value.
     pub fn retirable(&self, is_dead: impl Fn(ActorId) -> bool) -> Vec<ActorId> {
         let may_leave = |actor: &ActorId| match self {
             KeyState::Causal(siblings) => siblings.iter().all(|(dot, _)| dot.actor != *actor),
@@ -118,7 +120,7 @@ impl KeyState {
 }
 
 impl DotSet {
-    /// Without all dots of these actors.
+    /// Returns the set without any dots of these actors.
     pub fn without(&self, actors: &[ActorId]) -> DotSet {
         let mut left = DotSet::new();
         for span in self.spans().iter().filter(|span| !actors.contains(&span.actor)) {
@@ -131,7 +133,7 @@ impl DotSet {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::version::{Siblings, Stamp, Standing, codec};
+    use crate::version::{Siblings, Stamp, ValidationStatus, codec};
 
     fn version(content: Content, expires_at: Option<u64>) -> Version {
         let stamp = Stamp { millis: 1, logical: 0 };
@@ -173,7 +175,7 @@ mod tests {
         let stamp = Stamp { millis: 1, logical: 0 };
         for (reset, gone_at) in [(false, Some(Millis(0))), (true, None)] {
             let mut state = Fragments::default();
-            state.put(dot(1, 1), 0, stamp, Bytes::from_static(b"a"), Standing::valid(1));
+            state.put(dot(1, 1), 0, stamp, Bytes::from_static(b"a"), ValidationStatus::valid(1));
             assert_eq!(KeyState::Lattice(state.clone()).gone_at(), None);
             let seen = state.seen();
             state.delete(&seen, dot(2, 1), 0, stamp, reset);
@@ -192,14 +194,14 @@ mod tests {
             0,
             Stamp { millis: 1, logical: 0 },
             Bytes::from_static(b"a"),
-            Standing::valid(1),
+            ValidationStatus::valid(1),
         );
         lattice.put(
             dot(2, 1),
             0,
             Stamp { millis: 1, logical: 0 },
             Bytes::from_static(b"b"),
-            Standing::UNVALIDATED,
+            ValidationStatus::UNVALIDATED,
         );
         for whole in [KeyState::Causal(siblings), KeyState::Lattice(lattice)] {
             let outline = whole.outline();

@@ -1,40 +1,41 @@
-//! Expiry: a version that is to be gone from some time on, by each reader's own clock.
+//! Expiry of versions, which each node evaluates by its own clock.
 //!
-//! An expired version stays a write with a dot: it is covered by contexts, superseded and synced as
-//! before. Readers are not shown it, and a replica may let go of its bytes, which changes neither
-//! its digest nor its causality. So nothing but what is *shown* depends on clocks: replicas
-//! that judge the time otherwise hold equal states. Where one side of a sync has let go of the bytes and the
-//! other has not, the bytes stay: a clock that runs ahead costs nobody else a value.
+//! An expired version remains a write with a dot: it is covered by contexts, superseded and merged as before.
+//! It is hidden from readers, and a replica may drop its bytes without changing its digest or causal
+//! metadata. Only visibility depends on clocks, so replicas whose clocks disagree still hold equal states.
 //!
-//! In: a state, a time. Out: what of it is live. Absent: when an expired key is collected (`fence`).
+//! If only one side of a merge has dropped the bytes, the bytes are kept, so a fast clock cannot destroy a
+//! value on other nodes. Tombstone GC removes expired keys.
 
 use super::{Content, KeyState, Register, Siblings, Version};
 use crate::id::Millis;
 use std::borrow::Cow;
 
-/// Bytes of an expired version are kept for so long, for readers whose clocks are behind.
+/// How long the bytes of an expired version are kept, for readers whose clocks are behind.
 pub const EXPIRED_KEPT_MS: u64 = 10_000;
 
 impl Version {
-    /// Whether it is gone at `now`. A version whose bytes were let go of is gone by any clock: it must not pass for a delete.
+    /// Returns whether the version has expired at `now`. One whose bytes were dropped is expired by any
+    /// clock, so that it is not mistaken for a delete.
     pub fn is_expired(&self, now: Millis) -> bool {
         self.expires_at.is_some_and(|at| at <= now || self.content == Content::Tombstone)
     }
 
-    /// Whether it is a delete, or reads as one at `now`.
+    /// Returns whether the version is a delete or has expired at `now`.
     pub fn is_gone(&self, now: Millis) -> bool {
         self.content == Content::Tombstone || self.is_expired(now)
     }
 
-    /// Whether `other`, under the same dot, is the same write: equal content, or one side has let
-    /// go of the bytes of an expiring one.
+    /// Returns whether `other`, which has the same dot, is the same write: the contents are equal, or one
+    /// side has dropped the bytes of an expiring value.
     pub fn is_same_write(&self, other: &Version) -> bool {
-        let let_go = |version: &Version| version.content == Content::Tombstone;
+        let is_dropped = |version: &Version| version.content == Content::Tombstone;
         self.expires_at == other.expires_at
-            && (self.content == other.content || self.expires_at.is_some() && (let_go(self) || let_go(other)))
+            && (self.content == other.content
+                || self.expires_at.is_some() && (is_dropped(self) || is_dropped(other)))
     }
 
-    /// Takes the bytes of `other`, the same write, if they are not here.
+    /// Restores dropped bytes from `other`, if it is the same write.
     pub(super) fn take_bytes(&mut self, other: &Version) {
         if self.content == Content::Tombstone && self.expires_at.is_some() && self.is_same_write(other) {
             self.content.clone_from(&other.content);
@@ -42,7 +43,7 @@ impl Version {
         }
     }
 
-    /// Lets go of its bytes if it expired long enough ago; whether there were any.
+    /// Drops the bytes if the version expired long enough ago. Returns whether it did.
     pub(super) fn drop_bytes(&mut self, now: Millis) -> bool {
         let long_gone = self.expires_at.is_some_and(|at| at.after(EXPIRED_KEPT_MS) <= now);
         if !long_gone || self.content == Content::Tombstone {
@@ -55,7 +56,7 @@ impl Version {
 }
 
 impl KeyState {
-    /// Whether a reader is shown a value of it at `now`.
+    /// Returns whether the state has a visible value at `now`.
     pub fn is_live(&self, now: Millis) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.iter().any(|(_, version)| !version.is_gone(now)),
@@ -64,7 +65,8 @@ impl KeyState {
         }
     }
 
-    /// As it is shown at `now`: without expired siblings; an expired register reads as deleted.
+    /// Returns the state as readers see it at `now`. Expired siblings are omitted, and an expired `lww` value
+    /// reads as deleted.
     pub fn live_at(&self, now: Millis) -> Cow<'_, KeyState> {
         match self {
             KeyState::Causal(siblings) if siblings.iter().any(|(_, version)| version.is_expired(now)) => {
@@ -78,7 +80,7 @@ impl KeyState {
         }
     }
 
-    /// When what is shown of it changes next, if nobody writes.
+    /// Returns the next time after `now` at which a version expires.
     pub fn next_expiry(&self, now: Millis) -> Option<Millis> {
         let later = |version: &Version| version.expires_at.filter(|at| *at > now);
         match self {
@@ -88,7 +90,7 @@ impl KeyState {
         }
     }
 
-    /// When the last of its values expires; None where one does not, or where there are none.
+    /// Returns when the last value expires, or `None` if there is no value or one never expires.
     pub fn values_expire_at(&self) -> Option<Millis> {
         match self {
             KeyState::Causal(siblings) => of_resolution(siblings.iter().map(|(_, version)| version)),
@@ -97,7 +99,7 @@ impl KeyState {
         }
     }
 
-    /// Lets go of the bytes of versions that expired long enough ago; whether there were any.
+    /// Drops the bytes of versions that expired long enough ago. Returns whether there were any.
     pub fn drop_expired(&mut self, now: Millis) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.drop_expired(now),
@@ -109,7 +111,8 @@ impl KeyState {
     }
 }
 
-/// When a version made from `inputs`, deletes left out, is to be gone: with the last of them, if all of them are to be.
+/// Returns the expiry of a resolution of `inputs`: the latest one if all values expire, and otherwise `None`.
+/// Deletes are ignored.
 pub fn of_resolution<'a>(inputs: impl Iterator<Item = &'a Version>) -> Option<Millis> {
     let mut latest = None;
     for version in inputs.filter(|version| version.content != Content::Tombstone) {
@@ -155,7 +158,7 @@ mod tests {
         KeyState::Causal(siblings)
     }
 
-    /// Seed 500013189. Where deletes win, the one would hide the other.
+    /// Under delete-wins, mistaking the expired version for a delete would hide the other one.
     #[test]
     fn a_version_without_its_bytes_is_no_delete_to_a_clock_that_is_behind() {
         let mut state = siblings(&[version("expires", Some(100)), version("lasts", None)]);
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_let_go_of_change_neither_digest_nor_causality_and_come_back_in_a_sync() {
+    fn dropped_bytes_change_neither_digest_nor_causality_and_come_back_in_a_sync() {
         let both = [
             siblings(&[version("a", Some(50)), version("b", None)]),
             KeyState::Lww(Register::of(dot(1), version("a", Some(50)))),

@@ -1,22 +1,22 @@
-//! Short contexts for clients. Pure.
+//! Shortens the contexts that are returned to clients.
 //!
 //! ```text
-//!   a client saw      ·──·     ·──·     ·──·        its own puts, between them those of another
-//!   the key has seen  ────────────────────────      all of these, and one of them is live: ×
-//!   it is told        ───────────────── × ────      so much, and not the one
+//!   the client saw    ·──·     ·──·     ·──·        its own puts, with another client's in between
+//!   the key has seen  ────────────────────────      all of them, of which one is live: ×
+//!   the client gets   ───────────────── × ────      everything except the live one
 //! ```
 //!
-//! What a replica has seen of a key and does not hold as live is dead for ever: some write had seen it. A context that
-//! claims it as well supersedes nothing that would be kept otherwise, so the gaps between what a client saw are filled
-//! with what is dead, and contexts stay as short as the key's own, however long two clients chain their puts (B5). In: what a
-//! client saw, a key's state. Out: what it is told. Absent: bytes; they are `context`'s.
+//! A dot that a replica has seen but does not hold as live is permanently dead, because some write superseded
+//! it. Adding it to a context supersedes nothing more. The gaps in a client's context are therefore filled
+//! with dead dots, which keeps it as short as the key's own context however long two clients interleave their
+//! puts.
 
 use super::{DotSet, Siblings, Span};
 use crate::id::Dot;
 use std::collections::BTreeMap;
 
-/// What a client is told that has seen `client` of a key: that, and of the same actors what is dead in `state`, where that is
-/// shorter. Never a live version that the client has not seen (P1, P5).
+/// Returns `client` with its gaps filled by dots of the same actors that are dead in `state`, where that is
+/// shorter. It never adds a live version that the client has not seen (P1, P5).
 pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     let mut mine: BTreeMap<_, Vec<Span>> = BTreeMap::new();
     client.spans().iter().for_each(|span| mine.entry(span.actor).or_default().push(*span));
@@ -34,7 +34,7 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
         let dead = whole.minus(&live);
         let mut own = DotSet::new();
         spans.iter().for_each(|span| own.push(*span));
-        // A context of a state that this one has not heard of yet says more.
+        // The client's context may contain dots that this state has not seen yet.
         let is_shorter = dead.spans().len() < spans.len() && own.within(&dead);
         let shorter = if is_shorter { dead } else { own };
         shorter.spans().iter().for_each(|span| filled.push(*span));
@@ -42,8 +42,9 @@ pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
     filled
 }
 
-/// At most so many spans of `seen`: those that cover live versions before those that do not. A context that claims less
-/// supersedes less, and what it leaves out is dead at the replicas that were asked.
+/// Returns at most `spans_max` spans of `seen`, preferring those that cover live versions. That is safe
+/// because a smaller context supersedes less, and the omitted dots are already dead on the replicas that were
+/// read.
 pub(crate) fn squeezed(seen: &DotSet, live: impl Iterator<Item = Dot>, spans_max: usize) -> DotSet {
     let spans = seen.spans();
     if spans.len() <= spans_max {
@@ -85,16 +86,16 @@ mod tests {
         }
     }
 
-    /// Clients that chain contexts, or read, or begin anew; a coordinator that now and then becomes another.
-    struct Story {
+    /// Clients that chain contexts or read, and a coordinator whose actor occasionally changes.
+    struct Scenario {
         state: Siblings,
         actor: u64,
         counter: u64,
-        /// What each has seen by its token, and what it truly saw: dots of its own and those that it read.
+        /// For each client, its context, and the dots that it really saw by writing or reading them.
         clients: Vec<(DotSet, Vec<Dot>)>,
     }
 
-    impl Story {
+    impl Scenario {
         fn put(&mut self, client: usize) {
             self.counter += 1;
             let dot = Dot { actor: ActorId(self.actor), counter: self.counter };
@@ -122,23 +123,23 @@ mod tests {
         for seed in 0..4 {
             let mut rng = StdRng::seed_from_u64(seed);
             let clients = vec![(DotSet::new(), Vec::new()); 2 + seed as usize];
-            let mut story = Story { state: Siblings::default(), actor: 1, counter: 0, clients };
+            let mut scenario = Scenario { state: Siblings::default(), actor: 1, counter: 0, clients };
             for _ in 0..10_000 {
-                let client = rng.random_range(0..story.clients.len());
+                let client = rng.random_range(0..scenario.clients.len());
                 match rng.random_range(0..1_000) {
-                    0 => (story.actor, story.counter) = (story.actor + 1, 0),
+                    0 => (scenario.actor, scenario.counter) = (scenario.actor + 1, 0),
                     1..=4 => {
-                        let live = story.state.iter().map(|(dot, _)| *dot).collect();
-                        story.clients[client] = (story.state.seen().clone(), live);
+                        let live = scenario.state.iter().map(|(dot, _)| *dot).collect();
+                        scenario.clients[client] = (scenario.state.seen().clone(), live);
                     }
                     _ => {}
                 }
-                story.put(client);
-                let spans = story.clients[client].0.spans().len();
-                let bound = story.state.seen().actors() + story.state.len() + 1;
+                scenario.put(client);
+                let spans = scenario.clients[client].0.spans().len();
+                let bound = scenario.state.seen().actors() + scenario.state.len() + 1;
                 assert!(spans <= bound, "{spans} spans, {bound} would do");
             }
-            assert!(story.state.len() <= story.clients.len());
+            assert!(scenario.state.len() <= scenario.clients.len());
         }
     }
 

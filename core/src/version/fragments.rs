@@ -1,18 +1,18 @@
-//! The state of a key in lattice keyspaces: joined values, each with the dots it contains (R5).
+//! The state of a key in a lattice keyspace: joined values, each with the dots that it contains (R5).
 //!
-//! Normally one fragment, the join of every put. Where the plugin fails there are several,
-//! pairwise concurrent, that travel and sync as a set until a later join succeeds: a fragment
-//! whose claim another's contains goes. Each has a [`Standing`]: only those that the plugin vouches for
-//! are joined. `removed` covers what deletes saw: with update-wins a
-//! fragment goes once all of its dots are removed, and survives whole if one was not seen (R8).
-//! With delete-wins a delete begins a new `epoch` and everything of an older one goes. A claim may name *hollow* dots, with
-//! which nothing was written: see `seal`.
+//! Normally there is one fragment, the join of every put. While the plugin fails there are several concurrent
+//! ones, which are replicated and merged as a set until a join succeeds. A fragment is dropped when another's
+//! claim contains its own. Only fragments whose [`ValidationStatus`] is valid are joined.
 //!
-//! In: puts, joins, verdicts, deletes, states of other replicas. Out: the least upper bound, with no plugin
-//! called. Absent: the plugin; [`Fragments::joined`] takes its answer.
+//! `removed` covers what deletes have seen. Under update-wins, a fragment is dropped once all of its dots are
+//! removed, and otherwise survives whole (R8). Under delete-wins, a delete starts a new `epoch`, which
+//! discards everything older. A claim may contain *hollow* dots, under which nothing was written: see
+//! `checkpoint`.
+//!
+//! This module never calls the plugin. [`Fragments::joined`] takes its result.
 
 use super::antichain::within_another;
-use super::{DotSet, Stamp, Standing};
+use super::{DotSet, Stamp, ValidationStatus};
 use crate::id::Dot;
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -20,24 +20,24 @@ use std::borrow::Cow;
 /// A joined value and exactly the dots whose values it contains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fragment {
-    /// What it contains.
+    /// The dots whose values the fragment contains.
     pub claim: DotSet,
-    /// Dots of the claim with which nothing was written. What they were issued on is in the claim, too, so whoever has
-    /// seen all the rest of the claim has seen them.
+    /// The dots of the claim under which nothing was written. The claim also contains the state that they
+    /// were issued on, so a context that covers the rest of the claim counts as covering them.
     pub hollow: DotSet,
-    /// In the plugin's encoding.
+    /// The value, in the plugin's encoding.
     pub value: Bytes,
-    /// Whether the plugin vouches for it.
-    pub standing: Standing,
+    /// Whether the plugin has validated the value.
+    pub validation_status: ValidationStatus,
 }
 
 impl Fragment {
-    /// With no hollow dots.
-    pub fn new(claim: DotSet, value: Bytes, standing: Standing) -> Fragment {
-        Fragment { claim, hollow: DotSet::new(), value, standing }
+    /// Creates a fragment without hollow dots.
+    pub fn new(claim: DotSet, value: Bytes, validation_status: ValidationStatus) -> Fragment {
+        Fragment { claim, hollow: DotSet::new(), value, validation_status }
     }
 
-    /// The dots with which something was written.
+    /// Returns the claim without its hollow dots.
     pub(crate) fn written(&self) -> Cow<'_, DotSet> {
         if self.hollow.is_empty() {
             return Cow::Borrowed(&self.claim);
@@ -46,12 +46,12 @@ impl Fragment {
     }
 }
 
-/// Fragments by claim, none within another.
+/// The state of a lattice key: fragments sorted by claim, with no claim contained in another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fragments {
-    /// Raised by each delete under delete-wins; only the highest counts.
+    /// Incremented by each delete under delete-wins. Only the highest epoch's fragments survive.
     pub epoch: u64,
-    /// What deletes saw, and their own dots.
+    /// The dots that deletes have seen, and the deletes' own dots.
     pub removed: DotSet,
     /// The highest stamp of any put or delete.
     pub stamp: Stamp,
@@ -59,7 +59,7 @@ pub struct Fragments {
 }
 
 impl Fragments {
-    /// From decoded parts; None unless in canonical form.
+    /// Builds a state from decoded parts. Returns `None` unless they are in canonical form.
     pub fn from_parts(
         epoch: u64,
         removed: DotSet,
@@ -75,71 +75,78 @@ impl Fragments {
             return None;
         }
         let claims: Vec<&DotSet> = fragments.iter().map(|fragment| &fragment.claim).collect();
-        let apart = !within_another(&claims).contains(&true);
-        apart.then_some(Fragments { epoch, removed, stamp, fragments })
+        let is_antichain = !within_another(&claims).contains(&true);
+        is_antichain.then_some(Fragments { epoch, removed, stamp, fragments })
     }
 
-    /// By claim.
+    /// Returns the fragments, sorted by claim.
     pub fn iter(&self) -> impl Iterator<Item = &Fragment> {
         self.fragments.iter()
     }
 
-    /// Those that the plugin vouches for: what is joined.
+    /// Returns the validated fragments, which are the ones that get joined.
     pub fn valid(&self) -> impl Iterator<Item = &Fragment> {
-        self.fragments.iter().filter(|fragment| fragment.standing.is_valid())
+        self.fragments.iter().filter(|fragment| fragment.validation_status.is_valid())
     }
 
-    /// Those that are joined with nothing: not validated yet, or set aside.
+    /// Returns the fragments that are excluded from joins: unvalidated or quarantined ones.
     pub fn unjoined(&self) -> impl Iterator<Item = &Fragment> {
-        self.fragments.iter().filter(|fragment| !fragment.standing.is_valid())
+        self.fragments.iter().filter(|fragment| !fragment.validation_status.is_valid())
     }
 
-    /// Whether it is not empty and all that `context` covers of the values is operands that are joined with nothing.
+    /// Returns whether `context` overlaps at least one excluded fragment and no valid one.
     pub fn is_of_unjoined(&self, context: &DotSet) -> bool {
         let touches = |fragment: &Fragment| fragment.claim.minus(context) != fragment.claim;
         self.unjoined().any(touches) && !self.valid().any(touches)
     }
 
-    /// How many bytes its values have.
+    /// Returns the total size of the values.
     pub fn size_bytes(&self) -> usize {
         self.fragments.iter().map(|fragment| fragment.value.len()).sum()
     }
 
-    /// How many; 1 where every join succeeded.
+    /// Returns the number of fragments, which is 1 if every join has succeeded.
     pub fn len(&self) -> usize {
         self.fragments.len()
     }
 
-    /// No value: deleted, or never written.
+    /// Returns whether there is no value, because the key was deleted or never written.
     pub fn is_empty(&self) -> bool {
         self.fragments.is_empty()
     }
 
-    /// Never written.
+    /// Returns whether the key was never written.
     pub fn is_unwritten(&self) -> bool {
         self.fragments.is_empty() && self.removed.is_empty()
     }
 
-    /// All dots this has seen.
+    /// Returns all dots that the state has seen.
     pub fn seen(&self) -> DotSet {
         let claims = self.fragments.iter().map(|fragment| &fragment.claim);
         DotSet::union(std::iter::once(&self.removed).chain(claims))
     }
 
-    /// Whether `dot` is in a fragment, or was deleted or reset.
+    /// Returns whether `dot` is in a fragment, or was deleted or reset.
     pub fn covers(&self, dot: Dot) -> bool {
         self.removed.contains(dot) || self.fragments.iter().any(|fragment| fragment.claim.contains(dot))
     }
 
-    /// A put as an operand of its own; its dot's span begins after `previous`.
-    pub fn put(&mut self, dot: Dot, previous: u64, stamp: Stamp, value: Bytes, standing: Standing) {
-        self.fragments.push(Fragment::new(DotSet::single(dot, previous), value, standing));
+    /// Adds a put as a separate operand. Its dot's span starts after `previous`.
+    pub fn put(
+        &mut self,
+        dot: Dot,
+        previous: u64,
+        stamp: Stamp,
+        value: Bytes,
+        validation_status: ValidationStatus,
+    ) {
+        self.fragments.push(Fragment::new(DotSet::single(dot, previous), value, validation_status));
         self.stamp = self.stamp.max(stamp);
-        self.settle();
+        self.normalize();
     }
 
-    /// An operation, applied to the fragment that claimed `base` (None: to no state): its result contains what that one
-    /// contained, and the operation's dot. What came in meanwhile stays beside it.
+    /// Adds the result of an operation on the fragment that claimed `base`, or on no state. The result claims
+    /// `base` and the operation's dot. Fragments that arrived meanwhile are kept.
     pub fn applied(
         &mut self,
         base: Option<&DotSet>,
@@ -147,32 +154,31 @@ impl Fragments {
         previous: u64,
         stamp: Stamp,
         value: Bytes,
-        standing: Standing,
+        validation_status: ValidationStatus,
     ) {
         let mut claim = DotSet::single(dot, previous);
         if let Some(base) = base {
             claim.join(base);
         }
-        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, standing });
+        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
         self.stamp = self.stamp.max(stamp);
     }
 
-    /// The bug of a put that replaces the state (see `Mutant::LatticeOverwrite`).
+    /// Implements `Mutant::LatticeOverwrite`, in which a put replaces the state.
     pub(crate) fn put_over(
         &mut self,
         dot: Dot,
         previous: u64,
         stamp: Stamp,
         value: Bytes,
-        standing: Standing,
+        validation_status: ValidationStatus,
     ) {
         let claims = DotSet::union(self.fragments.iter().map(|fragment| &fragment.claim));
         self.fragments.clear();
-        self.applied(Some(&claims), dot, previous, stamp, value, standing);
+        self.applied(Some(&claims), dot, previous, stamp, value, validation_status);
     }
 
-    /// A delete that had seen `context`, with a dot of its own. With `reset` it wins against
-    /// everything concurrent.
+    /// Applies a delete that has seen `context`. With `reset`, it also wins against all concurrent writes.
     pub fn delete(&mut self, context: &DotSet, dot: Dot, previous: u64, stamp: Stamp, reset: bool) {
         if reset {
             self.epoch += 1;
@@ -182,10 +188,10 @@ impl Fragments {
         self.removed.join(context);
         self.removed.join(&DotSet::single(dot, previous));
         self.stamp = self.stamp.max(stamp);
-        self.settle();
+        self.normalize();
     }
 
-    /// The least upper bound with `other`. Equal claims with different bytes: the local ones stay.
+    /// Merges `other` into this state. If equal claims have different bytes, the local ones are kept.
     pub fn sync(&mut self, other: &Fragments) {
         let (mine, theirs) = (self.seen(), other.seen());
         if other.epoch > self.epoch {
@@ -199,62 +205,62 @@ impl Fragments {
         }
         self.removed.join(&other.removed);
         self.stamp = self.stamp.max(other.stamp);
-        self.settle();
+        self.normalize();
     }
 
-    /// The plugin's join of the fragments that there were when it was asked: it takes the place
-    /// of those that are still there.
-    pub fn joined(&mut self, operands: &[DotSet], value: Bytes, standing: Standing) {
+    /// Adds the plugin's join of `operands`, which replaces those that are still present.
+    pub fn joined(&mut self, operands: &[DotSet], value: Bytes, validation_status: ValidationStatus) {
         let claim = DotSet::union(operands.iter());
-        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, standing });
+        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
     }
 
-    /// One more, in whose place those go that it contains.
+    /// Adds a fragment and drops those that it contains.
     pub(super) fn add(&mut self, fragment: Fragment) {
         self.fragments.push(fragment);
-        self.settle();
+        self.normalize();
     }
 
-    /// What is hollow in fragments that a claim contains is so in the claim.
+    /// Returns the hollow dots of the fragments that `claim` contains.
     pub(super) fn hollow_within(&self, claim: &DotSet) -> DotSet {
         let hollow = self.fragments.iter().filter(|fragment| !fragment.hollow.is_empty());
         DotSet::union(hollow.filter(|fragment| fragment.claim.within(claim)).map(|fragment| &fragment.hollow))
     }
 
-    /// Without some of them, which do not count as removed.
+    /// Returns the state without the matching fragments, and does not mark them as removed.
     pub(super) fn without(&self, mut goes: impl FnMut(&Fragment) -> bool) -> Fragments {
         let left = self.fragments.iter().filter(|fragment| !goes(fragment)).cloned().collect();
         Fragments { removed: self.removed.clone(), fragments: left, ..*self }
     }
 
-    /// With each fragment made into another, and all this counted as removed.
+    /// Returns the state with each fragment mapped by `each` and with a new `removed` set.
     pub(super) fn with(&self, removed: DotSet, each: impl FnMut(&Fragment) -> Fragment) -> Fragments {
         let mut with = Fragments { removed, fragments: self.fragments.iter().map(each).collect(), ..*self };
-        with.settle();
+        with.normalize();
         with
     }
 
-    /// A verdict on the fragment that claims exactly `claim`, if it is there and has no greater one. Whether it changed.
-    pub fn judge(&mut self, claim: &DotSet, standing: Standing) -> bool {
+    /// Raises the validation status of the fragment whose claim is exactly `claim`. Returns whether it
+    /// changed.
+    pub fn set_validation_status(&mut self, claim: &DotSet, validation_status: ValidationStatus) -> bool {
         let Ok(at) = self.fragments.binary_search_by(|fragment| fragment.claim.cmp(claim)) else {
             return false;
         };
-        let changes = self.fragments[at].standing < standing;
+        let changes = self.fragments[at].validation_status < validation_status;
         if changes {
-            self.fragments[at].standing = standing;
+            self.fragments[at].validation_status = validation_status;
         }
         changes
     }
 
-    /// Dots that were issued and that no write has: nobody waits for them, and contexts stay whole.
+    /// Marks issued but unused dots as removed, so that nothing waits for them and contexts have no gaps.
     pub fn fill(&mut self, dots: &DotSet) {
         self.removed.join(dots);
-        self.settle();
+        self.normalize();
     }
 
-    /// Canonical form: by claim, none removed, none within another; of two equal claims the earlier bytes and the greater
-    /// standing.
-    fn settle(&mut self) {
+    /// Restores canonical form: sorted by claim, with no fragment removed or contained in another. Of two
+    /// equal claims, keeps the earlier bytes and the greater validation status.
+    fn normalize(&mut self) {
         loop {
             let mut hollow = DotSet::new();
             let removed = &self.removed;
@@ -268,15 +274,15 @@ impl Fragments {
             if hollow.within(&self.removed) {
                 break;
             }
-            // Whoever has seen all that was written has seen these.
+            // Removing all written dots of a fragment also removes its hollow ones.
             self.removed.join(&hollow);
         }
-        // Stable: of two equal claims the earlier stays before.
+        // The sort is stable, so the earlier of two equal claims stays first.
         self.fragments.sort_by(|a, b| a.claim.cmp(&b.claim));
         self.fragments.dedup_by(|later, earlier| {
             let equal = later.claim == earlier.claim;
-            if equal && later.standing > earlier.standing {
-                std::mem::swap(&mut earlier.standing, &mut later.standing);
+            if equal && later.validation_status > earlier.validation_status {
+                std::mem::swap(&mut earlier.validation_status, &mut later.validation_status);
             }
             if equal {
                 earlier.hollow.join(&later.hollow);

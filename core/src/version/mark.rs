@@ -1,35 +1,37 @@
-//! What a key keeps of the request that stored a version: enough to tell a retry from another request with the same id (R19).
+//! A compact mark of the request that stored a version. It distinguishes a retry from a different request
+//! with the same id (R19).
 //!
 //! ```text
 //!   12 bytes of the id's hash │ 4 bytes of the request's fingerprint
 //! ```
 //!
-//! Both hashes are XXH3 and no secret: a client that makes two of its requests look alike harms itself alone. In: an id, and a
-//! fingerprint of what the request does. Out: 16 bytes. Absent: the id itself; whoever asks about a request brings its id.
+//! Both hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
+//! The id itself is not stored, because a lookup always supplies it.
 
 use crate::id::RequestId;
 use xxhash_rust::xxh3::xxh3_128;
 
 const ID_BYTES: usize = 12;
 
-/// Equal for a request and its retries. Marks of one id differ only in their last bytes.
+/// Identifies a request and its retries. Marks with the same request id differ only in their last four bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestMark(pub [u8; 16]);
 
 impl RequestMark {
-    /// The mark of the request with this id and fingerprint.
+    /// Returns the mark of the request with this id and fingerprint.
     pub fn new(id: RequestId, fingerprint: u64) -> RequestMark {
         let mut mark = xxh3_128(&id.0).to_be_bytes();
         mark[ID_BYTES..].copy_from_slice(&(fingerprint as u32).to_be_bytes());
         RequestMark(mark)
     }
 
-    /// The part that all requests with one id have in common.
+    /// Returns the part that depends only on the request id.
     pub fn id_hash(&self) -> &[u8] {
         &self.0[..ID_BYTES]
     }
 
-    /// Tells the marks of requests that came with this id, whatever they did. The id is hashed once.
+    /// Returns a predicate that matches the marks with this request id, whatever their fingerprint. The id is
+    /// hashed once.
     pub fn with_id(id: RequestId) -> impl Fn(&RequestMark) -> bool + Copy {
         let wanted = RequestMark::new(id, 0);
         move |mark| mark.id_hash() == wanted.id_hash()

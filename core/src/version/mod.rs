@@ -1,16 +1,17 @@
-//! What a key holds: causality and values.
+//! The state of a key: its values and their causal history.
 //!
 //! ```text
 //!   causal keyspaces    { seen: dots,  siblings: dot → version }      siblings
-//!   lww keyspaces       the version with the highest (stamp, dot)        register
+//!   lww keyspaces       the version with the highest (stamp, dot)     register
 //!   lattice keyspaces   { removed: dots,  claim → joined value … }    fragments
 //! ```
 //!
-//! Explicit dots, as in a dotted version vector set (Almeida, Baquero, Gonçalves, Preguiça,
-//! Fonte, DAIS 2014), in the form of a multi-value register (semantics §3). In: states from
-//! storage, peers, clients. Out: their join. Absent: quorums, plugins, anything that waits.
+//! A causal state is a multi-value register with explicit dots, as in a dotted version vector set (Almeida,
+//! Baquero, Gonçalves, Preguiça, Fonte, DAIS 2014). Two states of any kind merge into their least upper bound
+//! without calling a plugin.
 
 mod antichain;
+mod checkpoint;
 pub mod clock;
 pub mod codec;
 pub mod context;
@@ -21,22 +22,21 @@ mod fill;
 pub mod fragments;
 mod mark;
 pub mod register;
-mod seal;
 pub mod siblings;
 mod stamp;
-mod standing;
 mod state;
+mod validation;
 
+pub use checkpoint::Departure;
 pub use clock::{DotSet, Span};
 pub(crate) use context::BadToken;
-pub use context::{Context, Sealer};
+pub use context::{Context, TokenSigner};
 pub use done::{Done, DoneSet};
 pub(crate) use fill::{filled, squeezed};
 pub use fragments::{Fragment, Fragments};
 pub use mark::RequestMark;
 pub use register::Register;
-pub use seal::Departure;
 pub use siblings::Siblings;
 pub use stamp::{Clock, SKEW_MS_MAX, Stamp};
-pub use standing::{Counts, REASON_BYTES_MAX, Standing};
 pub use state::{Content, Digest, KeyState, Kind, Receipt, Version};
+pub use validation::{EffectiveStatus, REASON_BYTES_MAX, ValidationStatus};

@@ -1,30 +1,29 @@
-//! The state of a key in `lww` keyspaces: the version with the highest (stamp, dot) (R15).
+//! The state of a key in an `lww` keyspace: the version with the highest (timestamp, dot) (R15).
 //!
-//! In: writes, states of other replicas. Out: the maximum. Absent: siblings; here an
-//! acknowledged write may be overwritten by one that never saw it, and the documents say so.
+//! There are no siblings, so an acknowledged write can be overwritten by one that never saw it.
 
 use super::{DotSet, Stamp, Version};
 use crate::id::Dot;
 
-/// The winner so far.
+/// The state of an `lww` key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Register {
-    /// None: never written.
+    /// The winning version, or `None` if the key was never written.
     pub winner: Option<(Dot, Version)>,
 }
 
 impl Register {
-    /// A single write.
+    /// Creates a register from a single write.
     pub fn of(dot: Dot, version: Version) -> Register {
         Register { winner: Some((dot, version)) }
     }
 
-    /// By what versions are ordered.
+    /// Returns the (timestamp, dot) pair by which versions are ordered.
     pub fn order(&self) -> Option<(Stamp, Dot)> {
         self.winner.as_ref().map(|(dot, version)| (version.stamp, *dot))
     }
 
-    /// Keeps the higher of the two.
+    /// Merges `other` by keeping the higher version.
     pub fn sync(&mut self, other: &Register) {
         if other.order() > self.order() {
             self.winner.clone_from(&other.winner);
@@ -35,22 +34,22 @@ impl Register {
         }
     }
 
-    /// Whether the write is here, or one that beats it.
+    /// Returns whether the register holds this write or a higher one.
     pub fn covers(&self, dot: Dot, stamp: Stamp) -> bool {
         self.order() >= Some((stamp, dot))
     }
 
-    /// The winner's dot.
+    /// Returns the set of the winner's dot.
     pub fn seen(&self) -> DotSet {
         self.winner.as_ref().map(|(dot, _)| DotSet::single(*dot, 0)).unwrap_or_default()
     }
 
-    /// The winner's stamp.
+    /// Returns the winner's timestamp.
     pub fn stamp(&self) -> Stamp {
         self.winner.as_ref().map(|(_, version)| version.stamp).unwrap_or_default()
     }
 
-    /// Never written.
+    /// Returns whether the key was never written.
     pub fn is_empty(&self) -> bool {
         self.winner.is_none()
     }

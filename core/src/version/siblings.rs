@@ -1,65 +1,63 @@
-//! The state of a key in `siblings` and `resolver` keyspaces: a context and the live versions.
+//! The state of a key in a `siblings` or `resolver` keyspace: a causal context and the live versions.
 //!
-//! In: puts, deletes, states of other replicas. Out: the least upper bound of all that was seen.
-//! Sync keeps a version that is on both sides, or on one side and not covered by the other's
-//! context; then what was seen is the union (semantics §3). Absent: who resolves
-//! siblings, and limits on how many there are.
+//! A merge keeps each version that is on both sides, or is on one side and not covered by the other's
+//! context. The merged context is the union. Resolution and sibling limits are handled elsewhere.
 
 use super::{Content, Done, DoneSet, DotSet, RequestMark, Version};
 use crate::id::{Dot, Millis, RequestId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What was seen, and the live versions by dot, each of them seen.
+/// A causal context, and the live versions in dot order. The context contains every version's dot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Siblings {
     seen: DotSet,
     versions: Vec<(Dot, Version)>,
-    /// Of replaced versions; no part of what makes two states equal in their digest.
+    /// The requests of recently replaced versions. They do not affect the digest.
     done: DoneSet,
 }
 
 impl Siblings {
-    /// From decoded parts; None unless dots ascend and were seen.
+    /// Builds a state from decoded parts. Returns `None` unless the dots ascend and are in `seen`.
     pub fn from_parts(seen: DotSet, versions: Vec<(Dot, Version)>) -> Option<Siblings> {
         let ascending = versions.windows(2).all(|pair| pair[0].0 < pair[1].0);
         let within = versions.iter().all(|(dot, _)| dot.counter > 0 && seen.contains(*dot));
         (ascending && within).then(|| Siblings { seen, versions, done: DoneSet::default() })
     }
 
-    /// The same, remembering these requests.
+    /// Returns the state with these completed requests.
     #[must_use]
     pub fn with_done(mut self, done: DoneSet) -> Siblings {
         self.done = done;
         self
     }
 
-    /// Requests whose versions were replaced lately.
+    /// Returns the requests whose versions were recently replaced.
     pub fn done(&self) -> &DoneSet {
         &self.done
     }
 
-    /// All dots this has seen.
+    /// Returns all dots that the state has seen.
     pub fn seen(&self) -> &DotSet {
         &self.seen
     }
 
-    /// Live versions in dot order.
+    /// Returns the live versions in dot order.
     pub fn iter(&self) -> impl Iterator<Item = &(Dot, Version)> {
         self.versions.iter()
     }
 
-    /// How many live versions, deletes included.
+    /// Returns the number of live versions, including deletes.
     pub fn len(&self) -> usize {
         self.versions.len()
     }
 
-    /// No live version.
+    /// Returns whether there is no live version.
     pub fn is_empty(&self) -> bool {
         self.versions.is_empty()
     }
 
-    /// How many are shown at `now`, once byte-equal ones count once (R1).
+    /// Returns the number of unexpired versions at `now`, counting identical ones once (R1).
     pub fn len_distinct(&self, now: Millis) -> usize {
         if self.versions.len() <= 1 {
             return self.versions.iter().filter(|(_, version)| !version.is_expired(now)).count();
@@ -69,7 +67,7 @@ impl Siblings {
         live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()
     }
 
-    /// What their values come to, byte-equal ones counted once, without those that `gone` covers.
+    /// Returns the total size of the values that `gone` does not cover, counting identical ones once.
     pub fn size_bytes(&self, gone: &DotSet) -> usize {
         if self.versions.len() <= 1 {
             let left = self.versions.iter().filter(|(dot, _)| !gone.contains(*dot));
@@ -81,8 +79,8 @@ impl Siblings {
         left.into_iter().map(|first| self.versions[first].1.content.size_bytes()).sum()
     }
 
-    /// For each version the place of the first with the same content. Values are looked at only where two are equally long,
-    /// and each of those once: a put of one of many large siblings must not compare all of them with one another.
+    /// Returns, for each version, the index of the first one with the same content. Only values of equal
+    /// length are hashed, each once, so that a put does not compare many large siblings pairwise.
     pub fn firsts(&self) -> Vec<usize> {
         let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
         if firsts.len() <= 1 {
@@ -103,7 +101,7 @@ impl Siblings {
         firsts
     }
 
-    /// The request with this id, if its version is live or was replaced lately.
+    /// Returns the request with this id, if its version is live or was recently replaced.
     pub fn of_request(&self, id: RequestId) -> Option<Done> {
         let is_of_it = RequestMark::with_id(id);
         let live = self.versions.iter().find_map(|(dot, version)| {
@@ -113,8 +111,8 @@ impl Siblings {
         live.or_else(|| self.done.iter().find(|done| is_of_it(&done.request)).copied())
     }
 
-    /// A new write that had seen `context`: what the context covers goes, `version` comes under
-    /// `dot`, whose span begins after `previous`.
+    /// Applies a write: drops the versions that `context` covers, and adds `version` under `dot`, whose span
+    /// starts after `previous`.
     pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {
         assert!(!self.seen.contains(dot), "{dot} was issued before");
         assert!(!context.contains(dot), "a client has seen {dot} before it was issued");
@@ -130,8 +128,8 @@ impl Siblings {
         self.check();
     }
 
-    /// The least upper bound with `other`. Answers dots that carry different content on the two
-    /// sides: what is here stays.
+    /// Merges `other` into this state. Returns the dots that have different content on the two sides, for
+    /// which the local content is kept.
     #[must_use]
     pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
         let mut reused = Vec::new();
@@ -194,7 +192,7 @@ impl Siblings {
             && self.versions.iter().zip(&other.versions).all(|(mine, theirs)| mine.0 == theirs.0)
     }
 
-    /// The bug of keeping one dot of byte-equal siblings (see `Mutant::CollapseEqualBytes`).
+    /// Implements `Mutant::CollapseEqualBytes`, which keeps only one dot of identical siblings.
     pub(crate) fn collapse_equal(&mut self) {
         let mut kept: Vec<(Dot, Version)> = Vec::new();
         for entry in std::mem::take(&mut self.versions) {
@@ -205,7 +203,7 @@ impl Siblings {
         self.versions = kept;
     }
 
-    /// The same history with other versions of it live.
+    /// Returns a state with the same history and different live versions.
     pub(super) fn with_versions(&self, versions: Vec<(Dot, Version)>) -> Siblings {
         let siblings = Siblings { seen: self.seen.clone(), versions, done: self.done.clone() };
         siblings.check();
@@ -219,12 +217,12 @@ impl Siblings {
         any
     }
 
-    /// Live versions that are values.
+    /// Returns the live versions that are not deletes.
     pub fn values(&self) -> impl Iterator<Item = &(Dot, Version)> {
         self.versions.iter().filter(|(_, version)| version.content != Content::Tombstone)
     }
 
-    /// What must always hold: dots ascend and lie within the context.
+    /// Asserts that the dots ascend and lie within the context.
     fn check(&self) {
         assert!(
             self.versions.windows(2).all(|pair| pair[0].0 < pair[1].0),

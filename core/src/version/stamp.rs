@@ -1,30 +1,30 @@
-//! Hybrid logical clock (Kulkarni et al., OPODIS 2014): close to wall time, and above what it has seen, unless that is
-//! the work of a clock that was wrong.
+//! A hybrid logical clock (Kulkarni et al., OPODIS 2014). It stays close to wall time and above every
+//! timestamp that it has seen, except those from a skewed clock.
 //!
 //! ```text
-//!   a register is stored here ─▶ sees ─▶ near: the next stamp is above it
-//!                                   └──▶ far ahead: nothing follows it; who writes looks at the key first (`ahead`)
+//!   an `lww` write is stored ─▶ observe ─▶ near: the next timestamp is above it
+//!                                      └─▶ far ahead: the clock ignores it, and writers read the key first
 //! ```
 //!
-//! In: the time, stamps seen. Out: stamps that order `lww` writes (R15) and inform
-//! people and plugins elsewhere. Absent: any use of time for causality; whose clock is right (`membership::clocks`).
+//! Timestamps order `lww` writes (R15). Elsewhere they only inform people and plugins, and never determine
+//! causality. `membership::clocks` decides whose clock is skewed.
 
 use crate::id::Millis;
 
-/// How far two clocks may differ before one of them is wrong (R15).
+/// The largest tolerated difference between two clocks (R15).
 pub const SKEW_MS_MAX: u64 = 500;
 
-/// A moment; ordered by time, then by the logical part.
+/// A hybrid logical timestamp, ordered by time and then by the logical counter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Stamp {
-    /// Since the Unix epoch.
+    /// Milliseconds since the Unix epoch.
     pub millis: u64,
-    /// Tells stamps of one millisecond apart.
+    /// Distinguishes timestamps within one millisecond.
     pub logical: u32,
 }
 
 impl Stamp {
-    /// The next one. The last of all is followed by itself: there dots decide.
+    /// Returns the next timestamp. It saturates at the maximum, where dots break the tie.
     pub fn next(self) -> Stamp {
         match (self.logical.checked_add(1), self.millis.checked_add(1)) {
             (Some(logical), _) => Stamp { logical, ..self },
@@ -33,22 +33,23 @@ impl Stamp {
         }
     }
 
-    /// Whether only a clock that is wrong can have made it by `now`.
+    /// Returns whether the timestamp is so far ahead of `now` that it must come from a skewed clock.
     pub fn is_far_ahead(self, now: Millis) -> bool {
         self.millis.saturating_sub(now.0) > SKEW_MS_MAX
     }
 }
 
-/// Issues stamps that increase for as long as the time does not go far back.
+/// Issues timestamps, which increase unless the wall clock jumps far back.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
     last: Stamp,
-    /// Of all registers that were stored here.
+    /// The highest timestamp of any `lww` write stored on this node.
     highest: Stamp,
 }
 
 impl Clock {
-    /// A stamp above `after`, and above every one that was issued or seen and is not far ahead of `now`.
+    /// Returns a timestamp above `after`, and above all issued or observed ones that are not far ahead of
+    /// `now`.
     pub fn issue(&mut self, now: Millis, after: Stamp) -> Stamp {
         let wall = Stamp { millis: now.0, logical: 0 };
         let near = [self.last, self.highest, after].into_iter().filter(|stamp| !stamp.is_far_ahead(now));
@@ -57,12 +58,12 @@ impl Clock {
         if self.last > after { self.last } else { after.next() }
     }
 
-    /// A register with this stamp is stored here.
-    pub fn sees(&mut self, stamp: Stamp) {
+    /// Records the timestamp of a stored `lww` write.
+    pub fn observe(&mut self, stamp: Stamp) {
         self.highest = self.highest.max(stamp);
     }
 
-    /// The highest stamp that was seen.
+    /// Returns the highest timestamp observed.
     pub fn highest(&self) -> Stamp {
         self.highest
     }
@@ -98,7 +99,7 @@ mod tests {
             (u64::MAX, stamp(1_000)),
         ] {
             let mut clock = Clock::default();
-            clock.sees(stamp(seen));
+            clock.observe(stamp(seen));
             assert_eq!(clock.issue(Millis(1_000), Stamp::default()), issued, "{seen}");
         }
     }
@@ -110,7 +111,7 @@ mod tests {
             assert!(clock.issue(Millis(1_000), far) > far);
             assert_eq!(clock.issue(Millis(2_000), Stamp::default()).millis, 2_000);
         }
-        // The clock itself was wrong, and was put right.
+        // The local clock was wrong and has been corrected.
         clock.issue(Millis(u64::MAX), Stamp::default());
         assert_eq!(clock.issue(Millis(3_000), Stamp::default()), stamp(3_000));
         let last = Stamp { millis: u64::MAX, logical: u32::MAX };

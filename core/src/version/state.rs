@@ -1,35 +1,32 @@
-//! The pieces of which states are made, and the one type over all kinds.
-//!
-//! In: states of the three kinds. Out: sync, coverage, digests, each dispatched to its kind.
-//! Absent: bytes on disk or wire (see `codec`).
+//! [`KeyState`], which dispatches to the three kinds of state, and the types that states are built from.
 
 use super::{DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
 use crate::id::{Dot, Millis, PluginHash};
 use crate::limits::RECORD_BYTES_MAX;
 use bytes::Bytes;
 
-/// Which kind of state a keyspace's keys hold; follows from its policy and never changes.
+/// The kind of state that a keyspace's keys hold. It follows from the policy and never changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// `siblings` and `resolver` policies.
+    /// Used by the `siblings` and `resolver` policies.
     Causal,
-    /// `lww`.
+    /// Used by the `lww` policy.
     Lww,
-    /// `lattice`.
+    /// Used by the `lattice` policy.
     Lattice,
 }
 
 /// A value or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
-    /// Bytes of a client or a plugin.
+    /// A value from a client or a plugin.
     Value(Bytes),
-    /// A delete; of an expired version also what is left once its bytes were let go of.
+    /// A delete, or an expired version whose bytes were dropped.
     Tombstone,
 }
 
 impl Content {
-    /// The value, if it is one.
+    /// Returns the value, or `None` for a tombstone.
     pub fn value(&self) -> Option<&Bytes> {
         match self {
             Content::Value(value) => Some(value),
@@ -37,20 +34,20 @@ impl Content {
         }
     }
 
-    /// Length in bytes; 0 for a tombstone.
+    /// Returns the size of the value, or 0 for a tombstone.
     pub fn size_bytes(&self) -> usize {
         self.value().map_or(0, Bytes::len)
     }
 }
 
-/// How a stored resolution came about (R3). Explains; never changes causality (R4).
+/// Records how a stored resolution was produced (R3). It is informational and never affects causality (R4).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Receipt {
-    /// The siblings it was made from.
+    /// The dots of the resolved siblings.
     pub merged_from: Vec<Dot>,
-    /// By which module.
+    /// The plugin that resolved them.
     pub plugin: PluginHash,
-    /// Under which policy epoch.
+    /// The policy epoch.
     pub epoch: u64,
     /// Automatic resolutions since the last client write, this one included (R11).
     pub generation: u32,
@@ -61,35 +58,36 @@ pub struct Receipt {
 pub struct Version {
     /// A value or a delete.
     pub content: Content,
-    /// The coordinator's hybrid clock at the write.
+    /// The coordinator's hybrid logical timestamp.
     pub stamp: Stamp,
-    /// As the writer gave it.
+    /// The content type that the writer gave.
     pub content_type: Option<Bytes>,
-    /// Of the client's request, so that a retry finds its first try; none for resolutions.
+    /// The mark of the client's request, by which a retry is recognized. Resolutions have none.
     pub request: Option<RequestMark>,
-    /// Set where it is a stored resolution.
+    /// Set if this version is a stored resolution.
     pub receipt: Option<Receipt>,
-    /// Gone from this time on, by each reader's own clock (see `expiry`).
+    /// When the version expires, by each reader's own clock (see `expiry`).
     pub expires_at: Option<Millis>,
 }
 
-/// Equal for equal causality (R10): who has seen and holds what, not the bytes of values.
+/// A hash of a state's causal metadata, not of its values. States that have seen and hold the same dots have
+/// the same digest (R10).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Digest(pub [u8; 16]);
 
 /// The state of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyState {
-    /// Of a causal keyspace.
+    /// The state in a `siblings` or `resolver` keyspace.
     Causal(Siblings),
-    /// Of an `lww` keyspace.
+    /// The state in an `lww` keyspace.
     Lww(Register),
-    /// Of a lattice keyspace.
+    /// The state in a lattice keyspace.
     Lattice(Fragments),
 }
 
 impl KeyState {
-    /// A key never written.
+    /// Returns the state of a key that was never written.
     pub fn empty(kind: Kind) -> KeyState {
         match kind {
             Kind::Causal => KeyState::Causal(Siblings::default()),
@@ -98,7 +96,7 @@ impl KeyState {
         }
     }
 
-    /// Which kind it is.
+    /// Returns the kind of state.
     pub fn kind(&self) -> Kind {
         match self {
             KeyState::Causal(_) => Kind::Causal,
@@ -107,9 +105,10 @@ impl KeyState {
         }
     }
 
-    /// Takes in what `other` holds: the least upper bound, with nothing called. Two kinds never
-    /// mix. Answers the dots that carry one value here and another there: kept as they were
-    /// here, and for the caller to report.
+    /// Merges `other` into this state, without calling a plugin. A state of another kind is ignored.
+    ///
+    /// Returns the dots that have different values on the two sides. The local values are kept, and the
+    /// caller must report the dots.
     #[must_use]
     pub fn sync(&mut self, other: &KeyState) -> Vec<Dot> {
         match (self, other) {
@@ -126,7 +125,7 @@ impl KeyState {
         }
     }
 
-    /// Whether this covers `dot`: the write is in it, or something that saw or beat it.
+    /// Returns whether the state contains or supersedes the write with this dot.
     pub fn covers(&self, dot: Dot, stamp: Stamp) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.seen().contains(dot),
@@ -135,7 +134,7 @@ impl KeyState {
         }
     }
 
-    /// All it has seen. Of a register: its winner's dot.
+    /// Returns all dots that the state has seen. For an `lww` key, that is the winner's dot.
     pub fn seen(&self) -> DotSet {
         match self {
             KeyState::Causal(siblings) => siblings.seen().clone(),
@@ -144,7 +143,7 @@ impl KeyState {
         }
     }
 
-    /// The highest stamp in it.
+    /// Returns the highest timestamp in the state.
     pub fn stamp(&self) -> Stamp {
         match self {
             KeyState::Causal(siblings) => {
@@ -155,11 +154,12 @@ impl KeyState {
         }
     }
 
-    /// How many versions it has, and when the second one was written, if that is known. What a lattice has joined, or can join, is one.
+    /// Returns the number of versions and, if known, when the second oldest was written. A lattice's valid
+    /// fragments count as one version.
     pub(crate) fn versions(&self) -> (usize, Option<Millis>) {
         match self {
             KeyState::Causal(siblings) => {
-                // Each write asks, so nothing is sorted.
+                // This runs on every write, so avoid sorting.
                 let (mut first, mut second) = (u64::MAX, u64::MAX);
                 for written in siblings.iter().map(|(_, version)| version.stamp.millis) {
                     (first, second) = (first.min(written), second.min(first.max(written)));
@@ -173,7 +173,7 @@ impl KeyState {
         }
     }
 
-    /// Nothing was ever written.
+    /// Returns whether the key was never written.
     pub fn is_empty(&self) -> bool {
         match self {
             KeyState::Causal(siblings) => siblings.seen().is_empty(),
@@ -182,7 +182,7 @@ impl KeyState {
         }
     }
 
-    /// Whether it is worth looking whether a record holds it.
+    /// Returns whether the state is large enough that its encoded size needs checking.
     pub(crate) fn may_be_too_large(&self) -> bool {
         let size_bytes: usize = match self {
             KeyState::Causal(siblings) => {
@@ -194,7 +194,7 @@ impl KeyState {
         size_bytes > RECORD_BYTES_MAX / 4
     }
 
-    /// See [`Digest`].
+    /// Returns the state's [`Digest`].
     pub fn digest(&self) -> Digest {
         super::codec::digest(self)
     }

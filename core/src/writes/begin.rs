@@ -1,12 +1,13 @@
-//! A write is taken on: told from its own earlier attempts, and validated by the keyspace's plugin.
+//! Starts a write: recognizes retries, and has the keyspace's plugin validate the value.
 //!
-//! A put whose value the plugin did not look at in time is kept, *unvalidated*, unless its keyspace would rather refuse the put
-//! (R7). In: admitted requests, verdicts of plugins. Out: writes under way, refusals. Absent: the key's state.
+//! A put whose value the plugin does not validate in time is stored as *unvalidated*, unless its keyspace is
+//! configured to reject it (R7).
 
 use super::change::{context_of, expiry};
 use super::{Awaits, Change, Condition, RETRY_AFTER_MS, Task, Write, Writes};
 use crate::admitted::Admitted;
 use crate::catalog::OnUnvalidated;
+use crate::cluster_view::ClusterView;
 use crate::draft::Issued;
 use crate::event::Effect;
 use crate::id::{ActorId, OpId, Ticket};
@@ -17,18 +18,17 @@ use crate::plugin_calls::{key_info, plugin_failed, reason};
 use crate::quorum::Need;
 use crate::recent::RecentWrite;
 use crate::request::{Basis, Operation, Problem, Request};
-use crate::sight::Sight;
+use crate::step::{StepContext, Timer};
 use crate::target::Target;
-use crate::turn::{Timer, Turn};
 use crate::version::{Context, DotSet};
 
-/// Longest that a put waits for its value's validation.
+/// The longest that a put waits for validation.
 const VALIDATION_MS_MAX: u64 = 1_000;
 
 impl Write {
     fn new(
-        turn: &Turn,
-        sight: &Sight,
+        ctx: &StepContext,
+        cluster_view: &ClusterView,
         admitted: Admitted,
         context: Option<Context>,
         change: Change,
@@ -36,7 +36,7 @@ impl Write {
         let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
         debug_assert!(!matches!(origin, Origin::Scan { .. }), "a scan writes nothing");
         debug_assert!(
-            sloppy || primaries.contains(&turn.config.node),
+            sloppy || primaries.contains(&ctx.config.node),
             "only a primary coordinates a strict write"
         );
         Write {
@@ -52,39 +52,51 @@ impl Write {
             condition: None,
             change,
             deadline,
-            until_ms: sight.membership.own_time_at(turn.now, deadline),
+            until_ms: cluster_view.membership.running_ms_at(ctx.now, deadline),
             unvalidated: None,
             awaits: Awaits::Key,
         }
     }
 }
 
-/// This node's own request for a key, at a majority of the primaries.
-pub(super) fn at_majority(turn: &Turn, sight: &Sight, origin: Origin, target: Target) -> Admitted {
-    let primaries = sight.primaries(&target).clone();
-    let deadline = turn.now.after(turn.config.timeout_ms);
+/// Builds an internal request for a key that needs a majority of the primaries.
+pub(super) fn at_majority(
+    ctx: &StepContext,
+    cluster_view: &ClusterView,
+    origin: Origin,
+    target: Target,
+) -> Admitted {
+    let primaries = cluster_view.primaries(&target).clone();
+    let deadline = ctx.now.after(ctx.config.timeout_ms);
     Admitted { origin, target, need: Need::Majority, sloppy: false, deadline, primaries }
 }
 
 impl Writes {
-    /// A client's write begins.
-    pub(crate) fn begin(&mut self, turn: &mut Turn, sight: &Sight, admitted: Admitted, request: Request) {
+    /// Starts a client's write.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        request: Request,
+    ) {
         let origin = admitted.origin;
-        if let Err(problem) = self.take_on(turn, sight, admitted, request) {
-            origin.refuse(turn, sight, problem);
+        if let Err(problem) = self.try_begin(ctx, cluster_view, admitted, request) {
+            origin.refuse(ctx, cluster_view, problem);
         }
     }
 
-    fn take_on(
+    fn try_begin(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         admitted: Admitted,
         request: Request,
     ) -> Result<(), Problem> {
         let (basis, request_id, change) = match request.operation.clone() {
             Operation::Put { value, content_type, basis, request_id, ttl_ms } => {
-                let expires_at = expiry(sight.membership.wall_time(turn.now), &admitted.target, ttl_ms)?;
+                let expires_at =
+                    expiry(cluster_view.membership.wall_time(ctx.now), &admitted.target, ttl_ms)?;
                 (basis, request_id, Change::Put { value, content_type, receipt: None, expires_at })
             }
             Operation::Delete { basis, request_id } => (basis, request_id, Change::Delete { receipt: None }),
@@ -96,16 +108,16 @@ impl Writes {
             | Operation::Scan(_)
             | Operation::GetOutcome(_) => return Ok(()),
         };
-        let context = context_of(sight, &admitted.target, &basis, &change)?;
-        turn.counters.writes += 1;
+        let context = context_of(cluster_view, &admitted.target, &basis, &change)?;
+        ctx.counters.writes += 1;
         let mut write = Write {
             request_id: Some(request_id),
             request: Some(request),
             condition: Condition::of(&basis),
-            ..Write::new(turn, sight, admitted, context, change)
+            ..Write::new(ctx, cluster_view, admitted, context, change)
         };
         let earlier = self.recent.get((request_id, write.target.token));
-        match earlier.filter(|_| !turn.mutant(Mutant::RetryGetsNewDot)) {
+        match earlier.filter(|_| !ctx.mutant(Mutant::RetryGetsNewDot)) {
             Some(earlier) if earlier.fingerprint() != write.fingerprint => {
                 return Err(Problem::RequestIdReused);
             }
@@ -115,132 +127,156 @@ impl Writes {
                     return Ok(());
                 }
             }
-            Some(RecentWrite::Minted { dot, previous, stamp, .. }) => {
-                write.change = Change::Again(Issued { dot, previous, stamp });
+            Some(RecentWrite::Issued { dot, previous, stamp, .. }) => {
+                write.change = Change::Retry(Issued { dot, previous, stamp });
             }
-            None => self.may_begin(turn, sight, &write)?,
+            None => self.may_begin(ctx, cluster_view, &write)?,
         }
-        self.enter(turn, sight, write);
+        self.register(ctx, cluster_view, write);
         Ok(())
     }
 
-    /// A write that is new here needs a sound clock, if a clock orders it, and room for its id.
-    fn may_begin(&mut self, turn: &mut Turn, sight: &Sight, write: &Write) -> Result<(), Problem> {
+    /// Checks that a new write can start: the clock must not be skewed if the write depends on it, and its id
+    /// must fit in `recent`.
+    fn may_begin(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        write: &Write,
+    ) -> Result<(), Problem> {
         if write.change.needs_clock(&write.target.entry.settings.policy)
-            && let Err(ahead_ms) = sight.membership.may_order(turn.now)
+            && let Err(ahead_ms) = cluster_view.membership.may_order(ctx.now)
         {
-            turn.counters.clock_refused += 1;
-            return Err(Problem::ClockSkew { node: turn.config.own_name(), ahead_ms });
+            ctx.counters.clock_refused += 1;
+            return Err(Problem::ClockSkew { node: ctx.config.own_name(), ahead_ms });
         }
-        if !self.recent.make_room(sight.membership.running_ms()) {
-            turn.counters.shed += 1;
+        if !self.recent.ensure_capacity(cluster_view.membership.running_ms()) {
+            ctx.counters.shed += 1;
             return Err(Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
         Ok(())
     }
 
-    /// A key's collector stores a lattice's value once more, under a dot that stands for what these dead actors did (R14).
-    pub(crate) fn seal(
+    /// Starts a checkpoint for the GC coordinator: stores a lattice's value again, under a dot that stands
+    /// for the writes of these dead actors (R14).
+    pub(crate) fn checkpoint(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         target: Target,
         actors: Vec<ActorId>,
         did: DotSet,
     ) {
-        self.begin_own(
-            turn,
-            sight,
+        self.begin_internal(
+            ctx,
+            cluster_view,
             Origin::Collection,
             target,
             Context::default(),
-            Change::Seal { actors, did },
+            Change::Checkpoint { actors, did },
         );
     }
 
-    /// A resolution (R3) or a seal (R14) is an ordinary write, at a majority.
-    pub(super) fn begin_own(
+    /// Starts a write-back (R3) or checkpoint (R14), which is an ordinary write at a majority.
+    pub(super) fn begin_internal(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         origin: Origin,
         target: Target,
         context: Context,
         change: Change,
     ) {
-        if !sight.primaries(&target).contains(&turn.config.node) {
-            // The members have changed while the plugin was asked.
+        if !cluster_view.primaries(&target).contains(&ctx.config.node) {
+            // The membership changed during the plugin call.
             return;
         }
-        let write = Write::new(turn, sight, at_majority(turn, sight, origin, target), Some(context), change);
-        self.enter(turn, sight, write);
+        let write = Write::new(
+            ctx,
+            cluster_view,
+            at_majority(ctx, cluster_view, origin, target),
+            Some(context),
+            change,
+        );
+        self.register(ctx, cluster_view, write);
     }
 
-    /// A write is under way from now on. The plugin is asked about a client's value, where there is a plugin.
-    fn enter(&mut self, turn: &mut Turn, sight: &Sight, mut write: Write) {
-        let op = turn.op();
+    /// Registers a write, and has the plugin validate a client's value if the keyspace has one.
+    fn register(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, mut write: Write) {
+        let op = ctx.op();
         if let Some(request_id) = write.request_id {
             let recent = RecentWrite::Writing { op, fingerprint: write.fingerprint };
-            self.recent.set((request_id, write.target.token), recent, sight.membership.running_ms());
+            self.recent.set((request_id, write.target.token), recent, cluster_view.membership.running_ms());
         }
-        turn.set_timer(write.deadline, Timer::Write(op));
+        ctx.set_timer(write.deadline, Timer::Write(op));
         self.local_registers.track(&write);
         if let Change::Put { value, receipt: None, .. } = &write.change
             && let Some(plugin) = write.target.entry.settings.policy.plugin()
         {
-            let until = turn.now.after((write.deadline.since(turn.now) / 3).clamp(1, VALIDATION_MS_MAX));
-            turn.set_timer(until, Timer::Validate(op));
+            let until = ctx.now.after((write.deadline.since(ctx.now) / 3).clamp(1, VALIDATION_MS_MAX));
+            ctx.set_timer(until, Timer::Validate(op));
             write.awaits = Awaits::Validation(until);
             let call = PluginCall::Validate { key: key_info(&write.target), value: value.clone() };
-            let ticket = self.tasks.ticket(turn, Task(op));
-            turn.effects.push(Effect::Plugin { ticket, plugin: plugin.hash, call });
+            let ticket = self.tasks.ticket(ctx, Task(op));
+            ctx.effects.push(Effect::Plugin { ticket, plugin: plugin.hash, call });
             self.writes.insert(op, Box::new(write));
         } else {
             self.writes.insert(op, Box::new(write));
-            self.look_or_store(turn, sight, op);
+            self.pre_read_or_store(ctx, cluster_view, op);
         }
     }
 
-    /// The plugin has answered about a put's value.
+    /// Handles the result of validating a put's value.
     pub(crate) fn plugin_done(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         ticket: Ticket,
         answer: PluginAnswer,
     ) {
         if let Some(Task(op)) = self.tasks.remove(ticket) {
-            self.validated(turn, sight, op, answer);
+            self.validated(ctx, cluster_view, op, answer);
         }
     }
 
-    /// The plugin did not look at a put's value in time.
-    pub(crate) fn validation_timed_out(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
-        self.validated(turn, sight, op, PluginAnswer::Failed("no answer in time".into()));
+    /// Handles the timeout of a validation.
+    pub(crate) fn validation_timed_out(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+    ) {
+        self.validated(ctx, cluster_view, op, PluginAnswer::Failed("no answer in time".into()));
     }
 
-    fn validated(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, answer: PluginAnswer) {
+    fn validated(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        answer: PluginAnswer,
+    ) {
         let Some(write) = self.writes.get_mut(&op) else { return };
         let Awaits::Validation(until) = write.awaits else { return };
         write.awaits = Awaits::Key;
-        turn.clear_timer(until, Timer::Validate(op));
+        ctx.clear_timer(until, Timer::Validate(op));
         match answer {
             PluginAnswer::Valid => {}
             PluginAnswer::Rejected { kind, message } => {
-                return self.refuse(turn, sight, op, Problem::InvalidValue { kind, reason: message });
+                return self.refuse(ctx, cluster_view, op, Problem::InvalidValue { kind, reason: message });
             }
-            // No answer is no reason to refuse a write (R7), unless the keyspace says so.
+            // A plugin failure does not reject the write (R7), unless the keyspace is configured that way.
             other => {
                 let reason = reason(other);
-                plugin_failed(turn, &write.target.entry, format!("validate: {reason}"));
+                plugin_failed(ctx, &write.target.entry, format!("validate: {reason}"));
                 if write.target.entry.settings.on_unvalidated == OnUnvalidated::Refuse {
                     let reason = format!("the value could not be validated: {reason}");
-                    return self.refuse(turn, sight, op, Problem::Unresolved { reason });
+                    return self.refuse(ctx, cluster_view, op, Problem::Unresolved { reason });
                 }
-                turn.counters.unvalidated += 1;
+                ctx.counters.unvalidated += 1;
                 write.unvalidated = Some(reason);
             }
         }
-        self.look_or_store(turn, sight, op);
+        self.pre_read_or_store(ctx, cluster_view, op);
     }
 }

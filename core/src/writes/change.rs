@@ -1,13 +1,10 @@
-//! What a write is to do to its key, and what of a client's request its keyspace allows.
-//!
-//! In: the parts of a request. Out: a change, the context that it is based on, or why the request is wrong. Absent: states
-//! (`apply`).
+//! The change that a write makes to its key, and the checks of a request against its keyspace's policy.
 
 use crate::catalog::Policy;
+use crate::cluster_view::ClusterView;
 use crate::draft::Issued;
 use crate::id::{ActorId, Millis};
 use crate::request::{Basis, Problem};
-use crate::sight::Sight;
 use crate::target::Target;
 use crate::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Stamp, Version};
 use bytes::Bytes;
@@ -16,21 +13,21 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// What a write does to a key.
 #[derive(Clone, Debug)]
 pub(super) enum Change {
-    /// A value.
+    /// Stores a value.
     Put { value: Bytes, content_type: Option<Bytes>, receipt: Option<Receipt>, expires_at: Option<Millis> },
-    /// A tombstone; with a receipt where a resolution says so.
+    /// Stores a tombstone. It has a receipt if it comes from a resolution.
     Delete { receipt: Option<Receipt> },
-    /// A replicated type's operation.
+    /// Applies an operation to a replicated type.
     Op(Bytes),
-    /// The value as it is, under a dot that stands for what these actors did.
-    Seal { actors: Vec<ActorId>, did: DotSet },
-    /// A retry: the write is there and has this dot.
-    Again(Issued),
+    /// Stores the value unchanged, under a dot that stands for `did`, the writes of these dead actors.
+    Checkpoint { actors: Vec<ActorId>, did: DotSet },
+    /// A retry of a write that already has this dot.
+    Retry(Issued),
 }
 
 impl Change {
-    /// Tells one request from another that comes with its id: by what it does, not by what it had seen. The hash is
-    /// no secret: a client that makes two of its requests look alike harms itself alone.
+    /// Returns a hash of what the request does, excluding its context, to detect a reused request id. It is
+    /// unkeyed, because a client that makes two of its requests collide harms only itself.
     pub(super) fn fingerprint(&self) -> u64 {
         match self {
             Change::Put { value, content_type, .. } => {
@@ -39,32 +36,32 @@ impl Change {
             }
             Change::Delete { .. } => 3,
             Change::Op(op) => xxh3_64_with_seed(op, 4),
-            Change::Seal { .. } | Change::Again(_) => 0,
+            Change::Checkpoint { .. } | Change::Retry(_) => 0,
         }
     }
 
-    /// Whether a clock orders the change among others, or ends its value.
+    /// Returns whether the change's order or expiry depends on the clock.
     pub(super) fn needs_clock(&self, policy: &Policy) -> bool {
         let expires = matches!(self, Change::Put { expires_at: Some(_), .. });
         expires || *policy == Policy::Lww
     }
 
-    /// The version that a put or a delete stores. The value moves into the version.
+    /// Returns the version that a put or delete stores, and moves the value into it.
     pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Option<Version> {
         let (content, content_type, receipt, expires_at) = match self {
             Change::Put { value, content_type, receipt, expires_at } => {
                 (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
             }
             Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
-            Change::Op(_) | Change::Seal { .. } | Change::Again(_) => return None,
+            Change::Op(_) | Change::Checkpoint { .. } | Change::Retry(_) => return None,
         };
         Some(Version { content, stamp, content_type, request, receipt, expires_at })
     }
 }
 
-/// What a write is based on, judged by the keyspace's policy; None: the write is blind.
+/// Checks a write's basis against the keyspace's policy. Returns its context, or `None` for a blind write.
 pub(super) fn context_of(
-    sight: &Sight,
+    cluster_view: &ClusterView,
     target: &Target,
     basis: &Basis,
     change: &Change,
@@ -76,7 +73,7 @@ pub(super) fn context_of(
             return Err(Problem::InvalidArgument { field: "operation", reason });
         }
         return match basis {
-            Basis::Context(token) => sight.opened(target, token).map(Some),
+            Basis::Context(token) => cluster_view.verify_context_token(target, token).map(Some),
             _ => Ok(None),
         };
     }
@@ -84,18 +81,21 @@ pub(super) fn context_of(
     if basis.is_condition() && matches!(policy, Policy::Lattice(_)) {
         let field = if *basis == Basis::Absent { "if_absent" } else { "if_unchanged_since" };
         let reason =
-            "a lattice joins what it is given and overwrites nothing: it takes no conditions".to_owned();
+            "a lattice keyspace does not support conditional writes, because it joins values instead \
+                 of overwriting them"
+                .to_owned();
         return Err(Problem::InvalidArgument { field, reason });
     }
     match basis {
         Basis::Absent if is_delete => {
-            let reason = "what is absent cannot be deleted".to_owned();
+            let reason = "cannot be used with a delete".to_owned();
             Err(Problem::InvalidArgument { field: "if_absent", reason })
         }
         Basis::Absent => Ok(None),
         Basis::Context(token) | Basis::Unchanged(token) => {
-            // Any stamp is taken: only nodes make contexts. A client that has seen a stamp from far ahead writes above it.
-            sight.opened(target, token).map(Some)
+            // Any timestamp is accepted, because only nodes create contexts. A client that saw one far in the
+            // future writes above it.
+            cluster_view.verify_context_token(target, token).map(Some)
         }
         Basis::Blind if !is_delete || *policy == Policy::Lww => Ok(None),
         Basis::Unsaid if !is_delete && matches!(policy, Policy::Lattice(_)) => Ok(None),
@@ -103,7 +103,7 @@ pub(super) fn context_of(
     }
 }
 
-/// When the value of a put that is made `now` expires.
+/// Returns when the value of a put made at `now` expires.
 pub(super) fn expiry(now: Millis, target: &Target, ttl_ms: Option<u64>) -> Result<Option<Millis>, Problem> {
     let settings = &target.entry.settings;
     if ttl_ms.is_some_and(|ttl_ms| ttl_ms > 0) && settings.policy.kind() == Kind::Lattice {

@@ -1,41 +1,42 @@
-//! Conditional writes: carried out only if the key is as the client had seen it, or has no value.
+//! Conditional writes, which take effect only if the key is unchanged since the client read it, or has no
+//! value.
 //!
 //! ```text
-//!   R replicas say what they hold ─▶ is it as the condition says? ── no ─▶ `Changed`, with nothing done
-//!                                        │ yes
-//!                                        ▼
-//!              active key: is it still, with what came meanwhile? ── no ─▶ the same
-//!                                        │ yes
-//!                                        ▼
-//!                                    the write
+//!   read R replicas ─▶ does the condition hold? ── no ─▶ `Changed`, with nothing done
+//!                                │ yes
+//!                                ▼
+//!      active key: does it still hold, with newer writes? ── no ─▶ the same
+//!                                │ yes
+//!                                ▼
+//!                            the write
 //! ```
 //!
-//! With R + W > N a condition knows of every write that was acknowledged before it was asked for. Of two writes at the same time that meet at
-//! one coordinator one is refused. Two that meet at different ones may both be carried out, for replicas agree on nothing beforehand: then
-//! they are siblings, and a reply says so (`race`); in `lww` keyspaces the later one stays. In: a write, what replicas
-//! hold. Out: whether the write goes on. Absent: the read (`look`).
+//! With R + W > N, the check sees every write that was acknowledged before the request. Of two concurrent
+//! writes at one coordinator, one is rejected. At different coordinators both may succeed, because replicas
+//! do not agree beforehand. They then become siblings, which a reply reports (see `race`). In an `lww`
+//! keyspace the later one wins.
 
 use super::Write;
-use crate::admitted::Looked;
+use crate::admitted::PreReadResult;
+use crate::cluster_view::ClusterView;
 use crate::id::Millis;
 use crate::request::{Basis, Problem};
-use crate::sight::Sight;
 use crate::version::{Context, KeyState, Version};
 
 #[cfg(test)]
 mod condition_test;
 
-/// What must hold of a key for a write of it to be carried out.
+/// The condition of a conditional write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
-    /// Nothing is there that the write's context does not cover.
+    /// The key holds nothing that the write's context does not cover.
     Unchanged,
-    /// No value is there.
+    /// The key has no value.
     Absent,
 }
 
 impl Condition {
-    /// The condition that a basis states, if any.
+    /// Returns the condition of a basis, if it has one.
     pub(super) fn of(basis: &Basis) -> Option<Condition> {
         match basis {
             Basis::Unchanged(_) => Some(Condition::Unchanged),
@@ -44,7 +45,7 @@ impl Condition {
         }
     }
 
-    /// Whether the condition holds at `now` of what is there.
+    /// Returns whether the condition holds for `state` at `now`.
     pub(super) fn holds(self, now: Millis, context: &Context, state: &KeyState) -> bool {
         match (self, state) {
             (Condition::Absent, state) => !state.is_live(now),
@@ -57,41 +58,47 @@ impl Condition {
                     version.stamp < seen || version.stamp == seen && context.seen.contains(*dot)
                 })
             }
-            // A lattice overwrites nothing, and takes no conditions.
+            // Lattices do not support conditions.
             (Condition::Unchanged, KeyState::Lattice(_)) => false,
         }
     }
 }
 
 impl Write {
-    /// Whether this version is what the write's first attempt stored.
+    /// Returns whether this version was stored by the write's first attempt.
     pub(super) fn has_stored(&self, version: &Version) -> bool {
         version.request.is_some() && version.request == self.mark()
     }
 
-    /// R replicas have said what they hold, or not enough of them have. Answers whether the write may go on.
-    pub(super) fn judge_condition(&mut self, sight: &Sight, looked: &Looked) -> Result<(), Problem> {
+    /// Checks the condition against the result of the pre-read. Fails if fewer than R replicas replied.
+    pub(super) fn check_condition(
+        &mut self,
+        cluster_view: &ClusterView,
+        pre_read: &PreReadResult,
+    ) -> Result<(), Problem> {
         let Some(condition) = self.condition else { return Ok(()) };
-        looked.quorum.clone()?;
-        let found = &looked.state;
-        // A retry of what was carried out is no other write: it has met its condition.
+        pre_read.quorum.clone()?;
+        let found = &pre_read.state;
+        // A retry of a write that took effect has already met its condition.
         if self.is_known_in(found) {
             return Ok(());
         }
         let context = self.context.get_or_insert_with(Context::default);
-        // What the client had seen was deleted and forgotten, or is not here yet.
-        let is_gone = condition == Condition::Unchanged && found.is_empty() && !context.is_of_nothing();
-        if is_gone || !condition.holds(looked.viewed_at, context, found) {
-            return Err(Problem::Changed { context: sight.token_of_all(&looked.target, found) });
+        // What the client saw was deleted and collected, or has not arrived here yet.
+        let is_gone = condition == Condition::Unchanged && found.is_empty() && !context.is_empty();
+        if is_gone || !condition.holds(pre_read.viewed_at, context, found) {
+            return Err(Problem::Changed {
+                context: cluster_view.context_token_for_state(&pre_read.target, found),
+            });
         }
         if condition == Condition::Absent {
-            // The write takes the place of the deletes that it found.
+            // The write supersedes the deletes that were found.
             *context = Context::of(&found.seen(), found);
         }
         Ok(())
     }
 
-    /// Whether a state knows of the write's first attempt.
+    /// Returns whether a state records the write's first attempt.
     fn is_known_in(&self, found: &KeyState) -> bool {
         match found {
             KeyState::Causal(siblings) => self.request_id.is_some_and(|id| siblings.of_request(id).is_some()),

@@ -1,14 +1,15 @@
-//! The room of the writes that this node coordinates: puts, deletes, operations, an owner's resolutions and seals.
+//! The writes that this node coordinates: puts, deletes, operations, write-backs and lattice checkpoints.
 //!
 //! ```text
-//!   `begin` ─▶ (validate) ─▶ (`look` at the key) ─▶ `Ask::Store` ┄▶ the replica lends the key's draft
+//!   `begin` ─▶ (validate) ─▶ (`pre_read`) ─▶ `Action::Store` ┄▶ the replica lends the key's draft
 //!                                                                      │
 //!   reply (`outcome`) ◀─ W durable ◀─ `replication` ◀─ a dot (`apply`) ◀┘
 //! ```
 //!
-//! Before a write has a dot, it can be refused with nothing stored. From then on its outcome is either W durable copies or
-//! [`Problem::Uncertain`](crate::request::Problem::Uncertain). In: admitted requests, drafts, answers of replicas and plugins. Out: changed drafts,
-//! states for replicas, one outcome for each write. Absent: the quorum rule (`quorum`), how a draft is read and stored (`replica`).
+//! Every write gets exactly one outcome. Until it has a dot, it can be rejected with nothing stored. After
+//! that, the outcome is either W durable copies or
+//! [`Problem::Uncertain`](crate::request::Problem::Uncertain). `quorum` decides which acknowledgements count,
+//! and `replica` reads and stores drafts.
 
 mod apply;
 mod begin;
@@ -16,70 +17,72 @@ mod change;
 mod condition;
 #[cfg(test)]
 mod expiry_test;
-mod look;
-mod mint;
+mod issue;
 mod operation;
 mod outcome;
+mod pre_read;
 mod race;
 mod replication;
 #[cfg(test)]
 mod retry_test;
 mod write_back;
 
-pub(crate) use mint::Mint;
+pub(crate) use issue::DotIssuer;
 
 use crate::admitted::Admitted;
-use crate::draft::{Home, Issued};
+use crate::draft::{Destination, Issued};
 use crate::id::{Millis, NodeId, OpId, RequestId};
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::recent::Recent;
 use crate::request::{Acks, Request};
 use crate::ring::Primaries;
+use crate::step::{Actions, Component, Numbered, Tasks};
 use crate::target::Target;
-use crate::turn::{Asks, Numbered, Owner, Tasks};
 use crate::version::{Context, DotSet, KeyState, RequestMark};
 use bytes::Bytes;
 use change::Change;
 use condition::Condition;
-use mint::LastDots;
+use issue::LastDots;
 use race::LocalRegisters;
 use replication::Replication;
 use write_back::WriteBacks;
 
-/// When a client that was shed should come back.
+/// The retry delay for a write that is shed.
 const RETRY_AFTER_MS: u32 = 50;
 
-/// What writes want of other rooms.
-pub(crate) enum Ask {
-    /// Read a key until `at_least` is found, for [`Writes::looked`].
-    Look { write: OpId, admitted: Admitted, at_least: Context },
-    /// This node stands in: join what a look has found into its draft of the key.
-    Learn { target: Target, home: Home, state: KeyState },
-    /// Lend the key's draft to [`Writes::apply`], and store the draft. Only a register's new write has no need for the stored state.
-    Store { write: OpId, target: Target, home: Home, needs_state: bool },
-    /// Keep markers of the own copy for these primaries: no stand-in keeps a hint for them.
+/// Follow-up actions that the node performs for the write component.
+pub(crate) enum Action {
+    /// Read a key until its state covers `at_least`, then call [`Writes::on_pre_read`].
+    PreRead { write: OpId, admitted: Admitted, at_least: Context },
+    /// This node is a fallback replica: merge the result of a pre-read into its draft of the key.
+    Learn { target: Target, destination: Destination, state: KeyState },
+    /// Pass the key's draft to [`Writes::apply`], then store it. Only a new `lww` write does not need the
+    /// stored state.
+    Store { write: OpId, target: Target, destination: Destination, needs_state: bool },
+    /// Store markers of the local copy for these primaries, because no fallback replica has a hint for them.
     Mark(Target, Vec<NodeId>),
 }
 
-/// A client's write of which nothing is stored, and whose key has other holders now: the coordinator routes the write anew.
+/// A client's write that must be routed again, because its key moved to other nodes before anything was
+/// stored.
 pub(crate) struct Displaced {
     pub(crate) origin: Origin,
     pub(crate) request: Request,
     pub(crate) deadline: Millis,
 }
 
-/// The put whose value a plugin was asked to validate.
+/// The put that a pending validation belongs to.
 struct Task(OpId);
 
-impl crate::turn::Task for Task {
-    const OWNER: Owner = Owner::Writes;
+impl crate::step::Task for Task {
+    const COMPONENT: Component = Component::Writes;
 }
 
-/// See the head of this file.
+/// The state of all writes that this node coordinates.
 #[derive(Default)]
 pub(crate) struct Writes {
-    // Boxed: these are large, and a map moves its values to make and close gaps.
+    // Boxed, because these are large and the map moves its values on insertion and removal.
     writes: Numbered<OpId, Box<Write>>,
     replications: Numbered<OpId, Box<Replication>>,
     recent: Recent,
@@ -87,52 +90,52 @@ pub(crate) struct Writes {
     local_registers: LocalRegisters,
     tasks: Tasks<Task>,
     pub(crate) write_backs: WriteBacks,
-    pub(crate) asks: Asks<Ask>,
+    pub(crate) actions: Actions<Action>,
 }
 
-/// A write under way.
+/// A write in progress.
 struct Write {
-    /// Who asked first, and the retries that came meanwhile.
+    /// The original request, and the retries that arrived while it was in progress.
     origins: Vec<Origin>,
     target: Target,
     primaries: Primaries,
     need: Need,
-    /// Whether stand-ins count.
+    /// Whether fallback replicas count toward the quorum.
     sloppy: bool,
     request_id: Option<RequestId>,
-    /// Tells a retry from another request with the same id.
+    /// Distinguishes a retry from a different request with the same id.
     fingerprint: u64,
-    /// As the client sent it, for another coordinator. None: the write is this node's own.
+    /// The client's request, kept in case it must be routed again. `None` for an internal write.
     request: Option<Request>,
-    /// What the client had seen; None: the write is blind.
+    /// What the client had seen, or `None` for a blind write.
     context: Option<Context>,
-    /// What must hold of the key.
+    /// The condition of a conditional write.
     condition: Option<Condition>,
     change: Change,
     deadline: Millis,
-    /// The deadline by this node's own time: no dot is issued later.
+    /// The deadline in node uptime. No dot is issued after it.
     until_ms: u64,
-    /// Why the plugin did not look at the value.
+    /// Why the value could not be validated, if it was not.
     unvalidated: Option<String>,
     awaits: Awaits,
 }
 
-/// What a write waits for.
+/// What a write is waiting for.
 enum Awaits {
-    /// The plugin's verdict on its value, until then.
+    /// The validation of its value, until this time.
     Validation(Millis),
-    /// A look at its key, or the key's draft.
+    /// A pre-read of its key, or the key's draft.
     Key,
     /// The plugin, which applies an operation.
     Plugin,
-    /// Its quorum: the write has a dot. The replication is known once the state has left.
-    Replicas { minted: Minted, replication: Option<OpId> },
-    /// The read that counts the siblings of a conditional write, which W replicas hold (see `race`).
-    SiblingCount { minted: Minted, acks: Acks },
+    /// Its quorum. The write has a dot, and `replication` is set once the state has been sent.
+    Replicas { applied_write: AppliedWrite, replication: Option<OpId> },
+    /// The read that counts the siblings of a conditional write after it has met its quorum (see `race`).
+    SiblingCount { applied_write: AppliedWrite, acks: Acks },
 }
 
 /// What is known of a write once it has a dot.
-struct Minted {
+struct AppliedWrite {
     issued: Issued,
     /// What the client has seen after the write.
     seen: DotSet,
@@ -144,38 +147,42 @@ impl Write {
         matches!(self.awaits, Awaits::Replicas { .. } | Awaits::SiblingCount { .. })
     }
 
-    /// Of a retry: how long ago the first attempt was sent.
+    /// For a retry, returns how long ago the first attempt was sent.
     fn retry_of_ms_ago(&self) -> Option<u64> {
         self.request.as_ref()?.retry_of_ms_ago
     }
 
-    /// What the key keeps of the client's request.
+    /// Returns the request mark to store with the version.
     fn mark(&self) -> Option<RequestMark> {
         self.request_id.map(|id| RequestMark::new(id, self.fingerprint))
     }
 
-    /// The dots that the client had seen.
+    /// Returns the dots that the client had seen.
     fn seen(&self) -> DotSet {
         self.context.as_ref().map(|context| context.seen.clone()).unwrap_or_default()
     }
 
-    /// Where this node keeps the write.
-    fn home(&self, own: NodeId) -> Home {
-        if self.primaries.contains(&own) { Home::Object } else { Home::Hints(self.primaries.clone()) }
+    /// Returns where this node stores the write: in its own copy, or in hints.
+    fn destination(&self, own: NodeId) -> Destination {
+        if self.primaries.contains(&own) {
+            Destination::Object
+        } else {
+            Destination::Hints(self.primaries.clone())
+        }
     }
 }
 
 impl Writes {
-    pub(crate) fn under_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.writes.len()
     }
 
-    /// Removes a write that ends.
+    /// Removes a finished write.
     fn remove(&mut self, op: OpId) -> Option<Box<Write>> {
         self.writes.remove(&op).inspect(|write| self.local_registers.release(write))
     }
 
-    /// The storage keys that are being written, or whose state may still be sent.
+    /// Returns the storage keys that are being written, or whose state may still be sent.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let replicated = self.replications.values().map(|replication| &replication.target.storage_key);
         self.writes.values().map(|write| &write.target.storage_key).chain(replicated)

@@ -8,16 +8,16 @@
 //! - **`lww` keyspaces.** A register is written without being read, so no loaded state orders two writes at one coordinator.
 //!   [`LocalRegisters`] does that for the keys that have a conditional write in progress.
 
-use super::{Ask, Awaits, Condition, Write, Writes};
-use crate::admitted::{Admitted, Looked};
+use super::{Action, Awaits, Condition, Write, Writes};
+use crate::admitted::{Admitted, PreReadResult};
 use crate::catalog::Policy;
+use crate::cluster_view::ClusterView;
 use crate::id::{Millis, OpId};
 use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::quorum::Need;
 use crate::request::{Acks, Problem};
-use crate::sight::Sight;
-use crate::turn::Turn;
+use crate::step::StepContext;
 use crate::version::{Context, KeyState, Register};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -59,7 +59,12 @@ impl LocalRegisters {
     }
 
     /// Refuses `write` if this node has written a register that its read did not see and that breaks its condition.
-    pub(super) fn check(&self, sight: &Sight, now: Millis, write: &Write) -> Result<(), Problem> {
+    pub(super) fn check(
+        &self,
+        cluster_view: &ClusterView,
+        now: Millis,
+        write: &Write,
+    ) -> Result<(), Problem> {
         let (Some(condition), Some(context), Some(local)) =
             (write.condition, &write.context, self.0.get(&write.target.storage_key))
         else {
@@ -69,7 +74,7 @@ impl LocalRegisters {
         if Condition::Unchanged.holds(now, context, &newest) || condition.holds(now, context, &newest) {
             return Ok(());
         }
-        Err(Problem::Changed { context: sight.token_of_all(&write.target, &newest) })
+        Err(Problem::Changed { context: cluster_view.context_token_for_state(&write.target, &newest) })
     }
 }
 
@@ -80,42 +85,57 @@ impl Write {
 }
 
 impl Writes {
-    /// W replicas hold a write. It is answered now, or after a second read if it may have raced.
-    pub(super) fn quorum_met(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, acks: Acks) {
+    /// Replies to a write that has met its quorum, after a second read if it may have raced.
+    pub(super) fn quorum_met(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        acks: Acks,
+    ) {
         let write = self.writes.get_mut(&op).expect("a write that ends leaves its replication");
-        let Awaits::Replicas { minted, .. } = std::mem::replace(&mut write.awaits, Awaits::Key) else {
+        let Awaits::Replicas { applied_write, .. } = std::mem::replace(&mut write.awaits, Awaits::Key) else {
             unreachable!("a write is acknowledged only after it was sent with its dot");
         };
-        write.awaits = Awaits::SiblingCount { minted, acks };
-        if write.condition.is_none() || write.is_conditional_register() || turn.mutant(Mutant::RaceUnreported)
+        write.awaits = Awaits::SiblingCount { applied_write, acks };
+        if write.condition.is_none() || write.is_conditional_register() || ctx.mutant(Mutant::RaceUnreported)
         {
-            return self.succeed(turn, sight, op);
+            return self.succeed(ctx, cluster_view, op);
         }
-        let primaries = sight.primaries(&write.target).clone();
-        if !primaries.contains(&turn.config.node) {
-            // The key has moved to other nodes. A retry there finds the write by its request id, and counts.
-            return self.give_up(turn, sight, op);
+        let primaries = cluster_view.primaries(&write.target).clone();
+        if !primaries.contains(&ctx.config.node) {
+            // The key has moved to other nodes. A retry there finds the write by its request id, and counts
+            // its siblings.
+            return self.give_up(ctx, cluster_view, op);
         }
-        let (target, deadline) = (write.target.clone(), write.deadline.max(turn.now));
+        let (target, deadline) = (write.target.clone(), write.deadline.max(ctx.now));
         let need = Need::Share { count: target.entry.settings.r, n: target.entry.settings.n };
         let admitted = Admitted { origin: Origin::Owner, target, need, sloppy: false, deadline, primaries };
-        self.asks.push(Ask::Look { write: op, admitted, at_least: Context::default() });
+        self.actions.push(Action::PreRead { write: op, admitted, at_least: Context::default() });
     }
 
-    /// The second read has ended. Without R answers nobody knows whether the write has raced, so its outcome is uncertain.
-    pub(super) fn count_siblings(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, looked: &Looked) {
-        let Some(Awaits::SiblingCount { minted, .. }) = self.writes.get_mut(&op).map(|it| &mut it.awaits)
+    /// Handles the second read. Without R replies it is unknown whether the write raced, so its outcome is
+    /// uncertain.
+    pub(super) fn count_siblings(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        pre_read: &PreReadResult,
+    ) {
+        let Some(Awaits::SiblingCount { applied_write, .. }) =
+            self.writes.get_mut(&op).map(|it| &mut it.awaits)
         else {
             return;
         };
-        let (Ok(()), KeyState::Causal(found)) = (&looked.quorum, &looked.state) else {
-            return self.give_up(turn, sight, op);
+        let (Ok(()), KeyState::Causal(found)) = (&pre_read.quorum, &pre_read.state) else {
+            return self.give_up(ctx, cluster_view, op);
         };
         // Versions with equal bytes count separately: two clients that take a lock often write the same value.
-        let concurrent = found
-            .iter()
-            .filter(|(dot, version)| !minted.seen.contains(*dot) && !version.is_expired(looked.viewed_at));
-        minted.siblings = minted.siblings.max(1 + concurrent.count() as u32);
-        self.succeed(turn, sight, op);
+        let concurrent = found.iter().filter(|(dot, version)| {
+            !applied_write.seen.contains(*dot) && !version.is_expired(pre_read.viewed_at)
+        });
+        applied_write.siblings = applied_write.siblings.max(1 + concurrent.count() as u32);
+        self.succeed(ctx, cluster_view, op);
     }
 }

@@ -1,202 +1,219 @@
-//! A state with new writes in it, on its way to the key's primaries, or to those who stand in for them.
+//! Sends a state with new writes to the key's primaries or their fallback replicas, and collects the
+//! acknowledgements.
 //!
 //! ```text
-//!   a place for each primary ─ reachable ────────────────▶ Replicate ──▶ held once it is durable there
-//!                            └ not, or silent for a while ▶ Hint to the next node of the walk, or, if
-//!                                                           there is none, a marker here: held nowhere
+//!   each primary ─ reachable ──────────────▶ `Replicate` ─▶ counts once it is durable there
+//!                └ unreachable, or silent ─▶ `Hint` to the next fallback replica or, if there is
+//!                                            none, a local marker, which does not count
 //! ```
 //!
-//! In: states, acknowledgements, time. Out: messages, writes that are met. Absent: who counts and who is asked next
-//! (`quorum`); how a hint is kept (`handoff`).
+//! `quorum` decides which acknowledgements count and which fallback replica is next.
 
-use super::{Ask, Awaits, Displaced, Writes};
-use crate::draft::{Draft, Home};
+use super::{Action, Awaits, Displaced, Writes};
+use crate::cluster_view::ClusterView;
+use crate::draft::{Destination, Draft};
 use crate::event::Record;
 use crate::id::{Millis, NodeId, OpId};
 use crate::message::Message;
 use crate::mutant::Mutant;
 use crate::origin::Origin;
 use crate::quorum::write::{Answer, WriteQuorum};
-use crate::quorum::{Tally, Verdict};
+use crate::quorum::{QuorumTracker, Verdict};
 use crate::request::Acks;
-use crate::ring::Duty;
-use crate::sight::Sight;
+use crate::ring::WriteRole;
+use crate::step::{StepContext, Timer};
 use crate::target::Target;
-use crate::turn::{Timer, Turn};
 use std::borrow::Cow;
 use std::cell::LazyCell;
 
-/// A state on its way.
+/// A state that is being replicated.
 pub(super) struct Replication {
     pub(super) target: Target,
     record: Record,
     quorum: WriteQuorum,
-    /// When stand-ins are asked in the place of the silent; None: never again.
-    silent_at: Option<Millis>,
+    /// When to send hints for the replicas that have not replied, or `None` if no more will be sent.
+    fallback_at: Option<Millis>,
 }
 
 impl Writes {
-    /// Sends a draft's state, with its unsent writes, to the key's other primaries or their stand-ins. Answers the number under which
-    /// the own copy is acknowledged, and the primaries that need a marker here.
+    /// Sends a draft's state and unsent writes to the other primaries or their fallback replicas. Returns the
+    /// id under which to acknowledge the local copy, and the primaries that need a local marker.
     pub(crate) fn replicate(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         draft: &Draft,
         record: &Record,
     ) -> (OpId, Vec<NodeId>) {
-        // The plan may have made a stand-in a holder since its write was given a dot: its hints are no copy of a primary.
-        let lacks_copy = draft.home != Home::Object && sight.holds(turn.config.node, &draft.target);
-        let (op, markers) = self.send(turn, sight, (&draft.target, record), &draft.unsent, lacks_copy);
-        if draft.home == Home::Object {
+        // A plan change may have made this fallback replica a holder since the dot was issued. Its hints do
+        // not count as a primary's copy.
+        let lacks_copy =
+            draft.destination != Destination::Object && cluster_view.holds(ctx.config.node, &draft.target);
+        let (op, markers) = self.send(ctx, cluster_view, (&draft.target, record), &draft.unsent, lacks_copy);
+        if draft.destination == Destination::Object {
             return (op, markers);
         }
-        (if lacks_copy { turn.op() } else { op }, Vec::new())
+        (if lacks_copy { ctx.op() } else { op }, Vec::new())
     }
 
-    /// Sends a state by the present plan. `to_self`: this node takes the state in as any other primary does.
+    /// Sends a state under the current plan. With `to_self`, this node also receives it like any other
+    /// primary.
     fn send(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         (target, record): (&Target, &Record),
         writes: &[OpId],
         to_self: bool,
     ) -> (OpId, Vec<NodeId>) {
-        let (op, own, first) = (turn.op(), turn.config.node, sight.primaries(target));
-        let other = sight.ring.other_primaries(target.token, target.n());
-        let is_counted = |duty| duty == Duty::Quorum && !turn.mutant(Mutant::JoinWritesOldSetOnly);
+        let (op, own, first) = (ctx.op(), ctx.config.node, cluster_view.primaries(target));
+        let other = cluster_view.ring.other_primaries(target.token, target.n());
+        let is_counted = |duty| duty == WriteRole::Quorum && !ctx.mutant(Mutant::JoinWritesOldSetOnly);
         let second = other.filter(|(_, duty)| is_counted(*duty)).map(|(second, _)| second);
-        let (mut patience_ms, mut tallies) =
-            (turn.config.stand_in_after_ms, Vec::with_capacity(writes.len()));
+        let (mut timeout_ms, mut trackers) = (ctx.config.fallback_after_ms, Vec::with_capacity(writes.len()));
         for id in writes {
             let Some(write) = self.writes.get_mut(id) else { continue };
             let Awaits::Replicas { replication, .. } = &mut write.awaits else {
                 unreachable!("a write is sent with its dot");
             };
             *replication = Some(op);
-            let seen = if turn.mutant(Mutant::QuorumOfOwnView) {
-                sight.count_reachable(first).max(1) as usize
+            let seen = if ctx.mutant(Mutant::QuorumOfOwnView) {
+                cluster_view.count_reachable(first).max(1) as usize
             } else {
                 first.len()
             };
-            let mut tally = Tally::new(write.need.among(&first[..seen]), write.sloppy);
+            let mut tracker = QuorumTracker::new(write.need.among(&first[..seen]), write.sloppy);
             if let Some(second) = second {
-                tally = tally.and(first.clone(), second.clone(), write.need.among_second(second));
+                tracker = tracker.with_joint(first.clone(), second.clone(), write.need.among_second(second));
             }
-            tally.counts_messages = turn.mutant(Mutant::DuplicateAcksCounted);
-            tallies.push((*id, tally));
-            patience_ms = patience_ms.min(write.deadline.since(turn.now) / 3);
+            tracker.counts_messages = ctx.mutant(Mutant::DuplicateAcksCounted);
+            trackers.push((*id, tracker));
+            timeout_ms = timeout_ms.min(write.deadline.since(ctx.now) / 3);
         }
         let mut places = Cow::Borrowed(&first[..]);
         let further =
             other.iter().flat_map(|(nodes, _)| nodes.iter().copied()).filter(|node| !first.contains(node));
-        let counts_further = second.is_some() || turn.mutant(Mutant::CopyCountsAsAck);
+        let counts_further = second.is_some() || ctx.mutant(Mutant::CopyCountsAsAck);
         if counts_further {
             places.to_mut().extend(further.clone());
         }
         let uncounted = further.filter(|_| !counts_further).map(|node| (node, None));
         for (to, op) in places.iter().map(|node| (*node, Some(op))).chain(uncounted) {
-            if (to != own || to_self) && sight.is_reachable(to) {
+            if (to != own || to_self) && cluster_view.is_reachable(to) {
                 let (keyspace, key, record) = (target.entry.id, target.key.clone(), record.clone());
-                turn.send(to, Message::Replicate { plan: turn.plan, op, keyspace, key, record });
+                ctx.send(to, Message::Replicate { plan: ctx.plan, op, keyspace, key, record });
             }
         }
-        let silent_at = turn.now.after(patience_ms.max(1));
-        let quorum = WriteQuorum::new(own, &places, tallies);
+        let fallback_at = ctx.now.after(timeout_ms.max(1));
+        let quorum = WriteQuorum::new(own, &places, trackers);
         let mut replication = Replication {
             target: target.clone(),
             record: record.clone(),
             quorum,
-            silent_at: Some(silent_at),
+            fallback_at: Some(fallback_at),
         };
         let markers = replication.cover(
-            turn,
-            sight,
+            ctx,
+            cluster_view,
             op,
-            places.iter().copied().filter(|node| !sight.is_reachable(*node)),
+            places.iter().copied().filter(|node| !cluster_view.is_reachable(*node)),
         );
-        turn.set_timer(silent_at, Timer::StandIn(op));
+        ctx.set_timer(fallback_at, Timer::Fallback(op));
         self.replications.insert(op, Box::new(replication));
-        if turn.mutant(Mutant::AckWithoutOwnWrite) {
-            self.acknowledged(turn, sight, op, own);
+        if ctx.mutant(Mutant::AckWithoutOwnWrite) {
+            self.acknowledged(ctx, cluster_view, op, own);
         }
         (op, markers)
     }
 
-    /// The plan is another, and no answer so far counts. A write without a dot goes on if this node keeps its key as before, and is handed
-    /// back otherwise. Each state on its way is sent again, with the dots that it has: no client sees that (E17).
-    pub(crate) fn replan(&mut self, turn: &mut Turn, sight: &Sight) -> Vec<Displaced> {
-        let (own, mut displaced) = (turn.config.node, Vec::new());
+    /// Handles a plan change, which invalidates all acknowledgements so far.
+    ///
+    /// A write without a dot continues if this node's role for its key is unchanged, and is returned for
+    /// routing otherwise. Each state in flight is sent again with the same dots, which clients do not notice.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) -> Vec<Displaced> {
+        let (own, mut displaced) = (ctx.config.node, Vec::new());
         for (op, write) in self.writes.iter_mut() {
-            let former = std::mem::replace(&mut write.primaries, sight.primaries(&write.target).clone());
+            let former =
+                std::mem::replace(&mut write.primaries, cluster_view.primaries(&write.target).clone());
             let stays_primary = former.contains(&own) && write.primaries.contains(&own);
-            let stays_stand_in = former == write.primaries && !sight.holds(own, &write.target);
+            let stays_fallback = former == write.primaries && !cluster_view.holds(own, &write.target);
             let is_own = matches!(write.origins.first(), Some(Origin::Owner | Origin::Collection));
             displaced
-                .extend((!write.has_dot() && (is_own || !(stays_primary || stays_stand_in))).then_some(*op));
+                .extend((!write.has_dot() && (is_own || !(stays_primary || stays_fallback))).then_some(*op));
         }
-        let displaced = displaced.into_iter().flat_map(|op| self.hand_back(turn, sight, op)).collect();
+        let displaced = displaced.into_iter().flat_map(|op| self.hand_back(ctx, cluster_view, op)).collect();
         for (former, replication) in self.replications.take_all() {
-            let Replication { target, record, quorum, silent_at } = *replication;
-            silent_at.into_iter().for_each(|at| turn.clear_timer(at, Timer::StandIn(former)));
+            let Replication { target, record, quorum, fallback_at } = *replication;
+            fallback_at.into_iter().for_each(|at| ctx.clear_timer(at, Timer::Fallback(former)));
             let writes: Vec<OpId> = quorum.awaited().collect();
-            let (_, markers) = self.send(turn, sight, (&target, &record), &writes, true);
-            self.asks.push(Ask::Mark(target, markers));
+            let (_, markers) = self.send(ctx, cluster_view, (&target, &record), &writes, true);
+            self.actions.push(Action::Mark(target, markers));
         }
         displaced
     }
 
-    /// What `node` holds durably covers the writes of a replication.
-    pub(crate) fn acknowledged(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, node: NodeId) {
+    /// Records that the durable state of `node` covers the writes of a replication.
+    pub(crate) fn acknowledged(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        node: NodeId,
+    ) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
         if replication.quorum.add_result(node, Answer::Durable) == Verdict::Met {
             while let Some((id, acks)) =
                 self.replications.get_mut(&op).and_then(|it| it.quorum.take_met().next())
             {
-                self.quorum_met(turn, sight, id, acks);
+                self.quorum_met(ctx, cluster_view, id, acks);
             }
         }
-        self.forget_if_over(turn, op);
+        self.forget_if_over(ctx, op);
     }
 
-    /// A primary or a stand-in has refused a replication: the next stand-in is asked at once.
-    pub(crate) fn refused_by(&mut self, turn: &mut Turn, sight: &Sight, op: OpId, node: NodeId) {
+    /// Handles a replica's rejection by trying the next fallback replica immediately.
+    pub(crate) fn refused_by(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        node: NodeId,
+    ) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
-        let markers = replication.cover(turn, sight, op, [node].into_iter());
-        self.asks.push(Ask::Mark(replication.target.clone(), markers));
+        let markers = replication.cover(ctx, cluster_view, op, [node].into_iter());
+        self.actions.push(Action::Mark(replication.target.clone(), markers));
     }
 
-    /// Primaries have been silent for long enough: stand-ins keep the state for them.
-    pub(crate) fn stand_ins_due(&mut self, turn: &mut Turn, sight: &Sight, op: OpId) {
+    /// Sends hints to fallback replicas for the primaries that have not replied in time.
+    pub(crate) fn fallbacks_due(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
         let Some(replication) = self.replications.get_mut(&op) else { return };
-        debug_assert!(replication.silent_at.is_some(), "a replication knows of its timer");
-        let before = replication.quorum.stand_ins_asked();
-        let markers = replication.cover(turn, sight, op, replication.quorum.primaries().into_iter());
-        // The stand-ins that are asked now may be silent, too.
-        let again = replication.quorum.stand_ins_asked() > before && replication.quorum.is_awaited();
-        replication.silent_at = again.then(|| turn.now.after(turn.config.stand_in_after_ms));
-        if let Some(at) = replication.silent_at {
-            turn.set_timer(at, Timer::StandIn(op));
+        debug_assert!(replication.fallback_at.is_some(), "a replication knows of its timer");
+        let before = replication.quorum.fallbacks_asked();
+        let markers = replication.cover(ctx, cluster_view, op, replication.quorum.primaries().into_iter());
+        // The new fallback replicas may fail to reply too.
+        let again = replication.quorum.fallbacks_asked() > before && replication.quorum.is_awaited();
+        replication.fallback_at = again.then(|| ctx.now.after(ctx.config.fallback_after_ms));
+        if let Some(at) = replication.fallback_at {
+            ctx.set_timer(at, Timer::Fallback(op));
         }
-        self.asks.push(Ask::Mark(replication.target.clone(), markers));
-        self.forget_if_over(turn, op);
+        self.actions.push(Action::Mark(replication.target.clone(), markers));
+        self.forget_if_over(ctx, op);
     }
 
-    /// A write waits no longer for the replication `op`. Answers who had acknowledged the write.
-    pub(super) fn leave_replication(&mut self, turn: &mut Turn, op: OpId, write: OpId) -> Option<Acks> {
+    /// Removes a write from the replication `op`, and returns the acknowledgements that it had.
+    pub(super) fn leave_replication(&mut self, ctx: &mut StepContext, op: OpId, write: OpId) -> Option<Acks> {
         let acks = self.replications.get_mut(&op)?.quorum.give_up(write);
-        self.forget_if_over(turn, op);
+        self.forget_if_over(ctx, op);
         acks
     }
 
-    /// Forgets a replication once no write waits for it and every place is seen to.
-    fn forget_if_over(&mut self, turn: &mut Turn, op: OpId) {
+    /// Drops a replication once no write waits for it and no more hints need to be sent.
+    fn forget_if_over(&mut self, ctx: &mut StepContext, op: OpId) {
         let Some(replication) = self.replications.get(&op) else { return };
-        match replication.silent_at {
+        match replication.fallback_at {
             _ if replication.quorum.is_awaited() => return,
             Some(_) if !replication.quorum.is_held_everywhere() => return,
-            Some(at) => turn.clear_timer(at, Timer::StandIn(op)),
+            Some(at) => ctx.clear_timer(at, Timer::Fallback(op)),
             None => {}
         }
         self.replications.remove(&op);
@@ -204,21 +221,24 @@ impl Writes {
 }
 
 impl Replication {
-    /// Sends hints in the place of nodes that are missing. Answers the primaries that this node is to keep a marker for.
+    /// Sends hints on behalf of the missing nodes. Returns the primaries for which this node must store a
+    /// marker instead.
     fn cover(
         &mut self,
-        turn: &mut Turn,
-        sight: &Sight,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
         op: OpId,
         missing: impl Iterator<Item = NodeId>,
     ) -> Vec<NodeId> {
         let sloppy = self.quorum.is_sloppy();
-        let stand_ins =
-            LazyCell::new(|| if sloppy { sight.reachable_stand_ins(&self.target) } else { Vec::new() });
+        let fallbacks =
+            LazyCell::new(
+                || if sloppy { cluster_view.reachable_fallbacks(&self.target) } else { Vec::new() },
+            );
         let mut markers = Vec::new();
         for node in missing {
             let Some(primary) = self.quorum.primary_of(node) else { continue };
-            match self.quorum.add_result(node, Answer::Missing { stand_ins: &stand_ins }) {
+            match self.quorum.add_result(node, Answer::Missing { fallbacks: &fallbacks }) {
                 Verdict::Ask(to) => {
                     debug_assert_eq!(
                         self.quorum.primary_of(to),
@@ -227,13 +247,14 @@ impl Replication {
                     );
                     let (keyspace, key, record) =
                         (self.target.entry.id, self.target.key.clone(), self.record.clone());
-                    turn.send(
+                    ctx.send(
                         to,
-                        Message::Hint { plan: turn.plan, op, target: primary, keyspace, key, record },
+                        Message::Hint { plan: ctx.plan, op, target: primary, keyspace, key, record },
                     );
                 }
-                // A stand-in coordinator needs no marker: its own copy is a hint for every primary.
-                Verdict::Hopeless if self.quorum.primary_of(turn.config.node).is_some() => {
+                // A coordinating fallback replica needs no marker, because its copy is a hint for every
+                // primary.
+                Verdict::Hopeless if self.quorum.primary_of(ctx.config.node).is_some() => {
                     markers.push(primary)
                 }
                 Verdict::Hopeless | Verdict::Wait | Verdict::Met => {}

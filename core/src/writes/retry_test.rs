@@ -1,16 +1,16 @@
-//! Requests that come again, told as stories: through the same node, through another, after a restart (R19).
+//! Scenario tests of retries: through the same node, through another, and after a restart (R19).
 
 use crate::catalog::Policy;
 use crate::event::Event;
 use crate::id::{ClientTicket, RequestId};
 use crate::recent::{KEPT_MS, REQUESTS_MAX};
 use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Sloppiness};
-use crate::story::{Cluster, values};
+use crate::scenario::{Cluster, values};
 use bytes::Bytes;
 
 const ID: RequestId = RequestId([9; 16]);
 
-/// Sends the put again, saying how long ago it was sent first.
+/// Retries the put, as first sent `ago_ms` ago.
 fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcome {
     let ticket = ClientTicket(cluster.next_ticket);
     cluster.next_ticket += 1;
@@ -35,18 +35,18 @@ fn again(cluster: &mut Cluster, node: usize, value: &str, ago_ms: u64) -> Outcom
 fn delete(cluster: &mut Cluster, node: usize) {
     let basis = Basis::Context(cluster.get(node, Level::All).context);
     let operation = Operation::Delete { basis, request_id: RequestId([8; 16]) };
-    assert!(matches!(cluster.ask(node, Level::All, operation), Outcome::Wrote(_)));
+    assert!(matches!(cluster.request(node, Level::All, operation), Outcome::Wrote(_)));
 }
 
-/// Where a retry comes: at a node, which was started again before or not.
+/// The ways to retry: at which node, and whether the cluster was restarted first.
 const WAYS: [(usize, bool); 4] = [(0, false), (1, false), (0, true), (1, true)];
 
 fn begin(policy: &Policy) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", policy.clone());
-    cluster.pass(50);
+    cluster.advance(50);
     assert!(matches!(cluster.put_as(0, Level::All, "v1", Basis::Blind, ID), Outcome::Wrote(_)));
-    cluster.pass(50);
+    cluster.advance(50);
     cluster
 }
 
@@ -59,7 +59,7 @@ fn a_retry_does_not_bring_back_what_was_overwritten_wherever_it_comes() {
             cluster.wrote(0, Level::All, "v2", Basis::Context(read.context));
             if is_restarted {
                 (0..3).for_each(|node| cluster.boot(node));
-                cluster.live(300);
+                cluster.run_for(300);
             }
             let ago_ms = cluster.now.0 - 1_000_050;
             let outcome = again(&mut cluster, node, "v1", ago_ms);
@@ -83,13 +83,13 @@ fn a_retry_does_not_bring_back_what_was_deleted_also_once_the_delete_was_collect
                 let mut cluster = begin(&policy);
                 delete(&mut cluster, 0);
                 if is_collected {
-                    cluster.live(8_000);
+                    cluster.run_for(8_000);
                     assert!(cluster.disks.iter().all(|disk| disk.keys().all(|key| key[..4] == [0; 4])));
                 }
                 let ago_ms = cluster.now.0 - 1_000_050;
                 let outcome = again(&mut cluster, node, "v1", ago_ms);
                 let read = cluster.get(1, Level::All);
-                // Of a register that was collected only its grave knows, which keeps no ids.
+                // A collected `lww` key leaves only its GC marker, which keeps no request ids.
                 let is_known = !(is_collected && policy == Policy::Lww);
                 let is_uncertain = matches!(outcome, Outcome::Failed(Problem::Uncertain { .. }));
                 assert!(is_uncertain || (is_known && matches!(outcome, Outcome::Wrote(_))), "{outcome:?}");
@@ -106,7 +106,7 @@ fn a_first_attempt_that_was_never_carried_out_is_made_up_for_by_its_retry() {
         let mut cluster = Cluster::new(3);
         cluster.keyspace("k", policy);
         cluster.wrote(0, Level::All, "v0", Basis::Blind);
-        cluster.pass(2_000);
+        cluster.advance(2_000);
         assert!(matches!(again(&mut cluster, 1, "v1", 1_000), Outcome::Wrote(_)));
         assert!(values(&cluster.get(2, Level::All)).contains(&"v1".to_owned()));
     }
@@ -119,18 +119,22 @@ fn an_id_that_comes_with_another_request_is_refused_and_does_nothing() {
         let reused = Outcome::Failed(Problem::RequestIdReused);
         assert_eq!(cluster.put_as(0, Level::All, "v2", Basis::Blind, ID), reused);
         let basis = Basis::Context(cluster.get(0, Level::All).context);
-        assert_eq!(cluster.ask(0, Level::All, Operation::Delete { basis, request_id: ID }), reused);
+        assert_eq!(cluster.request(0, Level::All, Operation::Delete { basis, request_id: ID }), reused);
         assert_eq!(values(&cluster.get(1, Level::All)), ["v1"]);
         if policy == Policy::Siblings {
-            assert_eq!(cluster.put_as(1, Level::All, "v2", Basis::Blind, ID), reused, "its version tells");
+            assert_eq!(
+                cluster.put_as(1, Level::All, "v2", Basis::Blind, ID),
+                reused,
+                "the stored version has the id"
+            );
         }
     }
 }
 
-/// The id of a put that was replaced, or deleted and collected, comes with another value.
+/// Deletes the put, optionally waits for its collection, then reuses its id with another value.
 fn reuse(cluster: &mut Cluster, node: usize, is_collected: bool) -> Outcome {
     delete(cluster, 0);
-    cluster.live(if is_collected { 8_000 } else { 50 });
+    cluster.run_for(if is_collected { 8_000 } else { 50 });
     cluster.put_as(node, Level::All, "another", Basis::Blind, ID)
 }
 
@@ -141,7 +145,7 @@ fn an_id_with_another_request_is_refused_by_every_node_after_its_version_has_gon
             let mut cluster = begin(&Policy::Siblings);
             if is_restarted {
                 (0..3).for_each(|node| cluster.boot(node));
-                cluster.live(300);
+                cluster.run_for(300);
             }
             let outcome = reuse(&mut cluster, node, is_collected);
             assert_eq!(
@@ -157,7 +161,7 @@ fn an_id_with_another_request_is_refused_by_every_node_after_its_version_has_gon
 #[test]
 fn a_reused_id_that_passes_for_a_retry_is_noticed() {
     let mut cluster = begin(&Policy::Siblings);
-    cluster.nodes[1].desk.config.mutant = Some(crate::mutant::Mutant::ReusedIdIsARetry);
+    cluster.nodes[1].node_services.config.mutant = Some(crate::mutant::Mutant::ReusedIdIsARetry);
     assert!(matches!(reuse(&mut cluster, 1, false), Outcome::Wrote(_)));
     assert_ne!(cluster.get(2, Level::All).presence, Presence::Found, "acknowledged, and not stored");
 }
@@ -173,7 +177,7 @@ fn an_id_survives_that_its_write_was_uncertain() {
         assert!(matches!(outcome, Outcome::Failed(Problem::Uncertain { .. })), "{outcome:?}");
     }
     cluster.full.clear();
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     let outcome = cluster.put_as(0, Level::All, "v", Basis::Blind, ID);
     assert!(matches!(outcome, Outcome::Wrote(_) | Outcome::Failed(Problem::Uncertain { .. })));
     let read = cluster.get(1, Level::All);
@@ -184,10 +188,10 @@ fn an_id_survives_that_its_write_was_uncertain() {
 #[test]
 fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_effect() {
     let mut cluster = Cluster::new(3);
-    cluster.keyspace("k", Policy::Lattice(crate::story::named("join")));
+    cluster.keyspace("k", Policy::Lattice(crate::scenario::named("join")));
     let put = |cluster: &mut Cluster| cluster.put_as(0, Level::All, "v", Basis::Blind, RequestId([3; 16]));
-    let Outcome::Wrote(first) = put(&mut cluster) else { panic!("all is well") };
-    cluster.live(500);
+    let Outcome::Wrote(first) = put(&mut cluster) else { panic!("the first put should succeed") };
+    cluster.run_for(500);
     cluster.damage[0].push(crate::storage_key::objects_all());
     let second = put(&mut cluster);
     assert!(
@@ -203,17 +207,17 @@ fn a_retry_that_cannot_read_its_key_is_uncertain_and_the_next_one_has_no_second_
 fn a_retry_that_takes_effect_elsewhere_is_noticed() {
     for policy in [Policy::Siblings, Policy::Lww] {
         let mut cluster = begin(&policy);
-        cluster.nodes[1].desk.config.mutant = Some(crate::mutant::Mutant::RetryElsewhereTakesEffect);
+        cluster.nodes[1].node_services.config.mutant = Some(crate::mutant::Mutant::RetryElsewhereTakesEffect);
         delete(&mut cluster, 0);
-        cluster.pass(50);
+        cluster.advance(50);
         again(&mut cluster, 1, "v1", 100);
         assert_eq!(cluster.get(2, Level::All).presence, Presence::Found, "{policy:?}");
     }
 }
 
-/// Seen on a node that took a million writes in one burst: it refused every write from then on, until it was started again.
+/// After a burst fills the table of request ids, the node must not reject writes forever.
 #[test]
-fn a_node_that_had_no_room_for_more_ids_takes_writes_again_once_they_are_old() {
+fn a_node_with_a_full_id_table_accepts_writes_again_once_the_ids_expire() {
     let mut cluster = Cluster::new(1);
     cluster.keyspace("k", Policy::Lww);
     for _ in 0..REQUESTS_MAX {
@@ -221,7 +225,7 @@ fn a_node_that_had_no_room_for_more_ids_takes_writes_again_once_they_are_old() {
     }
     let refused = cluster.put(0, Level::One, "v", Basis::Blind);
     assert!(matches!(refused, Outcome::Failed(Problem::Overloaded { .. })), "{refused:?}");
-    cluster.live(KEPT_MS + 100);
+    cluster.run_for(KEPT_MS + 100);
     for _ in 0..1_000 {
         cluster.wrote(0, Level::One, "v", Basis::Blind);
     }

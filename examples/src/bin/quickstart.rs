@@ -1,10 +1,10 @@
-//! Put, get, change, delete: see `merganser_examples::quickstart`.
+//! Puts, gets, updates and deletes a key: see `merganser_examples::quickstart`.
 
 use merganser_examples::{local, quickstart};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let (client, started) = local::given_or_started().await?;
+    let (client, started) = local::connect_or_start().await?;
     quickstart::run(&client).await?;
     match started {
         Some(cluster) => cluster.stop().await,

@@ -1,10 +1,10 @@
-//! Carts that settle themselves: see `merganser_examples::shopping_cart`.
+//! Shopping carts whose conflicts the store resolves: see `merganser_examples::shopping_cart`.
 
 use merganser_examples::{local, shopping_cart};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
-    let (client, started) = local::given_or_started().await?;
+    let (client, started) = local::connect_or_start().await?;
     shopping_cart::run(&client).await?;
     match started {
         Some(cluster) => cluster.stop().await,

@@ -1,4 +1,4 @@
-//! What one function holds that makes it costly to compile.
+//! Limits the features of a single function that make it expensive to compile.
 
 use wasmparser::{FunctionBody, Operator};
 
@@ -6,7 +6,7 @@ use super::bounds::{self, within};
 use crate::error::Error;
 use crate::load::malformed;
 
-/// Refuses a function whose compilation would cost more than its bytes let expect.
+/// Rejects a function that is too large, or that would cost more to compile than its size suggests.
 pub(super) fn check(body: &FunctionBody<'_>) -> Result<(), Error> {
     let range = body.range();
     within("bytes in one function", range.len() as u64, bounds::BODY_BYTES)?;

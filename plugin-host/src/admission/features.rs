@@ -1,15 +1,15 @@
-//! The proposals of WebAssembly that a plugin may use: a list of what is allowed, from which both the validator's and
-//! the engine's settings are made. What is not named here is off, also what a later release of either library
-//! switches on by itself.
+//! The allowlist of WebAssembly proposals that plugins may use, from which both the validator and the engine
+//! are configured. Everything else is disabled, even if a later release of either library enables it by
+//! default.
 
 macro_rules! allowed {
     ($($feature:ident)*) => {
-        /// What the validator accepts.
+        /// Returns the features that the validator accepts.
         pub(crate) fn for_validation() -> wasmparser::WasmFeatures {
             wasmparser::WasmFeatures::empty() $(| wasmparser::WasmFeatures::$feature)*
         }
 
-        /// What the engine compiles.
+        /// Returns the features that the engine compiles.
         pub(crate) fn for_engine() -> wasmtime::WasmFeatures {
             wasmtime::WasmFeatures::empty() $(| wasmtime::WasmFeatures::$feature)*
         }
@@ -26,7 +26,8 @@ allowed! {
     REFERENCE_TYPES
     EXTENDED_CONST
     SIMD
-    // The adapters that the engine makes between two components of one plugin have both components' memories.
+    // The adapters that the engine generates between two components of a plugin use both components'
+    // memories.
     MULTI_MEMORY
     COMPONENT_MODEL
 }

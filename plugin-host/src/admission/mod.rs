@@ -1,13 +1,13 @@
-//! Looks at an upload before anything is compiled, and refuses by name what would cost too much to compile.
+//! Inspects an untrusted upload before compilation, and rejects it if it would be too expensive to compile.
 //!
 //! ```text
-//!   bytes ──► scan: one pass, nothing is copied ──► counts ──► bounds: Error::OverLimit, or fine
+//!   bytes ──► scan: one pass, no copying ──► counts ──► bounds: Error::OverLimit, or accepted
 //!               │
-//!               └─ of each function: body (locals, blocks, branch targets)
+//!               └─ for each function: body (locals, blocks, branch targets)
 //! ```
 //!
-//! In: the bytes of a core module or of a component, of which nothing is believed. Out: nothing, or which limit they
-//! are over. Absent: validation (`wasmparser`'s, which comes after) and any judgement of what the code does.
+//! The input is a core module or a component, and the error names the limit that it exceeds. Validation by
+//! `wasmparser` is a separate, later step.
 
 mod body;
 mod bounds;
@@ -17,9 +17,10 @@ mod scan;
 pub(crate) use features::{for_engine, for_validation};
 pub(crate) use scan::scan;
 
-/// Core instances of a component when all its nested components are unfolded. A QuickJS plugin has 11.
+/// The maximum number of core instances in a component, including those of nested components. A QuickJS
+/// plugin has 11.
 pub(crate) const CORE_INSTANCES_MAX: u32 = bounds::CORE_INSTANCES as u32;
-/// Linear memories of all those instances. A QuickJS plugin has 3.
+/// The maximum number of linear memories in all those instances. A QuickJS plugin has 3.
 pub(crate) const MEMORIES_MAX: u32 = bounds::MEMORIES as u32;
-/// Tables of all those instances.
+/// The maximum number of tables in all those instances.
 pub(crate) const TABLES_MAX: u32 = bounds::TABLES as u32;

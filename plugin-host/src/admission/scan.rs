@@ -1,8 +1,8 @@
-//! One pass over the sections of an upload, with the components that surround the present one on a stack.
+//! A single pass over the sections of an upload, with a stack of the enclosing components.
 //!
-//! What an instantiation costs follows from what its component instantiates in turn, so each component's cost is known
-//! when it ends, and is added (saturating) wherever it is instantiated. A component or module that comes from somewhere
-//! else than a definition has no known cost; none that a toolchain makes does so, and it is refused by name.
+//! The cost of instantiating a component depends on what it instantiates in turn. That cost is known at the
+//! end of its definition, and is added (saturating) wherever the component is instantiated. An imported or
+//! exported component or module has no known cost and is rejected; toolchains do not produce them.
 
 use std::ops::AddAssign;
 
@@ -16,7 +16,7 @@ use super::bounds::{self, within};
 use crate::error::Error;
 use crate::load::{import_allowed, malformed};
 
-/// Refuses what is over a limit. Takes time and memory in proportion to the bytes.
+/// Rejects an upload that exceeds a limit. Takes time and memory linear in its size.
 pub(crate) fn scan(wasm: &[u8]) -> Result<(), Error> {
     let mut scan = Scan::default();
     for payload in Parser::new(0).parse_all(wasm) {
@@ -25,7 +25,7 @@ pub(crate) fn scan(wasm: &[u8]) -> Result<(), Error> {
     Ok(())
 }
 
-/// What an instance brings with it, itself included.
+/// The resources that an instance creates, including itself.
 #[derive(Clone, Copy, Default)]
 struct Cost {
     instances: u64,
@@ -43,15 +43,15 @@ impl AddAssign for Cost {
     }
 }
 
-/// A module or component that is being read.
+/// A module or component that is being scanned.
 #[derive(Default)]
 struct Frame {
     is_module: bool,
-    /// What one instance of it costs.
+    /// The cost of one instance.
     cost: Cost,
-    /// Cost of each module of its index space.
+    /// The cost of each module in its index space.
     modules: Vec<Cost>,
-    /// Cost of each component of its index space.
+    /// The cost of each component in its index space.
     components: Vec<Cost>,
 }
 
@@ -69,7 +69,7 @@ struct Scan {
     custom_bytes: u64,
 }
 
-/// Adds and refuses in one step.
+/// Adds `more` to `sum`, and fails if the total exceeds `limit`.
 fn count(sum: &mut u64, more: u64, what: &'static str, limit: u64) -> Result<(), Error> {
     *sum = sum.saturating_add(more);
     within(what, *sum, limit)
@@ -192,7 +192,8 @@ impl Scan {
             Some(outer) => outer.components.push(ended.cost),
             None => {}
         }
-        // Nothing is gained by refusing only what is reached from the outermost: none of these can be instantiated.
+        // Check every definition, even one that the outermost component never uses: over these limits, it
+        // could not be instantiated anyway.
         within("instances (nested ones unfolded)", ended.cost.instances, bounds::INSTANCES)?;
         within("core instances (nested ones unfolded)", ended.cost.core_instances, bounds::CORE_INSTANCES)?;
         within("memories (nested instances unfolded)", ended.cost.memories, bounds::MEMORIES)?;
@@ -255,9 +256,11 @@ impl Scan {
         })
     }
 
-    /// What is defined further out is taken into this component's index space.
+    /// Adds a definition from an enclosing component to this component's index space.
     fn outer_alias(&mut self, kind: ComponentOuterAliasKind, count: u32, index: u32) -> Result<(), Error> {
-        let unknown = || Error::Malformed(format!("alias of unknown {index}, {count} components out"));
+        let unknown = || {
+            Error::Malformed(format!("outer alias refers to unknown index {index}, {count} components out"))
+        };
         let at = (self.frames.len() - 1).checked_sub(count as usize).ok_or_else(unknown)?;
         match kind {
             ComponentOuterAliasKind::CoreModule => {

@@ -1,4 +1,5 @@
-//! The compiler's child process on its own, for tests of this crate; a node runs it as a hidden command of `merganser`.
+//! The compiler child process as a standalone program, for this crate's tests. A node runs it as a hidden
+//! `merganser` subcommand.
 
 use std::process::ExitCode;
 

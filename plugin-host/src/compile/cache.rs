@@ -1,11 +1,12 @@
-//! Native code of earlier compilations, kept in the node's data directory, and the marks of compilations under way.
+//! An on-disk cache of compiled plugins, and markers for compilations in progress.
 //!
-//! Native code is run with the node's own rights, so a file is believed only where a MAC under a key of this node vouches
-//! for it: bytes that were changed, copied from another node, or left by another build are compiled anew. The key
-//! lies beside the files (mode 0600); who can read it can also replace the program.
+//! Native code runs with the node's privileges, so a cached file is trusted only if it has a valid MAC under
+//! this node's key. Files that were modified, copied from another node or left by another build are
+//! recompiled. The key is stored in the same directory (mode 0600); anyone who can read it could also replace
+//! the executable.
 //!
-//! A mark is set before a plugin is compiled and tried, and taken away after, whatever came of it. A node that finds
-//! marks of two attempts at one plugin died in both, and does not try a third time.
+//! A marker is written before a plugin is compiled and first run, and removed afterwards whatever the result.
+//! If a marker records two attempts, the node crashed during both and does not try again.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -21,14 +22,14 @@ use crate::plugin::PluginHash;
 use crate::revision::Revision;
 
 const KEY_FILE: &str = "key";
-/// What files of native code end in, and while they are written.
+/// The file extensions of native code: final, and while it is being written.
 const NATIVE: &str = "native";
-const BESIDE: &str = "new";
+const TEMPORARY: &str = "new";
 const MAC_BYTES: usize = 32;
-/// Starts that may die while a plugin is compiled before it is left alone.
+/// How many crashes during a plugin's compilation cause it to be quarantined.
 const ATTEMPTS_MAX: u8 = 2;
 
-/// See the head of this file. Opened once a process.
+/// An authenticated on-disk cache of compiled plugins. Open it once per process.
 #[derive(Debug)]
 pub struct Cache {
     dir: PathBuf,
@@ -36,7 +37,7 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// In this directory, which is made where it is not there.
+    /// Opens the cache in `dir`, creating the directory if necessary.
     pub fn open(dir: &Path) -> Result<Cache, Error> {
         let failed = |error: io::Error| Error::Host(format!("{}: {error}", dir.display()));
         fs::create_dir_all(dir).map_err(failed)?;
@@ -44,7 +45,7 @@ impl Cache {
         Ok(Cache { dir: dir.to_owned(), key })
     }
 
-    /// What was compiled of it before by an engine with these settings.
+    /// Returns the plugin's native code, if it was cached by an engine with the same settings.
     pub(crate) fn get(&self, engine: &Engine, plugin: &PluginHash) -> Option<Vec<u8>> {
         let mut file = fs::read(self.file(engine, plugin)).ok()?;
         let native = file.split_off(file.len().min(MAC_BYTES));
@@ -53,45 +54,45 @@ impl Cache {
         (mac == self.mac(engine, plugin, &native)).then_some(native)
     }
 
-    /// Keeps it. A disk that is full costs time at the next start and nothing else.
+    /// Caches native code. A failure, such as a full disk, only causes recompilation at the next start.
     pub(crate) fn put(&self, engine: &Engine, plugin: &PluginHash, native: &[u8]) {
         let file = self.file(engine, plugin);
-        let beside = file.with_extension(BESIDE);
-        let written = private(&beside, false)
+        let temporary = file.with_extension(TEMPORARY);
+        let written = private(&temporary, false)
             .and_then(|mut out| {
                 out.write_all(self.mac(engine, plugin, native).as_bytes())?;
                 out.write_all(native)
             })
-            .and_then(|()| fs::rename(&beside, &file));
+            .and_then(|()| fs::rename(&temporary, &file));
         if let Err(error) = written {
-            let _ = fs::remove_file(&beside);
+            let _ = fs::remove_file(&temporary);
             tracing::warn!(file = %file.display(), %error, "plugin_cache_not_written");
         }
     }
 
-    /// Removes native code of a plugin.
+    /// Removes a plugin's native code.
     pub(crate) fn remove(&self, engine: &Engine, plugin: &PluginHash) {
-        // One that was never there, or stays, costs room until the next start.
+        // A file that cannot be removed only wastes disk space until the next start.
         let _ = fs::remove_file(self.file(engine, plugin));
     }
 
-    /// Removes native code of all other plugins, and of these what an engine of other settings or another build left. Marks stay:
-    /// a plugin that ends nodes is not forgotten by being removed.
+    /// Removes all native code except that of `plugins` for this build and these engine settings. Markers are
+    /// kept, so that removing a plugin that crashes nodes does not lift its quarantine.
     pub(crate) fn keep(&self, engine: &Engine, plugins: &BTreeSet<PluginHash>) {
         let kept: BTreeSet<PathBuf> = plugins.iter().map(|plugin| self.file(engine, plugin)).collect();
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
             let path = entry.path();
             let is_ours =
-                path.extension().is_some_and(|extension| extension == NATIVE || extension == BESIDE);
+                path.extension().is_some_and(|extension| extension == NATIVE || extension == TEMPORARY);
             if is_ours && !kept.contains(&path) {
                 let _ = fs::remove_file(path);
             }
         }
     }
 
-    /// Marks that it is being compiled and tried. Refused where that killed the node twice.
+    /// Marks the plugin as being compiled and first run. Fails if that has already crashed the node twice.
     pub(crate) fn mark(&self, plugin: &PluginHash) -> Result<Mark, Error> {
-        // The directory goes with the data where a disk is set aside.
+        // The directory may have been moved away with the data, if the node discarded its disk.
         let _ = fs::create_dir_all(&self.dir);
         let path = self.dir.join(format!("compiling-{plugin}"));
         let before = fs::read(&path).ok().and_then(|bytes| bytes.first().copied()).unwrap_or(0);
@@ -118,18 +119,19 @@ impl Cache {
     }
 }
 
-/// A compilation under way; dropped when it is over.
+/// The marker of a compilation in progress. Dropping it removes the marker file.
 #[derive(Debug)]
 pub(crate) struct Mark(PathBuf);
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        // One that stays costs the plugin an attempt, no more.
+        // A leftover marker only costs the plugin one attempt.
         let _ = fs::remove_file(&self.0);
     }
 }
 
-/// All that decides which native code comes of a module: the engine's settings, this build, the contract.
+/// Hashes everything that affects the generated code: the engine's settings, this build and the plugin
+/// interface.
 fn fingerprint(engine: &Engine) -> blake3::Hash {
     struct Into(blake3::Hasher);
     impl Hasher for Into {
@@ -147,14 +149,14 @@ fn fingerprint(engine: &Engine) -> blake3::Hash {
     into.0.finalize()
 }
 
-/// This node's key, made at the first start.
+/// Reads this node's cache key, or creates it on the first start.
 fn key(dir: &Path) -> io::Result<[u8; 32]> {
     let path = dir.join(KEY_FILE);
     let mut key = [0; 32];
     match File::open(&path).and_then(|mut file| file.read_exact(&mut key)) {
         Ok(()) => return Ok(key),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        // Half a key, after a crash: nothing that it vouched for is lost but time.
+        // A crash left a partial key. Replacing it only causes recompilation.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => fs::remove_file(&path)?,
         Err(error) => return Err(error),
     }
@@ -165,7 +167,7 @@ fn key(dir: &Path) -> io::Result<[u8; 32]> {
     Ok(key)
 }
 
-/// A file that only this user may read.
+/// Creates a file that only the current user can read.
 fn private(path: &Path, new: bool) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).create_new(new).truncate(true).mode(0o600).open(path)
 }
@@ -179,7 +181,7 @@ mod tests {
     const PLUGIN: PluginHash = PluginHash([7; 32]);
 
     #[test]
-    fn what_this_node_did_not_write_is_not_believed() {
+    fn files_that_this_node_did_not_write_are_not_trusted() {
         let (here, there) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let engine = for_compiling().unwrap();
         let (cache, other) = (Cache::open(here.path()).unwrap(), Cache::open(there.path()).unwrap());
@@ -189,7 +191,7 @@ mod tests {
         let mode = fs::metadata(here.path().join(KEY_FILE)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
 
-        // A file of another node, one of another plugin, a changed one, a cut one.
+        // A file from another node, one for another plugin, a modified one and a truncated one.
         let file = cache.file(&engine, &PLUGIN);
         fs::copy(&file, other.file(&engine, &PLUGIN)).unwrap();
         assert_eq!(other.get(&engine, &PLUGIN), None);
@@ -217,7 +219,7 @@ mod tests {
         let cache = Cache::open(dir.path()).unwrap();
         drop(cache.mark(&PLUGIN).unwrap());
         for _ in 0..ATTEMPTS_MAX {
-            // The process dies: nobody takes the mark away.
+            // Simulate a crash, which leaves the marker behind.
             std::mem::forget(cache.mark(&PLUGIN).unwrap());
         }
         let refused = cache.mark(&PLUGIN).unwrap_err();

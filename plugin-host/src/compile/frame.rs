@@ -1,11 +1,11 @@
-//! What the child says to its parent: one frame.
+//! The single frame in which the compiler child process returns its result.
 //!
 //! ```text
 //!   kind: 1 byte │ length: 8 bytes, little-endian │ native code, or the fields of the error
 //! ```
 //!
-//! The parent trusts the frame's *contents* as far as it trusts its own program; it still checks the shape, because the
-//! child may be ended in the middle of it.
+//! The parent trusts the frame's contents, because the child is its own program. It still checks the framing,
+//! because the child may be killed while writing.
 
 use crate::error::Error;
 
@@ -19,7 +19,7 @@ const ENGINE: u8 = 6;
 
 const HEAD_BYTES: usize = 9;
 
-/// The frame of an outcome.
+/// Encodes a compilation result as a frame.
 pub(super) fn write(outcome: &Result<Vec<u8>, Error>) -> Vec<u8> {
     let text;
     let (kind, contents) = match outcome {
@@ -44,7 +44,7 @@ pub(super) fn write(outcome: &Result<Vec<u8>, Error>) -> Vec<u8> {
     frame
 }
 
-/// The outcome in a frame; none where the frame is not whole.
+/// Decodes a frame. Returns `None` if it is truncated or malformed.
 pub(super) fn read(mut frame: Vec<u8>) -> Option<Result<Vec<u8>, Error>> {
     let (head, contents) = frame.split_first_chunk::<HEAD_BYTES>()?;
     let length = u64::from_le_bytes(head[1..].try_into().ok()?);
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_outcome_reads_back_and_a_cut_frame_is_none() {
+    fn every_outcome_round_trips_and_a_truncated_frame_is_none() {
         for outcome in [
             Ok(vec![1, 2, 3]),
             Ok(Vec::new()),

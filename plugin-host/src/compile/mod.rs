@@ -1,14 +1,14 @@
-//! From the bytes of an upload to native code, in a process that may fail.
+//! Compiles an upload to native code, isolated in a child process.
 //!
 //! ```text
 //!   wasm ──► Compiler ──► this process                          ──► native code
 //!                 └─────► child: rlimits, scan, validate, compile ──► checked frame ──┘
-//!                                                  Cache: kept on disk, vouched for by this node's key
+//!                                                  Cache: on disk, authenticated with this node's key
 //! ```
 //!
-//! Compiling is the one step whose cost an uploader decides, so a node has it done by a child process of its own
-//! program, which the system ends at a limit of memory or CPU. In: bytes of an upload. Out: what
-//! `Engine::precompile_component` makes, or a refusal by name. Absent: running any of it.
+//! The uploader controls how expensive compilation is, so a node runs it in a child process of its own
+//! program, which the operating system kills at a memory or CPU limit. The result is the output of
+//! `Engine::precompile_component`, or a typed error. No plugin code runs here.
 
 mod cache;
 mod child;
@@ -27,40 +27,40 @@ pub use child::main as child_main;
 use crate::error::Error;
 use crate::{admission, load, revision};
 
-/// Who compiles.
+/// Where plugins are compiled.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Compiler {
-    /// The calling thread: for the child itself, and for programs that load only what they trust.
+    /// On the calling thread. For the child process itself, and for programs that load only trusted modules.
     #[default]
     ThisProcess,
-    /// A child process that runs [`child_main`]; its memory, CPU and time are bounded.
+    /// In a child process that runs [`child_main`], with limits on memory, CPU and time.
     Child {
         /// The program.
         program: PathBuf,
-        /// What makes it run [`child_main`].
+        /// The arguments that make the program run [`child_main`].
         args: Vec<String>,
     },
 }
 
-/// Whether a compilation may give way to the node's other work.
+/// Whether a compilation yields to the node's other work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
-    /// Nothing uses the plugin yet, so a child process first tries at the lowest priority.
+    /// Nothing uses the plugin yet, so the child process first runs at the lowest priority.
     Background,
     /// A keyspace waits for the plugin, so it is compiled at the priority of the calling thread.
     Caller,
 }
 
 impl Compiler {
-    /// A child that runs the very program that runs now, with this hidden command.
+    /// Returns a compiler that runs the current executable with the hidden subcommand `command`.
     pub fn this_program(command: &str) -> std::io::Result<Compiler> {
-        // On Linux by the link that still means this program when an upgrade has put another in its place.
+        // On Linux, this link still refers to the running executable after an upgrade has replaced the file.
         let running = PathBuf::from("/proc/self/exe");
         let program = if cfg!(target_os = "linux") { running } else { std::env::current_exe()? };
         Ok(Compiler::Child { program, args: vec![command.into()] })
     }
 
-    /// Native code for the engine's settings. Blocks until it is there or a limit ended the attempt.
+    /// Compiles `wasm` for the engine's settings. Blocks until it finishes or hits a limit.
     pub(crate) fn compile(&self, engine: &Engine, wasm: &[u8], priority: Priority) -> Result<Vec<u8>, Error> {
         match self {
             Compiler::ThisProcess => compile(engine, wasm),
@@ -69,8 +69,8 @@ impl Compiler {
     }
 }
 
-/// All that happens to an upload before it is compiled: it is counted, validated, and made a component where it is a core
-/// module. Time and memory follow the bytes.
+/// Prepares an upload for compilation: checks its limits, validates it, and wraps a core module in a
+/// component. Takes time and memory linear in its size.
 pub fn admit(wasm: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     let is_core_module = load::is_core_module(wasm)?;
     admission::scan(wasm)?;
@@ -81,7 +81,7 @@ pub fn admit(wasm: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
     }
 }
 
-/// Admits and compiles. A panic of any of the libraries becomes an error.
+/// Admits and compiles a module. A panic in a library becomes an error.
 fn compile(engine: &Engine, wasm: &[u8]) -> Result<Vec<u8>, Error> {
     let compiled = catch_unwind(AssertUnwindSafe(|| {
         engine.precompile_component(&admit(wasm)?).map_err(load::malformed)

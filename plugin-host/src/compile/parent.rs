@@ -1,8 +1,9 @@
-//! The parent's side: starts the child, feeds it, waits no longer than a deadline, and reads how it ended.
+//! The parent side of compilation: starts the child process, sends it the module, and waits for its result
+//! until a deadline.
 //!
-//! An upload that nothing waits for is first compiled at the lowest priority, which clients do not feel. A busy machine starves such a child, so
-//! the child is ended after a second, and another one runs at the caller's priority. An unprivileged process cannot raise its
-//! priority again.
+//! An upload that nothing is waiting for is first compiled at the lowest priority, so that it does not slow
+//! down clients. A busy machine starves such a child, and an unprivileged process cannot raise its priority
+//! again. The child is therefore killed after one second, and a new one runs at the caller's priority.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::process::ExitStatusExt as _;
@@ -11,15 +12,16 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::child::{MEMORY_BYTES_MAX, cpu_s_max, ships};
+use super::child::{MEMORY_BYTES_MAX, cpu_s_max, is_built_in};
 use super::{Priority, frame};
 use crate::error::Error;
 
-/// How long the child may take by the clock, as a multiple of its CPU: the node goes before it.
+/// The child's wall time limit as a multiple of its CPU limit. It is generous because the child competes with
+/// the node for CPU.
 const WALL_PER_CPU: u64 = 9;
-/// How long the child of the lowest priority may take by the clock.
-const YIELDING: Duration = Duration::from_secs(1);
-/// Native code that is accepted from a child; ten times the largest upload.
+/// The wall time limit of the lowest-priority attempt.
+const LOW_PRIORITY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The most native code accepted from a child: more than ten times the largest upload.
 const NATIVE_BYTES_MAX: u64 = 128 << 20;
 
 const SIGABRT: i32 = 6;
@@ -36,21 +38,22 @@ pub(super) fn compile(
     command.args(args).env_clear().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
     if cfg!(target_os = "linux")
         && priority == Priority::Background
-        && !ships(wasm)
-        && let Some(native) = attempt(spawn_yielding(&mut command), wasm, YIELDING)?
+        && !is_built_in(wasm)
+        && let Some(native) = attempt(spawn_low_priority(&mut command), wasm, LOW_PRIORITY_TIMEOUT)?
     {
         return Ok(native);
     }
     let wall = Duration::from_secs(WALL_PER_CPU * cpu_s_max(wasm));
-    let late = || Error::Host(format!("compiling took more than {} s by the clock", wall.as_secs()));
+    let late = || Error::Host(format!("compilation timed out after {} s", wall.as_secs()));
     attempt(command.spawn(), wasm, wall)?.ok_or_else(late)
 }
 
-/// On Linux a priority is a thread's, and a child has that of the thread that starts it.
-fn spawn_yielding(command: &mut Command) -> io::Result<Child> {
+/// Spawns the child at the lowest priority. On Linux, priority is per thread, and a child inherits that of
+/// the thread that spawns it.
+fn spawn_low_priority(command: &mut Command) -> io::Result<Child> {
     std::thread::scope(|scope| {
         let starter = std::thread::Builder::new().spawn_scoped(scope, || {
-            // Where that is refused, the child runs at the caller's priority.
+            // If this fails, the child runs at the caller's priority.
             let _ = rustix::process::setpriority_process(None, 19);
             command.spawn()
         });
@@ -58,7 +61,7 @@ fn spawn_yielding(command: &mut Command) -> io::Result<Child> {
     })
 }
 
-/// None: the child had not answered after `wall`, and was ended.
+/// Runs one compilation. Returns `None` if the child did not finish within `wall` and was killed.
 fn attempt(child: io::Result<Child>, wasm: &[u8], wall: Duration) -> Result<Option<Vec<u8>>, Error> {
     let host = |error: io::Error| Error::Host(format!("failed to run the compiler: {error}"));
     let mut child = Reaped(child.map_err(host)?);
@@ -67,46 +70,49 @@ fn attempt(child: io::Result<Child>, wasm: &[u8], wall: Duration) -> Result<Opti
         _ => return Err(Error::Host("the compiler has no pipes".into())),
     };
 
-    // The child reads all before it writes, so one thread feeds it and then listens; this one watches the clock.
-    let (said, hears) = mpsc::channel();
+    // The child reads all input before it writes, so one thread can write and then read. This thread enforces
+    // the timeout.
+    let (sender, receiver) = mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            // Where the child has ended already, how it ended tells more than this.
+            // If the child has already exited, its exit status is more informative than this error.
             let _ = stdin.write_all(wasm);
             drop(stdin);
             let mut bytes = Vec::new();
             let read = stdout.take(NATIVE_BYTES_MAX).read_to_end(&mut bytes);
-            let _ = said.send(read.map(|_| bytes));
+            let _ = sender.send(read.map(|_| bytes));
         });
-        let heard = hears.recv_timeout(wall);
-        if heard.is_err() {
-            // Ends the pipe, and with it the thread.
+        let received = receiver.recv_timeout(wall);
+        if received.is_err() {
+            // Killing the child closes the pipe, which ends the thread.
             child.0.kill().map_err(host)?;
         }
         let status = child.0.wait().map_err(host)?;
-        let Ok(bytes) = heard else { return Ok(None) };
-        frame::read(bytes.map_err(host)?).unwrap_or_else(|| Err(ended(status, cpu_s_max(wasm)))).map(Some)
+        let Ok(bytes) = received else { return Ok(None) };
+        frame::read(bytes.map_err(host)?)
+            .unwrap_or_else(|| Err(exit_error(status, cpu_s_max(wasm))))
+            .map(Some)
     })
 }
 
-/// Why there is no whole frame.
-fn ended(status: ExitStatus, cpu_s_max: u64) -> Error {
+/// Explains why the child exited without writing a complete frame.
+fn exit_error(status: ExitStatus, cpu_s_max: u64) -> Error {
     match status.signal() {
-        Some(SIGXCPU) => Error::Compiler(format!("compiling takes more than {cpu_s_max} s of CPU")),
+        Some(SIGXCPU) => Error::Compiler(format!("compilation exceeded the CPU limit of {cpu_s_max} s")),
         Some(SIGABRT | SIGSEGV) => Error::Compiler(format!(
-            "compiling takes more than {} MiB of memory, or nests too deep",
+            "compilation exceeded the memory limit of {} MiB, or the plugin is nested too deeply",
             MEMORY_BYTES_MAX >> 20
         )),
-        _ => Error::Host(format!("the compiler ended early: {status}")),
+        _ => Error::Host(format!("the compiler exited early: {status}")),
     }
 }
 
-/// A child that does not outlive the attempt.
+/// Kills and reaps a child process when dropped.
 struct Reaped(Child);
 
 impl Drop for Reaped {
     fn drop(&mut self) {
-        // Both fail where it was waited for, which is what is wanted.
+        // Both calls are harmless if the child has already been reaped.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

@@ -1,20 +1,20 @@
-//! Valid values to make cases of.
+//! The pool of valid values from which test cases are built.
 
 use bytes::Bytes;
 
 use crate::call::Sibling;
-use crate::laws::properties::Prover;
+use crate::laws::properties::Checker;
 use crate::laws::{Corpus, Law};
 use crate::plugin::World;
 
-/// Values the plugin is asked to generate.
+/// The number of values to request from the plugin's generator.
 const GENERATED: u64 = 48;
-/// Mutations tried; those that `validate` accepts join the pool.
+/// The number of mutations to try. Those that `validate` accepts join the pool.
 const MUTATIONS: u32 = 64;
-/// Plain values, for plugins without a generator that take what is plain.
+/// Simple fallback values for plugins without a generator.
 const PLAIN: [&[u8]; 9] = [b"a", b"b", b"abc", b"", b"1", b"2", b"{}", b"[]", b"\xff\x00"];
 
-/// Reproducible choices (SplitMix64): the same seed gives the same cases on every machine and in every version.
+/// A SplitMix64 generator, so that a seed gives the same cases on every machine and in every version.
 pub(super) struct Choices(u64);
 
 impl Choices {
@@ -36,61 +36,61 @@ impl Choices {
     }
 }
 
-/// See the head of this file.
+/// Values that the plugin accepts, and operations, from which cases are drawn.
 pub(super) struct Pool {
     choices: Choices,
     values: Vec<Bytes>,
     operations: Vec<Bytes>,
-    /// Values that `validate` did not survive, to be shown under L8.
+    /// Values on which `validate` failed, to be reported under L8.
     poisons: Vec<Bytes>,
     rejected_samples: Vec<(usize, String)>,
 }
 
 impl Pool {
-    pub(super) fn fill(prover: &Prover<'_>, corpus: &Corpus, seed: u64) -> Pool {
+    pub(super) fn fill(checker: &Checker<'_>, corpus: &Corpus, seed: u64) -> Pool {
         let choices = Choices::new(seed);
         let (values, operations, poisons, rejected_samples) = Default::default();
         let mut pool = Pool { choices, values, operations, poisons, rejected_samples };
         for (index, value) in corpus.values.iter().enumerate() {
-            if let Err(message) = pool.offer(prover, value.clone()) {
+            if let Err(message) = pool.offer(checker, value.clone()) {
                 pool.rejected_samples.push((index, message));
             }
         }
         for value in corpus.conflicts.iter().flatten().filter_map(|sibling| sibling.content.clone()) {
-            let _ = pool.offer(prover, value);
+            let _ = pool.offer(checker, value);
         }
         for n in 0..GENERATED {
             let seed: Vec<u8> = (0..=n % 4).flat_map(|_| pool.choices.next().to_le_bytes()).collect();
             let seed = &seed[..seed.len() - (n % 8) as usize];
-            if let Some(value) = prover.generate(seed) {
-                let _ = pool.offer(prover, value);
+            if let Some(value) = checker.generate(seed) {
+                let _ = pool.offer(checker, value);
             }
-            pool.operations.extend(prover.generate_operation(seed));
+            pool.operations.extend(checker.generate_operation(seed));
         }
         pool.operations.extend(corpus.operations.iter().cloned());
         if pool.values.len() < 3 {
             for plain in PLAIN {
-                let _ = pool.offer(prover, Bytes::from_static(plain));
+                let _ = pool.offer(checker, Bytes::from_static(plain));
             }
         }
         let whole = pool.values.len();
         for _ in 0..if whole == 0 { 0 } else { MUTATIONS } {
             let at = pool.choices.below(whole);
             let mutated = pool.mutate(&pool.values[at].clone());
-            let _ = pool.offer(prover, mutated);
+            let _ = pool.offer(checker, mutated);
         }
         pool
     }
 
-    /// Takes a value that the plugin accepts.
-    fn offer(&mut self, prover: &Prover<'_>, value: Bytes) -> Result<(), String> {
-        match prover.accepts(&value) {
+    /// Adds `value` to the pool if the plugin accepts it.
+    fn offer(&mut self, checker: &Checker<'_>, value: Bytes) -> Result<(), String> {
+        match checker.accepts(&value) {
             Ok(true) if self.values.contains(&value) => Ok(()),
             Ok(true) => {
                 self.values.push(value);
                 Ok(())
             }
-            Ok(false) => Err(prover.why_rejected(&value)),
+            Ok(false) => Err(checker.why_rejected(&value)),
             Err(failure) => {
                 self.poisons.push(value);
                 Err(failure.to_string())
@@ -117,7 +117,7 @@ impl Pool {
         self.rejected_samples.clone()
     }
 
-    /// A case for the law; none where there is nothing to make it of.
+    /// Generates a case for `law`, or returns `None` if the pool lacks the inputs.
     pub(super) fn case(&mut self, law: Law, world: World) -> Option<Vec<Sibling>> {
         if law == Law::Resources
             && let Some(poison) = self.poisons.pop()
@@ -143,7 +143,7 @@ impl Pool {
             _ => 5,
         };
         let count = fewest + self.choices.below(most - fewest + 1);
-        // A deletion among them, but not where the law speaks of values alone.
+        // Include tombstones, except for laws that concern only values.
         let deletions = matches!(law, Law::Deterministic | Law::Order) && world == World::Resolver;
         let mut case: Vec<Sibling> = (0..count)
             .map(|n| {
@@ -166,7 +166,8 @@ impl Pool {
     }
 }
 
-/// As R1 shows siblings: by dot, equal bytes once with all their dots.
+/// Puts siblings in canonical form (R1): ordered by dot, with equal values combined into one sibling that has
+/// all their dots.
 pub(super) fn canonical(siblings: Vec<Sibling>) -> Vec<Sibling> {
     let mut distinct: Vec<Sibling> = Vec::new();
     for sibling in siblings {

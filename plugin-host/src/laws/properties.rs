@@ -1,7 +1,7 @@
-//! Each law as a property of a case, asked of the plugin through the host.
+//! Evaluates each law on a test case by calling the plugin through the host.
 //!
-//! A case is a list of siblings; for lattices only their contents count. States are compared by what they mean: by
-//! fingerprint where the plugin gives one, by bytes where it does not.
+//! A case is a list of siblings; for lattices, only their contents matter. States are compared by fingerprint
+//! if the plugin provides one, and byte for byte otherwise.
 
 use std::cell::Cell;
 
@@ -14,11 +14,11 @@ use crate::laws::pool::canonical;
 use crate::laws::report::shown;
 use crate::plugin::{Loaded, PluginHash, World};
 
-/// How a case fared.
+/// The result of checking a law on one case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Holds,
-    /// The law says nothing about this case.
+    /// The law does not apply to this case.
     Inapplicable,
     Broken {
         left: String,
@@ -26,8 +26,8 @@ pub(crate) enum Outcome {
     },
 }
 
-/// Asks the plugin.
-pub(super) struct Prover<'a> {
+/// Calls the plugin to check laws, and tracks its peak resource use.
+pub(super) struct Checker<'a> {
     host: &'a Host,
     plugin: PluginHash,
     world: World,
@@ -36,11 +36,11 @@ pub(super) struct Prover<'a> {
     budget: Cell<u32>,
 }
 
-type Asked = Result<Answer, Failure>;
+type CallResult = Result<Answer, Failure>;
 
-impl<'a> Prover<'a> {
-    pub(super) fn new(host: &'a Host, loaded: &Loaded, key: &'a KeyInfo) -> Prover<'a> {
-        Prover {
+impl<'a> Checker<'a> {
+    pub(super) fn new(host: &'a Host, loaded: &Loaded, key: &'a KeyInfo) -> Checker<'a> {
+        Checker {
             host,
             plugin: loaded.hash,
             world: loaded.world,
@@ -54,17 +54,17 @@ impl<'a> Prover<'a> {
         self.world
     }
 
-    /// The most that any one call used.
+    /// Returns the peak resource use of any one call.
     pub(super) fn most(&self) -> Stats {
         self.most.get()
     }
 
-    /// The budget that the most demanding call needs.
+    /// Returns the budget that the most demanding call needs.
     pub(super) fn budget(&self) -> u32 {
         self.budget.get()
     }
 
-    fn ask(&self, call: Call) -> Asked {
+    fn call(&self, call: Call) -> CallResult {
         let input_bytes = call.input_bytes();
         let (answer, stats) = self.host.call(&self.plugin, call);
         self.budget.set(self.budget.get().max(self.host.limits().budget_for(input_bytes, &stats)));
@@ -96,19 +96,19 @@ impl<'a> Prover<'a> {
         }
     }
 
-    fn validate(&self, value: &Bytes) -> Asked {
-        self.ask(Call::Validate { key: self.key.clone(), value: value.clone() })
+    fn validate(&self, value: &Bytes) -> CallResult {
+        self.call(Call::Validate { key: self.key.clone(), value: value.clone() })
     }
 
-    fn resolve(&self, siblings: &[Sibling]) -> Asked {
-        self.ask(Call::Resolve { key: self.key.clone(), siblings: siblings.to_vec() })
+    fn resolve(&self, siblings: &[Sibling]) -> CallResult {
+        self.call(Call::Resolve { key: self.key.clone(), siblings: siblings.to_vec() })
     }
 
-    fn merge(&self, states: &[Bytes]) -> Asked {
-        self.ask(Call::Merge { key: self.key.clone(), states: states.to_vec() })
+    fn merge(&self, states: &[Bytes]) -> CallResult {
+        self.call(Call::Merge { key: self.key.clone(), states: states.to_vec() })
     }
 
-    fn apply(&self, state: &Bytes, op: &Bytes, counter: u64) -> Asked {
+    fn apply(&self, state: &Bytes, op: &Bytes, counter: u64) -> CallResult {
         let operation = Operation {
             body: op.clone(),
             dot: (u64::MAX, counter),
@@ -118,12 +118,12 @@ impl<'a> Prover<'a> {
             op_id: Bytes::from_static(b"law L5"),
             seen: None,
         };
-        self.ask(Call::Apply { key: self.key.clone(), state: Some(state.clone()), operation })
+        self.call(Call::Apply { key: self.key.clone(), state: Some(state.clone()), operation })
     }
 
-    /// What a joined state means; anything else as it is.
-    fn meaning(&self, asked: Asked) -> Asked {
-        match asked {
+    /// Replaces a state by its fingerprint, if it has one. Other results are unchanged.
+    fn normalize(&self, result: CallResult) -> CallResult {
+        match result {
             Ok(Answer::Value(state)) => match self.fingerprint(&state)? {
                 Some(print) => Ok(Answer::Fingerprint(Some(print))),
                 None => Ok(Answer::Value(state)),
@@ -133,13 +133,13 @@ impl<'a> Prover<'a> {
     }
 
     fn fingerprint(&self, state: &Bytes) -> Result<Option<Bytes>, Failure> {
-        match self.ask(Call::Fingerprint { key: self.key.clone(), state: state.clone() })? {
+        match self.call(Call::Fingerprint { key: self.key.clone(), state: state.clone() })? {
             Answer::Fingerprint(print) => Ok(print),
             _ => Ok(None),
         }
     }
 
-    /// Whether every value of a case is one that could have entered; an operation need not be.
+    /// Returns whether the plugin accepts every value of a case. Operations are not validated.
     pub(super) fn is_valid(&self, law: Law, case: &[Sibling]) -> bool {
         let values = case.iter().take(if law == Law::Inflation { 1 } else { case.len() });
         values.filter_map(|item| item.content.as_ref()).all(|value| self.accepts(value) == Ok(true))
@@ -157,12 +157,12 @@ impl<'a> Prover<'a> {
             }
             Law::Order => {
                 let reversed: Vec<Bytes> = states.iter().rev().cloned().collect();
-                same(self.meaning(self.merge(&states)), self.meaning(self.merge(&reversed)))
+                same(self.normalize(self.merge(&states)), self.normalize(self.merge(&reversed)))
             }
             Law::Idempotent if resolver => self.alone_is_kept(case),
             Law::Idempotent => {
                 let twice = [states[0].clone(), states[0].clone()];
-                same(self.meaning(self.merge(&twice)), self.meaning(Ok(Answer::Value(states[0].clone()))))
+                same(self.normalize(self.merge(&twice)), self.normalize(Ok(Answer::Value(states[0].clone()))))
             }
             Law::Associative => self.trees_agree(&states),
             Law::Settling => self.settles(case),
@@ -181,21 +181,21 @@ impl<'a> Prover<'a> {
 
     fn trees_agree(&self, states: &[Bytes]) -> Outcome {
         let [a, b, c] = [&states[0], &states[1], &states[2]].map(Bytes::clone);
-        let then = |first: Asked, other: &Bytes, first_is_left: bool| match first {
+        let then = |first: CallResult, other: &Bytes, first_is_left: bool| match first {
             Ok(Answer::Value(joined)) if first_is_left => self.merge(&[joined, other.clone()]),
             Ok(Answer::Value(joined)) => self.merge(&[other.clone(), joined]),
             other => other,
         };
-        let left = self.meaning(then(self.merge(&[a.clone(), b.clone()]), &c, true));
-        let right = self.meaning(then(self.merge(&[b.clone(), c.clone()]), &a, false));
+        let left = self.normalize(then(self.merge(&[a.clone(), b.clone()]), &c, true));
+        let right = self.normalize(then(self.merge(&[b.clone(), c.clone()]), &a, false));
         match same(left.clone(), right) {
-            Outcome::Holds => same(left, self.meaning(self.merge(&[a, b, c]))),
+            Outcome::Holds => same(left, self.normalize(self.merge(&[a, b, c]))),
             other => other,
         }
     }
 
-    /// Two owners in a partition each settle a part and write it back, with stamps of their own; whoever sees both
-    /// answers should say what one who saw all siblings says.
+    /// Simulates two owners that, during a network partition, each resolve some of the siblings and write the
+    /// result back with a new timestamp. Resolving those two results must equal resolving all siblings.
     fn settles(&self, case: &[Sibling]) -> Outcome {
         let (first, last) = (&case[..case.len() - 1], &case[1..]);
         let (Ok(Answer::Keep { value: left, .. }), Ok(Answer::Keep { value: right, .. })) =
@@ -225,42 +225,42 @@ impl<'a> Prover<'a> {
     fn inflates(&self, items: &[Bytes]) -> Outcome {
         let [state, op] = items else { return Outcome::Inapplicable };
         let Ok(Answer::Value(after)) = self.apply(state, op, 1) else { return Outcome::Inapplicable };
-        let meaning = self.meaning(Ok(Answer::Value(after.clone())));
-        match same(self.meaning(self.merge(&[state.clone(), after.clone()])), meaning.clone()) {
-            Outcome::Holds => same(self.meaning(self.apply(&after, op, 2)), meaning),
+        let meaning = self.normalize(Ok(Answer::Value(after.clone())));
+        match same(self.normalize(self.merge(&[state.clone(), after.clone()])), meaning.clone()) {
+            Outcome::Holds => same(self.normalize(self.apply(&after, op, 2)), meaning),
             other => other,
         }
     }
 
     fn answers_are_valid(&self, case: &[Sibling], states: &[Bytes]) -> Outcome {
-        let asked = match self.world {
+        let result = match self.world {
             World::Resolver => self.resolve(case),
             _ => self.merge(states),
         };
-        match asked {
+        match result {
             Ok(Answer::Value(value) | Answer::Keep { value, .. }) => {
                 same(self.validate(&value), Ok(Answer::Valid))
             }
             Ok(_) => Outcome::Inapplicable,
-            // Failures are the business of L8.
+            // L8 covers failures.
             Err(_) => Outcome::Inapplicable,
         }
     }
 
     fn answers(&self, case: &[Sibling], states: &[Bytes]) -> Outcome {
-        let mut asked: Vec<Asked> = states.iter().take(1).map(|value| self.validate(value)).collect();
+        let mut result: Vec<CallResult> = states.iter().take(1).map(|value| self.validate(value)).collect();
         match self.world {
-            World::Resolver => asked.push(self.resolve(case)),
-            _ => asked.push(self.merge(states)),
+            World::Resolver => result.push(self.resolve(case)),
+            _ => result.push(self.merge(states)),
         }
-        match asked.into_iter().find_map(Result::err) {
+        match result.into_iter().find_map(Result::err) {
             None => Outcome::Holds,
             Some(failure) => Outcome::Broken { left: failure.to_string(), right: "an answer".into() },
         }
     }
 }
 
-/// The value alone: the content type of a lone sibling is not the plugin's to say.
+/// Drops the content type, because the plugin does not determine that of a single sibling.
 fn untyped(answer: Answer) -> Answer {
     match answer {
         Answer::Keep { value, .. } => Answer::Value(value),
@@ -268,8 +268,8 @@ fn untyped(answer: Answer) -> Answer {
     }
 }
 
-/// Failures are the business of L8: they say nothing about the other laws.
-fn same(left: Asked, right: Asked) -> Outcome {
+/// Compares two results. Two failures do not violate the law being checked, because L8 covers failures.
+fn same(left: CallResult, right: CallResult) -> Outcome {
     match (left, right) {
         (Ok(left), Ok(right)) if left == right => Outcome::Holds,
         (Err(_), Err(_)) => Outcome::Inapplicable,
@@ -277,8 +277,8 @@ fn same(left: Asked, right: Asked) -> Outcome {
     }
 }
 
-fn broken(left: Asked, right: Asked) -> Outcome {
-    let text = |asked: Asked| match asked {
+fn broken(left: CallResult, right: CallResult) -> Outcome {
+    let text = |result: CallResult| match result {
         Ok(Answer::Value(value) | Answer::Keep { value, content_type: None }) => shown(&value),
         Ok(Answer::Keep { value, content_type: Some(named) }) => format!("{}, {named}", shown(&value)),
         Ok(Answer::Valid) => "valid".into(),

@@ -1,4 +1,4 @@
-//! What the law checker found, as data and as text.
+//! The results of the law checker, as data and as text.
 
 use std::fmt;
 
@@ -6,29 +6,29 @@ use crate::call::{Sibling, Stats};
 use crate::laws::properties::Outcome;
 use crate::plugin::{Loaded, PluginHash, World};
 
-/// A law of the contract.
+/// A law that plugins must satisfy. [`Law::meaning`] states it for each world.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Law {
-    /// L0.
+    /// L0: the same input gives the same output.
     Deterministic,
-    /// L1.
+    /// L1: the order of the inputs does not matter.
     Order,
-    /// L2.
+    /// L2: resolving a single value, or merging a state with itself, does not change it.
     Idempotent,
-    /// L3.
+    /// L3: merging is associative.
     Associative,
-    /// L4.
+    /// L4: resolving partial results equals resolving all siblings at once.
     Settling,
-    /// L5.
+    /// L5: an operation only grows the state, and a retry changes nothing.
     Inflation,
-    /// L6.
+    /// L6: results are valid and canonical.
     Canonical,
-    /// L8.
+    /// L8: valid input is handled within the resource limits.
     Resources,
 }
 
 impl Law {
-    /// All that can be checked on one version of a plugin.
+    /// All laws that can be checked on a single version of a plugin.
     pub const ALL: [Law; 8] = [
         Law::Deterministic,
         Law::Order,
@@ -40,7 +40,7 @@ impl Law {
         Law::Resources,
     ];
 
-    /// Its number in the documentation.
+    /// Returns the law's number in the documentation.
     pub fn number(self) -> &'static str {
         match self {
             Law::Deterministic => "L0",
@@ -54,7 +54,7 @@ impl Law {
         }
     }
 
-    /// What it asks of a plugin of this world.
+    /// Returns what the law requires of a plugin of `world`.
     pub fn meaning(self, world: World) -> &'static str {
         match (self, world) {
             (Law::Deterministic, _) => "the same input gives the same bytes twice",
@@ -73,7 +73,7 @@ impl Law {
         }
     }
 
-    /// Whether a plugin of this world is asked to obey it.
+    /// Returns whether plugins of `world` must satisfy the law.
     pub fn applies_to(self, world: World) -> bool {
         match self {
             Law::Associative => world != World::Resolver,
@@ -83,12 +83,12 @@ impl Law {
         }
     }
 
-    /// Whether a plugin that breaks it is refused, or its owner warned.
+    /// Returns whether a violation rejects the plugin. Otherwise it only causes a warning.
     pub fn refuses(self, world: World) -> bool {
         !matches!((self, world), (Law::Order | Law::Settling, World::Resolver))
     }
 
-    /// Fewest items of a case: siblings, states, or a state and an operation.
+    /// Returns the minimum number of items in a case: siblings, states, or a state and an operation.
     pub(super) fn items_min(self, world: World) -> usize {
         match (self, world) {
             (Law::Idempotent | Law::Canonical, _) => 1,
@@ -102,13 +102,13 @@ impl Law {
 /// The smallest input found for which a law does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counterexample {
-    /// The siblings; for a lattice only their contents count, which are the states, and for L5 the second is the operation.
+    /// The siblings. For a lattice, their contents are the states; for L5, the second is the operation.
     pub items: Vec<Sibling>,
-    /// What each item is called when it is shown.
+    /// The display label of each item.
     pub labels: Vec<String>,
-    /// What one side of the law gives.
+    /// The result of one side of the law's equation.
     pub left: String,
-    /// What the other side gives.
+    /// The result of the other side.
     pub right: String,
 }
 
@@ -146,7 +146,7 @@ impl fmt::Display for Counterexample {
     }
 }
 
-/// Bytes as text where they are text, and not more than a line of them.
+/// Formats bytes as an escaped string, truncated to about one line.
 pub(super) fn shown(bytes: &[u8]) -> String {
     const SHOWN_MAX: usize = 160;
     let head = &bytes[..bytes.len().min(SHOWN_MAX)];
@@ -156,48 +156,49 @@ pub(super) fn shown(bytes: &[u8]) -> String {
     }
 }
 
-/// How a law fared.
+/// The result of checking one law.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verdict {
     /// No counterexample was found.
     Holds,
-    /// No valid input was at hand: give samples, or a generator.
+    /// No valid input was available. Provide samples or a generator.
     NotTried,
-    /// It is broken, and the plugin can be used all the same, with care.
+    /// The law is violated, but the plugin may still be used with care.
     Warned(Counterexample),
-    /// It is broken, and the plugin must not settle anything.
+    /// The law is violated, and the plugin must not be used.
     Refused(Counterexample),
 }
 
-/// A law and how it fared.
+/// A law and the result of checking it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The law.
     pub law: Law,
-    /// Cases that were tried until it was broken, or in all.
+    /// The number of cases tried, up to and including any violation.
     pub cases: u32,
-    /// How it fared.
+    /// The result.
     pub verdict: Verdict,
 }
 
-/// All that the checker found.
+/// The results of checking one plugin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// The plugin.
     pub plugin: PluginHash,
-    /// Its world; none if it is not loaded, and then nothing was tried.
+    /// The plugin's world, or `None` if it is not loaded and nothing was checked.
     pub world: Option<World>,
-    /// The seed: the same one tries the same cases.
+    /// The seed. The same seed generates the same cases.
     pub seed: u64,
-    /// One for each law that applies.
+    /// One finding for each law that applies.
     pub findings: Vec<Finding>,
-    /// Values of the corpus that the plugin's `validate` rejects, with its message (law L7 for recorded outputs).
+    /// The index and error message of each corpus value that `validate` rejects. For recorded outputs, these
+    /// violate L7.
     pub rejected_samples: Vec<(usize, String)>,
-    /// The most that any one call used.
+    /// The peak resource use of any one call.
     pub most: Stats,
-    /// The budget that the calls had: the plugin's own, unless the corpus says otherwise.
+    /// The budget that the calls had: the plugin's own, unless the corpus overrides it.
     pub budget: u32,
-    /// The budget that leaves room above the most demanding call (L8).
+    /// The budget that leaves headroom above the most demanding call (L8).
     pub budget_needed: u32,
 }
 
@@ -217,22 +218,22 @@ impl Report {
         Report { plugin, world: None, seed, findings, rejected_samples, most, budget: 1, budget_needed: 1 }
     }
 
-    /// Whether the plugin must not be used. A plugin that is not loaded is refused, too.
+    /// Returns whether the plugin must not be used, which includes a plugin that is not loaded.
     pub fn refused(&self) -> bool {
         self.world.is_none() || self.findings.iter().any(|f| matches!(f.verdict, Verdict::Refused(_)))
     }
 
-    /// Laws that are broken without the plugin being refused.
+    /// Returns the violations that only cause a warning.
     pub fn warnings(&self) -> impl Iterator<Item = &Finding> {
         self.findings.iter().filter(|finding| matches!(finding.verdict, Verdict::Warned(_)))
     }
 
-    /// How this law fared, if it applies.
+    /// Returns the finding for `law`, if the law applies.
     pub fn finding(&self, law: Law) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.law == law)
     }
 
-    /// Cases tried in all.
+    /// Returns the total number of cases tried.
     pub fn cases(&self) -> u64 {
         self.findings.iter().map(|finding| u64::from(finding.cases)).sum()
     }
@@ -245,7 +246,9 @@ impl fmt::Display for Report {
             let (number, meaning) = (law.number(), law.meaning(world));
             match verdict {
                 Verdict::Holds => writeln!(f, "  ok      {number}  {meaning}  ({cases} cases)")?,
-                Verdict::NotTried => writeln!(f, "  -       {number}  {meaning}  (no valid input at hand)")?,
+                Verdict::NotTried => {
+                    writeln!(f, "  -       {number}  {meaning}  (no valid input available)")?
+                }
                 Verdict::Warned(example) => writeln!(f, "  warn    {number}  {meaning}\n{example}")?,
                 Verdict::Refused(example) => writeln!(f, "  BROKEN  {number}  {meaning}\n{example}")?,
             }
@@ -254,16 +257,17 @@ impl fmt::Display for Report {
             writeln!(f, "  warn    sample {} is rejected: {message}", index + 1)?;
         }
         let Stats { fuel, memory_bytes, micros } = self.most;
-        writeln!(f, "  most of one call: {fuel} fuel, {} KiB, {micros} µs", memory_bytes >> 10)?;
+        writeln!(f, "  peak per call: {fuel} fuel, {} KiB, {micros} µs", memory_bytes >> 10)?;
         let (has, needs) = (self.budget, self.budget_needed);
         match has < needs {
             true => {
                 writeln!(
                     f,
-                    "  warn    its budget is {has}, and what was tried needs {needs}: `const BUDGET: u32 = {needs};`"
+                    "  warn    the budget is {has}, but the tested cases need {needs}: `const \
+                         BUDGET: u32 = {needs};`"
                 )?;
             }
-            false => writeln!(f, "  budget: {has}, of which what was tried needs {needs}")?,
+            false => writeln!(f, "  budget: {has}; the tested cases need {needs}")?,
         }
         let outcome = if self.refused() { "refused" } else { "no counterexample" };
         write!(f, "  {outcome} in {} cases with seed {}; this is testing, not proof", self.cases(), self.seed)

@@ -1,39 +1,41 @@
-//! Makes a counterexample small: fewer items, then fewer and simpler bytes, as long as it stays valid and stays broken.
+//! Shrinks a counterexample to fewer items, then to fewer and simpler bytes, as long as it remains valid and
+//! still violates the law.
 
 use bytes::Bytes;
 
 use crate::call::Sibling;
 use crate::laws::Law;
 use crate::laws::pool::canonical;
-use crate::laws::properties::{Outcome, Prover};
+use crate::laws::properties::{Checker, Outcome};
 use crate::plugin::World;
 
-/// Candidates tried in all: a few seconds for a slow plugin, less than one for others.
+/// The maximum number of candidates to try. This takes a few seconds for a slow plugin, and under a second
+/// for others.
 const ATTEMPTS_MAX: u32 = 600;
 
-/// The smallest case found that still breaks the law. Requires: this one does.
-pub(super) fn shrink(prover: &Prover<'_>, law: Law, case: Vec<Sibling>) -> (Vec<Sibling>, Outcome) {
-    let outcome = prover.outcome(law, &case);
-    let only_valid = prover.is_valid(law, &case);
-    let mut search = Search { prover, law, best: (case, outcome), attempts_left: ATTEMPTS_MAX, only_valid };
+/// Returns the smallest case found that violates `law`. `case` must violate it.
+pub(super) fn shrink(checker: &Checker<'_>, law: Law, case: Vec<Sibling>) -> (Vec<Sibling>, Outcome) {
+    let outcome = checker.outcome(law, &case);
+    let only_valid = checker.is_valid(law, &case);
+    let mut search = Search { checker, law, best: (case, outcome), attempts_left: ATTEMPTS_MAX, only_valid };
     while search.round() {}
     search.best
 }
 
 struct Search<'a, 'b> {
-    prover: &'a Prover<'b>,
+    checker: &'a Checker<'b>,
     law: Law,
     best: (Vec<Sibling>, Outcome),
     attempts_left: u32,
-    /// What does not survive `validate` to begin with cannot be held to it.
+    /// Whether candidates must pass `validate`. False if the original case did not.
     only_valid: bool,
 }
 
 impl Search<'_, '_> {
-    /// One pass over everything that could be left out; says whether something was.
+    /// Makes one pass over all possible reductions, and returns whether any succeeded.
     fn round(&mut self) -> bool {
         let mut progress = false;
-        let fewest = self.law.items_min(self.prover.world());
+        let fewest = self.law.items_min(self.checker.world());
         let mut at = 0;
         while self.law != Law::Inflation && at < self.best.0.len() && self.best.0.len() > fewest {
             let mut fewer = self.best.0.clone();
@@ -50,7 +52,7 @@ impl Search<'_, '_> {
         progress && self.attempts_left > 0
     }
 
-    /// Cuts pieces out of one item's bytes, large ones first.
+    /// Removes ranges of one item's bytes, largest first.
     fn shorten(&mut self, item: usize) -> bool {
         let mut progress = false;
         let mut piece = self.content(item).len();
@@ -73,7 +75,7 @@ impl Search<'_, '_> {
         progress
     }
 
-    /// Replaces bytes by plainer ones, if they are not plain already.
+    /// Replaces bytes with simpler ones.
     fn simplify(&mut self, item: usize) -> bool {
         let mut progress = false;
         for at in 0..self.content(item).len() {
@@ -106,13 +108,13 @@ impl Search<'_, '_> {
             return false;
         }
         self.attempts_left -= 1;
-        if self.prover.world() == World::Resolver && canonical(case.clone()) != case {
+        if self.checker.world() == World::Resolver && canonical(case.clone()) != case {
             return false;
         }
-        if self.only_valid && !self.prover.is_valid(self.law, &case) {
+        if self.only_valid && !self.checker.is_valid(self.law, &case) {
             return false;
         }
-        let outcome = self.prover.outcome(self.law, &case);
+        let outcome = self.checker.outcome(self.law, &case);
         let broken = matches!(outcome, Outcome::Broken { .. });
         if broken {
             self.best = (case, outcome);

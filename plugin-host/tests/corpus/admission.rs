@@ -1,4 +1,4 @@
-//! Uploads that want to hurt before anything of them runs.
+//! Hostile uploads that attack admission and compilation.
 
 use std::fmt::Write as _;
 
@@ -14,12 +14,13 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
-/// `levels` components, each of which instantiates the one before `width` times; the first, `innermost`.
+/// Builds a "billion laughs" component: `innermost`, and `levels` components that each instantiate the
+/// previous one `width` times.
 fn laughs(levels: usize, width: usize, innermost: &str) -> Vec<u8> {
     let mut text = format!("(component $c0 {innermost})");
     for level in 1..=levels {
         let instances = format!("(instance (instantiate $c{}))", level - 1).repeat(width);
-        // Each is defined in its parent and aliased from outside by the index it has there.
+        // Each is defined in the parent, and refers to the previous one through an outer alias.
         text = format!(
             "{text} (component $c{level} (alias outer 1 $c{} (component $c{})) {instances})",
             level - 1,
@@ -53,20 +54,24 @@ fn components() -> Vec<Case> {
         (instance $x (instantiate $a))
         (instance (instantiate $b (with "f" (func $x "f")))))"#;
     vec![
-        case("laughs 2 x 1,000", laughs(2, 1_000, ""), "instances (nested ones unfolded), allowed are 256"),
-        case("laughs 3 x 300", laughs(3, 300, ""), "instances (nested ones unfolded), allowed are 256"),
+        case("laughs 2 x 1,000", laughs(2, 1_000, ""), "instances (nested ones unfolded); the limit is 256"),
+        case("laughs 3 x 300", laughs(3, 300, ""), "instances (nested ones unfolded); the limit is 256"),
         case(
             "laughs 9 x 10 (smallest)",
             laughs(9, 10, ""),
-            "instances (nested ones unfolded), allowed are 256",
+            "instances (nested ones unfolded); the limit is 256",
         ),
-        case("laughs with core modules", laughs(3, 300, module), "unfolded), allowed are"),
+        case("laughs with core modules", laughs(3, 300, module), "unfolded); the limit is"),
         case(
             "laughs with memories",
             laughs(2, 3, memory),
-            "memories (nested instances unfolded), allowed are 4",
+            "memories (nested instances unfolded); the limit is 4",
         ),
-        case("laughs with tables", laughs(2, 3, table), "tables (nested instances unfolded), allowed are 16"),
+        case(
+            "laughs with tables",
+            laughs(2, 3, table),
+            "tables (nested instances unfolded); the limit is 16",
+        ),
         case(
             "many core instances",
             wat(&format!("(component (core module $m) {})", "(core instance (instantiate $m))".repeat(17))),
@@ -117,8 +122,8 @@ fn modules() -> Vec<Case> {
     }
     let long = "x".repeat(2_000);
     vec![
-        case("20,001 functions", many("(func)", 20_001), "20001 functions, allowed are 20000"),
-        case("900,000 functions", many("(func)", 900_000), "functions, allowed are 20000"),
+        case("20,001 functions", many("(func)", 20_001), "20001 functions; the limit is 20000"),
+        case("900,000 functions", many("(func)", 900_000), "functions; the limit is 20000"),
         case("20,001 types", wat(&format!("(module {types})")), "20001 types"),
         case("4,001 exports", wat(&format!("(module {exports})")), "4001 exports"),
         case("a long export", wat(&format!("(module (func (export \"{long}\")))")), "2000 bytes in one name"),
@@ -136,8 +141,8 @@ fn modules() -> Vec<Case> {
             )),
             "20001 data and element segments",
         ),
-        case("2 memories in a module", many("(memory 1)", 2), "2 memories in one module, allowed are 1"),
-        case("17 tables", many("(table 1 funcref)", 17), "17 tables, allowed are 16"),
+        case("2 memories in a module", many("(memory 1)", 2), "2 memories in one module; the limit is 1"),
+        case("17 tables", many("(table 1 funcref)", 17), "17 tables; the limit is 16"),
         case(
             "a 5 MiB custom section",
             wat(&format!("(module (@custom \"x\" \"{}\"))", "y".repeat(5 << 20))),
@@ -169,7 +174,7 @@ fn modules() -> Vec<Case> {
         case(
             "a count of 2^32 functions",
             b"\0asm\x01\0\0\0\x03\x05\xff\xff\xff\xff\x0f".to_vec(),
-            "functions, allowed are",
+            "functions; the limit is",
         ),
         case(
             "a section longer than the file",
@@ -212,7 +217,7 @@ fn features() -> Vec<Case> {
     ]
 }
 
-/// One function with this body, over so many locals.
+/// Returns a module with one function that has this body and number of locals.
 fn function(locals: usize, body: &str) -> Vec<u8> {
     wat(&format!("(module (func (param i32) (local {}) {body}))", "i32 ".repeat(locals)))
 }
@@ -228,7 +233,7 @@ fn functions() -> Vec<Case> {
     };
     vec![
         case("16,000 ifs over 1,600 locals", diamonds(16_000, 1_600), "locals times blocks in one function"),
-        case("32,000 ifs over 3,200 locals", diamonds(32_000, 3_200), "in one function, allowed are"),
+        case("32,000 ifs over 3,200 locals", diamonds(32_000, 3_200), "in one function; the limit is"),
         case("1,900 ifs over 1,000 locals", diamonds(1_900, 1_000), "not a merganser plugin"),
         case("5,001 locals", function(5_001, ""), "5001 locals in one function"),
         case("50,001 locals", function(50_001, ""), "locals in one function"),

@@ -1,4 +1,4 @@
-//! Plugins that want to hurt while they run.
+//! Hostile plugins that attack the host while they run.
 
 use super::{Case, case};
 use crate::guests::{resolver, resolver_with, resolver_with_allocator};
@@ -50,7 +50,8 @@ fn bodies() -> Vec<Case> {
             resolver("(loop $l (drop (memory.grow (i32.const 16))) (br $l)) (unreachable)"),
             "ran out of memory",
         ),
-        // P8: what a guest would do after a refusal is not heard, because other limits would have heard another answer.
+        // The guest must not continue after a denied allocation, or its answer would depend on the limits
+        // (P8).
         case(
             "a refused memory, survived",
             resolver(&format!("(drop (memory.grow (i32.const 60000))) {answer}")),
@@ -114,7 +115,7 @@ fn answers() -> Vec<Case> {
         case(
             "a byte too much",
             verdict(0, 4096, (4 << 20) + 1),
-            "answered 4194305 bytes, allowed are 4194304",
+            "answer too large: 4194305 bytes; the limit is 4194304",
         ),
         case(
             "an allocator that points nowhere",

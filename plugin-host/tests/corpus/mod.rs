@@ -1,5 +1,6 @@
-//! The hostile corpus: each kind of attack on admission and on a call, made here by a few lines, and by what name it
-//! must be refused or ended. Compiled in a child process, as a node does it. With `MERGANSER_CORPUS_DIR` the modules are also
+//! A corpus of hostile plugins that attack admission and calls, each with the error that it must cause.
+//!
+//! They are compiled in a child process, as on a node. If `MERGANSER_CORPUS_DIR` is set, the modules are also
 //! written there, for `merganser-bench beside --modules`.
 
 mod admission;
@@ -12,7 +13,7 @@ use merganser_plugin_host::{Call, Compiler, Error, Host, KeyInfo, Limits};
 
 use crate::built_ins::sibling;
 
-/// CPU that one of them may cost, compiling and calling together.
+/// The CPU limit for compiling and calling one case, in hundredths of a second.
 const CPU_TICKS_MAX: u64 = 200;
 
 static HOST: LazyLock<Host> = LazyLock::new(|| {
@@ -20,22 +21,22 @@ static HOST: LazyLock<Host> = LazyLock::new(|| {
     Host::with(Limits::default(), Compiler::Child { program, args: Vec::new() }, None).expect("an engine")
 });
 
-/// One of the corpus: what it is, and a part of what must be said of it.
+/// A hostile module, and a substring of the outcome that it must cause.
 struct Case {
     name: &'static str,
     wasm: Vec<u8>,
-    said: &'static str,
+    expected: &'static str,
 }
 
-fn case(name: &'static str, wasm: Vec<u8>, said: &'static str) -> Case {
-    Case { name, wasm, said }
+fn case(name: &'static str, wasm: Vec<u8>, expected: &'static str) -> Case {
+    Case { name, wasm, expected }
 }
 
 fn wat(text: &str) -> Vec<u8> {
     wat::parse_str(text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// What the host says of an upload, and then of a call: never more than one of the two fails.
+/// Loads and calls a module, and returns the first error or the answer as text.
 fn outcome(wasm: &[u8]) -> String {
     let loaded = match HOST.load(wasm) {
         Ok(loaded) => loaded,
@@ -54,12 +55,12 @@ fn outcome(wasm: &[u8]) -> String {
     }
 }
 
-/// CPU of this thread and of the children that the process has waited for, in hundredths of a second.
+/// Returns the CPU time of this thread and of the process's reaped children, in hundredths of a second.
 fn cpu_ticks() -> u64 {
     let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap_or_default();
     let after_name = stat.rsplit(") ").next().unwrap_or_default();
     let fields: Vec<u64> = after_name.split(' ').map(|field| field.parse().unwrap_or(0)).collect();
-    // Fields 14 to 17 of proc(5), which counts from 1 and has two before these.
+    // Fields 14 to 17 in proc(5), which counts from 1. The first two were cut off with the name.
     fields.iter().skip(11).take(4).sum()
 }
 
@@ -69,17 +70,17 @@ fn each_is_refused_or_ended_by_name_and_soon() {
     assert!(cases.len() >= 60, "{} cases", cases.len());
     let _alone = crate::compile::COSTLY_CHILDREN.lock();
     let mut wrong = Vec::new();
-    for Case { name, wasm, said } in &cases {
+    for Case { name, wasm, expected } in &cases {
         if let Some(dir) = std::env::var_os("MERGANSER_CORPUS_DIR") {
             let file = PathBuf::from(dir).join(name.replace(|c: char| !c.is_alphanumeric(), "-") + ".wasm");
             std::fs::write(file, wasm).expect("the directory is there");
         }
         let before = cpu_ticks();
         let outcome = outcome(wasm);
-        // The child's own limit of memory (256 MiB) is the system's; its CPU is looked at here.
+        // The operating system enforces the child's memory limit (256 MiB), so only CPU is checked here.
         let ticks = cpu_ticks() - before;
-        if !outcome.contains(said) || outcome.chars().any(char::is_control) {
-            wrong.push(format!("{name} ({} bytes): {outcome:?}, not {said:?}", wasm.len()));
+        if !outcome.contains(expected) || outcome.chars().any(char::is_control) {
+            wrong.push(format!("{name} ({} bytes): {outcome:?}, not {expected:?}", wasm.len()));
         }
         if ticks > CPU_TICKS_MAX {
             wrong.push(format!("{name} ({} bytes): {ticks} hundredths of a second", wasm.len()));

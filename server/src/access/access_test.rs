@@ -1,4 +1,4 @@
-//! Judgement over a catalog, and what of it is in the audit log. The door itself is tried in `tests/cluster`.
+//! Tests of access checks against a catalog, and of the audit records. `tests/cluster` tests the gRPC layer.
 
 use super::*;
 use crate::config;
@@ -11,7 +11,7 @@ use tonic::Code;
 const NOW_MS: u64 = 1_000;
 
 fn principal(name: &str, rights: &[&str], tokens: &[(&str, Option<u64>)]) -> Principal {
-    let token = |(text, expires_ms): &(&str, _)| Token {
+    let token = |(text, expires_ms): &(&str, _)| AccessToken {
         hash: TokenHash::of(text.as_bytes()),
         expires_ms: *expires_ms,
     };
@@ -34,22 +34,22 @@ fn access(principals: Vec<Principal>, audit: Option<Audit>) -> Arc<Access> {
     Arc::new(access)
 }
 
-fn with_header(access: &Arc<Access>, authorization: &str) -> Asker {
+fn with_header(access: &Arc<Access>, authorization: &str) -> Requester {
     let headers = HeaderMap::from_iter([(AUTHORIZATION, authorization.parse().unwrap())]);
-    access.asker("a.B/C", &headers, Some(&Caller::at(([10, 0, 0, 9], 4_000).into())))
+    access.requester("a.B/C", &headers, Some(&Caller::at(([10, 0, 0, 9], 4_000).into())))
 }
 
-fn with_certificate(access: &Arc<Access>, holder: Holder) -> Asker {
+fn with_certificate(access: &Arc<Access>, holder: Holder) -> Requester {
     let identity = Identity { cluster: "shop".into(), holder };
-    Asker { shown: Shown::Certificate(Arc::new(identity)), ..with_header(access, "") }
+    Requester { credential: Credential::Certificate(Arc::new(identity)), ..with_header(access, "") }
 }
 
-fn with_nothing(access: &Arc<Access>) -> Asker {
-    access.asker("a.B/C", &HeaderMap::new(), None)
+fn with_nothing(access: &Arc<Access>) -> Requester {
+    access.requester("a.B/C", &HeaderMap::new(), None)
 }
 
 #[test]
-fn everybody_is_held_to_what_he_shows() {
+fn rights_follow_the_presented_credential() {
     let access = access(
         vec![
             principal("ada", &["read:carts", "metrics"], &[("new", None), ("old", Some(NOW_MS))]),
@@ -76,8 +76,13 @@ fn everybody_is_held_to_what_he_shows() {
         (with_certificate(&access, Holder::Node("ada".into())), Right::Read, "carts", false),
         (with_certificate(&access, Holder::Node("a".into())), Right::Operator, "", true),
     ];
-    for (asker, right, keyspace, may) in rows {
-        assert_eq!(asker.may(right, keyspace).is_ok(), may, "{:?} {right:?} {keyspace}", asker.shown);
+    for (requester, right, keyspace, may) in rows {
+        assert_eq!(
+            requester.may(right, keyspace).is_ok(),
+            may,
+            "{:?} {right:?} {keyspace}",
+            requester.credential
+        );
     }
 }
 
@@ -87,27 +92,27 @@ fn a_refusal_names_the_right_and_who_lacks_it() {
     let missing = with_header(&access, "Bearer t").may(Right::Write, &"x".repeat(5_000)).unwrap_err();
     assert_eq!((missing.principal.as_str(), missing.right), ("ada", Right::Write));
     assert_eq!(missing.keyspace.len(), KEYSPACE_CHARS_MAX);
-    for (asker, why) in [
-        (with_header(&access, "Bearer x"), "the token is nobody's"),
-        (with_nothing(&access), "show a token or a certificate"),
-        (with_certificate(&access, Holder::Client("eve".into())), "the certificate is that of no principal"),
+    for (requester, why) in [
+        (with_header(&access, "Bearer x"), "invalid access token"),
+        (with_nothing(&access), "authentication required"),
+        (with_certificate(&access, Holder::Client("eve".into())), "the certificate matches no user"),
     ] {
-        let status = asker.must_be_somebody(None).unwrap_err();
+        let status = requester.require_authentication(None).unwrap_err();
         assert!(status.code() == Code::Unauthenticated && status.message().starts_with(why), "{status:?}");
     }
     assert_eq!(access.metrics.requests_refused_right.get(), 4);
 }
 
 #[test]
-fn another_catalog_judges_requests_that_are_under_way() {
+fn new_catalog_applies_to_requests_in_flight() {
     let access = Arc::new(Access::new(|| Duration::ZERO, None, Arc::default()));
-    let (before, asker) = (Instant::now(), with_header(&access, "Bearer t"));
-    assert!(access.is_open() && access.was_open(before) && asker.has(Right::Write, "carts"));
+    let (before, requester) = (Instant::now(), with_header(&access, "Bearer t"));
+    assert!(access.is_open() && access.was_open(before) && requester.has(Right::Write, "carts"));
     access.follow(&catalog(1, vec![principal("ada", &["read:*"], &[("t", None)])]));
     assert!(access.was_open(before) && !access.was_open(Instant::now()));
-    assert!(asker.has(Right::Read, "carts") && !asker.has(Right::Write, "carts"));
+    assert!(requester.has(Right::Read, "carts") && !requester.has(Right::Write, "carts"));
     access.follow(&catalog(2, Vec::new()));
-    assert!(!asker.has(Right::Read, "carts") && !access.is_open());
+    assert!(!requester.has(Right::Read, "carts") && !access.is_open());
 }
 
 #[tokio::test]
@@ -115,23 +120,26 @@ async fn changes_and_refusals_are_in_the_audit_log_and_tokens_are_not() {
     let dir = tempfile::tempdir().unwrap();
     let audit = Audit::start(&config::Audit::default(), dir.path(), "a").unwrap();
     let access = access(vec![principal("ada", &[], &[("secret", None)])], Some(audit));
-    let asker = with_header(&access, "Bearer secret");
+    let requester = with_header(&access, "Bearer secret");
     let what = || json!({ "keyspace": "carts" });
-    asker.change(what(), async { Ok(()) }).await.unwrap();
+    requester.change(what(), async { Ok(()) }).await.unwrap();
     let refused: Result<(), Status> = Err(Status::aborted("others came first"));
-    asker.change(what(), async { refused }).await.unwrap_err();
+    requester.change(what(), async { refused }).await.unwrap_err();
     drop(
-        tokio::time::timeout(Duration::ZERO, asker.change(what(), std::future::pending::<Result<(), _>>()))
-            .await,
+        tokio::time::timeout(
+            Duration::ZERO,
+            requester.change(what(), std::future::pending::<Result<(), _>>()),
+        )
+        .await,
     );
-    asker.may(Right::Write, "carts").unwrap_err();
-    drop((asker, access));
+    requester.may(Right::Write, "carts").unwrap_err();
+    drop((requester, access));
 
     let text = std::fs::read_to_string(dir.path().join("audit.log")).unwrap();
     assert!(!text.contains("secret"), "{text}");
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let outcomes: Vec<&str> = lines.iter().filter_map(|line| line["outcome"].as_str()).collect();
-    let unknown = "unknown: whoever asked was gone first";
+    let unknown = "unknown: the client disconnected first";
     assert_eq!(outcomes, ["done", "failed: others came first", unknown, "ada lacks the right write:carts"]);
     let shown = format!("token {}", TokenHash::of(b"secret"));
     for line in &lines {

@@ -1,12 +1,13 @@
-//! The audit log: who changed what, and who was refused; JSON, a line each, in a file of its own.
+//! The audit log: a file of JSON lines that records cluster changes and refused requests. Reads and writes of
+//! keys are not recorded.
 //!
 //! ```text
-//!   audit.log   audit.log.1   audit.log.2 …     the newest first; the last one goes when there are too many
+//!   audit.log   audit.log.1   audit.log.2 …     newest first; the oldest is deleted on rotation
 //! ```
 //!
-//! A thread writes and syncs, so that no request waits for it. Refusals may be many, and so may changes that fail: of either, beyond
-//! a hundred and one more each second, the next line says how many were left out, so that nobody drowns what others did. In: lines.
-//! Out: files. Absent: reads and writes of keys, which are no changes of the cluster.
+//! A dedicated thread writes and syncs the file, so requests never wait for it. Refusals and failed changes
+//! are each rate-limited to a burst of 100 and then one per second, so that a flood cannot push out other
+//! records. The next line written reports how many were omitted.
 
 use crate::config;
 use crate::error::Error;
@@ -22,21 +23,21 @@ use std::time::{Duration, Instant};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
-/// Lines that may wait for the disk.
+/// Maximum number of lines queued for the writer thread.
 const LINES_MAX: usize = 4_096;
-/// Refusals, and failures, that are written at once,
-const AT_ONCE_MAX: u32 = 100;
-/// and how long one more takes.
-const ONE_MORE_AFTER: Duration = Duration::from_secs(1);
-/// Of what somebody says, and of why he is refused.
+/// Burst size of the rate limits on refusals and failures.
+const BURST_MAX: u32 = 100;
+/// Interval at which a rate limit admits one more line.
+const REPLENISH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum length of the `what` and `outcome` fields.
 const TEXT_CHARS_MAX: usize = 2_000;
 
-/// What is kept of a request.
+/// The audit record of one request.
 #[derive(Debug, Serialize)]
 pub(super) struct Line {
-    /// The principal; empty: nobody that is known.
+    /// The principal's name; empty if the requester is not authenticated.
     pub(super) who: String,
-    /// By what he was known.
+    /// The credential that was presented.
     pub(super) shown: String,
     /// Address and port.
     pub(super) from: String,
@@ -47,7 +48,7 @@ pub(super) struct Line {
 }
 
 impl Line {
-    /// How long names are says whoever asks.
+    /// Truncates the fields whose length the requester controls.
     fn shorten(&mut self) {
         let what = self.what.to_string();
         if what.len() > TEXT_CHARS_MAX {
@@ -88,29 +89,34 @@ pub(crate) struct Audit {
 }
 
 impl Audit {
-    /// Writes to `audit.file`, of this node.
+    /// Starts the thread that writes to `audit.file`, or by default to `audit.log` in `dir`.
     pub(crate) fn start(config: &config::Audit, dir: &Path, node: &str) -> Result<Audit, Error> {
         let path = config.file.clone().unwrap_or_else(|| dir.join("audit.log"));
         let log = Log::open(path.clone(), config.file_mb << 20, config.files).map_err(Error::at(&path))?;
         let (jobs, queue) = sync_channel(LINES_MAX);
-        let allowance = || Allowance::new(Instant::now());
-        let writer =
-            Writing { log, node: node.to_owned(), refusals: allowance(), failures: allowance(), left_out: 0 };
+        let allowance = || RateLimiter::new(Instant::now());
+        let writer = AuditWriter {
+            log,
+            node: node.to_owned(),
+            refusals: allowance(),
+            failures: allowance(),
+            left_out: 0,
+        };
         let thread = std::thread::Builder::new().name("audit".into()).spawn(move || writer.run(&queue))?;
         Ok(Audit { jobs: Some(jobs), thread: Some(thread) })
     }
 
-    /// Something was changed.
+    /// Records a successful change.
     pub(super) fn changed(&self, line: Line) {
         self.put(Job::Changed, line);
     }
 
-    /// Something was to be changed, and was not, or nobody knows.
+    /// Records a change that failed or whose outcome is unknown.
     pub(super) fn failed(&self, line: Line) {
         self.put(Job::Failed, line);
     }
 
-    /// Somebody lacked a right.
+    /// Records a refused request.
     pub(super) fn refused(&self, line: Line) {
         self.put(Job::Refused, line);
     }
@@ -131,28 +137,28 @@ impl Audit {
 impl Drop for Audit {
     fn drop(&mut self) {
         drop(self.jobs.take());
-        // Whatever the thread met is in the node's log.
+        // The thread has already logged its errors.
         let _ = self.thread.take().map(JoinHandle::join);
     }
 }
 
-struct Writing {
+struct AuditWriter {
     log: Log,
     node: String,
-    refusals: Allowance,
-    failures: Allowance,
+    refusals: RateLimiter,
+    failures: RateLimiter,
     left_out: u64,
 }
 
-impl Writing {
+impl AuditWriter {
     fn run(mut self, queue: &Receiver<Job>) {
         while let Ok(first) = queue.recv() {
             // Lines that wait share one sync.
             for job in std::iter::once(first).chain(queue.try_iter()) {
                 let now = Instant::now();
                 match job {
-                    Job::Refused(_) if !self.refusals.takes(now) => self.left_out += 1,
-                    Job::Failed(_) if !self.failures.takes(now) => self.left_out += 1,
+                    Job::Refused(_) if !self.refusals.try_acquire(now) => self.left_out += 1,
+                    Job::Failed(_) if !self.failures.try_acquire(now) => self.left_out += 1,
                     Job::Refused(line) | Job::Failed(line) | Job::Changed(line) => self.write(&line),
                 }
             }
@@ -164,7 +170,7 @@ impl Writing {
 
     fn write(&mut self, line: &Line) {
         let mut at = String::new();
-        // A clock that cannot be told leaves the line without a time.
+        // If the time cannot be formatted, the line has none.
         let _ = SystemTime.format_time(&mut Writer::new(&mut at));
         let left_out = std::mem::take(&mut self.left_out);
         let stamped = Stamped { at, node: &self.node, line, left_out };
@@ -178,21 +184,21 @@ impl Writing {
     }
 }
 
-/// So many at once, and then one in a while.
-struct Allowance {
+/// A token bucket rate limiter.
+struct RateLimiter {
     left: u32,
     since: Instant,
 }
 
-impl Allowance {
-    fn new(now: Instant) -> Allowance {
-        Allowance { left: AT_ONCE_MAX, since: now }
+impl RateLimiter {
+    fn new(now: Instant) -> RateLimiter {
+        RateLimiter { left: BURST_MAX, since: now }
     }
 
-    fn takes(&mut self, now: Instant) -> bool {
-        let earned = now.duration_since(self.since).as_secs() / ONE_MORE_AFTER.as_secs();
+    fn try_acquire(&mut self, now: Instant) -> bool {
+        let earned = now.duration_since(self.since).as_secs() / REPLENISH_INTERVAL.as_secs();
         if earned > 0 {
-            self.left = self.left.saturating_add(earned.min(AT_ONCE_MAX.into()) as u32).min(AT_ONCE_MAX);
+            self.left = self.left.saturating_add(earned.min(BURST_MAX.into()) as u32).min(BURST_MAX);
             self.since = now;
         }
         let is_left = self.left > 0;
@@ -201,13 +207,13 @@ impl Allowance {
     }
 }
 
-/// A file that makes room for another one when it is full.
+/// A log file that is rotated when it is full.
 struct Log {
     path: PathBuf,
     file: File,
     size_bytes: u64,
     size_bytes_max: u64,
-    /// Files, the one in use included.
+    /// Number of files to keep, including the current one.
     files: u32,
 }
 
@@ -243,7 +249,7 @@ impl Log {
         Ok(())
     }
 
-    /// 0 is the one in use.
+    /// Returns the path of file `number`, where 0 is the current file.
     fn numbered(&self, number: u32) -> PathBuf {
         if number == 0 {
             return self.path.clone();
@@ -263,7 +269,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_files_make_room_and_the_oldest_goes() {
+    fn full_files_are_rotated_and_the_oldest_is_deleted() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");
         let mut log = Log::open(path.clone(), 10, 3).expect("opened");
@@ -282,11 +288,11 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_refusals_leaves_room_for_what_others_do() {
+    fn refusals_are_rate_limited() {
         let began = Instant::now();
         let after = |seconds| began + Duration::from_secs(seconds);
-        let mut refusals = Allowance::new(began);
-        let taken = |refusals: &mut Allowance, at| (0..1_000).filter(|_| refusals.takes(at)).count();
+        let mut refusals = RateLimiter::new(began);
+        let taken = |refusals: &mut RateLimiter, at| (0..1_000).filter(|_| refusals.try_acquire(at)).count();
         assert_eq!(taken(&mut refusals, began), 100);
         assert_eq!(taken(&mut refusals, after(3)), 3);
         assert_eq!(taken(&mut refusals, after(10_000)), 100);

@@ -1,17 +1,18 @@
-//! Tokens, and that of the first operator: in a file that only the node's user can read, and in no message.
+//! Generates access tokens, including the first operator's. That token is stored in a file that only the
+//! node's user can read, and is never sent in a message.
 //!
 //! ```text
-//!   the first Add ─▶ the file, synced ─▶ a majority agrees ─▶ the answer names the file
-//!                                      └▶ others were first: the file goes
+//!   first Add ─▶ file written and synced ─▶ a majority agrees ─▶ the reply names the file
+//!                                         └▶ another node was first: the file is deleted
 //! ```
 //!
-//! The file is there before anybody agrees, so that no crash leaves a cluster that nobody can open. In: the data directory. Out: a
-//! token and its file. Absent: whether there is an operator, which core says.
+//! The file is synced before the change is proposed, so that a crash cannot leave a cluster that nobody can
+//! access.
 
 use super::Access;
 use crate::error::Error;
 use crate::owner::sync_dir;
-use merganser_core::catalog::{Token, TokenHash};
+use merganser_core::catalog::{AccessToken, TokenHash};
 use rand::TryRngCore as _;
 use rand::rngs::OsRng;
 use std::fs::{self, File, OpenOptions};
@@ -21,30 +22,31 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "operator.token";
 const TEMPORARY: &str = "operator.token.tmp";
-/// By which people, and programs that look for secrets, know a token.
+/// Prefix by which people and secret scanners recognize an access token.
 const PREFIX: &str = "merganser_";
 
-/// 256 random bits of the operating system.
+/// Returns 256 random bits from the operating system.
 pub(crate) fn new_key() -> Result<[u8; 32], Error> {
     let mut bytes = [0; 32];
     OsRng.try_fill_bytes(&mut bytes).map_err(|error| Error::System(std::io::Error::other(error)))?;
     Ok(bytes)
 }
 
-/// A token of as many.
+/// Returns a new access token with 256 random bits.
 pub(crate) fn new_token() -> Result<String, Error> {
     let hex: String = new_key()?.iter().map(|byte| format!("{byte:02x}")).collect();
     Ok(format!("{PREFIX}{hex}"))
 }
 
-/// The token that the first operator gets if this node is asked for the first principal.
+/// The access token that the first operator gets if this node creates the first principal.
 pub(crate) struct FirstOperator {
-    pub(crate) token: Token,
+    pub(crate) token: AccessToken,
     file: PathBuf,
 }
 
 impl FirstOperator {
-    /// Its file is written unless it is there: an earlier attempt may yet turn out to have held.
+    /// Writes the token file, or reuses an existing one, because an earlier attempt may still turn out to
+    /// have succeeded.
     pub(crate) fn prepare(dir: &Path) -> Result<FirstOperator, Error> {
         let file = dir.join(FILE);
         let text = match fs::read_to_string(&file) {
@@ -55,17 +57,21 @@ impl FirstOperator {
                 token
             }
         };
-        Ok(FirstOperator { token: Token { hash: TokenHash::of(text.as_bytes()), expires_ms: None }, file })
+        Ok(FirstOperator {
+            token: AccessToken { hash: TokenHash::of(text.as_bytes()), expires_ms: None },
+            file,
+        })
     }
 
-    /// The file, if the token in it is an operator's now. If it certainly is nobody's, the file goes.
+    /// Returns the file's path if its token now belongs to an operator. Deletes the file if the token is
+    /// known to be unused.
     pub(crate) fn file(self, access: &Access) -> Option<PathBuf> {
         if access.has(self.token.hash) {
             return Some(self.file);
         }
-        // While nobody is a principal here, this node may not have heard yet.
+        // If this node knows no principal, it may not have learned of the change yet.
         if !access.is_open() {
-            // One that stays opens nothing.
+            // A leftover file is harmless: its token grants nothing.
             let _ = fs::remove_file(&self.file);
         }
         None

@@ -1,10 +1,10 @@
-//! The guard in front of all services: nothing gets in that the table does not let in.
+//! The middleware that checks every gRPC call against the table of required rights.
 //!
-//! In: calls. Out: the same with their [`Asker`](super::Asker), or a typed refusal before anything of the message is read. Absent: rights of
-//! keyspaces, whose names stand in messages.
+//! It attaches a [`Requester`](super::Requester) to the call, or refuses the call before reading its message.
+//! Per-keyspace rights are checked by the services, because keyspace names are inside the messages.
 
 use super::table::{self, Needs};
-use super::{Access, Asker};
+use super::{Access, Requester};
 use crate::accept::Caller;
 use std::future::{Ready, ready};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tower::Layer;
 
-/// Puts a guard in front of what is served.
+/// A layer that wraps each service in a [`Guard`].
 #[derive(Clone)]
 pub(crate) struct Guards(pub(crate) Arc<Access>);
 
@@ -27,7 +27,7 @@ impl<S> Layer<S> for Guards {
     }
 }
 
-/// See the head of this file.
+/// Authenticates and authorizes calls before passing them to the inner service.
 #[derive(Clone)]
 pub(crate) struct Guard<S> {
     access: Arc<Access>,
@@ -47,16 +47,17 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        let judged = match table::row(request.uri().path()) {
-            None => Err(Status::unimplemented("there is no such call here")),
+        let checked = match table::row(request.uri().path()) {
+            None => Err(Status::unimplemented("unknown gRPC method")),
             Some((call, needs)) => {
-                let asker = self.access.asker(call, request.headers(), request.extensions().get::<Caller>());
-                judge(&asker, needs).map(|()| asker)
+                let requester =
+                    self.access.requester(call, request.headers(), request.extensions().get::<Caller>());
+                authorize(&requester, needs).map(|()| requester)
             }
         };
-        match judged {
-            Ok(asker) => {
-                request.extensions_mut().insert(asker);
+        match checked {
+            Ok(requester) => {
+                request.extensions_mut().insert(requester);
                 Either::Left(self.service.call(request))
             }
             Err(status) => Either::Right(ready(Ok(status.into_http()))),
@@ -64,14 +65,14 @@ where
     }
 }
 
-fn judge(asker: &Asker, needs: Needs) -> Result<(), Status> {
+fn authorize(requester: &Requester, needs: Needs) -> Result<(), Status> {
     match needs {
         Needs::Nothing => Ok(()),
         Needs::Right(right) => {
-            asker.must_be_somebody(Some(right))?;
-            asker.must(right, "")
+            requester.require_authentication(Some(right))?;
+            requester.must(right, "")
         }
-        Needs::InKeyspace(rights) => asker.must_be_somebody(rights.first().copied()),
-        Needs::Principal => asker.must_be_somebody(None),
+        Needs::InKeyspace(rights) => requester.require_authentication(rights.first().copied()),
+        Needs::Principal => requester.require_authentication(None),
     }
 }

@@ -1,17 +1,20 @@
-//! Who asks, and whether he may: in front of every service of the client port.
+//! Authentication and authorization for every service on the client port.
 //!
 //! ```text
-//!   catalog changes ─▶ Judgement, swapped
+//!   catalog change ─▶ AccessRules, swapped
 //!                          │
-//!   request ─▶ guard: token or certificate; the table's right ─▶ service ─▶ asker.may(right, keyspace) ─▶ driver
-//!                          └─ refused, and in the audit log                     └─ refused, and in the audit log
+//!   request ─▶ guard: token or certificate, required right ─▶ service ─▶ requester.may(right, keyspace) ─▶ driver
+//!                          └─ refused and audited                            └─ refused and audited
 //! ```
 //!
-//! A cluster without principals is open. In one that has some, whoever is granted nothing may do nothing. What a request costs is
-//! a hash of its token and some lookups in what no request changes; a long stream is judged by what holds now, not by what held
-//! when it began. A node that has not heard of principals lets everybody in: what it let in and has not begun when it hears of them,
-//! it refuses. In: the catalog, headers, verified certificates. Out: an [`Asker`] with each request. Absent: which rights there are,
-//! which core's catalog says.
+//! The guard attaches a [`Requester`] to each request. A cluster without principals (users) is open. Once it
+//! has principals, everything that is not granted is denied. The rights themselves are defined by the catalog
+//! in core.
+//!
+//! A check costs one hash of the access token and a few lookups in an immutable snapshot. Long streams are
+//! checked against the current rules, not those in force when they began. A node that has not yet learned of
+//! any principal admits everybody; when it does learn of one, it refuses the admitted requests that it has
+//! not started.
 
 mod audit;
 mod first_operator;
@@ -28,7 +31,7 @@ use crate::metrics::Metrics;
 use crate::tls::{Holder, Identity};
 use crate::traces::TraceParent;
 use merganser_core::catalog::{
-    ANYONE, Catalog, MissingRight, Principal, Principals, Revision, Right, Token, TokenHash,
+    ANYONE, AccessToken, Catalog, MissingRight, Principal, Principals, Revision, Right, TokenHash,
 };
 use parking_lot::RwLock;
 use serde_json::Value;
@@ -39,78 +42,79 @@ use std::time::{Duration, Instant};
 use tonic::codegen::http::{HeaderMap, header::AUTHORIZATION};
 use tonic::{Request, Status};
 
-/// A longer token is none of ours.
+/// Maximum length of an access token. A longer one is invalid.
 const TOKEN_BYTES_MAX: usize = 256;
-/// A longer keyspace is none, and is not repeated whole.
+/// Maximum length of a keyspace name. A longer one is truncated in errors.
 const KEYSPACE_CHARS_MAX: usize = 64;
 
-/// What all requests are judged by.
+/// The node's access control state, against which all requests are checked.
 pub(crate) struct Access {
-    /// Held for as long as it takes to copy a pointer.
-    judgement: RwLock<Arc<Judgement>>,
-    /// Since when this node knows of principals.
+    /// The lock is held only to copy the pointer.
+    rules: RwLock<Arc<AccessRules>>,
+    /// When this node first learned of a principal.
     closed_at: OnceLock<Instant>,
     /// Time since the Unix epoch.
     wall: fn() -> Duration,
-    /// None: nobody keeps one, in tests.
+    /// `None` in tests that keep no audit log.
     audit: Option<Audit>,
     metrics: Arc<Metrics>,
 }
 
-/// The catalog's principals, as requests look for them.
+/// An immutable snapshot of the catalog's principals, indexed by name and by token hash.
 #[derive(Default)]
-struct Judgement {
+struct AccessRules {
     /// None: the cluster is open.
     revision: Option<Revision>,
     by_name: HashMap<String, Arc<Principal>>,
-    by_token: HashMap<TokenHash, (Token, Arc<Principal>)>,
+    by_token: HashMap<TokenHash, (AccessToken, Arc<Principal>)>,
 }
 
-/// What somebody shows to prove who he is.
+/// The credential that a request presents.
 #[derive(Clone, Debug)]
-enum Shown {
+enum Credential {
     Nothing,
     Token(TokenHash),
     Certificate(Arc<Identity>),
 }
 
-/// Whom somebody is taken for.
-enum Known<'a> {
-    /// What he shows proves nothing, or he shows nothing.
+/// The identity that a credential proves.
+enum Subject<'a> {
+    /// The credential is missing or invalid.
     Nobody,
     Principal(&'a Principal),
-    /// By its certificate. What a node may do to the others is more than any principal may.
+    /// A node, identified by its certificate. Nodes already have more power over each other than any
+    /// principal.
     Node(&'a str),
 }
 
 impl Access {
-    /// Open, until it follows a catalog.
+    /// Creates the state of an open cluster. It stays open until [`Access::follow`] sees principals.
     pub(crate) fn new(wall: fn() -> Duration, audit: Option<Audit>, metrics: Arc<Metrics>) -> Access {
-        Access { judgement: RwLock::default(), closed_at: OnceLock::new(), wall, audit, metrics }
+        Access { rules: RwLock::default(), closed_at: OnceLock::new(), wall, audit, metrics }
     }
 
-    /// From now on requests are judged by this catalog.
+    /// Checks requests against `catalog` from now on.
     pub(crate) fn follow(&self, catalog: &Catalog) {
         let Some(principals) = &catalog.principals else { return };
-        if self.judgement().revision != Some(principals.revision) {
-            *self.judgement.write() = Arc::new(Judgement::of(principals));
+        if self.rules().revision != Some(principals.revision) {
+            *self.rules.write() = Arc::new(AccessRules::of(principals));
             self.closed_at.get_or_init(Instant::now);
         }
     }
 
-    /// Nobody is a principal yet, and everybody may do everything.
+    /// Returns whether the cluster has no principals yet, so that everything is allowed.
     pub(crate) fn is_open(&self) -> bool {
-        self.judgement().is_open()
+        self.rules().is_open()
     }
 
-    /// Whether everybody was let in then.
+    /// Returns whether the cluster was open at time `at`.
     pub(crate) fn was_open(&self, at: Instant) -> bool {
         self.closed_at.get().is_none_or(|closed_at| at < *closed_at)
     }
 
-    /// Whether somebody has this token.
+    /// Returns whether any principal has this access token.
     pub(crate) fn has(&self, token: TokenHash) -> bool {
-        self.judgement().by_token.contains_key(&token)
+        self.rules().by_token.contains_key(&token)
     }
 
     /// Milliseconds since 1970.
@@ -118,30 +122,30 @@ impl Access {
         (self.wall)().as_millis() as u64
     }
 
-    fn judgement(&self) -> Arc<Judgement> {
-        Arc::clone(&self.judgement.read())
+    fn rules(&self) -> Arc<AccessRules> {
+        Arc::clone(&self.rules.read())
     }
 
-    /// Whoever sends a request with these headers over this connection.
-    pub(crate) fn asker(
+    /// Returns the requester of a request with these headers on this connection.
+    pub(crate) fn requester(
         self: &Arc<Access>,
         call: &'static str,
         headers: &HeaderMap,
         caller: Option<&Caller>,
-    ) -> Asker {
+    ) -> Requester {
         let token = headers.get(AUTHORIZATION).map(|value| value.as_bytes());
-        let shown = match (token, caller.and_then(|caller| caller.identity.clone())) {
-            (Some(token), _) => Shown::Token(hash_of(token)),
-            (None, Some(identity)) => Shown::Certificate(identity),
-            (None, None) => Shown::Nothing,
+        let credential = match (token, caller.and_then(|caller| caller.identity.clone())) {
+            (Some(token), _) => Credential::Token(hash_of(token)),
+            (None, Some(identity)) => Credential::Certificate(identity),
+            (None, None) => Credential::Nothing,
         };
         let address = caller.and_then(|caller| caller.address);
         let trace = headers.get("traceparent").and_then(|value| TraceParent::read(value.as_bytes()));
-        Asker { access: Arc::clone(self), shown, address, call, since: Instant::now(), trace }
+        Requester { access: Arc::clone(self), credential, address, call, since: Instant::now(), trace }
     }
 }
 
-/// Of what stands behind `Bearer`. Something else hashes to what nobody has.
+/// Hashes the access token that follows `Bearer`. Any other header value yields a hash that matches no token.
 fn hash_of(authorization: &[u8]) -> TokenHash {
     let (scheme, token) = authorization.split_at(authorization.len().min(7));
     match scheme.eq_ignore_ascii_case(b"bearer ") && token.len() <= TOKEN_BYTES_MAX {
@@ -150,101 +154,101 @@ fn hash_of(authorization: &[u8]) -> TokenHash {
     }
 }
 
-impl Judgement {
-    fn of(principals: &Principals) -> Judgement {
-        let mut judgement = Judgement { revision: Some(principals.revision), ..Judgement::default() };
+impl AccessRules {
+    fn of(principals: &Principals) -> AccessRules {
+        let mut rules = AccessRules { revision: Some(principals.revision), ..AccessRules::default() };
         for principal in principals.by_name.values().cloned().map(Arc::new) {
             let tokens = principal.tokens.iter().map(|token| (token.hash, (*token, Arc::clone(&principal))));
-            judgement.by_token.extend(tokens);
-            judgement.by_name.insert(principal.name.clone(), principal);
+            rules.by_token.extend(tokens);
+            rules.by_name.insert(principal.name.clone(), principal);
         }
-        judgement
+        rules
     }
 
     fn is_open(&self) -> bool {
         self.revision.is_none()
     }
 
-    fn known<'a>(&'a self, shown: &'a Shown, now_ms: u64) -> Known<'a> {
+    fn authenticate<'a>(&'a self, shown: &'a Credential, now_ms: u64) -> Subject<'a> {
         match shown {
-            Shown::Nothing => Known::Nobody,
-            Shown::Token(hash) => match self.by_token.get(hash) {
-                Some((token, principal)) if token.holds(now_ms) => Known::Principal(principal),
-                _ => Known::Nobody,
+            Credential::Nothing => Subject::Nobody,
+            Credential::Token(hash) => match self.by_token.get(hash) {
+                Some((token, principal)) if token.is_valid_at(now_ms) => Subject::Principal(principal),
+                _ => Subject::Nobody,
             },
-            // Whose certificate was let in is of this cluster.
-            Shown::Certificate(identity) => match &identity.holder {
-                Holder::Node(name) => Known::Node(name),
+            // TLS has already verified that the certificate belongs to this cluster.
+            Credential::Certificate(identity) => match &identity.holder {
+                Holder::Node(name) => Subject::Node(name),
                 Holder::Client(name) => {
-                    self.by_name.get(name).map_or(Known::Nobody, |principal| Known::Principal(principal))
+                    self.by_name.get(name).map_or(Subject::Nobody, |principal| Subject::Principal(principal))
                 }
             },
         }
     }
 
-    fn allows(&self, known: &Known<'_>, right: Right, keyspace: &str) -> bool {
+    fn allows(&self, known: &Subject<'_>, right: Right, keyspace: &str) -> bool {
         let own = match known {
-            Known::Nobody => false,
-            Known::Principal(principal) => principal.may(right, keyspace),
-            // So that an operator who has lost all tokens gets in from a node.
-            Known::Node(_) => matches!(right, Right::Operator | Right::Metrics),
+            Subject::Nobody => false,
+            Subject::Principal(principal) => principal.may(right, keyspace),
+            // This lets an operator who has lost all access tokens get in from a node.
+            Subject::Node(_) => matches!(right, Right::Operator | Right::Metrics),
         };
         self.is_open() || own || self.by_name.get(ANYONE).is_some_and(|anyone| anyone.may(right, keyspace))
     }
 }
 
-impl Known<'_> {
+impl Subject<'_> {
     fn name(&self) -> &str {
         match self {
-            Known::Nobody => "",
-            Known::Principal(principal) => &principal.name,
-            Known::Node(name) => name,
+            Subject::Nobody => "",
+            Subject::Principal(principal) => &principal.name,
+            Subject::Node(name) => name,
         }
     }
 }
 
-/// Whom somebody is taken for, to be told.
+/// The authenticated identity of a requester, as reported to it.
 pub(crate) enum Who {
     Principal(Principal),
     Node(String),
     Nobody,
 }
 
-/// Who makes a request: in its extensions.
+/// The sender of a request. It is stored in the request's extensions.
 #[derive(Clone)]
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     access: Arc<Access>,
-    shown: Shown,
+    credential: Credential,
     address: Option<SocketAddr>,
     /// `package.Service/Method`.
     call: &'static str,
-    /// When he was let in.
+    /// When the request was admitted.
     pub(crate) since: Instant,
-    /// The span in which he asks, if he has one.
+    /// The caller's trace span, if any.
     pub(crate) trace: Option<TraceParent>,
 }
 
-impl Asker {
-    /// Requires that the request came through the guard.
-    pub(crate) fn of<T>(request: &Request<T>) -> Result<Asker, Status> {
-        let asker = request.extensions().get::<Asker>().cloned();
-        asker.ok_or_else(|| Status::internal("nobody has looked who asks"))
+impl Requester {
+    /// Returns the requester of `request`, which must have passed through the guard.
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Requester, Status> {
+        let requester = request.extensions().get::<Requester>().cloned();
+        requester.ok_or_else(|| Status::internal("the request did not pass through access control"))
     }
 
-    /// Whether he has the right, now. `keyspace` is empty for rights of the whole cluster.
+    /// Returns whether the requester currently has the right. `keyspace` is empty for cluster-wide rights.
     pub(crate) fn has(&self, right: Right, keyspace: &str) -> bool {
-        let judgement = self.access.judgement();
-        judgement.allows(&judgement.known(&self.shown, self.access.now_ms()), right, keyspace)
+        let rules = self.access.rules();
+        rules.allows(&rules.authenticate(&self.credential, self.access.now_ms()), right, keyspace)
     }
 
-    /// As [`Asker::has`]; that he has it not is a problem, and is noted.
+    /// Like [`Requester::has`], but a missing right is an error, and is counted and audited.
     pub(crate) fn may(&self, right: Right, keyspace: &str) -> Result<(), MissingRight> {
-        let judgement = self.access.judgement();
-        if judgement.is_open() {
+        let rules = self.access.rules();
+        if rules.is_open() {
             return Ok(());
         }
-        let known = judgement.known(&self.shown, self.access.now_ms());
-        if judgement.allows(&known, right, keyspace) {
+        let known = rules.authenticate(&self.credential, self.access.now_ms());
+        if rules.allows(&known, right, keyspace) {
             return Ok(());
         }
         let keyspace = keyspace.chars().take(KEYSPACE_CHARS_MAX).collect();
@@ -254,38 +258,40 @@ impl Asker {
         Err(missing)
     }
 
-    /// As [`Asker::may`], for a call of its own.
+    /// Like [`Requester::may`], but returns a gRPC status that fails the whole call.
     pub(crate) fn must(&self, right: Right, keyspace: &str) -> Result<(), Status> {
         self.may(right, keyspace).map_err(|missing| problem::status(problem::denied(&missing)))
     }
 
-    /// He is a principal, or everybody has some right. `right`: what he needs besides, if it is known.
-    pub(crate) fn must_be_somebody(&self, right: Option<Right>) -> Result<(), Status> {
-        let judgement = self.access.judgement();
-        let is_known = !matches!(judgement.known(&self.shown, self.access.now_ms()), Known::Nobody);
-        let why = match &self.shown {
-            _ if judgement.is_open() || is_known => return Ok(()),
-            // Also where everybody may do it: whoever shows a token believes that it holds.
-            Shown::Token(_) => "the token is nobody's: it has expired, or was replaced or removed",
-            _ if judgement.by_name.contains_key(ANYONE) => return Ok(()),
-            Shown::Nothing => {
-                "show a token or a certificate: this cluster lets in only principals that it knows"
+    /// Fails unless the cluster is open, the requester is authenticated, or anonymous users have some right.
+    /// `right` is the right that the call also needs, if known.
+    pub(crate) fn require_authentication(&self, right: Option<Right>) -> Result<(), Status> {
+        let rules = self.access.rules();
+        let is_known = !matches!(rules.authenticate(&self.credential, self.access.now_ms()), Subject::Nobody);
+        let why = match &self.credential {
+            _ if rules.is_open() || is_known => return Ok(()),
+            // Refused even if anonymous access is allowed, because the sender believes that the token is
+            // valid.
+            Credential::Token(_) => {
+                "invalid access token: it is unknown or expired, or was replaced or removed"
             }
-            Shown::Certificate(_) => {
-                "the certificate is that of no principal; an operator adds one of its name"
+            _ if rules.by_name.contains_key(ANYONE) => return Ok(()),
+            Credential::Nothing => "authentication required: present an access token or a client certificate",
+            Credential::Certificate(_) => {
+                "the certificate matches no user; ask an operator to add a user of that name"
             }
         };
         self.refused(why);
-        Err(problem::status(problem::unknown(why, right)))
+        Err(problem::status(problem::unauthenticated(why, right)))
     }
 
-    /// Whom he is taken for.
+    /// Returns the requester's authenticated identity.
     pub(crate) fn who(&self) -> Who {
-        let judgement = self.access.judgement();
-        match judgement.known(&self.shown, self.access.now_ms()) {
-            Known::Principal(principal) => Who::Principal(principal.clone()),
-            Known::Node(name) => Who::Node(name.to_owned()),
-            Known::Nobody => Who::Nobody,
+        let rules = self.access.rules();
+        match rules.authenticate(&self.credential, self.access.now_ms()) {
+            Subject::Principal(principal) => Who::Principal(principal.clone()),
+            Subject::Node(name) => Who::Node(name.to_owned()),
+            Subject::Nobody => Who::Nobody,
         }
     }
 
@@ -296,14 +302,18 @@ impl Asker {
         }
     }
 
-    /// Carries out a change, and notes what became of it, also if whoever asked is gone by then. `what` says what is changed.
+    /// Runs `change` and audits its outcome, even if the client disconnects first. `what` describes the
+    /// change.
     pub(crate) async fn change<T>(
         &self,
         what: Value,
         change: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, Status> {
-        let mut noted =
-            Noted { asker: self, what, outcome: Err("unknown: whoever asked was gone first".into()) };
+        let mut noted = AuditOnDrop {
+            requester: self,
+            what,
+            outcome: Err("unknown: the client disconnected first".into()),
+        };
         let result = change.await;
         noted.outcome = match &result {
             Ok(_) => Ok(()),
@@ -313,14 +323,14 @@ impl Asker {
     }
 
     fn line(&self, outcome: &str) -> audit::Line {
-        let judgement = self.access.judgement();
-        let known = judgement.known(&self.shown, self.access.now_ms());
+        let rules = self.access.rules();
+        let known = rules.authenticate(&self.credential, self.access.now_ms());
         audit::Line {
             who: known.name().to_owned(),
-            shown: match &self.shown {
-                Shown::Nothing => "nothing".into(),
-                Shown::Token(hash) => format!("token {hash}"),
-                Shown::Certificate(identity) => format!("certificate {identity}"),
+            shown: match &self.credential {
+                Credential::Nothing => "nothing".into(),
+                Credential::Token(hash) => format!("token {hash}"),
+                Credential::Certificate(identity) => format!("certificate {identity}"),
             },
             from: self.address.map_or_else(String::new, |address| address.to_string()),
             call: self.call,
@@ -330,20 +340,20 @@ impl Asker {
     }
 }
 
-/// Writes its line when it is dropped.
-struct Noted<'a> {
-    asker: &'a Asker,
+/// Writes an audit record when dropped.
+struct AuditOnDrop<'a> {
+    requester: &'a Requester,
     what: Value,
     outcome: Result<(), String>,
 }
 
-impl Drop for Noted<'_> {
+impl Drop for AuditOnDrop<'_> {
     fn drop(&mut self) {
-        if let Some(audit) = &self.asker.access.audit {
+        if let Some(audit) = &self.requester.access.audit {
             let what = std::mem::take(&mut self.what);
             match &self.outcome {
-                Ok(()) => audit.changed(audit::Line { what, ..self.asker.line("done") }),
-                Err(why) => audit.failed(audit::Line { what, ..self.asker.line(why) }),
+                Ok(()) => audit.changed(audit::Line { what, ..self.requester.line("done") }),
+                Err(why) => audit.failed(audit::Line { what, ..self.requester.line(why) }),
             }
         }
     }

@@ -1,7 +1,7 @@
-//! The right that each call needs: one table, which a test holds complete.
+//! The right that each gRPC method requires. A test checks that the table lists every method.
 //!
-//! In: nothing. Out: a row for each method of each service. Absent: the check itself, which is the guard's for rights of the whole
-//! cluster, and the service's where the keyspace stands in the message.
+//! The guard checks cluster-wide rights. The services check per-keyspace rights, because the keyspace is
+//! named in the message.
 
 use merganser_core::catalog::Right;
 use std::collections::HashMap;
@@ -10,11 +10,12 @@ use std::sync::LazyLock;
 /// What a call needs in a cluster that has principals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Needs {
-    /// Nothing: load balancers and tools ask before they know anybody.
+    /// No authentication, for load balancers and tools.
     Nothing,
-    /// To be a principal, whatever his rights: names of keyspaces, plugins and nodes are no secret among them.
+    /// Any principal, regardless of rights. Names of keyspaces, plugins and nodes are visible to all
+    /// principals.
     Principal,
-    /// A right of the whole cluster.
+    /// A cluster-wide right.
     Right(Right),
     /// One of these, in each keyspace that the message names.
     InKeyspace(&'static [Right]),
@@ -24,7 +25,7 @@ use Needs::{InKeyspace, Nothing, Principal};
 
 const READ: Needs = InKeyspace(&[Right::Read]);
 const WRITE: Needs = InKeyspace(&[Right::Write]);
-/// A policy that names a plugin needs `Attach` besides.
+/// A policy that names a plugin also needs `Attach`.
 const ADMIN: Needs = InKeyspace(&[Right::Admin, Right::Attach]);
 const METRICS: Needs = Needs::Right(Right::Metrics);
 const PUBLISH: Needs = Needs::Right(Right::Publish);
@@ -66,7 +67,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("merganser.v1.Cluster/Hints", METRICS),
     ("merganser.v1.Cluster/Repair", METRICS),
     ("merganser.v1.Cluster/Collection", METRICS),
-    // Keys are shown to those who may read their keyspace.
+    // Keys are shown only to requesters that may read their keyspace.
     ("merganser.v1.Cluster/HotKeys", METRICS),
     ("merganser.v1.Cluster/Finalize", OPERATOR),
     ("merganser.v1.Cluster/GetChange", OPERATOR),
@@ -92,7 +93,7 @@ pub(super) const TABLE: &[(&str, Needs)] = &[
     ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Nothing),
 ];
 
-/// The row of a path, `/package.Service/Method`.
+/// Looks up a request path of the form `/package.Service/Method`.
 pub(super) fn row(path: &str) -> Option<(&'static str, Needs)> {
     static ROWS: LazyLock<HashMap<&str, Needs>> = LazyLock::new(|| TABLE.iter().copied().collect());
     ROWS.get_key_value(path.strip_prefix('/')?).map(|(call, needs)| (*call, *needs))
@@ -131,8 +132,8 @@ mod tests {
     fn rights_of_keyspaces_and_of_the_cluster_are_not_mixed_up() {
         for (call, needs) in TABLE {
             match needs {
-                Needs::Right(right) => assert!(!right.is_of_keyspaces(), "{call}"),
-                InKeyspace(rights) => assert!(rights.iter().all(|right| right.is_of_keyspaces()), "{call}"),
+                Needs::Right(right) => assert!(!right.is_keyspace_right(), "{call}"),
+                InKeyspace(rights) => assert!(rights.iter().all(|right| right.is_keyspace_right()), "{call}"),
                 Nothing | Principal => {}
             }
         }

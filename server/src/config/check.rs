@@ -1,7 +1,6 @@
-//! What must hold between the keys of a configuration.
+//! Validation of a configuration, and accessors that combine several keys.
 //!
-//! In: a typed configuration. Out: nothing, or the first thing that is wrong, with the fix; and
-//! the answers that need several keys at once. Absent: anything that touches disk or network.
+//! Validation reports the first error and how to fix it. It does not touch the disk or the network.
 
 use super::{Config, ConfigError, Member, Secret};
 use merganser_core::catalog::Protocol;
@@ -18,26 +17,26 @@ const NAME_BYTES_MAX: usize = 64;
 const VNODES_MAX: u32 = 4096;
 
 impl Config {
-    /// Whether everything holds together. [`Config::load`] has asked already.
+    /// Validates the configuration. [`Config::load`] already calls this.
     pub fn check(&self) -> Result<(), ConfigError> {
-        given("node.name", &self.node.name, "name this node as in `cluster.members`")?;
-        given("cluster.name", &self.cluster.name, "give the cluster a name, the same on all nodes")?;
+        require("node.name", &self.node.name, "set it to this node's name in `cluster.members`")?;
+        require("cluster.name", &self.cluster.name, "give the cluster a name, the same on all nodes")?;
         self.cluster.secret.check()?;
         if let Some(protocol) = self.node.protocol_max {
             let (oldest, newest) = (Protocol::OLDEST.0, Protocol::NEWEST.0);
             if !(oldest..=newest).contains(&protocol) {
-                let fix = format!("this release speaks {oldest} to {newest}");
+                let fix = format!("this release supports {oldest} to {newest}");
                 return invalid("node.protocol_max", format!("is {protocol}"), fix);
             }
         }
         if self.storage.dir.as_os_str().is_empty() {
-            return invalid("storage.dir", "is not given", "name a directory for this node's data");
+            return invalid("storage.dir", "is not set", "set it to a directory for this node's data");
         }
         if self.storage.dir.iter().any(|part| part == "~" || part == "$HOME") {
             let dir = self.storage.dir.display();
             return invalid(
                 "storage.dir",
-                format!("is {dir}, which only a shell understands"),
+                format!("is {dir}, but `~` and `$HOME` are not expanded"),
                 "write the path in full",
             );
         }
@@ -45,14 +44,14 @@ impl Config {
         self.client_address()?;
         self.peer_address()?;
         self.admin_address()?;
-        self.check_openness()?;
+        self.check_plaintext()?;
         self.check_numbers()?;
         let ratio = self.traces.ratio;
         if !(0.0..=1.0).contains(&ratio) {
             return invalid(
                 "traces.ratio",
                 format!("is {ratio}"),
-                "0 to 1; 0.01 records one request of a hundred",
+                "use 0 to 1; 0.01 samples one request in a hundred",
             );
         }
         if let Err(error) = EnvFilter::try_new(&self.log.level) {
@@ -65,7 +64,7 @@ impl Config {
         Ok(())
     }
 
-    /// The newest protocol that this node speaks.
+    /// Returns the newest protocol version that this node supports.
     pub(crate) fn protocol(&self) -> Protocol {
         self.node.protocol_max.map_or(Protocol::NEWEST, Protocol)
     }
@@ -73,13 +72,17 @@ impl Config {
     fn check_members(&self) -> Result<(), ConfigError> {
         let members = &self.cluster.members;
         if members.len() > MEMBERS_MAX {
-            return invalid("cluster.members", format!("has {} entries", members.len()), "1024 at most");
+            return invalid(
+                "cluster.members",
+                format!("has {} entries", members.len()),
+                "the maximum is 1024",
+            );
         }
         if self.cluster.vnodes == 0 || self.cluster.vnodes > VNODES_MAX {
             return invalid(
                 "cluster.vnodes",
                 format!("is {}", self.cluster.vnodes),
-                "1 to 4096; 256 is good",
+                "use 1 to 4096; 256 is recommended",
             );
         }
         let mut ids: BTreeMap<NodeId, &str> = BTreeMap::new();
@@ -91,7 +94,11 @@ impl Config {
             }
         }
         if members.iter().all(|member| member.weight == 0.0) {
-            return invalid("cluster.members", "has no node with a weight above 0", "give weights, or none");
+            return invalid(
+                "cluster.members",
+                "has no node with a weight above 0",
+                "give at least one node a positive weight, or omit the weights",
+            );
         }
         let this = self.this_member()?;
         if self.node.zone.as_ref().is_some_and(|zone| *zone != this.zone) {
@@ -105,8 +112,8 @@ impl Config {
         Ok(())
     }
 
-    /// Plaintext stays within this machine, unless somebody says that it is meant.
-    fn check_openness(&self) -> Result<(), ConfigError> {
+    /// Refuses plaintext on a non-loopback address unless `tls.insecure` is set.
+    fn check_plaintext(&self) -> Result<(), ConfigError> {
         let client =
             self.listen.client.as_ref().map_or("cluster.members.client_address", |_| "listen.client");
         let peer = self.listen.peer.as_ref().map_or("cluster.members.peer_address", |_| "listen.peer");
@@ -115,11 +122,12 @@ impl Config {
         match open {
             Some((key, address)) if self.tls.dir.is_none() && !self.tls.insecure => invalid(
                 "tls.dir",
-                format!("is not given, and `{key}` ({address}) is open to other machines"),
-                "make certificates with `merganser cert`, or set `tls.insecure = true` if everybody there may read and write everything",
+                format!("is not set, and `{key}` ({address}) is open to other machines"),
+                "create certificates with `merganser cert`, or set `tls.insecure = true` if everyone \
+                     on that network may read and write all data",
             ),
             _ if self.tls.dir.is_some() && self.tls.insecure => {
-                invalid("tls.insecure", "is true, and `tls.dir` is given", "keep one")
+                invalid("tls.insecure", "is true, and `tls.dir` is set", "set only one of them")
             }
             _ => Ok(()),
         }
@@ -176,24 +184,26 @@ impl Config {
         ];
         for (key, value, least, most) in ranges {
             if value < least || value > most {
-                return invalid(key, format!("is {value}"), format!("{least} to {most}"));
+                return invalid(key, format!("is {value}"), format!("use {least} to {most}"));
             }
         }
         Ok(())
     }
 
-    /// This node's entry among the members.
+    /// Returns this node's entry in `cluster.members`.
     pub(crate) fn this_member(&self) -> Result<&Member, ConfigError> {
         let name = &self.node.name;
         let found = self.cluster.members.iter().find(|member| member.name == *name);
         found.ok_or_else(|| ConfigError::Invalid {
             key: "cluster.members".into(),
-            problem: format!("has no entry named {name:?}, which `node.name` says this is"),
-            fix: "list a founder, with its addresses, on all nodes; start a later node with `--join --address HOST`".into(),
+            problem: format!("has no entry named {name:?}, which is this node's `node.name`"),
+            fix: "list each founder and its addresses on all nodes, or start a new node with `--join \
+                 --address HOST`"
+                .into(),
         })
     }
 
-    /// Where to listen for clients.
+    /// Returns the listen address for clients.
     pub(crate) fn client_address(&self) -> Result<SocketAddr, ConfigError> {
         match &self.listen.client {
             Some(address) => listen_address("listen.client", address),
@@ -201,7 +211,7 @@ impl Config {
         }
     }
 
-    /// Where to listen for peers.
+    /// Returns the listen address for peers.
     pub(crate) fn peer_address(&self) -> Result<SocketAddr, ConfigError> {
         match &self.listen.peer {
             Some(address) => listen_address("listen.peer", address),
@@ -223,12 +233,12 @@ impl Config {
         })
     }
 
-    /// Where to listen for whoever watches this node, if that is said.
+    /// Returns the listen address for monitoring, if one is configured.
     pub(crate) fn admin_address(&self) -> Result<Option<SocketAddr>, ConfigError> {
         self.listen.admin.as_ref().map(|address| listen_address("listen.admin", address)).transpose()
     }
 
-    /// The members as core knows them.
+    /// Returns the members in core's representation.
     pub(crate) fn core_members(&self) -> Vec<CoreMember> {
         let member = |member: &Member| CoreMember {
             name: member.name.clone(),
@@ -244,7 +254,7 @@ impl Config {
 }
 
 impl Secret {
-    /// Whether each is long enough, and there are no more than two.
+    /// Checks that there are at most two secrets and that each is long enough.
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let shortest = self.each().map(str::len).min().unwrap_or(0);
         if shortest < SECRET_BYTES_MIN {
@@ -258,7 +268,7 @@ impl Secret {
             lines @ 3.. => invalid(
                 "cluster.secret",
                 format!("has {lines} lines"),
-                "keep the newest and the one before it",
+                "keep only the current secret and the previous one",
             ),
             _ => Ok(()),
         }
@@ -268,11 +278,11 @@ impl Secret {
 fn check_member(member: &Member) -> Result<(), ConfigError> {
     let Member { name, weight, .. } = member;
     if name.is_empty() || name.len() > NAME_BYTES_MAX {
-        return invalid("cluster.members.name", format!("is {name:?}"), "1 to 64 bytes");
+        return invalid("cluster.members.name", format!("is {name:?}"), "use 1 to 64 bytes");
     }
     // Written so that a weight that is not a number fails it too.
     if !(*weight >= 0.0 && *weight <= WEIGHT_MAX) {
-        return invalid("cluster.members.weight", format!("of {name:?} is {weight}"), "0 to 1024");
+        return invalid("cluster.members.weight", format!("of {name:?} is {weight}"), "use 0 to 1024");
     }
     for (key, address) in [("client_address", &member.client_address), ("peer_address", &member.peer_address)]
     {
@@ -284,17 +294,17 @@ fn check_member(member: &Member) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Whether it is HOST:PORT.
+/// Returns whether `address` has the form HOST:PORT.
 pub(crate) fn is_address(address: &str) -> bool {
     let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
     port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port != 0))
 }
 
-fn given(key: &str, value: &str, fix: &str) -> Result<(), ConfigError> {
-    if value.is_empty() { invalid(key, "is not given", fix) } else { Ok(()) }
+fn require(key: &str, value: &str, fix: &str) -> Result<(), ConfigError> {
+    if value.is_empty() { invalid(key, "is not set", fix) } else { Ok(()) }
 }
 
-/// IP:PORT or localhost:PORT.
+/// Parses IP:PORT or localhost:PORT.
 fn socket_address(address: &str) -> Option<SocketAddr> {
     match address.trim().rsplit_once(':')? {
         (host, port) if host.eq_ignore_ascii_case("localhost") => {

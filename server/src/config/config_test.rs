@@ -1,4 +1,4 @@
-//! Sources in their order, and each way in which a configuration can be wrong.
+//! Tests of source precedence and of configuration errors.
 
 use super::keys::MEMBER_KEYS;
 use super::load::read;
@@ -48,7 +48,7 @@ fn variables_of_other_programs_are_left_alone() {
 }
 
 #[test]
-fn each_mistake_is_told_with_its_key_and_the_fix() {
+fn each_error_names_its_key_and_the_fix() {
     let check = |from: &str, to: &str, expected: &[&str]| {
         assert!(GOOD.contains(from), "{from} is not in the good one");
         let error = load(&GOOD.replacen(from, to, 1), &[], &[]).unwrap_err().to_string();
@@ -70,9 +70,13 @@ fn each_mistake_is_told_with_its_key_and_the_fix() {
         "\"sixteen bytes or more\\nshort\"",
         &["`cluster.secret` has 5 bytes"],
     );
-    check("name = \"a\"\n", "name = \"a\"\nprotocol_max = 2\n", &["`node.protocol_max` is 2", "speaks 3 to"]);
+    check(
+        "name = \"a\"\n",
+        "name = \"a\"\nprotocol_max = 2\n",
+        &["`node.protocol_max` is 2", "supports 3 to"],
+    );
     check("name = \"a\"\n", "name = \"c\"\n", &["`cluster.members` has no entry named \"c\""]);
-    check("name = \"a\"\n", "", &["`node.name` is not given"]);
+    check("name = \"a\"\n", "", &["`node.name` is not set"]);
     check("name = \"a\"\n", "name = \"a\"\nweight = 3\n", &["`node.weight`", "make them equal"]);
     check("name = \"b\"", "name = \"a\"", &["`cluster.members`", "share an id"]);
     check("weight = 2", "weight = -1", &["`cluster.members.weight` of \"b\" is -1"]);
@@ -89,13 +93,13 @@ fn each_mistake_is_told_with_its_key_and_the_fix() {
         &["`cluster.members.client_address`", "without http://"],
     );
     check("127.0.0.1:7501", "10.0.0.1:7501", &["`cluster.members.peer_address` (10.0.0.1:7501) is open"]);
-    check("dir = \"data\"", "", &["`storage.dir` is not given"]);
+    check("dir = \"data\"", "", &["`storage.dir` is not set"]);
     check("dir = \"data\"", "dir = \"~/data\"", &["`storage.dir` is ~/data", "in full"]);
     check("[storage]", "[storrage]", &["`storrage.dir`", "`storage.dir`"]);
     check("[storage]", "[storage", &["cannot read"]);
 }
 
-/// F42: started from another directory, a node began with an empty disk, and its peers took its name for a new one's.
+/// Otherwise a node started from another working directory would begin with an empty disk.
 #[test]
 fn a_relative_directory_is_one_place_wherever_the_node_is_started() {
     let home = tempfile::tempdir().unwrap();
@@ -107,7 +111,7 @@ fn a_relative_directory_is_one_place_wherever_the_node_is_started() {
 }
 
 #[test]
-fn plaintext_leaves_the_machine_only_if_that_is_said() {
+fn plaintext_off_loopback_requires_tls_insecure() {
     let check = |overrides: &[(&str, &str)], expected: &str| match load(GOOD, &[], overrides) {
         Ok(_) => assert_eq!(expected, "", "{overrides:?}"),
         Err(error) => {
@@ -120,7 +124,7 @@ fn plaintext_leaves_the_machine_only_if_that_is_said() {
     check(&[("listen.peer", "10.0.0.1:7501")], "`listen.peer` (10.0.0.1:7501) is open");
     check(&[("listen.peer", "10.0.0.1:7501"), ("tls.insecure", "true")], "");
     check(&[("listen.peer", "10.0.0.1:7501"), ("tls.dir", "certs/a")], "");
-    check(&[("tls.insecure", "true"), ("tls.dir", "certs/a")], "keep one");
+    check(&[("tls.insecure", "true"), ("tls.dir", "certs/a")], "set only one of them");
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn a_secret_is_never_printed() {
 }
 
 #[test]
-fn each_setting_says_who_said_it() {
+fn each_setting_reports_its_origin() {
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("a.toml");
     std::fs::write(&file, GOOD).unwrap();
@@ -161,7 +165,7 @@ fn each_setting_says_who_said_it() {
     for (key, value, said) in [
         ("repair.mb_per_s", "0", "1 to 65536"),
         ("repair.mb_per_s", "fast", "a whole number"),
-        ("limits.hedge_ms", "5", "does not change while the node runs"),
+        ("limits.hedge_ms", "5", "cannot be changed while the node is running"),
         ("repair.mbps", "5", "did you mean `repair.mb_per_s`"),
     ] {
         let error = config.change(key, value).unwrap_err().to_string();
@@ -187,7 +191,7 @@ fn every_key_of_the_table_is_taken_and_has_the_default_that_the_table_says() {
     assert_eq!(fields, KEYS.len(), "a struct has a field that the table does not name: {defaults}");
 }
 
-/// `MERGANSER_BLESS=1` writes the tables anew.
+/// Set `MERGANSER_BLESS=1` to regenerate the tables.
 #[test]
 fn the_reference_in_the_documentation_is_this_table() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/configuration.md");
@@ -210,6 +214,6 @@ fn the_reference_in_the_documentation_is_this_table() {
     let document = std::fs::read_to_string(path).unwrap();
     assert!(
         document == expected,
-        "docs/reference/configuration.md is behind the table; run with MERGANSER_BLESS=1"
+        "docs/reference/configuration.md is out of date; run with MERGANSER_BLESS=1"
     );
 }

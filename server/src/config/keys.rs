@@ -1,16 +1,16 @@
-//! Every key of the configuration, with its default and what it is for: the reference that
-//! `docs/reference/configuration.md` prints, and the list against which unknown keys are told.
+//! All configuration keys, with their defaults and descriptions.
 //!
-//! A test holds this table, the structs beside it and the document together.
+//! `docs/reference/configuration.md` is generated from this table, and unknown keys are detected with it.
+//! Tests keep the table, the configuration structs and that page consistent.
 
-/// A key of the configuration.
+/// A configuration key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Key {
     /// `section.name`.
     pub name: &'static str,
-    /// What it is if not given; `—` where it must be given.
+    /// The default value, or `—` if the key is required.
     pub default: &'static str,
-    /// What it is for.
+    /// The description.
     pub help: &'static str,
 }
 
@@ -18,227 +18,295 @@ const fn key(name: &'static str, default: &'static str, help: &'static str) -> K
     Key { name, default, help }
 }
 
-/// All of them, in the order of the file.
+/// All keys, in the order of the reference documentation.
 pub const KEYS: &[Key] = &[
     key(
         "node.name",
         "—",
-        "This node; one of `cluster.members`. Its id and its place on the ring follow from it.",
+        "Name of this node, which must be listed in `cluster.members`. It determines the node's id \
+             and its positions on the ring.",
     ),
-    key("node.zone", "the member's", "Must say the same as this node's entry in `cluster.members`."),
-    key("node.weight", "the member's", "Must say the same as this node's entry in `cluster.members`."),
+    key(
+        "node.zone",
+        "the member's",
+        "Zone of this node. If set, it must match this node's entry in `cluster.members`.",
+    ),
+    key(
+        "node.weight",
+        "the member's",
+        "Weight of this node. If set, it must match this node's entry in `cluster.members`.",
+    ),
     key(
         "node.invited_at",
         "none",
-        "The version that has invited this node; `serve --join` writes it. None of a founder.",
+        "Version of the cluster metadata that invited this node. Written by `serve --join`; founders \
+             have none.",
     ),
     key(
         "node.clock_offset_ms",
         "0",
-        "Added to the machine's clock, to see what a node does whose clock is wrong.",
+        "Offset added to the system clock, for testing how a node behaves with clock skew.",
     ),
     key(
         "node.protocol_max",
         "the newest",
-        "Holds this node to an earlier release's protocol, to try an upgrade: see docs/compatibility.md.",
+        "Newest protocol version that this node may use. Set it to an earlier release's version to \
+             try out an upgrade.",
     ),
-    key("cluster.name", "—", "Nodes of another cluster are refused."),
+    key("cluster.name", "—", "Name of the cluster. Connections from nodes of other clusters are refused."),
     key(
         "cluster.secret",
         "—",
-        "At least 16 bytes, the same on all nodes. Proves peers to each other. Give this or `cluster.secret_file`.",
+        "Shared secret with which nodes authenticate each other: at least 16 bytes, the same on all \
+             nodes. Set either this or `cluster.secret_file`.",
     ),
     key(
         "cluster.secret_file",
         "—",
-        "A file that holds the secret, and in a second line the former one, while it is replaced; relative to the configuration file. Read again when it changes.",
+        "File that contains the cluster secret, relative to the configuration file. During a \
+             rotation, its second line holds the previous secret. Reloaded when it changes.",
     ),
-    key("cluster.vnodes", "256", "Virtual nodes for each unit of weight; the same on all nodes."),
+    key(
+        "cluster.vnodes",
+        "256",
+        "Number of virtual nodes per unit of weight. Must be the same on all nodes.",
+    ),
     key(
         "cluster.members",
         "—",
-        "The founders, the same list on each; of an invited node, itself and the members before it. See below.",
+        "The founding members, listed identically on each of them. An invited node lists itself and \
+             the members that preceded it. See below.",
     ),
     key(
         "listen.client",
         "the member's `client_address`",
-        "IP and port for gRPC clients. Port 0: any that is free.",
+        "IP address and port for gRPC clients. Port 0 picks a free port.",
     ),
     key(
         "listen.peer",
         "the member's `peer_address`",
-        "IP and port for the other nodes. Port 0: any that is free.",
+        "IP address and port for connections from other nodes. Port 0 picks a free port.",
     ),
     key(
         "listen.admin",
         "127.0.0.1, 200 above the clients' port",
-        "IP and port for `/metrics`, `/livez` and `/readyz`. Port 0: any that is free.",
+        "IP address and port for `/metrics`, `/livez` and `/readyz`. Port 0 picks a free port.",
     ),
     key(
         "listen.keepalive_interval_ms",
         "10000",
-        "A client connection silent for so long is asked whether it is alive.",
+        "Send a keepalive on a client connection that has been idle for this long.",
     ),
-    key("listen.keepalive_timeout_ms", "5000", "And closed if it does not answer within this."),
+    key(
+        "listen.keepalive_timeout_ms",
+        "5000",
+        "Close a client connection if a keepalive is unanswered for this long.",
+    ),
     key(
         "listen.peer_keepalive_interval_ms",
         "1000",
-        "A link between nodes is looked at so often, and asked for a sign of life if it was silent.",
+        "Interval at which peer connections are checked. Idle ones are sent a keepalive.",
     ),
-    key("listen.peer_keepalive_timeout_ms", "3000", "And closed if none comes within this."),
+    key(
+        "listen.peer_keepalive_timeout_ms",
+        "3000",
+        "Close a peer connection if a keepalive is unanswered for this long.",
+    ),
     key(
         "storage.dir",
         "—",
-        "Directory of this node's data; relative to the configuration file; made if missing, used by one process at a time.",
+        "Data directory, relative to the configuration file. It is created if missing, and only one \
+             process can use it at a time.",
     ),
     key(
         "tls.dir",
         "none",
-        "Directory with `ca.crt`, `tls.crt` and `tls.key`, as `merganser cert node` makes it; relative to the configuration file. With it both ports speak TLS and nothing else.",
+        "Directory with `ca.crt`, `tls.crt` and `tls.key`, as created by `merganser cert node`, \
+             relative to the configuration file. If set, the client and peer ports accept only TLS.",
     ),
-    key("tls.anonymous_clients", "false", "Lets in clients that show no certificate. Nodes always need one."),
+    key(
+        "tls.anonymous_clients",
+        "false",
+        "Accept clients that present no certificate. Nodes always need one.",
+    ),
     key(
         "tls.insecure",
         "false",
-        "Lets a node without `tls.dir` listen for other machines: whoever reaches its ports reads and writes everything.",
+        "Allow a node without `tls.dir` to listen on addresses other than loopback. Anyone who can \
+             reach its ports can then read and write all data.",
     ),
-    key("storage.memtable_mb", "64", "Written data held in memory before it becomes a table."),
-    key("storage.cache_mb", "128", "Blocks and values kept in memory."),
-    key("storage.log_file_mb", "64", "Size of a log file."),
+    key(
+        "storage.memtable_mb",
+        "64",
+        "Amount of written data that is buffered in memory before it is flushed to a table, in MiB.",
+    ),
+    key("storage.cache_mb", "128", "Size of the block and value cache, in MiB."),
+    key("storage.log_file_mb", "64", "Size of one write-ahead log file, in MiB."),
     key(
         "storage.ballast_mb",
         "128",
-        "Room kept back for a full disk, so that reads, deletes and a start need no help; 0 keeps none. Twice `memtable_mb` is enough.",
+        "Disk space reserved so that reads, deletes and restarts still work when the disk is full, \
+             in MiB. Twice `memtable_mb` is enough; 0 reserves nothing.",
     ),
     key(
         "storage.sync_interval_ms",
         "10",
-        "At latest after this, writes of `interval` durability are synced.",
+        "Longest time before writes with `interval` durability are synced to disk.",
     ),
-    key("storage.compaction_threads", "1", "Compactions that may run at once."),
-    key("storage.read_threads", "2", "Reads that may wait for the disk at once."),
+    key("storage.compaction_threads", "1", "Maximum number of concurrent compactions."),
+    key("storage.read_threads", "2", "Maximum number of concurrent reads that block on the disk."),
     key(
         "limits.in_flight",
         "20000",
-        "Client requests in flight beyond which new ones are answered `OVERLOADED`.",
+        "Maximum number of client requests in flight. Further requests fail with `OVERLOADED`.",
     ),
     key(
         "limits.in_flight_mb",
         "256",
-        "What they may weigh together, by the bytes and kinds of requests, before new ones are answered `OVERLOADED`.",
+        "Maximum total cost of client requests in flight, in MiB, estimated from their sizes and \
+             types. Further requests fail with `OVERLOADED`.",
     ),
-    key("limits.view_cache_mb", "16", "What plugins made of conflicts, kept for the next reader."),
-    key("limits.connections", "1024", "Client connections; further ones are closed."),
-    key("limits.streams", "1024", "Calls at once on one client connection."),
+    key(
+        "limits.view_cache_mb",
+        "16",
+        "Size of the cache of conflict resolutions computed by plugins, in MiB.",
+    ),
+    key(
+        "limits.connections",
+        "1024",
+        "Maximum number of client connections. Further connections are closed.",
+    ),
+    key("limits.streams", "1024", "Maximum number of concurrent calls on one client connection."),
     key(
         "limits.pipelined",
         "512",
-        "Requests in flight on one pipeline stream; further ones are not read yet.",
+        "Maximum number of requests in flight on one pipeline stream. At the limit, the node pauses \
+             reading from the stream.",
     ),
     key(
         "limits.batch_reply_mb",
         "4",
-        "Largest reply to a batch, unless the call says how much it takes. Most gRPC libraries take 4 MiB by default.",
+        "Maximum size of a batch reply, in MiB, unless the call sets its own limit. Most gRPC \
+             libraries accept 4 MiB by default.",
     ),
-    key("limits.timeout_ms", "2000", "Patience of requests that do not say theirs."),
-    key("limits.timeout_ms_max", "60000", "Longest patience that a request may ask for."),
-    key("limits.hedge_ms", "20", "After so long without an answer a read asks one more replica."),
+    key("limits.timeout_ms", "2000", "Default request timeout."),
+    key("limits.timeout_ms_max", "60000", "Maximum timeout that a request may set."),
+    key(
+        "limits.hedge_ms",
+        "20",
+        "Send a read to one more replica if it is unanswered for this long (a hedged read).",
+    ),
     key(
         "limits.gossip_period_ms",
         "250",
-        "How often a node's heart beats and it gossips; patience with silent nodes follows from it.",
+        "Interval between heartbeats and gossip rounds. Failure detection timeouts are derived from it.",
     ),
     key(
         "limits.peer_queue_mb",
         "32",
-        "Messages waiting for one peer; beyond that they are dropped and repaired later.",
+        "Maximum size of the messages queued for one peer, in MiB. Further messages are dropped, and \
+             the data is repaired later.",
     ),
-    key("limits.plugin_threads", "2", "Plugin calls that may run at once."),
+    key("limits.plugin_threads", "2", "Maximum number of concurrent plugin calls."),
     key(
         "limits.plugin_queue_mb",
         "64",
-        "Input of plugin calls that wait; beyond that they fail, and siblings are served.",
+        "Maximum total input size of queued plugin calls, in MiB. Further calls fail, and reads \
+             return the unresolved siblings.",
     ),
-    key("limits.drain_ms", "5000", "How long a stop waits for requests in flight."),
+    key("limits.drain_ms", "5000", "How long shutdown waits for requests in flight."),
     key(
         "repair.period_ms",
         "10000",
-        "How often a node compares its data with that of another; more often if it has more than six partners.",
+        "Interval between anti-entropy rounds, in which a node compares its data with one other \
+             node. Rounds are more frequent if it shares data with more than six nodes.",
     ),
     key(
         "repair.mb_per_s",
         "32",
-        "What repair may send each second, and as much again what hints may; an eighth while clients are at work.",
+        "Send rate limit for repair, and separately for hint replay, in MiB/s. Reduced to one eighth \
+             while the node is serving clients.",
     ),
     key(
         "repair.transfer_mb_per_s",
         "256",
-        "What a node may send each second while members change; an eighth while clients are at work.",
+        "Send rate limit for rebalancing during a membership change, in MiB/s. Reduced to one eighth \
+             while the node is serving clients.",
     ),
     key(
         "repair.arc_mb",
         "4096",
-        "Members change in arcs of the ring, of which a node stores about so much at most; 1,024 arcs at most.",
+        "Approximate maximum amount of data that a node stores in one arc, in MiB. Rebalancing moves \
+             the ring in at most 1,024 arcs.",
     ),
     key(
         "repair.hint_mb",
         "256",
-        "Writes kept for one node that is away; beyond that, anti-entropy brings them.",
+        "Maximum size of the hints stored for one unreachable node, in MiB. Further writes reach \
+             that node through anti-entropy.",
     ),
-    key("repair.hint_h", "3", "For so many hours."),
+    key("repair.hint_h", "3", "Maximum age of a stored hint, in hours."),
     key(
         "repair.scrub_period_h",
         "168",
-        "How often all values are read again, and held against other replicas'.",
+        "Interval between scrubs, in hours. A scrub rereads all values and compares them with the \
+             other replicas.",
     ),
-    key("repair.scrub_mb_per_s", "4", "What that may read each second."),
+    key("repair.scrub_mb_per_s", "4", "Read rate limit for the scrub, in MiB/s."),
     key(
         "repair.collect_period_ms",
         "200",
-        "How often a node looks for deletes that can be forgotten; 0: it keeps them for ever.",
+        "Interval between rounds of tombstone garbage collection. 0 keeps tombstones forever.",
     ),
     key(
         "repair.grave_s",
         "300",
-        "How long what was forgotten is still refused when it arrives late; at least twice `limits.timeout_ms_max`.",
+        "Lifetime of a GC marker (`grave`), which rejects late copies of a collected key, in \
+             seconds. Must be at least twice `limits.timeout_ms_max`.",
     ),
     key(
         "repair.forget_h",
         "168",
-        "A member that was away for so many hours is forgotten, and must come back with an empty disk.",
+        "Hours that a member may be offline before the cluster forgets it. A forgotten member must \
+             rejoin with an empty disk.",
     ),
     key(
         "log.level",
         "info",
-        "`error`, `warn`, `info`, `debug`, `trace`, or a filter such as `info,merganser_server=debug`.",
+        "Log level: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as \
+             `info,merganser_server=debug`.",
     ),
-    key("log.format", "text", "`text` or `json`."),
+    key("log.format", "text", "Log format: `text` or `json`."),
     key(
         "audit.file",
         "`audit.log` in `storage.dir`",
-        "Who changed what and who was refused, as JSON lines; relative to the configuration file.",
+        "Path of the audit log, relative to the configuration file. It records cluster changes and \
+             refused requests as JSON lines.",
     ),
-    key("audit.file_mb", "64", "Size at which another file is begun."),
-    key("audit.files", "8", "Files that are kept, the one in use included."),
+    key("audit.file_mb", "64", "Size at which the audit log is rotated, in MiB."),
+    key("audit.files", "8", "Number of audit log files to keep, including the current one."),
     key(
         "traces.endpoint",
         "none",
-        "Where spans of requests go: `http://HOST:4317` of a collector that speaks OTLP over gRPC.",
+        "URL of an OpenTelemetry collector (OTLP over gRPC) that receives request traces, such as \
+             `http://HOST:4317`.",
     ),
     key(
         "traces.ca_file",
         "none",
-        "The certificate of the collector's authority, for `https`; relative to the configuration file.",
+        "CA certificate for an `https` collector, relative to the configuration file.",
     ),
     key(
         "traces.ratio",
         "0.01",
-        "The share of requests that is recorded, 0 to 1. A client with a trace of its own decides for itself.",
+        "Fraction of requests to trace, from 0 to 1. A request that is part of a client's trace \
+             follows the client's sampling decision.",
     ),
     key(
         "traces.slow_ms",
         "250",
-        "A request that takes longer is told in any case: its own span, without what it waited for.",
+        "Always report a request that takes longer than this. If it was not sampled, it has no child \
+             spans.",
     ),
 ];
 
@@ -248,14 +316,24 @@ pub(crate) const DEPRECATED_KEYS: &[Key] =
 
 /// Keys of an entry of `cluster.members`.
 pub(crate) const MEMBER_KEYS: &[Key] = &[
-    key("name", "—", "Unique."),
-    key("client_address", "—", "HOST:PORT at which clients reach it."),
-    key("peer_address", "—", "HOST:PORT at which the other nodes reach it."),
-    key("zone", "none", "Nodes of one zone fail together; copies of a key are spread over zones."),
-    key("weight", "1", "Share of the keys relative to the others; 0 holds none, and still takes requests."),
+    key("name", "—", "Unique name of the member."),
+    key("client_address", "—", "HOST:PORT at which clients reach the member."),
+    key("peer_address", "—", "HOST:PORT at which other nodes reach the member."),
+    key(
+        "zone",
+        "none",
+        "Failure domain, such as a rack or availability zone. The replicas of a key are spread across \
+         zones.",
+    ),
+    key(
+        "weight",
+        "1",
+        "Share of the keys relative to other members. A member with weight 0 stores no keys but still \
+         serves requests.",
+    ),
 ];
 
-/// The key among `known` that `unknown` was most likely meant to be.
+/// Returns the key in `known` that `unknown` is most likely a misspelling of.
 pub(crate) fn nearest<'a>(unknown: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let close = known.map(|name| (distance(unknown, name), name)).min()?;
     (close.0 <= unknown.len().div_ceil(2)).then_some(close.1)

@@ -1,8 +1,7 @@
-//! From file, environment and flags to a checked [`Config`].
+//! Loads a [`Config`] from the file, the environment and flags; later sources win.
 //!
-//! In: sources, the later over the earlier. Out: the typed configuration. Unknown keys are
-//! refused, with the nearest known one, before any type is looked at. Environment variables
-//! without a `__` are other programs' and not looked at.
+//! Unknown keys are rejected, with the most similar known key, before types are checked. Environment
+//! variables without `__` belong to other programs and are ignored.
 
 use super::keys::{DEPRECATED_KEYS, KEYS, Key, MEMBER_KEYS, nearest};
 use super::{Config, ConfigError, Origin, Origins, read_secret};
@@ -13,13 +12,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 impl Config {
-    /// Reads `file`, then `MERGANSER_SECTION__KEY` variables, then `overrides` (`section.key`,
-    /// value), and checks that everything holds together.
+    /// Reads `file`, then `MERGANSER_SECTION__KEY` variables, then `overrides` (`section.key`, value), and
+    /// validates the result.
     pub fn load(file: Option<&Path>, overrides: &[(String, String)]) -> Result<Config, ConfigError> {
         Config::load_unchecked(file, overrides)?.checked()
     }
 
-    /// This configuration, if everything in it holds together. An error says where the wrong value came from.
+    /// Validates this configuration and returns it. An error names the source of the invalid value.
     pub fn checked(self) -> Result<Config, ConfigError> {
         self.check().map_err(|error| self.with_origin(error))?;
         Ok(self)
@@ -44,8 +43,8 @@ impl Config {
             if !config.cluster.secret.0.is_empty() {
                 return Err(ConfigError::Invalid {
                     key: "cluster.secret_file".into(),
-                    problem: "and `cluster.secret` are both given".into(),
-                    fix: "keep one".into(),
+                    problem: "and `cluster.secret` are both set".into(),
+                    fix: "set only one of them".into(),
                 });
             }
             let secret_file = base.join(secret_file);
@@ -54,7 +53,7 @@ impl Config {
             config.cluster.secret_file = Some(secret_file);
         }
         if !config.storage.dir.as_os_str().is_empty() {
-            // One place, wherever the node is started: elsewhere it would begin with an empty disk.
+            // The path must not depend on the working directory, or the node could start with an empty disk.
             config.storage.dir = base.join(&config.storage.dir);
         }
         config.tls.dir = config.tls.dir.map(|dir| base.join(dir));
@@ -76,7 +75,7 @@ impl Config {
         crate::traces::collector_authority(self).map(|_| ())
     }
 
-    /// An empty path would name the directory of the configuration file.
+    /// Rejects empty paths, which would resolve to the directory of the configuration file.
     fn check_paths(&self) -> Result<(), ConfigError> {
         let paths = [
             ("cluster.secret_file", &self.cluster.secret_file),
@@ -93,7 +92,7 @@ impl Config {
         }
     }
 
-    /// Adds where a wrong value came from, if the reader would look for it in the file in vain.
+    /// Adds the source of an invalid value to `error`, if it is the environment or a flag.
     fn with_origin(&self, mut error: ConfigError) -> ConfigError {
         if let ConfigError::Invalid { key, problem, .. } = &mut error
             && let Some(origin @ (Origin::Environment(_) | Origin::Flag)) = self.origins.of(key)
@@ -120,7 +119,7 @@ pub(super) fn variables(
     named.filter(|(name, _)| is_ours(name)).map(as_text).collect()
 }
 
-/// Merges the sources and types them; nothing is checked yet.
+/// Merges and deserializes the sources, without validating the values.
 pub(super) fn read(
     text: Option<&str>,
     environment: HashMap<String, String>,
@@ -159,7 +158,7 @@ pub(super) fn read(
     Ok(Config { origins, ..config })
 }
 
-/// Who said which key; a file is not named here.
+/// Returns the source of each key that is set. The caller fills in the file's path.
 fn origins(
     text: &str,
     environment: &HashMap<String, String>,

@@ -1,9 +1,8 @@
-//! What an operator says: a file, then `MERGANSER_SECTION__KEY` variables, then flags; the later
-//! wins. Read, checked, typed.
+//! Node configuration. Sources are applied in this order, and later ones win: the TOML file,
+//! `MERGANSER_SECTION__KEY` environment variables, and `section.key` overrides from flags.
 //!
-//! In: TOML, environment, `section.key` overrides. Out: a [`Config`] in which everything holds
-//! together, or one error that names the key and the fix. Absent: anything about keyspaces and
-//! plugins, which live in the cluster's catalog.
+//! [`Config::load`] returns a validated configuration, or one error that names the key and the fix. Keyspaces
+//! and plugins are not configured here; they are in the cluster's catalog.
 
 mod check;
 mod keys;
@@ -21,28 +20,28 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;
 
-/// What is wrong with a configuration, and what to do.
+/// An error in the configuration, with advice on how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// The file cannot be read or is no TOML.
+    /// The file cannot be read or is not valid TOML.
     #[error("cannot read the configuration: {0}")]
     Unreadable(String),
-    /// No such key.
-    #[error("there is no key `{key}` in the configuration{}", nearest.as_ref().map_or_else(String::new, |near| format!("; did you mean `{near}`?")))]
+    /// The key does not exist.
+    #[error("unknown configuration key `{key}`{}", nearest.as_ref().map_or_else(String::new, |near| format!("; did you mean `{near}`?")))]
     UnknownKey {
-        /// As it was given.
+        /// The key as it was given.
         key: String,
-        /// The nearest that there is.
+        /// The most similar known key.
         nearest: Option<String>,
     },
-    /// A value that cannot be.
+    /// A value is invalid.
     #[error("`{key}` {problem}; {fix}")]
     Invalid {
-        /// Which key.
+        /// The key that has the invalid value.
         key: String,
-        /// What is wrong with it.
+        /// What is wrong with the value.
         problem: String,
-        /// What to do.
+        /// How to fix it.
         fix: String,
     },
 }
@@ -51,66 +50,67 @@ pub enum ConfigError {
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Config {
-    /// Who this node is.
+    /// The node's identity.
     pub node: Node,
-    /// Whom it belongs to.
+    /// The cluster that the node belongs to.
     pub cluster: Cluster,
-    /// Where it listens.
+    /// Listen addresses and keepalives.
     pub listen: Listen,
-    /// Who may connect, and how.
+    /// TLS settings.
     pub tls: Tls,
-    /// Where its data is.
+    /// Storage settings.
     pub storage: Storage,
-    /// What it refuses.
+    /// Resource limits and timeouts.
     pub limits: Limits,
-    /// What it does by itself to be equal with the others.
+    /// Background repair, rebalancing and tombstone GC.
     pub repair: Repair,
-    /// What it tells.
+    /// Logging settings.
     pub log: Log,
-    /// Who said what of all this.
+    /// The source of each value.
     #[serde(skip)]
     pub origins: Origins,
     /// This node as the file lists it, if the command line has given it other addresses.
     #[serde(skip)]
     pub moved_from: Option<Member>,
-    /// Where it keeps who changed what, and who was refused.
+    /// Audit log settings.
     pub audit: Audit,
-    /// Where requests spend their time, for a collector.
+    /// Request tracing settings.
     pub traces: Traces,
 }
 
-/// Who this node is.
+/// The `node` section: the node's identity.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Node {
-    /// One of the members.
+    /// The node's name, which must be in `cluster.members`.
     pub name: String,
-    /// If given, as in the members' list.
+    /// The node's zone. If set, it must match `cluster.members`.
     pub zone: Option<String>,
-    /// If given, as in the members' list.
+    /// The node's weight. If set, it must match `cluster.members`.
     pub weight: Option<f64>,
-    /// The version that has invited it; None of a founder. 0: any version that lists it.
+    /// The metadata version that invited this node, or `None` for a founder. 0 means any version that lists
+    /// it.
     pub invited_at: Option<u64>,
-    /// Added to the machine's clock.
+    /// An offset added to the system clock.
     pub clock_offset_ms: i64,
-    /// Speaks no later protocol than this.
+    /// The newest protocol version that the node may use.
     pub protocol_max: Option<u32>,
 }
 
-/// The cluster.
+/// The `cluster` section: the cluster's name, secret and members.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Cluster {
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
-    /// Shared by all nodes.
+    /// The secret shared by all nodes.
     pub secret: Secret,
-    /// Or a file that holds it.
+    /// A file that contains the secret, as an alternative to `secret`.
     #[serde(serialize_with = "settings::optional_path")]
     pub secret_file: Option<PathBuf>,
     /// Virtual nodes for each unit of weight.
     pub vnodes: u32,
-    /// The founders; of an invited node, the members at that time.
+    /// The founders. On an invited node, the members at the time of the invitation.
     pub members: Vec<Member>,
 }
 
@@ -127,13 +127,13 @@ impl Default for Cluster {
     }
 }
 
-/// Bytes that no log line shows: the cluster's secret, and in a second line the one before it, while it is replaced.
+/// The cluster secret, which is never logged. During a rotation, a second line holds the previous secret.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(transparent)]
 pub struct Secret(#[serde(serialize_with = "settings::hidden")] pub String);
 
 impl Secret {
-    /// The one in use, then the former one, if there is one.
+    /// Returns the current secret, then the previous one if there is one.
     pub fn each(&self) -> impl Iterator<Item = &str> {
         self.0.lines()
     }
@@ -145,16 +145,16 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A node as all others know it.
+/// An entry of `cluster.members`.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub struct Member {
-    /// Unique.
+    /// The member's unique name.
     pub name: String,
     /// HOST:PORT for clients.
     pub client_address: String,
     /// HOST:PORT for the other nodes.
     pub peer_address: String,
-    /// Nodes of one zone fail together; empty = no zones.
+    /// The failure domain. Empty if zones are not used.
     #[serde(default)]
     pub zone: String,
     /// Share of the keys relative to the others.
@@ -166,23 +166,23 @@ fn one() -> f64 {
     1.0
 }
 
-/// Where a node listens.
+/// The `listen` section: addresses and keepalives.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Listen {
-    /// IP and port for clients; None: the member's.
+    /// IP and port for clients. Defaults to the member's `client_address`.
     pub client: Option<String>,
-    /// IP and port for peers; None: the member's.
+    /// IP and port for peers. Defaults to the member's `peer_address`.
     pub peer: Option<String>,
-    /// IP and port for whoever watches this node; None: of this machine alone, beside the clients' port.
+    /// IP and port for metrics and health checks. Defaults to loopback, 200 above the client port.
     pub admin: Option<String>,
-    /// When a silent client connection is asked whether it is alive.
+    /// Idle time after which a keepalive is sent on a client connection.
     pub keepalive_interval_ms: u64,
-    /// When it counts as dead.
+    /// A client connection is closed if a keepalive is unanswered for this long.
     pub keepalive_timeout_ms: u64,
-    /// The same between nodes.
+    /// Interval at which idle peer connections are sent a keepalive.
     pub peer_keepalive_interval_ms: u64,
-    /// The same between nodes.
+    /// A peer connection is closed if a keepalive is unanswered for this long.
     pub peer_keepalive_timeout_ms: u64,
 }
 
@@ -200,39 +200,39 @@ impl Default for Listen {
     }
 }
 
-/// Who may connect, and how.
+/// The `tls` section.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Tls {
-    /// Holds this node's certificate, its key and the authority's certificate; None: plaintext.
+    /// Directory with the node's certificate, its key and the CA certificate. `None` means plaintext.
     #[serde(serialize_with = "settings::optional_path")]
     pub dir: Option<PathBuf>,
-    /// Whether clients need a certificate.
+    /// Whether clients may connect without a certificate.
     pub anonymous_clients: bool,
-    /// Plaintext is meant, also where other machines can connect.
+    /// Whether plaintext is allowed on addresses that other machines can reach.
     pub insecure: bool,
 }
 
-/// Where a node's data is, and what memory it gets.
+/// The `storage` section: the data directory and the storage engine's resources.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Storage {
-    /// Of this node alone.
+    /// The data directory, which only this node may use.
     #[serde(serialize_with = "settings::path")]
     pub dir: PathBuf,
-    /// Written data held before it becomes a table.
+    /// Size of a memtable before it is flushed to a table.
     pub memtable_mb: u64,
-    /// Blocks and values kept.
+    /// Size of the block and value cache.
     pub cache_mb: u64,
-    /// Of one log file.
+    /// Size of one write-ahead log file.
     pub log_file_mb: u64,
-    /// Room kept back for a full disk.
+    /// Disk space reserved for when the disk is full.
     pub ballast_mb: u64,
-    /// For writes of `interval` durability.
+    /// Longest time before writes with `interval` durability are synced.
     pub sync_interval_ms: u64,
-    /// Compactions at once.
+    /// Maximum number of concurrent compactions.
     pub compaction_threads: u32,
-    /// Reads that wait for the disk at once.
+    /// Maximum number of concurrent reads that block on the disk.
     pub read_threads: u32,
 }
 
@@ -251,39 +251,39 @@ impl Default for Storage {
     }
 }
 
-/// What a node refuses, and how patient it is.
+/// The `limits` section: resource limits and timeouts.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Limits {
-    /// Client requests.
+    /// Maximum number of client requests in flight.
     pub in_flight: u32,
-    /// What they may weigh together.
+    /// Maximum total cost of client requests in flight.
     pub in_flight_mb: u64,
-    /// What plugins made of conflicts, kept for the next reader.
+    /// Size of the cache of conflict resolutions computed by plugins.
     pub view_cache_mb: u64,
-    /// Client connections.
+    /// Maximum number of client connections.
     pub connections: u32,
-    /// Calls at once on one of them.
+    /// Maximum number of concurrent calls on one client connection.
     pub streams: u32,
-    /// Requests in flight on one pipeline stream.
+    /// Maximum number of requests in flight on one pipeline stream.
     pub pipelined: u32,
     /// Largest reply to a batch, in MiB, unless the call asks for more.
     pub batch_reply_mb: u64,
-    /// Default patience.
+    /// Default request timeout.
     pub timeout_ms: u64,
-    /// Longest patience.
+    /// Maximum request timeout.
     pub timeout_ms_max: u64,
-    /// When a read asks one more replica.
+    /// Delay before a read is also sent to one more replica.
     pub hedge_ms: u64,
-    /// How often catalogs are compared.
+    /// Interval between heartbeats and gossip rounds.
     pub gossip_period_ms: u64,
-    /// Messages waiting for one peer.
+    /// Maximum size of the messages queued for one peer.
     pub peer_queue_mb: u64,
-    /// Plugin calls at once.
+    /// Maximum number of concurrent plugin calls.
     pub plugin_threads: u32,
-    /// Input of plugin calls that wait.
+    /// Maximum total input size of queued plugin calls.
     pub plugin_queue_mb: u64,
-    /// How long a stop waits.
+    /// How long shutdown waits for requests in flight.
     pub drain_ms: u64,
 }
 
@@ -309,31 +309,31 @@ impl Default for Limits {
     }
 }
 
-/// What a node does by itself to be equal with the others.
+/// The `repair` section: anti-entropy, hints, rebalancing, scrubbing and tombstone GC.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Repair {
-    /// Between two comparisons with others.
+    /// Interval between anti-entropy rounds.
     pub period_ms: u64,
-    /// What repair, and as much again what hints, may send.
+    /// Send rate limit for repair, and separately for hint replay.
     pub mb_per_s: u64,
-    /// What a change of members may send.
+    /// Send rate limit for rebalancing.
     pub transfer_mb_per_s: u64,
-    /// Members change in arcs of the ring, of which a node stores about so much at most.
+    /// Approximate maximum amount of data that a node stores in one arc, the unit of rebalancing.
     pub arc_mb: u64,
-    /// Kept for one node that is away.
+    /// Maximum size of the hints stored for one unreachable node.
     pub hint_mb: u64,
-    /// For so long.
+    /// Maximum age of a hint, in hours.
     pub hint_h: u64,
-    /// Between two walks over all values.
+    /// Interval between scrubs of all values, in hours.
     pub scrub_period_h: u64,
-    /// What a walk may read.
+    /// Read rate limit for the scrub.
     pub scrub_mb_per_s: u64,
-    /// Between two looks for what deletes left behind.
+    /// Interval between tombstone GC rounds.
     pub collect_period_ms: u64,
-    /// How long what was collected is remembered.
+    /// How long a GC marker is kept after its key was collected, in seconds.
     pub grave_s: u64,
-    /// A member that was away for so long must come back empty.
+    /// Hours offline after which a member is forgotten and must rejoin with an empty disk.
     pub forget_h: u64,
 }
 
@@ -355,13 +355,13 @@ impl Default for Repair {
     }
 }
 
-/// What a node tells.
+/// The `log` section.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Log {
-    /// A level or a filter.
+    /// A log level or a filter expression.
     pub level: String,
-    /// For people or programs.
+    /// The format of log lines.
     pub format: LogFormat,
 }
 
@@ -371,16 +371,16 @@ impl Default for Log {
     }
 }
 
-/// The audit log.
+/// The `audit` section: the audit log.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Audit {
-    /// None: `audit.log` in `storage.dir`.
+    /// Path of the audit log. Defaults to `audit.log` in `storage.dir`.
     #[serde(serialize_with = "settings::optional_path")]
     pub file: Option<PathBuf>,
-    /// Size at which another file is begun.
+    /// Size at which the file is rotated.
     pub file_mb: u64,
-    /// Files that are kept, the one in use included.
+    /// Number of files to keep, including the current one.
     pub files: u32,
 }
 
@@ -390,18 +390,18 @@ impl Default for Audit {
     }
 }
 
-/// Spans of requests, for a collector.
+/// The `traces` section: request tracing with OpenTelemetry.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
 pub struct Traces {
-    /// Of a collector that speaks OTLP over gRPC; None: no traces.
+    /// URL of an OTLP/gRPC collector. `None` disables tracing.
     pub endpoint: Option<String>,
-    /// Holds the certificate of the collector's authority, for https.
+    /// File with the CA certificate of the collector, for https.
     #[serde(serialize_with = "settings::optional_path")]
     pub ca_file: Option<PathBuf>,
-    /// Of the requests whose client records none, the share that is recorded.
+    /// Fraction of requests to sample, among those without a client trace.
     pub ratio: f64,
-    /// A request that takes longer is told in any case, alone.
+    /// Requests that take longer are always reported, without child spans.
     pub slow_ms: u64,
 }
 
@@ -415,10 +415,10 @@ impl Default for Traces {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// One object a line.
+    /// One JSON object per line.
     Json,
 }
 

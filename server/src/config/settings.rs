@@ -1,7 +1,7 @@
-//! What holds for a node, and who said so: for operators who look at one that runs, or is about to.
+//! The effective settings of a node and their sources, for display to operators, and the few settings that
+//! can change at run time.
 //!
-//! In: a configuration, and what is known of its sources. Out: a line for each key; secrets as their length. And the few values that
-//! may change while the node runs. Absent: what the keys mean; see `keys`.
+//! Secrets are shown only as their length. The keys are described in `keys`.
 
 use super::keys::{KEYS, nearest};
 use super::{Config, ConfigError};
@@ -11,22 +11,22 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Who said a value.
+/// The source of a configuration value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Nobody: it is the default.
+    /// The default value.
     Default,
     /// The configuration file.
     File(PathBuf),
-    /// A variable of this name.
+    /// The environment variable of this name.
     Environment(String),
     /// `--set`.
     Flag,
-    /// The operating system allows no more.
+    /// A limit imposed by the operating system.
     System,
-    /// An operator, while the node runs; until it stops.
+    /// `config set` on a running node. The value lasts until the node stops.
     Command,
-    /// The program that started the node within itself.
+    /// The program that embeds the node.
     Program,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Display for Origin {
     }
 }
 
-/// Who said which key. Empty of a configuration that was not read from anywhere.
+/// The source of each key. Empty if the configuration was built in code.
 #[derive(Clone, Debug, Default)]
 pub struct Origins(pub(super) BTreeMap<String, Origin>);
 
@@ -58,22 +58,22 @@ impl Origins {
     }
 }
 
-/// A key and what holds.
+/// A key and its effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
     /// `section.name`.
     pub key: &'static str,
-    /// As a file would say it; of a secret, its length.
+    /// The value as it would be written in a file. A secret is shown as its length.
     pub value: String,
-    /// Who said so.
+    /// Where the value came from.
     pub origin: Origin,
 }
 
-/// What an operator may change while a node runs.
+/// The keys that can be changed while a node is running.
 pub const LIVE: [&str; 3] = ["repair.mb_per_s", "repair.scrub_mb_per_s", "repair.transfer_mb_per_s"];
 
 impl Config {
-    /// All keys, in the order of the file.
+    /// Returns the effective value of every key, in the order of [`KEYS`].
     pub fn settings(&self) -> Vec<Setting> {
         let tree = |config: &Config| serde_json::to_value(config).unwrap_or_default();
         let (mine, defaults) = (tree(self), tree(&Config::default()));
@@ -88,7 +88,7 @@ impl Config {
         KEYS.iter().map(setting).collect()
     }
 
-    /// Changes one of [`LIVE`]; refuses what cannot be, and then nothing has changed.
+    /// Changes one of the [`LIVE`] keys. On error, nothing is changed.
     pub(crate) fn change(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         if !KEYS.iter().any(|known| known.name == key) {
             let nearest = nearest(key, LIVE.into_iter()).map(str::to_owned);
@@ -104,8 +104,11 @@ impl Config {
             "repair.scrub_mb_per_s" => changed.repair.scrub_mb_per_s = number?,
             "repair.transfer_mb_per_s" => changed.repair.transfer_mb_per_s = number?,
             _ => {
-                let fix = format!("change the file and start it again; while it runs: {}", LIVE.join(", "));
-                return Err(invalid("does not change while the node runs".into(), fix));
+                let fix = format!(
+                    "edit the file and restart the node; keys that can be changed at run time: {}",
+                    LIVE.join(", ")
+                );
+                return Err(invalid("cannot be changed while the node is running".into(), fix));
             }
         }
         changed.check()?;
@@ -115,7 +118,7 @@ impl Config {
     }
 }
 
-/// A value for people; where there is none, what its key's default says.
+/// Formats a value for display. An unset value is shown as the key's documented default.
 fn text(value: &Value, default: &str) -> String {
     match value {
         Value::Null => default.replace('`', ""),
@@ -131,7 +134,7 @@ fn text(value: &Value, default: &str) -> String {
     }
 }
 
-/// How a secret is shown.
+/// Serializes a secret as its length.
 pub(super) fn hidden<S: Serializer>(secret: &str, serializer: S) -> Result<S::Ok, S::Error> {
     format!("<{} bytes>", secret.trim_start_matches(merganser_text::MARK).len()).serialize(serializer)
 }

@@ -1,4 +1,4 @@
-//! Settings with which a node starts, but which are unlikely to be meant.
+//! Warnings about settings that are valid but probably unintended.
 
 use super::Config;
 use super::keys::DEPRECATED_KEYS;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-/// In MiB. None: the system does not say.
+/// Returns the available memory in MiB, or `None` if the system does not report it.
 pub(super) fn available_mb() -> Option<u64> {
     let bytes = if cfg!(target_os = "macos") { macos_bytes() } else { linux_bytes(Path::new("/")) };
     Some(bytes? >> 20)

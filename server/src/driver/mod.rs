@@ -1,28 +1,27 @@
-//! The hall: one task owns the [`Node`]; everything that happens passes through here.
+//! The event loop. One task owns the [`Node`] and processes all its inputs.
 //!
 //! ```text
-//!   Door::put ──▶ queue ──▶ turn: all that waits ──▶ Node::handle, one by one ──▶ effects
-//!                                                                                  │ once a turn
-//!        ┌──────────────────┬─────────────────┬────────────────────────────────────┤
-//!     replies      one push per peer    one Db::submit          reads, answered in the same turn
+//!   DriverHandle ──▶ queue ──▶ all queued inputs ──▶ Node::handle, one by one ──▶ effects
+//!                                                                                   │ once per iteration
+//!         ┌──────────────────┬─────────────────┬────────────────────────────────────┤
+//!      replies      one push per peer    one Db::submit        reads, answered in the same iteration
 //! ```
 //!
-//! Taking all that waits is what makes the path cheap: writes of a turn share a hand-over and a
-//! sync, messages of a turn a frame. In: inputs of every kind. Out: effects, carried out.
-//! Absent: anything that waits, and any decision.
+//! Batching makes the path cheap: the writes of one iteration share one submission and one sync, and its
+//! messages to a peer share one frame. The driver never blocks, and leaves all replication decisions to core.
 
-mod door;
+mod input;
+mod iteration;
 mod spans;
 mod stop;
-mod turn;
 
-pub(crate) use door::{Door, Drain, Input, Rearmed, ReplyTo, Snapshot};
+pub(crate) use input::{Drain, DriverHandle, Input, Rearmed, ReplyTo, Snapshot};
 pub(crate) use spans::Spans;
 pub(crate) use stop::Stopped;
 
 use crate::clock::Clock;
 use crate::metrics::Metrics;
-use crate::metrics::requests::{Asked, Requests};
+use crate::metrics::requests::{RequestTimer, Requests};
 use crate::peers::Outbox;
 use crate::resolve::Plugins;
 use crate::store::Readers;
@@ -46,123 +45,124 @@ use std::time::{Duration, Instant};
 use stop::Stopping;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Inputs that one turn takes at most, so that replies never wait long.
-const INPUTS_PER_TURN: usize = 1024;
-/// How often storage is asked how far it is behind.
+/// Maximum number of inputs per iteration, which bounds the delay of replies.
+const INPUTS_PER_ITERATION: usize = 1024;
+/// Interval at which the storage engine's write pressure is polled.
 const PRESSURE_PERIOD_MS: u64 = 50;
-/// How often core is told what the disk holds.
+/// Interval at which disk usage is reported to core.
 const DISK_PERIOD_MS: u64 = 1_000;
-/// Without a deadline of core's the driver looks up this often.
+/// Longest sleep of the event loop when core has no deadline.
 const IDLE_PERIOD_MS: u64 = 1_000;
 
-/// What the driver is made of; see [`Driver::run`].
+/// The state of the event loop; see [`Driver::run`].
 pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) db: Db,
     pub(crate) readers: Readers,
-    /// Core has one chunk on its way at a time.
+    /// Chunks to export. Core has only one in flight at a time.
     pub(crate) exports: mpsc::UnboundedSender<(Ticket, ChunkOrder)>,
-    /// None where nothing may happen beside the driver.
+    /// `None` if background threads are not allowed, as in simulations.
     pub(crate) verifier: Option<Verifier>,
     pub(crate) plugins: Plugins,
     pub(crate) directory: Arc<crate::grpc::Directory>,
-    /// Judges by the node's catalog.
+    /// Access control, which the driver keeps in step with the node's catalog.
     pub(crate) access: Arc<crate::access::Access>,
     pub(crate) topology: watch::Sender<Arc<TopologyReply>>,
-    /// Whether this node takes requests of clients.
+    /// Whether this node accepts client requests.
     pub(crate) serving: watch::Sender<bool>,
-    /// Whether that is so because an operator said it.
+    /// Whether the node is drained.
     pub(crate) drained: watch::Sender<bool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     pub(crate) spans: Spans,
-    pub(crate) under_way: UnderWay,
+    pub(crate) state: LoopState,
 }
 
-/// What is under way in the driver. Begins empty.
+/// The driver's mutable state, including all work in flight. Starts empty.
 #[derive(Default)]
-pub(crate) struct UnderWay {
-    clients: HashMap<ClientTicket, (ReplyTo, Asked)>,
+pub(crate) struct LoopState {
+    clients: HashMap<ClientTicket, (ReplyTo, RequestTimer)>,
     requests: Requests,
     operators: HashMap<ClientTicket, oneshot::Sender<AdminReply>>,
-    chunks: HashMap<ChunkId, door::VerdictTo>,
+    chunks: HashMap<ChunkId, input::VerdictTo>,
     tickets: u64,
-    /// The ticket of the last request that came while the node was not drained.
+    /// The ticket of the last request that arrived while the node was not drained.
     last_before_drain: u64,
     links: BTreeMap<NodeId, Link>,
     effects: Effects,
-    again: Vec<Event>,
-    /// What is left of the buffer that messages are encoded in.
+    pending_events: Vec<Event>,
+    /// The unused part of the buffer into which messages are encoded.
     encoding: BytesMut,
     writes: Vec<Write>,
     topology_changed: bool,
     pressure_at: Millis,
     pressure: f32,
-    disk_told_at: Millis,
+    disk_reported_at: Millis,
     stopping: Option<Stopping>,
     rejoin_empty: Option<RejoinReason>,
     stand_down: Option<StandDown>,
     has_left: bool,
-    /// The one that the directory follows.
+    /// The layout that was last applied to the directory.
     layout: Option<Layout>,
 }
 
-/// A link that is up.
+/// An established peer connection.
 struct Link {
-    /// Tells it from an older or newer one of the same peer.
+    /// Distinguishes this link from earlier and later links to the same peer.
     number: u64,
-    /// Which boot of the peer it is.
-    session: u64,
-    /// The newest that both ends speak.
+    /// The peer's boot id.
+    boot_id: u64,
+    /// The newest protocol version that both ends support.
     protocol: Protocol,
     outbox: Arc<Outbox>,
-    /// Encoded in this turn.
+    /// Messages encoded in this iteration.
     messages: Vec<Bytes>,
 }
 
 impl Driver {
-    /// Drives the node until it has stopped.
+    /// Runs the event loop until the node has stopped.
     pub(crate) async fn run(mut self, mut inputs: mpsc::UnboundedReceiver<Input>) -> Stopped {
         let now = self.clock.now();
         self.db.set_clock(now.0);
-        let mut effects = std::mem::take(&mut self.under_way.effects);
+        let mut effects = std::mem::take(&mut self.state.effects);
         self.node.start(now, &mut effects);
-        self.under_way.effects = effects;
-        self.under_way.topology_changed = true;
+        self.state.effects = effects;
+        self.state.topology_changed = true;
         self.apply(now);
 
-        let mut batch = Vec::with_capacity(INPUTS_PER_TURN);
-        let mut alarm = pin!(tokio::time::sleep(Duration::ZERO));
+        let mut batch = Vec::with_capacity(INPUTS_PER_ITERATION);
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             let deadline = self.deadline();
             let armed = tokio::time::Instant::now() + Duration::from_millis(deadline);
-            // Only a nearer deadline is worth re-arming the timer for; one too early does no harm.
-            if alarm.is_elapsed() || alarm.deadline() > armed {
-                alarm.as_mut().reset(armed);
+            // Re-arm the timer only for an earlier deadline. Waking too early is harmless.
+            if timer.is_elapsed() || timer.deadline() > armed {
+                timer.as_mut().reset(armed);
             }
             tokio::select! {
                 biased;
-                _ = inputs.recv_many(&mut batch, INPUTS_PER_TURN) => {
+                _ = inputs.recv_many(&mut batch, INPUTS_PER_ITERATION) => {
                     self.gather(&mut batch, &mut inputs).await;
                 }
-                () = alarm.as_mut() => {}
+                () = timer.as_mut() => {}
             }
             let began = Instant::now();
             let now = self.clock.now();
             self.db.set_clock(now.0);
-            // Whatever this turn does counts as done by now, should the process stand still in the middle of it.
-            self.node.time_is(self.clock.running_ms(), self.clock.wall());
+            // All work of this iteration counts as done at this time, even if the process is paused in the
+            // middle.
+            self.node.set_time(self.clock.running_ms(), self.clock.wall());
             let timer_due = self.node.next_deadline().is_some_and(|deadline| deadline <= now);
             self.metrics.driver_turns.add(1);
             self.metrics.driver_events.add(batch.len() as u64);
             for input in batch.drain(..) {
-                self.take(now, input);
+                self.handle_input(now, input);
             }
             if timer_due {
-                self.tell_disk(now);
+                self.report_disk_use(now);
                 self.handle(now, Event::TimerFired);
-                if self.node.document().layout.is_leaving(self.directory.this) {
-                    self.tell_standing(now);
+                if self.node.metadata().layout.is_leaving(self.directory.this) {
+                    self.publish_health(now);
                 }
             }
             self.apply(now);
@@ -173,9 +173,9 @@ impl Driver {
         }
     }
 
-    /// Lets the tasks that are ready run first, and takes what they bring: more to a turn.
+    /// Yields to tasks that are ready and collects their inputs, to make the batch larger.
     async fn gather(&self, batch: &mut Vec<Input>, inputs: &mut mpsc::UnboundedReceiver<Input>) {
-        // `yield_now` would also ask the kernel for events, in every turn and mostly in vain.
+        // `yield_now` would also poll the kernel for events in every iteration, mostly in vain.
         let mut has_yielded = false;
         std::future::poll_fn(|context| {
             if std::mem::replace(&mut has_yielded, true) {
@@ -185,7 +185,7 @@ impl Driver {
             Poll::Pending
         })
         .await;
-        while batch.len() < INPUTS_PER_TURN {
+        while batch.len() < INPUTS_PER_ITERATION {
             match inputs.try_recv() {
                 Ok(input) => batch.push(input),
                 Err(_) => return,
@@ -193,28 +193,28 @@ impl Driver {
         }
     }
 
-    fn tell_disk(&mut self, now: Millis) {
-        if now.since(self.under_way.disk_told_at) >= DISK_PERIOD_MS {
-            self.under_way.disk_told_at = now;
+    fn report_disk_use(&mut self, now: Millis) {
+        if now.since(self.state.disk_reported_at) >= DISK_PERIOD_MS {
+            self.state.disk_reported_at = now;
             let (metrics, available_bytes) = (self.db.metrics(), self.db.available_bytes());
             let stored_bytes = metrics.table_bytes + metrics.memtable_bytes;
-            self.node.disk_is(DiskUse { stored_bytes, keys: metrics.table_keys, available_bytes });
+            self.node.set_disk_usage(DiskUse { stored_bytes, keys: metrics.table_keys, available_bytes });
         }
     }
 
-    /// Milliseconds until core, or a stop, wants to be woken.
+    /// Returns the milliseconds until the next deadline of core or of a shutdown.
     fn deadline(&mut self) -> u64 {
         let now = self.clock.now();
         let of_node = self.node.next_deadline().map_or(IDLE_PERIOD_MS, |deadline| deadline.since(now));
         let of_stop =
-            self.under_way.stopping.as_ref().map_or(IDLE_PERIOD_MS, |stopping| stopping.deadline.since(now));
+            self.state.stopping.as_ref().map_or(IDLE_PERIOD_MS, |stopping| stopping.deadline.since(now));
         of_node.min(of_stop).min(IDLE_PERIOD_MS)
     }
 
     fn handle(&mut self, now: Millis, event: Event) {
-        let effects = &mut self.under_way.effects;
-        let (within, first) = (self.spans.within(&event), effects.len());
+        let effects = &mut self.state.effects;
+        let (within, first) = (self.spans.on_event(&event), effects.len());
         self.node.handle(now, event, effects);
-        self.spans.brought(within, first..effects.len());
+        self.spans.assign_effects(within, first..effects.len());
     }
 }

@@ -1,17 +1,18 @@
-//! Spans of the requests that are recorded: what a request waited for, and whose question a peer's message is.
+//! Builds the trace spans of sampled requests from the events and effects that pass through the driver.
 //!
 //! ```text
 //!   client ──▶ [put ───────────────────────────────────▶] reply
 //!                 ├─ [write ────▶]                          until storage is done
-//!                 ├─ [plugin ─▶]                            until the plugin is
-//!                 └─ [replicate ─────────▶] ── in the name of this span ──▶ [replicate ──▶] at the peer
+//!                 ├─ [plugin ─▶]                            until the plugin is done
+//!                 └─ [replicate ─────────▶] ── as the parent span ──▶ [replicate ──▶] on the peer
 //! ```
 //!
-//! In: events before core handles them, effects before they are carried out. Out: finished spans, and the span in whose name a message
-//! goes out. What an event brings about belongs to whatever waited for that event; what comes later, after a timer, is found by its
-//! op. While nothing is recorded, an event and an effect cost one look each. Absent: any decision about requests.
+//! The driver passes in each event before core handles it, and each effect before it is performed. The
+//! effects of an event belong to the request that was waiting for the event. Messages that are sent later,
+//! after a timer, are matched by their op id. While nothing is traced, each event and effect costs one check.
+//! Tracing never affects requests.
 
-use crate::metrics::requests::{Asked, trouble};
+use crate::metrics::requests::{RequestTimer, failure_label};
 use crate::traces::{Parent, Span, TraceParent, Traces};
 use merganser_core::event::Event;
 use merganser_core::id::{ClientTicket, NodeId, OpId, PluginHash, Ticket};
@@ -24,82 +25,93 @@ use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant, SystemTime};
 
-/// Spans that are open at once. Beyond, nothing new is recorded.
+/// Maximum number of open spans. Beyond it, no new span is recorded.
 const OPEN_MAX: usize = 10_000;
-/// A span that nothing has ended for so long is told as it is.
+/// A span that is still open after this long is exported as unanswered.
 const AGE_MAX: Duration = Duration::from_secs(90);
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
-/// What ends a span.
+/// The event that ends a span.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum End {
-    /// The client has its reply.
+    /// The reply to the client.
     Reply(ClientTicket),
-    /// Storage, or a plugin, has done it.
+    /// The completion of a storage operation or plugin call.
     Done(Ticket),
-    /// The peer has answered.
+    /// The peer's response.
     Answer(NodeId, OpId),
-    /// The peer has this node's answer.
+    /// This node's response to the peer.
     OwnAnswer(NodeId, OpId),
 }
 
-/// What a message is in a round trip.
-enum Part {
-    Question(&'static str),
-    Answer,
+/// The role of a message in a round trip.
+enum Role {
+    Request(&'static str),
+    Response,
 }
 
-/// See the head of this file. Records nothing until it is given [`Traces`].
+/// The open spans of traced requests. Records nothing until it is given [`Traces`].
 #[derive(Default)]
 pub(crate) struct Spans {
     pub(crate) traces: Option<Traces>,
     open: HashMap<End, (Span, Instant)>,
-    /// Who began a round trip, for messages that follow after a timer.
+    /// The span that began each round trip, for messages that are sent after a timer.
     ops: HashMap<OpId, (Parent, Instant)>,
-    /// Effects by their place, and to what they belong; in order.
+    /// Index ranges of effects and their parent spans, in order.
     effects: VecDeque<(Range<usize>, Parent)>,
     swept_at: Option<Instant>,
 }
 
 impl Spans {
-    /// A client has asked.
-    pub(super) fn asked(&mut self, ticket: ClientTicket, asked: &Asked, client: Option<&TraceParent>) {
+    /// Starts the root span of a client request, if it is sampled.
+    pub(super) fn on_request(
+        &mut self,
+        ticket: ClientTicket,
+        asked: &RequestTimer,
+        client: Option<&TraceParent>,
+    ) {
         let Some(traces) = &mut self.traces else { return };
         let Some(id) = traces.begin(client) else { return };
         self.begin(End::Reply(ticket), root(id, asked, client));
     }
 
-    /// A client has its reply. One that nobody chose to record is told all the same, alone, if it took long.
-    pub(super) fn replied(&mut self, ticket: ClientTicket, asked: &Asked, outcome: &Outcome, now: Instant) {
+    /// Ends the root span of a request. A slow request that was not sampled is exported without child spans.
+    pub(super) fn on_reply(
+        &mut self,
+        ticket: ClientTicket,
+        asked: &RequestTimer,
+        outcome: &Outcome,
+        now: Instant,
+    ) {
         let Some(traces) = &mut self.traces else { return };
         let span = match self.open.remove(&End::Reply(ticket)) {
             Some((span, _)) => span,
-            None if asked.took(now) >= traces.slow => root(traces.span_below(None), asked, None),
+            None if asked.elapsed(now) >= traces.slow => root(traces.new_span_id(None), asked, None),
             None => return,
         };
-        traces.tell(span, trouble(outcome));
+        traces.export(span, failure_label(outcome));
     }
 
-    /// A peer asks in the name of a span.
-    pub(super) fn asked_by_peer(&mut self, from: NodeId, message: &Message, parent: &Parent) {
+    /// Starts a span for a peer's request that carries a parent span.
+    pub(super) fn on_peer_request(&mut self, from: NodeId, message: &Message, parent: &Parent) {
         let Some(traces) = &mut self.traces else { return };
-        let Some((Part::Question(name), op)) = part(message) else { return };
-        let id = traces.span_below(Some(parent));
-        let span = Span { from_elsewhere: true, kind: SpanKind::Server, ..below(parent, id, name) };
+        let Some((Role::Request(name), op)) = role(message) else { return };
+        let id = traces.new_span_id(Some(parent));
+        let span = Span { has_remote_parent: true, kind: SpanKind::Server, ..child_span(parent, id, name) };
         self.begin(End::OwnAnswer(from, op), span);
     }
 
-    /// To what the effects of this event will belong. Ends the span that waited for the event.
-    pub(super) fn within(&mut self, event: &Event) -> Option<Parent> {
+    /// Ends the span that was waiting for `event`, and returns the parent span of the event's effects.
+    pub(super) fn on_event(&mut self, event: &Event) -> Option<Parent> {
         if self.open.is_empty() {
             return None;
         }
         let failed = |failed| if failed { Some("failed") } else { None };
         match event {
             Event::Client { ticket, .. } => self.id_of(End::Reply(*ticket)),
-            Event::Message { from, message } => match part(message)? {
-                (Part::Question(_), op) => self.id_of(End::OwnAnswer(*from, op)),
-                (Part::Answer, op) => self.end(End::Answer(*from, op), refused(message)),
+            Event::Message { from, message } => match role(message)? {
+                (Role::Request(_), op) => self.id_of(End::OwnAnswer(*from, op)),
+                (Role::Response, op) => self.end(End::Answer(*from, op), refused(message)),
             },
             Event::ReadDone { ticket, result } => self.end(End::Done(*ticket), failed(result.is_err())),
             Event::ScanDone { ticket, result } => self.end(End::Done(*ticket), failed(result.is_err())),
@@ -110,19 +122,19 @@ impl Spans {
                 for ticket in tickets {
                     self.end(End::Done(*ticket), failed(result.is_err()));
                 }
-                // What follows is of many requests, each found by its own ticket or op.
+                // The effects belong to many requests, which are matched by ticket or op id.
                 None
             }
             _ => None,
         }
     }
 
-    /// The effects at these places belong to a span.
-    pub(super) fn brought(&mut self, within: Option<Parent>, effects: Range<usize>) {
+    /// Assigns the effects in this index range to a parent span.
+    pub(super) fn assign_effects(&mut self, within: Option<Parent>, effects: Range<usize>) {
         self.effects.extend(within.map(|within| (effects, within)));
     }
 
-    /// To what the effect at this place belongs. Asked in order.
+    /// Returns the parent span of the effect at index `place`. Must be called in ascending order.
     pub(super) fn of_effect(&mut self, place: usize) -> Option<Parent> {
         while let Some((places, within)) = self.effects.front() {
             if place < places.end {
@@ -133,17 +145,17 @@ impl Spans {
         None
     }
 
-    /// All effects are carried out; the next has the first place again.
+    /// Resets the effect indexes after all effects have been performed.
     pub(super) fn all_done(&mut self) {
         self.effects.clear();
     }
 
-    /// Storage is asked.
+    /// Starts a span for a storage operation.
     pub(super) fn storage(&mut self, within: Option<Parent>, ticket: Ticket, name: &'static str) {
         self.wait(within, End::Done(ticket), SpanKind::Internal, name, Vec::new);
     }
 
-    /// A plugin is asked.
+    /// Starts a span for a plugin call.
     pub(super) fn plugin(
         &mut self,
         within: Option<Parent>,
@@ -163,7 +175,8 @@ impl Spans {
         self.wait(within, End::Done(ticket), SpanKind::Internal, name, attributes);
     }
 
-    /// A message leaves; in the name of the span that is returned. `peer`: its name.
+    /// Records an outgoing message, and returns the parent span to send with it. `peer` returns the
+    /// recipient's name.
     pub(super) fn sent(
         &mut self,
         within: Option<Parent>,
@@ -174,8 +187,8 @@ impl Spans {
         if self.open.is_empty() {
             return None;
         }
-        match part(message)? {
-            (Part::Question(name), op) => {
+        match role(message)? {
+            (Role::Request(name), op) => {
                 let within = match within {
                     Some(within) if self.ops.len() < OPEN_MAX => {
                         self.ops.entry(op).or_insert((within, Instant::now())).0
@@ -186,14 +199,14 @@ impl Spans {
                 let attributes = || vec![KeyValue::new("merganser.peer", peer())];
                 self.wait(Some(within), End::Answer(to, op), SpanKind::Client, name, attributes)
             }
-            (Part::Answer, op) => {
+            (Role::Response, op) => {
                 self.end(End::OwnAnswer(to, op), refused(message));
                 None
             }
         }
     }
 
-    /// Tells what nothing will end any more: links were lost, or the process at the other end.
+    /// Exports spans that will never end, because a link or the remote process was lost.
     pub(super) fn sweep(&mut self) {
         if self.open.is_empty() && self.ops.is_empty() {
             return;
@@ -205,7 +218,7 @@ impl Spans {
         self.swept_at = Some(now);
         let Some(traces) = &self.traces else { return };
         for (_, (span, _)) in self.open.extract_if(|_, (_, since)| now.duration_since(*since) > AGE_MAX) {
-            traces.tell(span, Some("unanswered"));
+            traces.export(span, Some("unanswered"));
         }
         self.ops.retain(|_, (_, since)| now.duration_since(*since) < SWEEP_PERIOD);
     }
@@ -219,11 +232,11 @@ impl Spans {
         attributes: impl FnOnce() -> Vec<KeyValue>,
     ) -> Option<Parent> {
         let (within, traces) = (within?, self.traces.as_mut()?);
-        let id = traces.span_below(Some(&within));
-        self.begin(end, Span { kind, attributes: attributes(), ..below(&within, id, name) })
+        let id = traces.new_span_id(Some(&within));
+        self.begin(end, Span { kind, attributes: attributes(), ..child_span(&within, id, name) })
     }
 
-    /// None: too many are open.
+    /// Opens a span. Returns `None` if too many are open.
     fn begin(&mut self, end: End, span: Span) -> Option<Parent> {
         if self.open.len() >= OPEN_MAX {
             return None;
@@ -232,7 +245,7 @@ impl Spans {
         if let Some((repeated, _)) = self.open.insert(end, (span, Instant::now()))
             && let Some(traces) = &self.traces
         {
-            traces.tell(repeated, Some("repeated"));
+            traces.export(repeated, Some("repeated"));
         }
         Some(id)
     }
@@ -241,23 +254,23 @@ impl Spans {
         self.open.get(&end).map(|(span, _)| span.id)
     }
 
-    /// The span's parent, to which what follows belongs.
+    /// Ends a span and returns its parent, to which subsequent effects belong.
     fn end(&mut self, end: End, error: Option<&'static str>) -> Option<Parent> {
         let (span, _) = self.open.remove(&end)?;
         let within = span.parent.map(|parent| Parent { trace: span.id.trace, span: parent });
-        self.traces.as_ref()?.tell(span, error);
+        self.traces.as_ref()?.export(span, error);
         within
     }
 }
 
-fn root(id: Parent, asked: &Asked, client: Option<&TraceParent>) -> Span {
+fn root(id: Parent, asked: &RequestTimer, client: Option<&TraceParent>) -> Span {
     Span {
         id,
         parent: client.map(|client| client.parent.span),
-        from_elsewhere: client.is_some(),
+        has_remote_parent: client.is_some(),
         kind: SpanKind::Server,
         name: asked.kind(),
-        began: SystemTime::now() - asked.took(Instant::now()),
+        began: SystemTime::now() - asked.elapsed(Instant::now()),
         attributes: vec![
             KeyValue::new("db.system.name", "merganser"),
             KeyValue::new("db.operation.name", asked.kind()),
@@ -266,11 +279,11 @@ fn root(id: Parent, asked: &Asked, client: Option<&TraceParent>) -> Span {
     }
 }
 
-fn below(parent: &Parent, id: Parent, name: &'static str) -> Span {
+fn child_span(parent: &Parent, id: Parent, name: &'static str) -> Span {
     Span {
         id,
         parent: Some(parent.span),
-        from_elsewhere: false,
+        has_remote_parent: false,
         kind: SpanKind::Internal,
         name,
         began: SystemTime::now(),
@@ -278,15 +291,15 @@ fn below(parent: &Parent, id: Parent, name: &'static str) -> Span {
     }
 }
 
-/// None: nobody waits for this message, or for an answer to it.
-fn part(message: &Message) -> Option<(Part, OpId)> {
+/// Returns the role and op id of a message, or `None` if it is not part of a traced round trip.
+fn role(message: &Message) -> Option<(Role, OpId)> {
     Some(match message {
-        Message::Replicate { op, .. } => (Part::Question("replicate"), (*op)?),
-        Message::Hint { op, .. } => (Part::Question("hint"), *op),
-        Message::Read { op, .. } => (Part::Question("read at replica"), *op),
-        Message::Forward { op, .. } => (Part::Question("forward"), *op),
+        Message::Replicate { op, .. } => (Role::Request("replicate"), (*op)?),
+        Message::Hint { op, .. } => (Role::Request("hint"), *op),
+        Message::Read { op, .. } => (Role::Request("read at replica"), *op),
+        Message::Forward { op, .. } => (Role::Request("forward"), *op),
         Message::Replicated { op, .. } | Message::ReadReply { op, .. } | Message::Forwarded { op, .. } => {
-            (Part::Answer, *op)
+            (Role::Response, *op)
         }
         _ => return None,
     })

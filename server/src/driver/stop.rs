@@ -1,8 +1,8 @@
-//! Stopping in order: clients' requests first, then what peers asked, then the marker.
+//! Orderly shutdown: finish client requests, then peer requests, then write the clean shutdown marker.
 //!
 //! ```text
-//!   Stop ─▶ no client waits, or half the time is up ─▶ links closed
-//!        ─▶ nothing in flight: clean marker │ time is up: none, the next boot takes a new actor
+//!   Stop ─▶ no client is waiting, or half the time is up ─▶ links closed
+//!        ─▶ nothing in flight: clean marker │ time is up: no marker, and the next boot uses a new actor
 //! ```
 
 use super::Driver;
@@ -10,9 +10,9 @@ use merganser_core::event::WriteOp;
 use merganser_core::id::Millis;
 use merganser_core::membership::{RejoinReason, StandDown};
 
-/// A stop that is under way.
+/// A shutdown in progress.
 pub(crate) struct Stopping {
-    /// Of the present phase.
+    /// The deadline of the current phase.
     pub(super) deadline: Millis,
     /// The first phase is over.
     pub(super) links_closed: bool,
@@ -22,25 +22,25 @@ pub(crate) struct Stopping {
 
 /// How the driver ended.
 pub(crate) enum Stopped {
-    /// With nothing in flight: write this, synced, as the last.
+    /// Nothing was in flight. The caller writes and syncs this marker last.
     Clean(WriteOp),
-    /// With something in flight, which a peer may or may not hold.
+    /// Writes were in flight, which peers may or may not have received.
     Unclean,
     /// The disk failed.
     Failed(merganser_storage::Error),
     /// This disk may not be used again.
     RejoinEmpty(RejoinReason),
-    /// Another process of this name goes on.
+    /// Another process runs under this node's name, and this one must exit.
     StandDown(StandDown),
-    /// The node is no member any more.
+    /// The node has left the cluster.
     Left,
 }
 
 impl Driver {
     pub(super) fn begin_stop(&mut self, now: Millis, drain_ms: u64) {
-        if self.under_way.stopping.is_none() {
+        if self.state.stopping.is_none() {
             let phase_ms = drain_ms / 2;
-            self.under_way.stopping =
+            self.state.stopping =
                 Some(Stopping { deadline: now.after(phase_ms), links_closed: false, phase_ms, failed: None });
         }
     }
@@ -49,25 +49,25 @@ impl Driver {
         tracing::error!(%error, "storage_stopped");
         let stopping =
             Stopping { deadline: Millis(0), links_closed: false, phase_ms: 0, failed: Some(error) };
-        self.under_way.stopping = Some(stopping);
+        self.state.stopping = Some(stopping);
     }
 
-    /// Whether the node has come to an end, looked at after each turn.
+    /// Advances a shutdown, and returns how the node ended if it has. Called after each iteration.
     pub(super) fn stopped(&mut self, now: Millis) -> Option<super::Stopped> {
-        if let Some(reason) = self.under_way.rejoin_empty {
+        if let Some(reason) = self.state.rejoin_empty {
             self.close_links(now);
             return Some(Stopped::RejoinEmpty(reason));
         }
-        if let Some(why) = self.under_way.stand_down.take() {
+        if let Some(why) = self.state.stand_down.take() {
             self.close_links(now);
             return Some(Stopped::StandDown(why));
         }
-        if self.under_way.has_left {
+        if self.state.has_left {
             self.close_links(now);
             return Some(Stopped::Left);
         }
-        let waits = !self.under_way.clients.is_empty() || !self.under_way.operators.is_empty();
-        let stopping = self.under_way.stopping.as_mut()?;
+        let waits = !self.state.clients.is_empty() || !self.state.operators.is_empty();
+        let stopping = self.state.stopping.as_mut()?;
         if let Some(error) = stopping.failed.take() {
             return Some(Stopped::Failed(error));
         }
@@ -83,7 +83,7 @@ impl Driver {
         if let Some(marker) = self.node.clean_marker() {
             return Some(Stopped::Clean(marker));
         }
-        let late = self.under_way.stopping.as_ref().is_some_and(|stopping| now >= stopping.deadline);
+        let late = self.state.stopping.as_ref().is_some_and(|stopping| now >= stopping.deadline);
         late.then_some(Stopped::Unclean)
     }
 }

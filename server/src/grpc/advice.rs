@@ -18,7 +18,7 @@ pub(super) struct Advice {
 }
 
 impl Advice {
-    /// The code counts only where there is no detail.
+    /// Returns the advice for a failure. `code` is used only if there is no detail.
     pub(super) fn of(code: Code, detail: Option<&Detail>) -> Advice {
         let Some(detail) = detail else { return Advice::of_code(code) };
         let refused =

@@ -1,13 +1,14 @@
-//! The Cluster service: this node's state, the topology as it changes, and what holds for all nodes.
+//! The Cluster service: node status, topology updates, and cluster-wide operations such as membership
+//! changes.
 
 mod invite;
 
-use super::{Shared, gone, members, problem, views};
-use crate::access::Asker;
+use super::{Shared, members, node_stopping, problem, views};
+use crate::access::Requester;
 use crate::driver::Snapshot;
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, Steer};
+use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, ChangeControl};
 use merganser_core::catalog::Right;
-use merganser_core::layout::{Edit, Layout, NoChangeId};
+use merganser_core::layout::{Edit, InvalidChangeId, Layout};
 use merganser_proto::v1::cluster_server::Cluster;
 use merganser_proto::v1::{
     CollectionReply, CollectionRequest, CommitReply, CommitRequest, FinalizeReply, FinalizeRequest,
@@ -24,42 +25,44 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-/// See the head of this file.
+/// Implements `merganser.v1.Cluster`.
 pub(crate) struct ClusterService(pub(crate) Shared);
 
 impl ClusterService {
-    async fn look(&self) -> Result<Snapshot, Status> {
-        self.0.door.look().await.ok_or_else(gone)
+    async fn snapshot(&self) -> Result<Snapshot, Status> {
+        self.0.driver.snapshot().await.ok_or_else(node_stopping)
     }
 
-    /// Asks core; `pick` takes what the reply is to hold.
-    async fn ask<T>(
+    /// Sends an admin request to core. `pick` extracts the expected reply.
+    async fn admin_request<T>(
         &self,
-        asker: &Asker,
+        requester: &Requester,
         request: AdminRequest,
         pick: fn(AdminReply) -> Option<T>,
     ) -> Result<T, Status> {
-        match self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
+        match self.0.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            reply => pick(reply).ok_or_else(|| Status::internal("core answered another question")),
+            reply => pick(reply).ok_or_else(|| Status::internal("unexpected reply from core")),
         }
     }
 
-    /// Changes what holds for the cluster as a whole.
-    async fn change(&self, asker: &Asker, request: AdminRequest) -> Result<BasicsView, Status> {
-        self.ask(asker, request, |reply| if let AdminReply::Basics(view) = reply { Some(view) } else { None })
-            .await
+    /// Changes a cluster-wide setting.
+    async fn change(&self, requester: &Requester, request: AdminRequest) -> Result<BasicsView, Status> {
+        self.admin_request(requester, request, |reply| {
+            if let AdminReply::Basics(view) = reply { Some(view) } else { None }
+        })
+        .await
     }
 
     /// Changes the members; `what` is for the audit log.
     async fn change_members(
         &self,
-        asker: &Asker,
+        requester: &Requester,
         what: Value,
         request: AdminRequest,
     ) -> Result<Box<Layout>, Status> {
         let pick = |reply| if let AdminReply::Layout(layout) = reply { Some(layout) } else { None };
-        asker.change(what, self.ask(asker, request, pick)).await
+        requester.change(what, self.admin_request(requester, request, pick)).await
     }
 }
 
@@ -69,8 +72,8 @@ impl Cluster for ClusterService {
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusReply>, Status> {
         let directory = &self.0.directory;
-        let snapshot = self.look().await?;
-        // The first keyspace decides.
+        let snapshot = self.snapshot().await?;
+        // The protocol version is not fixed until the first keyspace is created.
         let is_new = self.0.topology.borrow().keyspaces.is_empty();
         let protocol = if is_new { 0 } else { directory.finalized.get().0 };
         let mb_per_s = self.0.config.lock().repair.transfer_mb_per_s;
@@ -83,7 +86,7 @@ impl Cluster for ClusterService {
             uptime_ms: directory.started.elapsed().as_millis() as u64,
             incarnation: snapshot.actor,
             nodes: views::nodes(&snapshot, directory),
-            chain: Some(views::chain(&snapshot.chain, directory)),
+            chain: Some(views::metadata_log(&snapshot.metadata_log, directory)),
             metrics: snapshot.metrics,
             insecure: directory.tls.is_none(),
             drained: snapshot.drained,
@@ -98,8 +101,8 @@ impl Cluster for ClusterService {
     }
 
     async fn finalize(&self, call: Request<FinalizeRequest>) -> Result<Response<FinalizeReply>, Status> {
-        let asker = Asker::of(&call)?;
-        let view = asker.change(Value::Null, self.change(&asker, AdminRequest::Finalize)).await?;
+        let requester = Requester::of(&call)?;
+        let view = requester.change(Value::Null, self.change(&requester, AdminRequest::Finalize)).await?;
         let waiting = self.0.directory.names(&view.waiting);
         Ok(Response::new(FinalizeReply { protocol: view.protocol.0, waiting }))
     }
@@ -108,94 +111,105 @@ impl Cluster for ClusterService {
         &self,
         call: Request<RenewContextKeyRequest>,
     ) -> Result<Response<RenewContextKeyReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let forget_former = call.into_inner().forget_former;
         let request = AdminRequest::RenewContextKey { forget_former };
         let what = json!({ "forget_former": forget_former });
-        let view = asker.change(what, self.change(&asker, request)).await?;
+        let view = requester.change(what, self.change(&requester, request)).await?;
         let waiting = self.0.directory.names(&view.waiting);
         Ok(Response::new(RenewContextKeyReply { keys: view.context_keys, waiting }))
     }
 
     async fn get_change(&self, call: Request<GetChangeRequest>) -> Result<Response<GetChangeReply>, Status> {
-        let change = call.get_ref().change.parse().map_err(|error: NoChangeId| {
+        let change = call.get_ref().change.parse().map_err(|error: InvalidChangeId| {
             problem::admin_status(AdminProblem::InvalidArgument {
                 field: "change",
                 reason: error.to_string(),
             })
         })?;
         let pick = |reply| if let AdminReply::Outcome { holds } = reply { Some(holds) } else { None };
-        let holds = self.ask(&Asker::of(&call)?, AdminRequest::GetOutcome { change }, pick).await?;
+        let holds =
+            self.admin_request(&Requester::of(&call)?, AdminRequest::GetOutcome { change }, pick).await?;
         Ok(Response::new(GetChangeReply { holds }))
     }
 
     async fn recover(&self, call: Request<RecoverRequest>) -> Result<Response<RecoverReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let lost = call.into_inner().lost;
-        let pick = |reply| if let AdminReply::Chain(view) = reply { Some(view) } else { None };
-        let view = asker
-            .change(json!({ "lost": lost }), self.ask(&asker, AdminRequest::Recover { lost }, pick))
+        let pick = |reply| if let AdminReply::MetadataLog(view) = reply { Some(view) } else { None };
+        let view = requester
+            .change(
+                json!({ "lost": lost }),
+                self.admin_request(&requester, AdminRequest::Recover { lost }, pick),
+            )
             .await?;
-        Ok(Response::new(RecoverReply { chain: Some(views::chain(&view, &self.0.directory)) }))
+        Ok(Response::new(RecoverReply { chain: Some(views::metadata_log(&view, &self.0.directory)) }))
     }
 
     async fn invite(&self, call: Request<InviteRequest>) -> Result<Response<InviteReply>, Status> {
-        let asker = Asker::of(&call)?;
-        invite::invite(self, &asker, call.into_inner()).await.map(Response::new)
+        let requester = Requester::of(&call)?;
+        invite::invite(self, &requester, call.into_inner()).await.map(Response::new)
     }
 
     async fn preview(&self, call: Request<PreviewRequest>) -> Result<Response<PreviewReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let PreviewRequest { edits, queue } = call.into_inner();
         let request = AdminRequest::Preview(members::edits(edits)?, members::when(queue));
         let pick = |reply| if let AdminReply::Preview(preview) = reply { Some(preview) } else { None };
-        Ok(Response::new(members::preview(*self.ask(&asker, request, pick).await?, &self.0.directory)))
+        Ok(Response::new(members::preview(
+            *self.admin_request(&requester, request, pick).await?,
+            &self.0.directory,
+        )))
     }
 
     async fn commit(&self, call: Request<CommitRequest>) -> Result<Response<CommitReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let CommitRequest { edits, plan, queue } = call.into_inner();
         let digest = plan.parse().map_err(|why: &str| problem::invalid("plan", why.to_owned()))?;
         let edits = members::edits(edits)?;
         let what = json!({ "plan": plan, "queue": queue, "edits": edits.iter().map(Edit::to_string).collect::<Vec<_>>() });
         let layout = self
-            .change_members(&asker, what, AdminRequest::Commit { edits, digest, when: members::when(queue) })
+            .change_members(
+                &requester,
+                what,
+                AdminRequest::Commit { edits, digest, when: members::when(queue) },
+            )
             .await?;
         Ok(Response::new(CommitReply { members: Some(members::members(&layout)) }))
     }
 
     async fn steer(&self, call: Request<SteerRequest>) -> Result<Response<SteerReply>, Status> {
         let steer = match call.get_ref().steer() {
-            steer_request::Steer::Pause => Steer::Pause,
-            steer_request::Steer::Resume => Steer::Resume,
-            steer_request::Steer::Abort => Steer::Abort,
-            steer_request::Steer::ClearQueue => Steer::ClearQueue,
+            steer_request::Steer::Pause => ChangeControl::Pause,
+            steer_request::Steer::Resume => ChangeControl::Resume,
+            steer_request::Steer::Abort => ChangeControl::Abort,
+            steer_request::Steer::ClearQueue => ChangeControl::ClearQueue,
             steer_request::Steer::Unspecified => {
-                return Err(problem::invalid("steer", "must be given".to_owned()));
+                return Err(problem::invalid("steer", "is required".to_owned()));
             }
         };
         let what = json!({ "steer": call.get_ref().steer().as_str_name() });
-        let layout = self.change_members(&Asker::of(&call)?, what, AdminRequest::Steer(steer)).await?;
+        let layout = self.change_members(&Requester::of(&call)?, what, AdminRequest::Control(steer)).await?;
         Ok(Response::new(SteerReply { members: Some(members::members(&layout)) }))
     }
 
     async fn hints(&self, _: Request<HintsRequest>) -> Result<Response<HintsReply>, Status> {
-        Ok(Response::new(views::hints(self.look().await?, &self.0.directory)))
+        Ok(Response::new(views::hints(self.snapshot().await?, &self.0.directory)))
     }
 
     async fn repair(&self, _: Request<RepairRequest>) -> Result<Response<RepairReply>, Status> {
-        Ok(Response::new(views::repair(self.look().await?, &self.0.directory)))
+        Ok(Response::new(views::repair(self.snapshot().await?, &self.0.directory)))
     }
 
     async fn collection(&self, _: Request<CollectionRequest>) -> Result<Response<CollectionReply>, Status> {
-        Ok(Response::new(views::collection(self.look().await?, &self.0.directory)))
+        Ok(Response::new(views::collection(self.snapshot().await?, &self.0.directory)))
     }
 
     async fn hot_keys(&self, call: Request<HotKeysRequest>) -> Result<Response<HotKeysReply>, Status> {
-        let asker = Asker::of(&call)?;
-        let mut reply = views::hot_keys(self.look().await?);
+        let requester = Requester::of(&call)?;
+        let mut reply = views::hot_keys(self.snapshot().await?);
         for hot in &mut reply.keys {
-            if !asker.has(Right::Read, &hot.keyspace) {
+            if !requester.has(Right::Read, &hot.keyspace) {
                 hot.key.clear();
             }
         }
@@ -207,16 +221,21 @@ impl Cluster for ClusterService {
         call: Request<TopologyRequest>,
     ) -> Result<Response<Self::TopologyStream>, Status> {
         let (replies, stream) = mpsc::channel(1);
-        tokio::spawn(follow(self.0.topology.clone(), self.0.stopping.clone(), Asker::of(&call)?, replies));
+        tokio::spawn(follow(
+            self.0.topology.clone(),
+            self.0.stopping.clone(),
+            Requester::of(&call)?,
+            replies,
+        ));
         Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
     }
 }
 
-/// The present one, then each that differs; changes that a slow reader missed are left out.
+/// Streams the current topology and then every change. A slow reader skips intermediate versions.
 async fn follow(
     mut topology: watch::Receiver<Arc<TopologyReply>>,
     mut stopping: watch::Receiver<bool>,
-    asker: Asker,
+    requester: Requester,
     replies: mpsc::Sender<Result<TopologyReply, Status>>,
 ) {
     let mut last = None;
@@ -231,16 +250,16 @@ async fn follow(
         tokio::select! {
             biased;
             stopping = stopping.changed() => {
-                // Set once and never taken back.
+                // The flag is set only once, so any change means that the node is stopping.
                 drop(stopping);
-                let _ = replies.send(Err(gone())).await;
+                let _ = replies.send(Err(node_stopping())).await;
                 return;
             }
             () = replies.closed() => return,
             changed = topology.changed() => if changed.is_err() { return },
         }
-        // Another catalog is another topology, too.
-        if let Err(status) = asker.must_be_somebody(None) {
+        // Every catalog change also updates the topology, so this notices revoked credentials.
+        if let Err(status) = requester.require_authentication(None) {
             let _ = replies.send(Err(status)).await;
             return;
         }

@@ -1,7 +1,7 @@
-//! Between the wire's messages and core's requests and replies. Values are shared, not copied.
+//! Converts between protobuf messages and core's requests and replies. Values are shared, not copied.
 //!
-//! In: messages of clients. Out: core's requests, or the field that cannot be; and back. Absent:
-//! limits on keys, values and contexts, which core checks.
+//! A malformed field is reported as `InvalidArgument`. Limits on keys, values and contexts are checked by
+//! core.
 
 use super::directory::Directory;
 use super::problem;
@@ -10,19 +10,20 @@ use bytes::Bytes;
 use merganser_core::event::Durability;
 use merganser_core::id::{ActorId, Dot};
 use merganser_core::key::{self, SortRange};
-use merganser_core::moment::Moment;
 use merganser_core::request::{
     Acks, Basis, Counts, GetReply, Item, Level, LoneValues, Operation, OutcomeReply, Piece, Presence,
     Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
     WriteEffect, WriteId, WriteReply,
 };
+use merganser_core::uptime::Uptime;
 use merganser_core::version::Stamp;
 use merganser_proto::v1::scan_reply::{self, EncodedItems};
 use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
 
-/// Keys of a page that says nothing of its length.
+/// Default number of keys in a scan page.
 const SCAN_KEYS_DEFAULT: u32 = 1_000;
-/// The same with their values, and bytes of these: others wait while a page is put together, which takes some microseconds a key.
+/// Default number of keys, and of bytes, in a page with values. They are small because other requests wait
+/// while a page is built, which takes a few microseconds per key.
 const SCAN_VALUES_DEFAULT: u32 = 250;
 const SCAN_BYTES_DEFAULT: u32 = 128 << 10;
 
@@ -33,7 +34,7 @@ fn invalid(field: &'static str, reason: impl Into<String>) -> Problem {
 pub(crate) fn get(get: v1::GetRequest) -> Result<Request, Problem> {
     let want = match get.want() {
         _ if v1::Want::try_from(get.want).is_err() => {
-            return Err(invalid("want", "is none that this node knows"));
+            return Err(invalid("want", "has an unknown value"));
         }
         v1::Want::Resolved => Want::Resolved,
         v1::Want::Siblings => Want::Siblings,
@@ -92,7 +93,7 @@ pub(crate) fn query(query: v1::QueryRequest) -> Result<Request, Problem> {
 }
 
 pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
-    let said = |number: u32, default| if number == 0 { default } else { number };
+    let or_default = |number: u32, default| if number == 0 { default } else { number };
     let sort = SortRange { from: scan.sort_from, to: scan.sort_to };
     let shows_values = scan.show == i32::from(v1::scan_request::Show::Values);
     let limit = if shows_values { SCAN_VALUES_DEFAULT } else { SCAN_KEYS_DEFAULT };
@@ -104,16 +105,16 @@ pub(crate) fn scan(scan: v1::ScanRequest) -> Result<Request, Problem> {
         },
         backwards: scan.backwards,
         is_bare: scan.bare,
-        segment: Segment { index: scan.segment, count: said(scan.segments, 1) },
-        limit: said(scan.limit, limit),
+        segment: Segment { index: scan.segment, count: or_default(scan.segments, 1) },
+        limit: or_default(scan.limit, limit),
         show: match v1::scan_request::Show::try_from(scan.show) {
             Ok(v1::scan_request::Show::Values) => {
-                Show::Values { bytes_max: said(scan.values_bytes, SCAN_BYTES_DEFAULT) }
+                Show::Values { bytes_max: or_default(scan.values_bytes, SCAN_BYTES_DEFAULT) }
             }
             Ok(v1::scan_request::Show::Keys) => Show::Keys,
             Ok(v1::scan_request::Show::Counts) => Show::Counts,
             Ok(v1::scan_request::Show::KeptCounts) => Show::KeptCounts,
-            Err(_) => return Err(invalid("show", "is none that this node knows")),
+            Err(_) => return Err(invalid("show", "has an unknown value")),
         },
         page: (!scan.page.is_empty()).then_some(scan.page),
     });
@@ -126,7 +127,7 @@ pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem>
         Some(Write::RequestId(id)) => WriteId::Request(request_ids::parse(&id)?),
         Some(Write::Dot(v1::Dot { counter: 0, .. })) => return Err(invalid("dot", "counters begin at 1")),
         Some(Write::Dot(v1::Dot { actor, counter })) => WriteId::Dot(Dot { actor: ActorId(actor), counter }),
-        None => return Err(invalid("write", "say which write: its request_id, or its dot")),
+        None => return Err(invalid("write", "must identify a write by its request_id or its dot")),
     };
     let key = whole_key(asked.key, &asked.sort_key)?;
     request(
@@ -139,13 +140,13 @@ pub(crate) fn get_outcome(asked: v1::OutcomeRequest) -> Result<Request, Problem>
     )
 }
 
-/// A key and its sort key as the store knows them.
+/// Combines a key and its sort key into the stored key.
 fn whole_key(key: Bytes, sort_key: &Bytes) -> Result<Bytes, Problem> {
     if sort_key.is_empty() {
         return Ok(key);
     }
     key::joined(&key, sort_key)
-        .ok_or_else(|| invalid("sort_key", "needs a key beside it that holds none itself"))
+        .ok_or_else(|| invalid("sort_key", "requires a key that does not already contain a sort key"))
 }
 
 fn request(
@@ -160,12 +161,12 @@ fn request(
         None | Some(Ok(quorum::Strictness::Keyspace)) => Sloppiness::Keyspace,
         Some(Ok(quorum::Strictness::Strict)) => Sloppiness::Strict,
         Some(Ok(quorum::Strictness::Sloppy)) => Sloppiness::Sloppy,
-        Some(Err(_)) => return Err(invalid(quorum_field, "has a strictness that this node does not know")),
+        Some(Err(_)) => return Err(invalid(quorum_field, "has an unknown strictness")),
     };
     let level = match quorum.and_then(|quorum| quorum.kind) {
         None => Level::Keyspace,
         Some(quorum::Kind::Replicas(0)) => {
-            return Err(invalid(quorum_field, "0 replicas answer nothing; 1 to n"));
+            return Err(invalid(quorum_field, "must be 1 to n replicas, not 0"));
         }
         Some(quorum::Kind::Replicas(count)) => Level::Count(count),
         Some(quorum::Kind::Level(level)) => match quorum::Level::try_from(level) {
@@ -173,16 +174,17 @@ fn request(
             Ok(quorum::Level::One) => Level::One,
             Ok(quorum::Level::Quorum) => Level::Quorum,
             Ok(quorum::Level::All) => Level::All,
-            Err(_) => return Err(invalid(quorum_field, "is no level that this node knows")),
+            Err(_) => return Err(invalid(quorum_field, "has an unknown level")),
         },
     };
     let timeout_ms = (timeout_ms != 0).then_some(timeout_ms.into());
-    let until = until.map(|v1::Moment { session, running_ms }| Moment { session, running_ms });
+    let until = until.map(|v1::Moment { session, running_ms }| Uptime { boot_id: session, running_ms });
     let retry_of_ms_ago = (retry_of_ms_ago != 0).then_some(retry_of_ms_ago);
     Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
 }
 
-/// What a write is based on; of a condition nodes of earlier releases see that nothing is said, and refuse it.
+/// Returns what a write is based on. Nodes of earlier releases see a conditional write as having no basis,
+/// and refuse it.
 fn basis(context: Bytes, blind: bool, unchanged_since: Bytes, absent: bool) -> Result<Basis, Problem> {
     match (!context.is_empty(), blind, !unchanged_since.is_empty(), absent) {
         (false, false, false, false) => Ok(Basis::Unsaid),
@@ -193,7 +195,7 @@ fn basis(context: Bytes, blind: bool, unchanged_since: Bytes, absent: bool) -> R
         (true, true, false, false) => Err(invalid("blind", "a write is blind or has a context, not both")),
         (_, _, is_unchanged, _) => {
             let field = if is_unchanged { "if_unchanged_since" } else { "if_absent" };
-            Err(invalid(field, "stands alone: a condition says what the write is based on"))
+            Err(invalid(field, "cannot be combined with a context, `blind` or another condition"))
         }
     }
 }
@@ -211,8 +213,11 @@ pub(crate) fn acks(acks: &Acks, directory: &Directory) -> v1::Acks {
         replicas: directory.names(&acks.replicas),
         needed: acks.needed,
         sloppy: acks.is_sloppy(),
-        stand_ins: directory.names(&acks.stand_ins),
-        thin: acks.thin.map(|thin| v1::Thin { copies: thin.copies.into(), wanted: thin.wanted.into() }),
+        stand_ins: directory.names(&acks.fallbacks),
+        thin: acks.under_replicated.map(|under_replicated| v1::Thin {
+            copies: under_replicated.copies.into(),
+            wanted: under_replicated.wanted.into(),
+        }),
     }
 }
 
@@ -230,7 +235,7 @@ pub(crate) fn got(reply: GetReply, directory: &Directory) -> v1::GetReply {
     v1::GetReply { acks, ..got_of(reply) }
 }
 
-/// Without the replicas that answered.
+/// Converts a get reply, leaving out the replicas that answered.
 fn got_of(reply: GetReply) -> v1::GetReply {
     v1::GetReply {
         state: state(reply.presence),
@@ -264,7 +269,7 @@ fn sibling(sibling: SiblingView) -> v1::Sibling {
     }
 }
 
-/// Came in as text; of a peer that sent other bytes, what can be shown is shown.
+/// Converts a content type to text. Invalid UTF-8 from a peer is replaced.
 fn content_type(bytes: Option<Bytes>) -> String {
     bytes.map_or_else(String::new, |bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
@@ -382,14 +387,15 @@ mod tests {
     use super::*;
     use prost::Message;
 
-    /// F15: on the wire 0 meant "as the keyspace says", so that no value could last where others expire.
+    /// An explicit TTL of 0 ("never expires") must stay distinct from an absent one ("the keyspace's
+    /// default").
     #[test]
-    fn a_put_may_say_that_its_value_lasts() {
+    fn ttl_of_zero_differs_from_no_ttl() {
         let ids = RequestIds::new([0; 32]);
         for said in [None, Some(0), Some(5_000)] {
             let sent = v1::PutRequest { blind: true, ttl_ms: said, ..Default::default() }.encode_to_vec();
             let request = put(v1::PutRequest::decode(&sent[..]).unwrap(), &ids).unwrap();
-            let Operation::Put { ttl_ms, .. } = request.operation else { panic!("a put is a put") };
+            let Operation::Put { ttl_ms, .. } = request.operation else { panic!("expected a put") };
             assert_eq!(ttl_ms, said);
         }
     }

@@ -1,7 +1,7 @@
-//! Who is who in the cluster: names, addresses, shares of the ring.
+//! The cluster directory: members' names, addresses and shares of the ring.
 //!
-//! In: layouts, as the driver learns of them. Out: names for ids, and the topology that ring-aware clients
-//! follow. Absent: who is up, which the driver knows.
+//! The driver updates it when the layout changes. It maps node ids to names, and builds the topology that
+//! ring-aware clients follow. It does not track which members are up; the driver does.
 
 use crate::addresses::AddressBook;
 use crate::config::Config;
@@ -22,19 +22,19 @@ pub(crate) struct Directory {
     pub(crate) cluster: String,
     pub(crate) this: NodeId,
     pub(crate) started: Instant,
-    /// The newest that this node speaks.
+    /// The newest protocol version that this node supports.
     pub(crate) protocol: Protocol,
-    /// Why members are not linked.
+    /// Why links to members were refused.
     pub(crate) refusals: Arc<Refusals>,
-    /// Where members say that they are.
+    /// The addresses that members have announced.
     pub(crate) addresses: Arc<AddressBook>,
     /// What is known of the connections with each peer.
     pub(crate) pairs: Arc<Pairs>,
-    /// What handshakes go by.
+    /// The finalized protocol version, which handshakes enforce.
     pub(crate) finalized: Arc<Finalized>,
-    /// None: this node speaks plaintext.
+    /// `None` if this node uses plaintext.
     pub(crate) tls: Option<Arc<Tls>>,
-    /// As the node was started.
+    /// The configuration at startup.
     config: Config,
     roster: watch::Sender<Arc<Roster>>,
 }
@@ -46,7 +46,7 @@ impl Directory {
         tls: Option<Arc<Tls>>,
         addresses: AddressBook,
     ) -> Directory {
-        let layout = &node.document().layout;
+        let layout = &node.metadata().layout;
         addresses.follow(layout);
         let roster = Roster::new(config, layout, node.ring(), &addresses.all());
         Directory {
@@ -64,9 +64,9 @@ impl Directory {
         }
     }
 
-    /// The node has another layout, or a member has moved.
+    /// Rebuilds the roster after the layout has changed or a member has moved.
     pub(crate) fn follow(&self, node: &Node) {
-        let layout = &node.document().layout;
+        let layout = &node.metadata().layout;
         self.addresses.follow(layout);
         self.roster.send_replace(Arc::new(Roster::new(
             &self.config,
@@ -76,22 +76,22 @@ impl Directory {
         )));
     }
 
-    /// The members as they are now.
+    /// Returns the current members.
     pub(crate) fn roster(&self) -> Arc<Roster> {
         Arc::clone(&self.roster.borrow())
     }
 
-    /// The members as they change.
+    /// Subscribes to changes of the members.
     pub(crate) fn rosters(&self) -> watch::Receiver<Arc<Roster>> {
         self.roster.subscribe()
     }
 
-    /// The members of a layout that the driver may not have told of yet.
+    /// Returns the members of a layout that the driver may not have published yet.
     pub(crate) fn roster_of(&self, layout: &Layout) -> Roster {
         Roster::new(&self.config, layout, &layout.ring(), &self.addresses.all())
     }
 
-    /// The name of a node; of one that is not known, its id.
+    /// Returns the name of a node, or its id if it is unknown.
     pub(crate) fn name(&self, id: NodeId) -> String {
         self.roster.borrow().name(id).map_or_else(|| format!("{id:?}"), str::to_owned)
     }
@@ -100,7 +100,7 @@ impl Directory {
         ids.iter().map(|id| self.name(*id)).collect()
     }
 
-    /// As clients see it. `linked`: whether the link to a peer is up.
+    /// Returns the topology for clients. `linked` reports whether the link to a peer is up.
     pub(crate) fn topology(&self, node: &Node, linked: impl Fn(NodeId) -> bool) -> TopologyReply {
         let (ring, catalog, roster) = (node.ring(), node.catalog(), self.roster());
         let node = |placed: &RingNode| {

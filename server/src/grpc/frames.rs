@@ -1,4 +1,4 @@
-//! The reply to `GetStream`, cut into frames.
+//! Splits the reply to `GetStream` into frames.
 
 use super::sizes::CHUNK_BYTES;
 use merganser_proto::v1::{GetFrame, GetReply, get_frame, sibling};

@@ -1,11 +1,11 @@
-//! The Keyspaces service: settings between the wire's form and core's.
+//! The Keyspaces service: converts keyspace settings between protobuf and core's types.
 //!
-//! In: settings in which zero means "the default" (create) or "as it is" (update), and a policy
-//! in which a plugin is named. Out: whole settings (create) or what changes (update), with the plugin pinned by its
-//! hash; what an operator should know of them. Absent: whether settings make sense together, which core says.
+//! In a request, a zero field means "the default" on create and "unchanged" on update. A policy names its
+//! plugin, which is pinned here by hash. Replies include warnings for the operator. Core checks that the
+//! settings are consistent.
 
-use super::{Shared, gone, problem};
-use crate::access::Asker;
+use super::{Shared, node_stopping, problem};
+use crate::access::Requester;
 use bytes::Bytes;
 use merganser_core::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
 use merganser_core::catalog::{Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings};
@@ -16,40 +16,44 @@ use serde_json::{Value, json};
 use std::time::Instant;
 use tonic::{Request, Response, Status};
 
-/// See the head of this file.
+/// Implements `merganser.v1.Keyspaces`.
 pub(crate) struct KeyspacesService(pub(crate) Shared);
 
 impl KeyspacesService {
-    async fn views(&self, asker: &Asker, request: AdminRequest) -> Result<Vec<KeyspaceView>, Status> {
-        match self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
+    async fn views(&self, requester: &Requester, request: AdminRequest) -> Result<Vec<KeyspaceView>, Status> {
+        match self.0.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
             AdminReply::Keyspaces(views) => Ok(views),
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
+            _ => Err(Status::internal("unexpected reply from core")),
         }
     }
 
-    async fn view(&self, asker: &Asker, request: AdminRequest) -> Result<KeyspaceView, Status> {
-        let mut views = self.views(asker, request).await?;
-        views.pop().ok_or_else(|| Status::internal("core answered without the keyspace"))
+    async fn view(&self, requester: &Requester, request: AdminRequest) -> Result<KeyspaceView, Status> {
+        let mut views = self.views(requester, request).await?;
+        views.pop().ok_or_else(|| Status::internal("core's reply lacks the keyspace"))
     }
 
-    async fn one(&self, asker: &Asker, request: AdminRequest) -> Result<Response<KeyspaceReply>, Status> {
-        let keyspace = self.say(asker, self.view(asker, request).await?);
+    async fn one(
+        &self,
+        requester: &Requester,
+        request: AdminRequest,
+    ) -> Result<Response<KeyspaceReply>, Status> {
+        let keyspace = self.to_proto(requester, self.view(requester, request).await?);
         Ok(Response::new(KeyspaceReply { keyspace: Some(keyspace) }))
     }
 
     async fn plugin(&self, plugin: &str) -> Result<PluginView, Status> {
         let request = AdminRequest::GetPlugin { plugin: plugin.into() };
-        match self.0.door.ask_admin(request, Instant::now()).await.ok_or_else(gone)? {
+        match self.0.driver.admin_request(request, Instant::now()).await.ok_or_else(node_stopping)? {
             AdminReply::Plugins(mut views) => {
-                views.pop().ok_or_else(|| Status::internal("core answered without the plugin"))
+                views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
             }
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
+            _ => Err(Status::internal("unexpected reply from core")),
         }
     }
 
-    /// `siblings`, `lww`, `resolver:<plugin>`, `lattice:<plugin>`, in any letter case.
+    /// Parses a policy: `siblings`, `lww`, `resolver:<plugin>` or `lattice:<plugin>`, in any letter case.
     async fn policy(&self, text: &str) -> Result<Policy, Status> {
         let lower = text.to_ascii_lowercase();
         let (kind, plugin) =
@@ -67,10 +71,13 @@ impl KeyspacesService {
                     Ok(plugin) => {
                         let is_resolver = plugin.world == merganser_core::plugin::World::Resolver;
                         let kind = if is_resolver { "resolver" } else { "lattice" };
-                        format!("{text:?} is a plugin; say {kind}:{}", plugin.name)
+                        format!("{text:?} is a plugin; use {kind}:{}", plugin.name)
                     }
                     Err(_) => {
-                        format!("{text:?} is none; say siblings, lww, resolver:<plugin> or lattice:<plugin>")
+                        format!(
+                            "{text:?} is not a policy; use siblings, lww, resolver:<plugin> or \
+                             lattice:<plugin>"
+                        )
                     }
                 };
                 Err(problem::invalid("policy", reason))
@@ -78,36 +85,36 @@ impl KeyspacesService {
         }
     }
 
-    /// Only what the operator gave.
+    /// Returns a change that contains only the fields that were set.
     async fn change(&self, given: KeyspaceSettings) -> Result<Change, Status> {
         let some = |number: u32| (number != 0).then_some(number);
         let delete_semantics = match v1::DeleteSemantics::try_from(given.delete_semantics) {
             Ok(v1::DeleteSemantics::UpdateWins) => None,
             Ok(v1::DeleteSemantics::DeleteWins) => Some(DeleteSemantics::DeleteWins),
             Ok(v1::DeleteSemantics::PluginDecides) => Some(DeleteSemantics::PluginDecides),
-            Err(_) => return Err(problem::invalid("delete_semantics", "is none that this node knows")),
+            Err(_) => return Err(problem::invalid("delete_semantics", "has an unknown value")),
         };
         let durability = match v1::Durability::try_from(given.durability) {
             Ok(v1::Durability::Sync) => None,
             Ok(v1::Durability::Interval) => Some(Durability::Interval),
             Ok(v1::Durability::None) => Some(Durability::None),
-            Err(_) => return Err(problem::invalid("durability", "is none that this node knows")),
+            Err(_) => return Err(problem::invalid("durability", "has an unknown value")),
         };
         let sloppy = match v1::Quorums::try_from(given.quorums) {
             Ok(v1::Quorums::Unspecified) => None,
             Ok(v1::Quorums::Sloppy) => Some(true),
             Ok(v1::Quorums::Strict) => Some(false),
-            Err(_) => return Err(problem::invalid("quorums", "is none that this node knows")),
+            Err(_) => return Err(problem::invalid("quorums", "has an unknown value")),
         };
         let on_unvalidated = match v1::OnUnvalidated::try_from(given.on_unvalidated) {
             Ok(v1::OnUnvalidated::Unspecified) => None,
             Ok(v1::OnUnvalidated::Keep) => Some(OnUnvalidated::Keep),
             Ok(v1::OnUnvalidated::Refuse) => Some(OnUnvalidated::Refuse),
-            Err(_) => return Err(problem::invalid("on_unvalidated", "is none that this node knows")),
+            Err(_) => return Err(problem::invalid("on_unvalidated", "has an unknown value")),
         };
         let write_back_delay_ms = match (given.write_back_never, given.write_back_delay_ms) {
             (true, Some(_)) => {
-                return Err(problem::invalid("write_back_never", "and write_back_delay_ms are both given"));
+                return Err(problem::invalid("write_back_never", "and write_back_delay_ms are both set"));
             }
             (true, None) => Some(None),
             (false, delay) => delay.map(Some),
@@ -136,8 +143,8 @@ impl KeyspacesService {
         })
     }
 
-    /// Settings of a keyspace that is new.
-    async fn first(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
+    /// Returns the complete settings of a new keyspace.
+    async fn initial_settings(&self, given: KeyspaceSettings) -> Result<Settings, Status> {
         let change = self.change(given).await?;
         let mut base = Settings::new(Policy::Siblings);
         if let Some(n) = change.n {
@@ -147,15 +154,15 @@ impl KeyspacesService {
         Ok(change.apply(base))
     }
 
-    /// Those that hold keys.
+    /// Returns the number of members that store keys.
     fn members(&self) -> usize {
         self.0.directory.roster().entries().filter(|(_, entry)| entry.member.weight > 0.0).count()
     }
 
-    fn say(&self, asker: &Asker, view: KeyspaceView) -> v1::Keyspace {
+    fn to_proto(&self, requester: &Requester, view: KeyspaceView) -> v1::Keyspace {
         let KeyspaceView { mut entry, ready, waiting } = view;
-        // It may say as much as values do.
-        if ![Right::Read, Right::Admin].iter().any(|right| asker.has(*right, &entry.name)) {
+        // A plugin's configuration may be as sensitive as the values.
+        if ![Right::Read, Right::Admin].iter().any(|right| requester.has(*right, &entry.name)) {
             entry.settings.plugin_config = Bytes::new();
         }
         let directory = &self.0.directory;
@@ -180,17 +187,23 @@ impl KeyspacesService {
         }
     }
 
-    async fn dropped(&self, asker: &Asker) -> Result<Vec<v1::Keyspace>, Status> {
-        match self.0.door.ask_admin(AdminRequest::ListDropped, asker.since).await.ok_or_else(gone)? {
+    async fn dropped(&self, requester: &Requester) -> Result<Vec<v1::Keyspace>, Status> {
+        match self
+            .0
+            .driver
+            .admin_request(AdminRequest::ListDropped, requester.since)
+            .await
+            .ok_or_else(node_stopping)?
+        {
             AdminReply::Dropped(dropped) => {
                 let said = dropped.into_iter().map(|dropped| {
                     let view = KeyspaceView { entry: dropped.entry, ready: Vec::new(), waiting: Vec::new() };
-                    v1::Keyspace { restorable_until_ms: dropped.until.0, ..self.say(asker, view) }
+                    v1::Keyspace { restorable_until_ms: dropped.until.0, ..self.to_proto(requester, view) }
                 });
                 Ok(said.collect())
             }
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
+            _ => Err(Status::internal("unexpected reply from core")),
         }
     }
 }
@@ -230,8 +243,8 @@ fn settings(settings: Settings) -> KeyspaceSettings {
     }
 }
 
-/// The named fields go back to their defaults, unless the change says something else of them.
-fn set_back(change: &mut Change, names: &[String]) -> Result<(), Status> {
+/// Resets the named fields to their defaults, unless `change` already sets them.
+fn reset_fields(change: &mut Change, names: &[String]) -> Result<(), Status> {
     fn set<T>(field: &mut Option<T>, default: T) {
         field.get_or_insert(default);
     }
@@ -252,7 +265,7 @@ fn set_back(change: &mut Change, names: &[String]) -> Result<(), Status> {
                 let known = "plugin_config, plugin_budget, delete_semantics, durability, siblings_max, write_back_delay_ms, quorums, ttl_ms, key_rate_max, on_unvalidated";
                 return Err(problem::invalid(
                     "reset",
-                    format!("there is no {other:?} to set back; there are {known}"),
+                    format!("cannot reset {other:?}; the fields that can be reset are {known}"),
                 ));
             }
         }
@@ -260,17 +273,18 @@ fn set_back(change: &mut Change, names: &[String]) -> Result<(), Status> {
     Ok(())
 }
 
-/// Whoever sets a keyspace needs its `admin`; whoever lets a plugin settle its conflicts, its `attach` besides.
-fn may_set(asker: &Asker, name: &str, settings: &KeyspaceSettings) -> Result<(), Status> {
-    asker.must(Right::Admin, name)?;
+/// Checks that the requester has the keyspace's `admin` right, and also `attach` if the policy names a
+/// plugin.
+fn may_set(requester: &Requester, name: &str, settings: &KeyspaceSettings) -> Result<(), Status> {
+    requester.must(Right::Admin, name)?;
     match settings.policy.contains(':') {
-        true => asker.must(Right::Attach, name),
+        true => requester.must(Right::Attach, name),
         false => Ok(()),
     }
 }
 
-/// The settings that were given, for the audit log.
-fn said(given: &KeyspaceSettings) -> Value {
+/// Returns the settings that were set, for the audit log.
+fn audited_settings(given: &KeyspaceSettings) -> Value {
     let config = (!given.plugin_config.is_empty()).then(|| blake3::hash(&given.plugin_config).to_string());
     let all = json!({
         "n": given.n,
@@ -294,18 +308,19 @@ fn said(given: &KeyspaceSettings) -> Value {
     all.into_iter().filter(|(_, value)| is_given(value)).collect()
 }
 
-/// What an operator should know of settings in a cluster of so many members.
+/// Returns warnings about `settings` in a cluster of `members` nodes.
 fn warnings(settings: &Settings, members: usize) -> Vec<String> {
     let Settings { n, r, w, .. } = *settings;
     if n as usize > members {
         return vec![format!(
-            "thin: a key has {members} of {n} copies, until more members hold keys; r and w shrink in proportion"
+            "under-replicated: each key has {members} of {n} copies until more members store keys; r \
+                 and w are reduced in proportion"
         )];
     }
     let needs_all =
         [("r", r), ("w", w)].into_iter().filter(|(_, quorum)| *quorum as usize == members && members > 1);
     needs_all
-        .map(|(name, quorum)| format!("{name} is {quorum} of {members} members: no node may be away"))
+        .map(|(name, quorum)| format!("{name} is {quorum} of {members} members, so every node must be up"))
         .collect()
 }
 
@@ -315,23 +330,23 @@ impl Keyspaces for KeyspacesService {
         &self,
         request: Request<v1::CreateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let v1::CreateKeyspaceRequest { name, settings } = request.into_inner();
         let settings = settings.unwrap_or_default();
-        may_set(&asker, &name, &settings)?;
-        let what = json!({ "keyspace": name, "settings": said(&settings) });
+        may_set(&requester, &name, &settings)?;
+        let what = json!({ "keyspace": name, "settings": audited_settings(&settings) });
         let change = async {
-            let settings = self.first(settings).await?;
-            self.one(&asker, AdminRequest::CreateKeyspace { name, settings }).await
+            let settings = self.initial_settings(settings).await?;
+            self.one(&requester, AdminRequest::CreateKeyspace { name, settings }).await
         };
-        asker.change(what, change).await
+        requester.change(what, change).await
     }
 
     async fn update(
         &self,
         request: Request<v1::UpdateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let v1::UpdateKeyspaceRequest {
             name,
             settings,
@@ -341,8 +356,8 @@ impl Keyspaces for KeyspacesService {
             forget_former_plugins,
         } = request.into_inner();
         let settings = settings.unwrap_or_default();
-        may_set(&asker, &name, &settings)?;
-        let what = json!({ "keyspace": name, "settings": said(&settings), "reset": reset });
+        may_set(&requester, &name, &settings)?;
+        let what = json!({ "keyspace": name, "settings": audited_settings(&settings), "reset": reset });
         let if_revision = match if_revision.is_empty() {
             true => None,
             false => Some(
@@ -353,29 +368,29 @@ impl Keyspaces for KeyspacesService {
         };
         let change = async {
             let mut change = self.change(settings).await?;
-            set_back(&mut change, &reset)?;
+            reset_fields(&mut change, &reset)?;
             change.force_lattice_change = force_lattice_change;
             change.forget_former_plugins = forget_former_plugins;
-            self.one(&asker, AdminRequest::UpdateKeyspace { name, change, if_revision }).await
+            self.one(&requester, AdminRequest::UpdateKeyspace { name, change, if_revision }).await
         };
-        asker.change(what, change).await
+        requester.change(what, change).await
     }
 
     async fn get(&self, request: Request<v1::GetKeyspaceRequest>) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
-        self.one(&asker, AdminRequest::GetKeyspace { name: request.into_inner().name }).await
+        let requester = Requester::of(&request)?;
+        self.one(&requester, AdminRequest::GetKeyspace { name: request.into_inner().name }).await
     }
 
     async fn list(
         &self,
         request: Request<v1::ListKeyspacesRequest>,
     ) -> Result<Response<v1::ListKeyspacesReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let keyspaces = match request.into_inner().dropped {
-            true => self.dropped(&asker).await?,
+            true => self.dropped(&requester).await?,
             false => {
-                let views = self.views(&asker, AdminRequest::ListKeyspaces).await?;
-                views.into_iter().map(|view| self.say(&asker, view)).collect()
+                let views = self.views(&requester, AdminRequest::ListKeyspaces).await?;
+                views.into_iter().map(|view| self.to_proto(&requester, view)).collect()
             }
         };
         Ok(Response::new(v1::ListKeyspacesReply { keyspaces }))
@@ -385,32 +400,32 @@ impl Keyspaces for KeyspacesService {
         &self,
         request: Request<v1::DropKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let v1::DropKeyspaceRequest { name, keep_ms } = request.into_inner();
-        asker.must(Right::Admin, &name)?;
+        requester.must(Right::Admin, &name)?;
         let what = json!({ "keyspace": name, "keep_ms": keep_ms });
-        asker.change(what, self.one(&asker, AdminRequest::DropKeyspace { name, keep_ms })).await
+        requester.change(what, self.one(&requester, AdminRequest::DropKeyspace { name, keep_ms })).await
     }
 
     async fn restore(
         &self,
         request: Request<v1::RestoreKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let name = request.into_inner().name;
-        asker.must(Right::Admin, &name)?;
+        requester.must(Right::Admin, &name)?;
         let what = json!({ "keyspace": name });
-        asker.change(what, self.one(&asker, AdminRequest::RestoreKeyspace { name })).await
+        requester.change(what, self.one(&requester, AdminRequest::RestoreKeyspace { name })).await
     }
 
     async fn truncate(
         &self,
         request: Request<v1::TruncateKeyspaceRequest>,
     ) -> Result<Response<KeyspaceReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let name = request.into_inner().name;
-        asker.must(Right::Admin, &name)?;
+        requester.must(Right::Admin, &name)?;
         let what = json!({ "keyspace": name });
-        asker.change(what, self.one(&asker, AdminRequest::TruncateKeyspace { name })).await
+        requester.change(what, self.one(&requester, AdminRequest::TruncateKeyspace { name })).await
     }
 }

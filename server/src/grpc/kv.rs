@@ -1,19 +1,18 @@
-//! The Kv service: single requests, batches, streamed replies.
+//! The Kv service: single requests, batches and streamed replies.
 //!
-//! In: messages. Out: replies or typed problems, each item of a batch its own. Absent: pipelines,
-//! which have a file of their own.
+//! Each item of a batch gets its own reply or typed problem. Pipelines are in `pipeline`.
 
 use super::frames::Frames;
-use super::give_way::GiveWay;
 use super::request_ids::{self, RANDOM_ID_WARNING, RequestIds};
 use super::sizes::{BATCH_ITEMS_MAX, BATCH_REPLY_BYTES_MAX, REPLY_BYTES_MAX};
+use super::throttle::Throttle;
 use super::timing::{Arrival, Deadline};
-use super::{Shared, admit, convert, gone, pipeline, problem, shorten};
-use crate::access::Asker;
+use super::{Shared, admit, convert, node_stopping, pipeline, problem, shorten};
+use crate::access::Requester;
 use crate::config::Config;
 use crate::driver::ReplyTo;
-use merganser_core::moment::Moment;
 use merganser_core::request::{Outcome, Problem, Request};
+use merganser_core::uptime::Uptime;
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv;
 use merganser_proto::v1::{
@@ -27,21 +26,21 @@ use tokio::sync::oneshot;
 use tonic::metadata::MetadataValue;
 use tonic::{Request as Call, Response, Status, Streaming};
 
-/// See the head of this file.
+/// Implements `merganser.v1.Kv`.
 #[derive(Clone)]
 pub(crate) struct KvService {
     pub(super) shared: Shared,
     pub(super) ids: Arc<RequestIds>,
     pub(super) pipelined_max: usize,
-    /// For calls that do not say how large a reply they take.
+    /// The reply size limit for batches that do not set their own.
     batch_reply_bytes: usize,
 }
 
-/// What the headers of a call say about all of its requests.
+/// The call headers that apply to all requests of a call.
 pub(super) struct Headers {
-    pub(super) asker: Asker,
+    pub(super) requester: Requester,
     deadline: Option<Deadline>,
-    /// The client moves to another node when it is refused.
+    /// Whether the client tries another node when it is refused.
     pub(super) fails_over: bool,
 }
 
@@ -49,11 +48,11 @@ impl Headers {
     fn of<T>(call: &Call<T>) -> Result<Headers, Status> {
         let deadline = call.extensions().get().copied();
         let fails_over = call.metadata().contains_key(metadata::FAILOVER);
-        Ok(Headers { asker: Asker::of(call)?, deadline, fails_over })
+        Ok(Headers { requester: Requester::of(call)?, deadline, fails_over })
     }
 }
 
-/// What became of a request, as it is said on the wire.
+/// The outcome of a request, in protobuf form.
 pub(super) enum Answer {
     Get(GetReply),
     Write(WriteReply),
@@ -70,7 +69,7 @@ impl KvService {
         KvService { shared, ids: Arc::new(RequestIds::new(seed)), pipelined_max, batch_reply_bytes }
     }
 
-    /// Makes a request ready for the driver.
+    /// Fits a request's timeout to the call's deadline, and warns about random request ids.
     pub(super) fn prepare(&self, request: &mut Request, headers: &Headers, arrival: Arrival) {
         self.shared.clock.fit(request, arrival, headers.deadline);
         if request_ids::has_random_id(request) {
@@ -89,7 +88,7 @@ impl KvService {
         }
     }
 
-    /// How large the reply to a batch may be.
+    /// Returns the size limit for the reply to a batch.
     fn batch_reply_bytes<T>(&self, call: &Call<T>) -> Result<usize, Status> {
         let Some(given) = call.metadata().get(metadata::MAX_REPLY_BYTES) else {
             return Ok(self.batch_reply_bytes);
@@ -100,21 +99,21 @@ impl KvService {
         Ok(bytes.clamp(REPLY_BYTES_MAX, BATCH_REPLY_BYTES_MAX))
     }
 
-    /// Asks the driver.
-    async fn ask(&self, headers: &Headers, request: Result<Request, Problem>) -> Result<Outcome, Status> {
+    /// Sends a request to the driver and waits for its outcome.
+    async fn execute(&self, headers: &Headers, request: Result<Request, Problem>) -> Result<Outcome, Status> {
         let mut request = match request {
             Ok(request) => request,
             Err(problem) => return Ok(Outcome::Failed(problem)),
         };
         self.prepare(&mut request, headers, self.shared.clock.now());
-        let gives_way = self.shared.give_way.applies_to(&mut request);
-        let asked = self.shared.door.ask(request, headers.asker.trace, headers.fails_over);
-        let outcome = if gives_way { Box::pin(GiveWay::page(asked)).await } else { asked.await };
-        outcome.ok_or_else(gone)
+        let is_throttled = self.shared.throttle.applies_to(&mut request);
+        let asked = self.shared.driver.request(request, headers.requester.trace, headers.fails_over);
+        let outcome = if is_throttled { Box::pin(Throttle::page(asked)).await } else { asked.await };
+        outcome.ok_or_else(node_stopping)
     }
 
-    /// An outcome as it is said on the wire, however large.
-    fn say(&self, outcome: Outcome) -> Answer {
+    /// Converts an outcome to protobuf form, regardless of its size.
+    fn to_proto(&self, outcome: Outcome) -> Answer {
         let directory = &self.shared.directory;
         match outcome {
             Outcome::Got(reply) => Answer::Get(convert::got(reply, directory)),
@@ -126,18 +125,18 @@ impl KvService {
         }
     }
 
-    /// As `say`; a reply that is larger than a message may be becomes a problem.
+    /// Like `to_proto`, but a reply above the message size limit becomes a problem.
     fn answer(&self, outcome: Outcome) -> Answer {
         self.answer_within(outcome, REPLY_BYTES_MAX)
     }
 
-    /// As `say`; a reply of more than `bytes_max` becomes a problem.
+    /// Like `to_proto`, but a reply of more than `bytes_max` bytes becomes a problem.
     pub(super) fn answer_within(&self, outcome: Outcome, bytes_max: usize) -> Answer {
-        let answer = self.say(outcome);
+        let answer = self.to_proto(outcome);
         let size = match &answer {
             Answer::Get(reply) => reply.encoded_len(),
             Answer::Query(reply) => reply.encoded_len(),
-            // Its limits see to that (`sizes`).
+            // Other limits already bound these replies (see `sizes`).
             Answer::Write(_) | Answer::Scan(_) | Answer::GetOutcome(_) | Answer::Problem(_) => 0,
         };
         if size <= bytes_max { answer } else { Answer::Problem(self.reply_too_large(size, bytes_max)) }
@@ -155,29 +154,29 @@ impl KvService {
         headers: &Headers,
         request: Result<Request, Problem>,
     ) -> Result<Response<WriteReply>, Status> {
-        match self.answer(self.ask(headers, request).await?) {
+        match self.answer(self.execute(headers, request).await?) {
             Answer::Write(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
     }
 
-    /// Hands all items to the driver at once, then waits for each.
-    async fn ask_all(
+    /// Sends all items to the driver at once, then waits for each outcome.
+    async fn execute_all(
         &self,
         headers: &Headers,
         items: impl ExactSizeIterator<Item = Result<Request, Problem>>,
     ) -> Result<Vec<Outcome>, Status> {
         if items.len() > BATCH_ITEMS_MAX {
-            let reason = format!("{} of them; {BATCH_ITEMS_MAX} at most", items.len());
+            let reason = format!("has {} entries; the maximum is {BATCH_ITEMS_MAX}", items.len());
             return Err(problem::invalid("items", reason));
         }
-        let (arrival, trace) = (self.shared.clock.now(), headers.asker.trace);
+        let (arrival, trace) = (self.shared.clock.now(), headers.requester.trace);
         let asked: Vec<_> = items
             .map(|item| {
                 item.map(|mut request| {
                     self.prepare(&mut request, headers, arrival);
                     let (reply, outcome) = oneshot::channel();
-                    self.shared.door.put_request(request, ReplyTo::Call(reply), trace, headers.fails_over);
+                    self.shared.driver.send_request(request, ReplyTo::Call(reply), trace, headers.fails_over);
                     outcome
                 })
             })
@@ -185,7 +184,7 @@ impl KvService {
         let mut outcomes = Vec::with_capacity(asked.len());
         for item in asked {
             outcomes.push(match item {
-                Ok(outcome) => outcome.await.map_err(|_| gone())?,
+                Ok(outcome) => outcome.await.map_err(|_| node_stopping())?,
                 Err(problem) => Outcome::Failed(problem),
             });
         }
@@ -193,11 +192,11 @@ impl KvService {
     }
 }
 
-/// The status of an answer that is not the reply.
+/// Returns the status for an answer that is not the expected reply.
 fn unexpected(answer: Answer) -> Status {
     match answer {
         Answer::Problem(problem) => problem::status(problem),
-        _ => Status::internal("core answered another question"),
+        _ => Status::internal("unexpected reply from core"),
     }
 }
 
@@ -207,13 +206,14 @@ impl Kv for KvService {
     type PipelineStream = pipeline::Replies;
 
     async fn now(&self, _: Call<NowRequest>) -> Result<Response<NowReply>, Status> {
-        let Moment { session, running_ms } = self.shared.door.now().await.ok_or_else(gone)?;
+        let Uptime { boot_id: session, running_ms } =
+            self.shared.driver.now().await.ok_or_else(node_stopping)?;
         Ok(Response::new(NowReply { moment: Some(v1::Moment { session, running_ms }) }))
     }
 
     async fn get(&self, call: Call<GetRequest>) -> Result<Response<GetReply>, Status> {
         let headers = Headers::of(&call)?;
-        match self.answer(self.ask(&headers, admit::get(&headers.asker, call.into_inner())).await?) {
+        match self.answer(self.execute(&headers, admit::get(&headers.requester, call.into_inner())).await?) {
             Answer::Get(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -221,7 +221,8 @@ impl Kv for KvService {
 
     async fn get_stream(&self, call: Call<GetRequest>) -> Result<Response<Self::GetStreamStream>, Status> {
         let headers = Headers::of(&call)?;
-        match self.say(self.ask(&headers, admit::get(&headers.asker, call.into_inner())).await?) {
+        match self.to_proto(self.execute(&headers, admit::get(&headers.requester, call.into_inner())).await?)
+        {
             Answer::Get(reply) => Ok(Response::new(tokio_stream::iter(Frames::new(reply)))),
             answer => Err(unexpected(answer)),
         }
@@ -229,17 +230,17 @@ impl Kv for KvService {
 
     async fn put(&self, call: Call<PutRequest>) -> Result<Response<WriteReply>, Status> {
         let headers = Headers::of(&call)?;
-        self.write(&headers, admit::put(&headers.asker, call.into_inner(), &self.ids)).await
+        self.write(&headers, admit::put(&headers.requester, call.into_inner(), &self.ids)).await
     }
 
     async fn delete(&self, call: Call<DeleteRequest>) -> Result<Response<WriteReply>, Status> {
         let headers = Headers::of(&call)?;
-        self.write(&headers, admit::delete(&headers.asker, call.into_inner(), &self.ids)).await
+        self.write(&headers, admit::delete(&headers.requester, call.into_inner(), &self.ids)).await
     }
 
     async fn apply(&self, call: Call<ApplyRequest>) -> Result<Response<WriteReply>, Status> {
         let headers = Headers::of(&call)?;
-        let request = admit::apply(&headers.asker, call.into_inner(), &self.ids);
+        let request = admit::apply(&headers.requester, call.into_inner(), &self.ids);
         let has_random_id = request.as_ref().is_ok_and(request_ids::has_random_id);
         let mut reply = self.write(&headers, request).await?;
         if has_random_id {
@@ -250,7 +251,8 @@ impl Kv for KvService {
 
     async fn query(&self, call: Call<QueryRequest>) -> Result<Response<QueryReply>, Status> {
         let headers = Headers::of(&call)?;
-        match self.answer(self.ask(&headers, admit::query(&headers.asker, call.into_inner())).await?) {
+        match self.answer(self.execute(&headers, admit::query(&headers.requester, call.into_inner())).await?)
+        {
             Answer::Query(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -258,7 +260,7 @@ impl Kv for KvService {
 
     async fn scan(&self, call: Call<ScanRequest>) -> Result<Response<ScanReply>, Status> {
         let headers = Headers::of(&call)?;
-        match self.answer(self.ask(&headers, admit::scan(&headers.asker, call.into_inner())).await?) {
+        match self.answer(self.execute(&headers, admit::scan(&headers.requester, call.into_inner())).await?) {
             Answer::Scan(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -269,7 +271,9 @@ impl Kv for KvService {
         call: Call<v1::OutcomeRequest>,
     ) -> Result<Response<v1::OutcomeReply>, Status> {
         let headers = Headers::of(&call)?;
-        match self.answer(self.ask(&headers, admit::get_outcome(&headers.asker, call.into_inner())).await?) {
+        match self
+            .answer(self.execute(&headers, admit::get_outcome(&headers.requester, call.into_inner())).await?)
+        {
             Answer::GetOutcome(reply) => Ok(Response::new(reply)),
             answer => Err(unexpected(answer)),
         }
@@ -278,7 +282,7 @@ impl Kv for KvService {
     async fn batch_get(&self, call: Call<BatchGetRequest>) -> Result<Response<BatchGetReply>, Status> {
         let headers = Headers::of(&call)?;
         let bytes_max = self.batch_reply_bytes(&call)?;
-        let requests = call.into_inner().items.into_iter().map(|get| admit::get(&headers.asker, get));
+        let requests = call.into_inner().items.into_iter().map(|get| admit::get(&headers.requester, get));
         let item = |outcome| {
             let outcome = match self.answer(outcome) {
                 Answer::Get(reply) => get_outcome::Outcome::Reply(reply),
@@ -287,7 +291,7 @@ impl Kv for KvService {
             };
             Ok(v1::GetOutcome { outcome: Some(outcome) })
         };
-        let outcomes = self.ask_all(&headers, requests).await?.into_iter();
+        let outcomes = self.execute_all(&headers, requests).await?.into_iter();
         let mut items: Vec<_> = outcomes.map(item).collect::<Result<_, Status>>()?;
         let size = prost::encoding::message::encoded_len_repeated(1, &items);
         shorten::batch(&mut items, bytes_max, |item| match &mut item.outcome {
@@ -301,10 +305,12 @@ impl Kv for KvService {
         let headers = Headers::of(&call)?;
         let bytes_max = self.batch_reply_bytes(&call)?;
         let requests = call.into_inner().items.into_iter().map(|item| match item.write {
-            Some(write_item::Write::Put(put)) => admit::put(&headers.asker, put, &self.ids),
-            Some(write_item::Write::Delete(delete)) => admit::delete(&headers.asker, delete, &self.ids),
-            Some(write_item::Write::Apply(apply)) => admit::apply(&headers.asker, apply, &self.ids),
-            None => Err(Problem::InvalidArgument { field: "items", reason: "an item says no write".into() }),
+            Some(write_item::Write::Put(put)) => admit::put(&headers.requester, put, &self.ids),
+            Some(write_item::Write::Delete(delete)) => admit::delete(&headers.requester, delete, &self.ids),
+            Some(write_item::Write::Apply(apply)) => admit::apply(&headers.requester, apply, &self.ids),
+            None => {
+                Err(Problem::InvalidArgument { field: "items", reason: "an item contains no write".into() })
+            }
         });
         let item = |outcome| {
             let outcome = match self.answer(outcome) {
@@ -314,7 +320,7 @@ impl Kv for KvService {
             };
             Ok(v1::WriteOutcome { outcome: Some(outcome) })
         };
-        let outcomes = self.ask_all(&headers, requests).await?.into_iter();
+        let outcomes = self.execute_all(&headers, requests).await?.into_iter();
         let mut items: Vec<_> = outcomes.map(item).collect::<Result<_, Status>>()?;
         shorten::writes(&mut items, bytes_max);
         Ok(Response::new(BatchWriteReply { items }))

@@ -1,6 +1,5 @@
-//! Changes of members on the wire: edits, previews, and how far a change is.
-//!
-//! In: the wire's messages, core's layouts and views. Out: each in the other's words. Absent: the calls (`cluster`), and any decision.
+//! Converts membership changes between protobuf and core's types: edits, previews and progress. The gRPC
+//! methods are in `cluster`.
 
 use super::directory::Directory;
 use super::problem;
@@ -11,7 +10,7 @@ use merganser_core::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, P
 use merganser_proto::v1::{self, edit};
 use tonic::Status;
 
-/// Enough to add, weigh and place every member.
+/// Enough to add every member and set its weight and zone.
 const EDITS_MAX: usize = 3 * MEMBERS_MAX;
 
 pub(super) fn edits(given: Vec<v1::Edit>) -> Result<Vec<Edit>, Status> {
@@ -25,17 +24,17 @@ pub(super) fn edits(given: Vec<v1::Edit>) -> Result<Vec<Edit>, Status> {
         Some(edit::Change::Weight(weight)) => Ok(Edit::Weight(node, weight)),
         Some(edit::Change::Zone(zone)) => Ok(Edit::Zone(node, zone)),
         Some(edit::Change::ReplaceBy(new)) => Ok(Edit::Replace(node, new)),
-        None => Err(problem::invalid("edits", "each must say what is to change".to_owned())),
+        None => Err(problem::invalid("edits", "each edit must specify a change".to_owned())),
     };
     given.into_iter().map(edit).collect()
 }
 
 pub(super) fn when(queue: bool) -> When {
-    if queue { When::InTurn } else { When::Now }
+    if queue { When::Queued } else { When::Now }
 }
 
 pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewReply {
-    let Preview { digest, edits, behind, layout, forecast, thin, lost_share, away } = preview;
+    let Preview { digest, edits, behind, layout, forecast, under_replicated, lost_share, away } = preview;
     let share = |(node, (before, after)): (NodeId, (f64, f64))| v1::Share {
         node: directory.name(node),
         before,
@@ -51,7 +50,7 @@ pub(super) fn preview(preview: Preview, directory: &Directory) -> v1::PreviewRep
         voters: forecast.voters.into_iter().map(|node| directory.name(node)).collect(),
         awaited: directory.names(&layout.involved()),
         away: directory.names(&away),
-        thin: thin.into_iter().collect(),
+        thin: under_replicated.into_iter().collect(),
         copies_in_one_zone: forecast.copies_in_one_zone.map(|copies| copies as u32),
         lost_share,
         behind,

@@ -1,24 +1,24 @@
-//! The public API: gRPC on one side, core's words on the other.
+//! The public gRPC API: translates between protobuf messages and core's requests and outcomes.
 //!
 //! ```text
 //!   kv, pipeline ─┐ admit
-//!   keyspaces     ├─ convert ──▶ Door ──▶ driver ──▶ outcome ── convert ──▶ reply
-//!   plugins       │                                     └────── problem ──▶ status, typed
+//!   keyspaces     ├─ convert ──▶ DriverHandle ──▶ driver ──▶ outcome ── convert ──▶ reply
+//!   plugins       │                                             └────── problem ──▶ typed status
 //!   cluster       │
 //!   operations ───┘
 //! ```
 //!
-//! In: messages of clients, within size limits. Out: replies, or a status whose details carry a
-//! `merganser.v1.Problem`. Absent: checks of keys, values and contexts, which are core's, so that
-//! unary calls, batches, pipelines and forwarded requests are judged alike.
+//! A failed call returns a status whose details carry a `merganser.v1.Problem`. This layer limits message
+//! sizes. Keys, values and contexts are validated in core, so that unary calls, batches, pipelines and
+//! forwarded requests all get the same checks.
 
 mod admit;
 mod advice;
+mod body_timeout;
 mod cluster;
 mod convert;
 mod directory;
 mod frames;
-mod give_way;
 mod keyspaces;
 mod kv;
 mod members;
@@ -27,11 +27,11 @@ mod pipeline;
 mod plugins;
 mod principals;
 pub(crate) mod problem;
-mod punctual;
 mod request_ids;
 mod shorten;
 pub(crate) mod sizes;
 mod statuses;
+mod throttle;
 mod timing;
 mod views;
 
@@ -41,10 +41,11 @@ pub(crate) use timing::RequestClock;
 use crate::access::{Access, Guards};
 use crate::config::Config;
 use crate::disk_work::DiskWork;
-use crate::driver::Door;
+use crate::driver::DriverHandle;
 use crate::invitations::Invitations;
 use crate::metrics::Metrics;
 use advice::Advice;
+use body_timeout::BodyTimeout;
 use cluster::ClusterService;
 use keyspaces::KeyspacesService;
 use kv::KvService;
@@ -60,7 +61,6 @@ use operations::OperationsService;
 use parking_lot::Mutex;
 use plugins::PluginsService;
 use principals::PrincipalsService;
-use punctual::Punctual;
 use sizes::SizedKv;
 use statuses::Statuses;
 use std::sync::Arc;
@@ -73,12 +73,13 @@ use tonic::{Code, Status};
 use tonic_health::server::HealthReporter;
 use tower::layer::util::{Identity, Stack};
 
-/// Room for a value or two on their way, so that 1 MiB needs no extra round trips.
+/// The HTTP/2 stream window. It fits one or two values, so that a 1 MiB value needs no extra round trips.
 const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-/// The most that HTTP/2 allows, so that the window of a stream is what holds a client back. h2 charges up to 256 bytes for each small
-/// unread frame to half of this, and closes the connection when that is spent. It covers ten full streams of empty messages.
+/// The HTTP/2 connection window. It is the protocol's maximum, so that backpressure comes from the stream
+/// windows. h2 charges up to 256 bytes for each small unread frame to half of this, and closes the connection
+/// when that is spent. It covers ten full streams of empty messages.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-/// What reflection lists.
+/// The services that reflection lists.
 pub(crate) const SERVICES: [&str; 7] = [
     "merganser.v1.Kv",
     "merganser.v1.Keyspaces",
@@ -89,33 +90,34 @@ pub(crate) const SERVICES: [&str; 7] = [
     "grpc.health.v1.Health",
 ];
 
-/// What all services share.
+/// State shared by all services.
 #[derive(Clone)]
 pub(crate) struct Shared {
-    pub(crate) door: Door,
+    pub(crate) driver: DriverHandle,
     pub(crate) clock: Arc<RequestClock>,
     pub(crate) directory: Arc<Directory>,
     pub(crate) access: Arc<Access>,
     pub(crate) topology: watch::Receiver<Arc<TopologyReply>>,
-    /// True once the node stops: open streams end.
+    /// True once shutdown has begun, which ends open streams.
     pub(crate) stopping: watch::Receiver<bool>,
-    pub(crate) give_way: Arc<give_way::GiveWay>,
+    pub(crate) throttle: Arc<throttle::Throttle>,
     pub(crate) invitations: Arc<Invitations>,
     pub(crate) host: Arc<Host>,
     pub(crate) metrics: Arc<Metrics>,
-    /// As it holds now.
+    /// The current configuration, including changes made at run time.
     pub(crate) config: Arc<Mutex<Config>>,
-    /// None where the disk has no threads.
+    /// `None` if storage runs without threads, as in simulations.
     pub(crate) disk_work: Option<Arc<DiskWork>>,
 }
 
 type Layers = Stack<Guards, Stack<Statuses, Identity>>;
 
-/// The client port's server with all services, and the reporter of its health. Ids of requests
-/// that come without one are drawn from `seed`.
+/// Builds the client port's server with all services, and its health reporter. `seed` seeds the ids of
+/// requests that arrive without one.
 pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router<Layers>, HealthReporter) {
     let (health, health_service) = tonic_health::server::health_reporter();
-    // Replies are not compressed: most clients accept gzip without asking for it, and would all cost the node that time.
+    // Replies are not compressed: most clients accept gzip by default, and compressing for all of them would
+    // cost too much CPU.
     let kv = KvServer::new(KvService::new(shared.clone(), config, seed)).accept_compressed(Gzip);
     let clock = Arc::clone(&shared.clock);
     // The deadline counts from the headers of a call, not from the end of its message.
@@ -136,7 +138,7 @@ pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router
     let reflection_v1alpha = reflection().build_v1alpha().expect("the descriptors are compiled in");
     let metrics = Arc::clone(&shared.metrics);
     let router = Server::builder()
-        // Only to tell such a client what this port is for.
+        // Only so that an HTTP/1 client gets an explanation of this port.
         .accept_http1(true)
         .layer(Statuses)
         .layer(Guards(Arc::clone(&shared.access)))
@@ -145,15 +147,16 @@ pub(crate) fn server(config: &Config, shared: Shared, seed: [u8; 32]) -> (Router
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(config.limits.streams)
-        // Calls that were given up while the node stood still wait to be accepted all at once. The protocol library would
-        // take more than 20 of them for an attack and close the connection, with the calls of everybody who shares it.
+        // Calls that were cancelled while the node was paused all wait to be accepted at once. The HTTP/2
+        // library would treat more than 20 of them as an attack and close the connection, failing every other
+        // call on it.
         .http2_max_pending_accept_reset_streams(Some(config.limits.streams as usize))
-        .add_service(Punctual { service: kv, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: keyspaces, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: plugins, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: operations, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: principals, metrics: Arc::clone(&metrics) })
-        .add_service(Punctual { service: cluster, metrics })
+        .add_service(BodyTimeout { service: kv, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: keyspaces, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: plugins, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: operations, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: principals, metrics: Arc::clone(&metrics) })
+        .add_service(BodyTimeout { service: cluster, metrics })
         .add_service(health_service.accept_compressed(Gzip))
         .add_service(reflection_v1.accept_compressed(Gzip))
         .add_service(reflection_v1alpha.accept_compressed(Gzip));
@@ -167,8 +170,8 @@ fn reflection() -> tonic_reflection::server::Builder<'static> {
     SERVICES.iter().fold(builder, |builder, name| builder.with_service_name(*name))
 }
 
-/// The node stopped while the request was under way.
-fn gone() -> Status {
+/// Returns the status for a request that was in flight when the node stopped.
+fn node_stopping() -> Status {
     let trailers = Advice::of(Code::Unavailable, None).trailers();
-    Status::with_metadata(Code::Unavailable, "this node is stopping; ask another", trailers)
+    Status::with_metadata(Code::Unavailable, "this node is stopping; retry on another node", trailers)
 }

@@ -1,14 +1,14 @@
-//! The Operations service: what operators want of this node alone.
+//! The Operations service: operator commands for a single node.
 //!
-//! In: orders. Out: how far they are, as they go on, for as long as somebody listens. Absent: the work: clients and hints are
-//! core's, tables are storage's, behind `disk_work`.
+//! Long-running commands stream their progress while the caller listens. The work itself is done by core
+//! (draining, repair) and by storage through `disk_work` (flush, compaction, verification).
 
-use super::{Shared, gone, problem};
-use crate::access::Asker;
+use super::{Shared, node_stopping, problem};
+use crate::access::Requester;
 use crate::config;
 use crate::disk_work::{DiskWork, Job, Progress};
 use crate::doctor;
-use crate::driver::{Door, Input, Rearmed};
+use crate::driver::{DriverHandle, Input, Rearmed};
 use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
 use merganser_core::maintenance::Order;
 use merganser_core::membership::MemberState;
@@ -29,37 +29,37 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-/// How often a caller is told how far a drain is.
-const TELL_EVERY: Duration = Duration::from_millis(250);
+/// Interval between progress reports of a drain or repair.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a verification reads each second, unless it is said.
+/// Default read rate of a verification.
 const VERIFY_MB_PER_S: u64 = 64;
-/// No disk is as fast.
+/// Upper bound of the read rate, faster than any disk.
 const VERIFY_MB_PER_S_MAX: u64 = 1 << 20;
 
 type Replies<T> = ReceiverStream<Result<T, Status>>;
 
-/// See the head of this file.
+/// Implements `merganser.v1.Operations`.
 pub(crate) struct OperationsService(pub(crate) Shared);
 
 impl OperationsService {
-    /// Has the driver carry out an order, and notes who gave it.
-    async fn order(&self, asker: &Asker, order: Order) -> Result<(), Status> {
+    /// Has the driver execute an order, and audits it.
+    async fn order(&self, requester: &Requester, order: Order) -> Result<(), Status> {
         let carry_out = async {
-            self.0.door.put(Input::Order(order));
-            // It was carried out once the question behind it is answered.
-            self.0.door.now().await.map(drop).ok_or_else(gone)
+            self.0.driver.send(Input::Order(order));
+            // Inputs are handled in order, so the order has been executed once this is answered.
+            self.0.driver.now().await.map(drop).ok_or_else(node_stopping)
         };
-        asker.change(Value::Null, carry_out).await
+        requester.change(Value::Null, carry_out).await
     }
 
-    /// The former value.
+    /// Changes a setting at run time and returns its previous value.
     fn set(&self, key: &str, value: &str) -> Result<String, Status> {
         let mut config = self.0.config.lock();
         let former = config.settings().into_iter().find(|setting| setting.key == key);
         config.change(key, value).map_err(|error| problem::invalid("key", error.to_string()))?;
-        // In the order of the changes, as the lock is held.
-        self.0.door.put(Input::Order(Order::Pace {
+        // Sent under the lock, so that the driver sees changes in order.
+        self.0.driver.send(Input::Order(Order::Pace {
             repair_bytes_per_s: config.repair.mb_per_s << 20,
             scrub_bytes_per_s: config.repair.scrub_mb_per_s << 20,
             transfer_bytes_per_s: config.repair.transfer_mb_per_s << 20,
@@ -67,11 +67,14 @@ impl OperationsService {
         Ok(former.map_or_else(String::new, |setting| setting.value))
     }
 
-    /// Begins a job, and tells how far it is until it ends or nobody listens.
-    async fn work(&self, asker: Asker, job: Job) -> Result<Response<Replies<WorkReply>>, Status> {
-        let disk =
-            self.0.disk_work.as_ref().ok_or_else(|| Status::unimplemented("this disk has no threads"))?;
-        let mut progress = asker.change(Value::Null, async { begin(disk, job) }).await?;
+    /// Starts a job, and streams its progress until it ends or the caller disconnects.
+    async fn work(&self, requester: Requester, job: Job) -> Result<Response<Replies<WorkReply>>, Status> {
+        let disk = self
+            .0
+            .disk_work
+            .as_ref()
+            .ok_or_else(|| Status::unimplemented("storage maintenance is not available on this node"))?;
+        let mut progress = requester.change(Value::Null, async { begin(disk, job) }).await?;
         let (replies, stream) = mpsc::channel(1);
         tokio::spawn(async move {
             loop {
@@ -80,7 +83,7 @@ impl OperationsService {
                 let now = progress.borrow_and_update().clone();
                 let reply = match &now.ended {
                     Some(Err(error)) => Err(failed(error)),
-                    None if lost => Err(gone()),
+                    None if lost => Err(node_stopping()),
                     _ => Ok(work_reply(now.clone())),
                 };
                 let over = reply.is_err() || now.ended.is_some();
@@ -115,13 +118,13 @@ fn finding(found: doctor::Finding) -> Finding {
     Finding { area: found.area.into(), verdict: verdict.into(), what: found.what, advice: found.advice }
 }
 
-/// Why a job failed, and what an operator can do.
+/// Returns the status for a failed job, with advice where there is any.
 fn failed(error: &merganser_storage::Error) -> Status {
     match error {
         merganser_storage::Error::NoSpace { .. } => {
-            problem::admin_status(AdminProblem::Refused(format!("{error}; make room on this node's disk")))
+            problem::admin_status(AdminProblem::Refused(format!("{error}; free up disk space on this node")))
         }
-        merganser_storage::Error::NotOpen => gone(),
+        merganser_storage::Error::NotOpen => node_stopping(),
         error => Status::internal(error.to_string()),
     }
 }
@@ -133,8 +136,8 @@ impl Operations for OperationsService {
     async fn drain(&self, request: Request<DrainRequest>) -> Result<Response<Self::DrainStream>, Status> {
         let (replies, stream) = mpsc::channel(1);
         let shared = self.0.clone();
-        self.order(&Asker::of(&request)?, Order::Drain).await?;
-        // Also when nobody listens any more: what was begun is finished.
+        self.order(&Requester::of(&request)?, Order::Drain).await?;
+        // The drain completes even if the caller disconnects.
         tokio::spawn(async move {
             let drained = drain(&shared, &replies).await;
             let _ = replies.send(drained).await;
@@ -147,23 +150,23 @@ impl Operations for OperationsService {
     type VerifyStream = Replies<WorkReply>;
 
     async fn flush(&self, request: Request<FlushRequest>) -> Result<Response<Self::FlushStream>, Status> {
-        self.work(Asker::of(&request)?, Job::Flush).await
+        self.work(Requester::of(&request)?, Job::Flush).await
     }
 
     async fn compact(
         &self,
         request: Request<CompactRequest>,
     ) -> Result<Response<Self::CompactStream>, Status> {
-        self.work(Asker::of(&request)?, Job::Compact).await
+        self.work(Requester::of(&request)?, Job::Compact).await
     }
 
     async fn verify(&self, request: Request<VerifyRequest>) -> Result<Response<Self::VerifyStream>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let mb_per_s = match request.into_inner().mb_per_s {
             0 => VERIFY_MB_PER_S,
             given => given.min(VERIFY_MB_PER_S_MAX),
         };
-        self.work(asker, Job::Verify { bytes_per_s: mb_per_s << 20 }).await
+        self.work(requester, Job::Verify { bytes_per_s: mb_per_s << 20 }).await
     }
 
     type RepairNowStream = Replies<RepairNowReply>;
@@ -174,12 +177,12 @@ impl Operations for OperationsService {
     ) -> Result<Response<Self::RepairNowStream>, Status> {
         let (replies, stream) = mpsc::channel(1);
         let shared = self.0.clone();
-        let keys_before = compared(&shared, Duration::ZERO).await?.keys_sent;
-        self.order(&Asker::of(&request)?, Order::Repair).await?;
+        let keys_before = repair_progress(&shared, Duration::ZERO).await?.keys_sent;
+        self.order(&Requester::of(&request)?, Order::Repair).await?;
         let began = Instant::now();
         tokio::spawn(async move {
             loop {
-                let reply = compared(&shared, began.elapsed()).await;
+                let reply = repair_progress(&shared, began.elapsed()).await;
                 let reply = reply.map(|now| RepairNowReply {
                     keys_sent: now.keys_sent.saturating_sub(keys_before),
                     ..now
@@ -188,7 +191,7 @@ impl Operations for OperationsService {
                 if replies.send(reply).await.is_err() || over {
                     return;
                 }
-                tokio::time::sleep(TELL_EVERY).await;
+                tokio::time::sleep(PROGRESS_INTERVAL).await;
             }
         });
         Ok(Response::new(ReceiverStream::new(stream)))
@@ -198,18 +201,19 @@ impl Operations for OperationsService {
         &self,
         request: Request<RearmPluginRequest>,
     ) -> Result<Response<RearmPluginReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let name = request.into_inner().keyspace;
         let what = json!({ "keyspace": name });
         let rearm = async {
             let request = AdminRequest::GetKeyspace { name: name.clone() };
-            let known = self.0.door.ask_admin(request, asker.since).await.ok_or_else(gone)?;
+            let known =
+                self.0.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)?;
             if let AdminReply::Failed(problem) = known {
                 return Err(problem::admin_status(problem));
             }
-            self.0.door.rearm(name).await.ok_or_else(gone)
+            self.0.driver.rearm(name).await.ok_or_else(node_stopping)
         };
-        let Rearmed { breakers, keys } = asker.change(what, rearm).await?;
+        let Rearmed { breakers, keys } = requester.change(what, rearm).await?;
         Ok(Response::new(RearmPluginReply { breakers, keys }))
     }
 
@@ -228,25 +232,26 @@ impl Operations for OperationsService {
         &self,
         request: Request<SetConfigRequest>,
     ) -> Result<Response<SetConfigReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let SetConfigRequest { key, value } = request.into_inner();
         let what = json!({ "key": key, "value": value });
-        let former = asker.change(what, async { self.set(&key, &value) }).await?;
+        let former = requester.change(what, async { self.set(&key, &value) }).await?;
         Ok(Response::new(SetConfigReply { former }))
     }
 
     async fn examine(&self, _: Request<ExamineRequest>) -> Result<Response<ExamineReply>, Status> {
-        let snapshot = self.0.door.look().await.ok_or_else(gone)?;
+        let snapshot = self.0.driver.snapshot().await.ok_or_else(node_stopping)?;
         let (config, directory) = (self.0.config.lock().clone(), Arc::clone(&self.0.directory));
-        // It reads files.
+        // The checks read files, so they may block.
         let examined =
             tokio::task::spawn_blocking(move || doctor::examine_running(&config, &snapshot, &directory));
-        let findings = examined.await.map_err(|_| Status::internal("the examination broke off"))?;
+        let findings =
+            examined.await.map_err(|_| Status::internal("the diagnostic checks were interrupted"))?;
         Ok(Response::new(ExamineReply { findings: findings.into_iter().map(finding).collect() }))
     }
 
     async fn resume(&self, request: Request<ResumeRequest>) -> Result<Response<ResumeReply>, Status> {
-        self.order(&Asker::of(&request)?, Order::Serve).await?;
+        self.order(&Requester::of(&request)?, Order::Serve).await?;
         Ok(Response::new(ResumeReply {}))
     }
 }
@@ -256,23 +261,23 @@ async fn drain(
     told: &mpsc::Sender<Result<DrainReply, Status>>,
 ) -> Result<DrainReply, Status> {
     loop {
-        let reply = look_at_drain(shared).await?;
+        let reply = drain_progress(shared).await?;
         if reply.done {
             break;
         }
-        // Who does not read it is told the next time.
+        // A slow reader skips this update and gets a later one.
         let _ = told.try_send(Ok(reply));
-        tokio::time::sleep(TELL_EVERY).await;
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
     }
     if let Some(disk) = &shared.disk_work {
         ended(begin(disk, Job::Flush)?).await?;
     }
-    look_at_drain(shared).await
+    drain_progress(shared).await
 }
 
-async fn look_at_drain(shared: &Shared) -> Result<DrainReply, Status> {
-    let Some(drain) = Door::drain(&shared.door).await.ok_or_else(gone)? else {
-        return Err(problem::admin_status(AdminProblem::Refused("the drain was taken back".into())));
+async fn drain_progress(shared: &Shared) -> Result<DrainReply, Status> {
+    let Some(drain) = DriverHandle::drain(&shared.driver).await.ok_or_else(node_stopping)? else {
+        return Err(problem::admin_status(AdminProblem::Refused("the drain was cancelled".into())));
     };
     Ok(DrainReply {
         requests: drain.requests,
@@ -282,9 +287,9 @@ async fn look_at_drain(shared: &Shared) -> Result<DrainReply, Status> {
     })
 }
 
-/// How much was proven equal within so long.
-async fn compared(shared: &Shared, within: Duration) -> Result<RepairNowReply, Status> {
-    let snapshot = shared.door.look().await.ok_or_else(gone)?;
+/// Returns how many of this node's repair partners were proven equal to it in the last `within`.
+async fn repair_progress(shared: &Shared, within: Duration) -> Result<RepairNowReply, Status> {
+    let snapshot = shared.driver.snapshot().await.ok_or_else(node_stopping)?;
     let is_away = |node| {
         let member = snapshot.members.iter().find(|member| member.node == node);
         member.is_none_or(|member| !member.linked || member.state == MemberState::Down)
@@ -306,9 +311,10 @@ fn begin(disk: &Arc<DiskWork>, job: Job) -> Result<watch::Receiver<Progress>, St
     disk.begin(job).map_err(|busy| problem::admin_status(AdminProblem::Refused(busy.to_string())))
 }
 
-/// Waits for the end of a job.
+/// Waits for a job to end.
 async fn ended(mut progress: watch::Receiver<Progress>) -> Result<(), Status> {
-    let progress = progress.wait_for(|progress| progress.ended.is_some()).await.map_err(|_| gone())?;
+    let progress =
+        progress.wait_for(|progress| progress.ended.is_some()).await.map_err(|_| node_stopping())?;
     match &progress.ended {
         Some(Err(error)) => Err(failed(error)),
         _ => Ok(()),

@@ -1,19 +1,19 @@
-//! Many requests over one stream, answered in any order: the cheapest way in.
+//! `Kv.Pipeline`: many requests over one stream, which is the cheapest way to send them.
 //!
 //! ```text
-//!   requests ──▶ reader ──▶ driver ──▶ outcomes, one wake a turn ──▶ replies
-//!                  ▲                                                   │
-//!                  └──────── a slot for each request in flight ◀───────┘
+//!   requests ──▶ reader ──▶ driver ──▶ outcomes, one wakeup per iteration ──▶ replies
+//!                  ▲                                                            │
+//!                  └──────────── one slot per request in flight ◀───────────────┘
 //! ```
 //!
-//! In: requests with ids. Out: replies with the same ids. A client that does not read its replies
-//! is not read either, once its slots are taken. Absent: order.
+//! Replies come in any order and carry the ids of their requests. If a client does not read its replies, its
+//! slots run out and the node stops reading its requests.
 
-use super::give_way::GiveWay;
 use super::kv::{Answer, Headers, KvService};
+use super::throttle::Throttle;
 use super::timing::Backlog;
 use super::{admit, sizes};
-use crate::access::Asker;
+use crate::access::Requester;
 use crate::driver::ReplyTo;
 use crate::traces::TraceParent;
 use merganser_core::request::{Outcome, Problem, Request};
@@ -25,16 +25,16 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::Stream;
 use tonic::{Status, Streaming};
 
-/// Replies of a pipeline; ends when the requests have ended and all are answered.
+/// The reply stream of a pipeline. It ends when the requests have ended and all are answered.
 pub(crate) struct Replies {
     kv: KvService,
     outcomes: mpsc::UnboundedReceiver<(u64, Outcome)>,
     slots: Arc<Semaphore>,
-    /// Told last, if reading failed.
+    /// The error that ended the reader, which is sent last.
     failure: Option<oneshot::Receiver<Status>>,
 }
 
-/// Reads requests in a task of its own until they end, the node stops, or nobody reads replies.
+/// Spawns a task that reads requests until they end, the node stops, or the reply stream is dropped.
 pub(super) fn run(kv: KvService, headers: Headers, requests: Streaming<PipelineRequest>) -> Replies {
     let (outcomes, replies) = mpsc::unbounded_channel();
     let (failed, failure) = oneshot::channel();
@@ -56,21 +56,21 @@ async fn read(
     slots: Arc<Semaphore>,
 ) -> Result<(), Status> {
     let mut stopping = kv.shared.stopping.clone();
-    // Made once: each of them enters and leaves a list of waiters when it begins and ends.
+    // Created once, because each of these futures joins and leaves a wait list.
     let mut stopped = pin!(stopping.wait_for(|stopping| *stopping));
     let mut unread = pin!(outcomes.closed());
     let mut backlog = Backlog::default();
     loop {
         let next = async {
             if let Ok(slot) = slots.acquire().await {
-                // Given back when the reply is taken.
+                // The slot is released when the reply is taken.
                 slot.forget();
             }
             let mut message = pin!(requests.message());
             std::future::poll_fn(|cx| {
                 let polled = message.as_mut().poll(cx);
                 if polled.is_pending() {
-                    backlog.is_read();
+                    backlog.mark_empty();
                 }
                 polled
             })
@@ -78,29 +78,31 @@ async fn read(
         };
         let request = tokio::select! {
             biased;
-            _ = &mut stopped => return Err(super::gone()),
+            _ = &mut stopped => return Err(super::node_stopping()),
             () = &mut unread => return Ok(()),
             request = next => request.map_err(|status| sizes::too_large(&status).unwrap_or(status))?,
         };
         let Some(PipelineRequest { id, request, traceparent }) = request else { return Ok(()) };
         let trace = if traceparent.is_empty() { None } else { TraceParent::read(traceparent.as_bytes()) };
         let (arrival, fails_over) = (backlog.next(kv.shared.clock.now()), headers.fails_over);
-        match decode(&kv, &headers.asker, request) {
+        match decode(&kv, &headers.requester, request) {
             Ok(mut request) => {
                 kv.prepare(&mut request, &headers, arrival);
-                if kv.shared.give_way.applies_to(&mut request) {
-                    let (door, outcomes) = (kv.shared.door.clone(), outcomes.clone());
+                if kv.shared.throttle.applies_to(&mut request) {
+                    let (driver, outcomes) = (kv.shared.driver.clone(), outcomes.clone());
                     tokio::spawn(async move {
-                        if let Some(outcome) = GiveWay::page(door.ask(request, trace, fails_over)).await {
+                        if let Some(outcome) =
+                            Throttle::page(driver.request(request, trace, fails_over)).await
+                        {
                             let _ = outcomes.send((id, outcome));
                         }
                     });
                     continue;
                 }
                 let reply = ReplyTo::Pipeline { id, outcomes: outcomes.clone() };
-                kv.shared.door.put_request(request, reply, trace, fails_over);
+                kv.shared.driver.send_request(request, reply, trace, fails_over);
             }
-            // Closed only if nobody reads: told by `closed` next time.
+            // This fails only if the reply stream was dropped, which the next iteration notices.
             Err(problem) => drop(outcomes.send((id, Outcome::Failed(problem)))),
         }
     }
@@ -108,17 +110,17 @@ async fn read(
 
 fn decode(
     kv: &KvService,
-    asker: &Asker,
+    requester: &Requester,
     request: Option<pipeline_request::Request>,
 ) -> Result<Request, Problem> {
     match request {
-        Some(pipeline_request::Request::Get(get)) => admit::get(asker, get),
-        Some(pipeline_request::Request::Put(put)) => admit::put(asker, put, &kv.ids),
-        Some(pipeline_request::Request::Delete(delete)) => admit::delete(asker, delete, &kv.ids),
-        Some(pipeline_request::Request::Apply(apply)) => admit::apply(asker, apply, &kv.ids),
-        Some(pipeline_request::Request::Query(query)) => admit::query(asker, query),
-        Some(pipeline_request::Request::Scan(scan)) => admit::scan(asker, scan),
-        Some(pipeline_request::Request::GetOutcome(asked)) => admit::get_outcome(asker, asked),
+        Some(pipeline_request::Request::Get(get)) => admit::get(requester, get),
+        Some(pipeline_request::Request::Put(put)) => admit::put(requester, put, &kv.ids),
+        Some(pipeline_request::Request::Delete(delete)) => admit::delete(requester, delete, &kv.ids),
+        Some(pipeline_request::Request::Apply(apply)) => admit::apply(requester, apply, &kv.ids),
+        Some(pipeline_request::Request::Query(query)) => admit::query(requester, query),
+        Some(pipeline_request::Request::Scan(scan)) => admit::scan(requester, scan),
+        Some(pipeline_request::Request::GetOutcome(asked)) => admit::get_outcome(requester, asked),
         None => Err(Problem::InvalidArgument { field: "request", reason: "is missing".into() }),
     }
 }
@@ -141,7 +143,7 @@ impl Stream for Replies {
             };
             return Poll::Ready(Some(Ok(PipelineReply { id, outcome: Some(outcome) })));
         }
-        // All senders are gone: the reader has ended, and said why if it had to.
+        // All senders are gone, so the reader has ended and has sent its error, if any.
         let Some(failure) = &mut self.failure else { return Poll::Ready(None) };
         let Poll::Ready(told) = Pin::new(failure).poll(cx) else { return Poll::Pending };
         self.failure = None;

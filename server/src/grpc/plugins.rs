@@ -1,11 +1,11 @@
-//! The Plugins service: uploads in bounded pieces, and what is there.
+//! The Plugins service: chunked uploads, listing and removal.
 //!
-//! In: a header and chunks. Out: the module, whole, for core; a size that is announced or sent
-//! above the limit ends the upload at once. Uploads hold memory for what has come, in all a few modules' worth, and
-//! an upload that trickles holds little and not for long. Absent: compiling and distribution.
+//! An upload is assembled here and passed to core, which has it compiled and distributed. It is aborted as
+//! soon as its announced or actual size exceeds the limit. Memory is charged only for bytes that have
+//! arrived, against a budget of a few modules, and a slow upload times out.
 
-use super::{Shared, gone, problem, punctual};
-use crate::access::Asker;
+use super::{Shared, body_timeout, node_stopping, problem};
+use crate::access::Requester;
 use crate::resolve::MODULE_BYTES_MAX;
 use bytes::{Bytes, BytesMut};
 use merganser_core::admin::{AdminReply, AdminRequest, PluginView};
@@ -18,44 +18,44 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Bytes of all uploads that are on their way, or wait to be compiled.
+/// Memory budget for all uploads that are being received or waiting to be compiled.
 const UPLOADS_BYTES_MAX: usize = 4 * MODULE_BYTES_MAX;
-/// When an upload for which there is no room may come again.
+/// Retry delay for an upload that exceeds the budget.
 const RETRY_AFTER_MS: u32 = 5_000;
 
-/// See the head of this file.
+/// Implements `merganser.v1.Plugins`.
 pub(crate) struct PluginsService {
     shared: Shared,
-    /// A permit for each byte.
-    room: Semaphore,
+    /// The upload budget, with one permit per byte.
+    budget: Semaphore,
 }
 
-/// What has come of an upload; its room is free again when it is dropped.
+/// A received upload. Dropping it returns its bytes to the budget.
 struct Upload<'a> {
     name: String,
     module: Bytes,
-    _room: SemaphorePermit<'a>,
+    _permit: SemaphorePermit<'a>,
 }
 
 impl PluginsService {
     pub(crate) fn new(shared: Shared) -> PluginsService {
-        PluginsService { shared, room: Semaphore::new(UPLOADS_BYTES_MAX) }
+        PluginsService { shared, budget: Semaphore::new(UPLOADS_BYTES_MAX) }
     }
 
-    async fn views(&self, asker: &Asker, request: AdminRequest) -> Result<Vec<PluginView>, Status> {
-        match self.shared.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
+    async fn views(&self, requester: &Requester, request: AdminRequest) -> Result<Vec<PluginView>, Status> {
+        match self.shared.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
             AdminReply::Plugins(views) => Ok(views),
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
+            _ => Err(Status::internal("unexpected reply from core")),
         }
     }
 
-    async fn one(&self, asker: &Asker, request: AdminRequest) -> Result<PluginView, Status> {
-        let mut views = self.views(asker, request).await?;
-        views.pop().ok_or_else(|| Status::internal("core answered without the plugin"))
+    async fn one(&self, requester: &Requester, request: AdminRequest) -> Result<PluginView, Status> {
+        let mut views = self.views(requester, request).await?;
+        views.pop().ok_or_else(|| Status::internal("core's reply lacks the plugin"))
     }
 
-    /// The name that was given, and the whole module.
+    /// Receives the plugin's name and its whole module.
     async fn receive(&self, parts: &mut Streaming<UploadRequest>) -> Result<Upload<'_>, Status> {
         let started = Instant::now();
         let Some(Part::Header(header)) = next(parts, started, 0).await? else {
@@ -67,43 +67,46 @@ impl PluginsService {
         }
         let announced = header.size_bytes as usize;
         let mut module = BytesMut::new();
-        let mut room = self.take_room(0)?;
+        let mut permit = self.reserve(0)?;
         while let Some(part) = next(parts, started, module.len()).await? {
             let Part::Chunk(chunk) = part else {
-                return Err(problem::invalid("header", "came twice"));
+                return Err(problem::invalid("header", "was sent twice"));
             };
             let size = module.len() + chunk.len();
             if size > limit {
                 return Err(problem::too_large("module", size as u64, limit as u64));
             }
             if announced != 0 && size > announced {
-                return Err(problem::invalid("size_bytes", format!("was {announced}, and more came")));
+                return Err(problem::invalid(
+                    "size_bytes",
+                    format!("was {announced}, but more bytes were sent"),
+                ));
             }
-            room.merge(self.take_room(chunk.len())?);
+            permit.merge(self.reserve(chunk.len())?);
             module.extend_from_slice(&chunk);
         }
         if announced != 0 && module.len() != announced {
             return Err(problem::invalid(
                 "size_bytes",
-                format!("was {announced}, and {} came", module.len()),
+                format!("was {announced}, but {} bytes were sent", module.len()),
             ));
         }
         if module.is_empty() {
-            return Err(problem::invalid("chunk", "no bytes came"));
+            return Err(problem::invalid("chunk", "no bytes were sent"));
         }
-        Ok(Upload { name: header.name, module: module.freeze(), _room: room })
+        Ok(Upload { name: header.name, module: module.freeze(), _permit: permit })
     }
 
-    /// Nobody waits for room with a part of a module in hand: others may wait just so.
-    fn take_room(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
-        let full =
-            |_| problem::overloaded("other uploads fill the room that there is for them", RETRY_AFTER_MS);
-        self.room.try_acquire_many(bytes as u32).map_err(full)
+    /// Reserves `bytes` of the budget, or fails. It never waits, because uploads that each hold part of the
+    /// budget could deadlock.
+    fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Status> {
+        let full = |_| problem::overloaded("too many concurrent plugin uploads; retry later", RETRY_AFTER_MS);
+        self.budget.try_acquire_many(bytes as u32).map_err(full)
     }
 
-    fn say(&self, view: &PluginView) -> v1::Plugin {
+    fn to_proto(&self, view: &PluginView) -> v1::Plugin {
         let entry = &view.entry;
-        // Of a built-in module more is known once it has been compiled here.
+        // A built-in module's full description is known only once it has been compiled here.
         let loaded = self.shared.host.get(&PluginHash(entry.hash.0)).filter(|_| entry.built_in);
         let (version, summary) = match loaded {
             Some(loaded) => (loaded.description.version, loaded.description.summary),
@@ -130,7 +133,7 @@ impl PluginsService {
     }
 }
 
-/// The next part of an upload of which so much has come since it `started`.
+/// Returns the next part of an upload that began at `started` and has delivered `bytes` so far.
 async fn next(
     parts: &mut Streaming<UploadRequest>,
     started: Instant,
@@ -138,9 +141,11 @@ async fn next(
 ) -> Result<Option<Part>, Status> {
     let slow = |_| {
         let after_s = started.elapsed().as_secs();
-        Status::deadline_exceeded(format!("{bytes} bytes of the module came in {after_s} s; send it faster"))
+        Status::deadline_exceeded(format!(
+            "upload too slow: received {bytes} bytes of the module in {after_s} s"
+        ))
     };
-    let part = tokio::time::timeout_at(started + punctual::allowed(bytes), parts.message())
+    let part = tokio::time::timeout_at(started + body_timeout::allowed(bytes), parts.message())
         .await
         .map_err(slow)??;
     match part {
@@ -156,16 +161,16 @@ impl Plugins for PluginsService {
         &self,
         request: Request<Streaming<UploadRequest>>,
     ) -> Result<Response<UploadReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let upload = self.receive(&mut request.into_inner()).await?;
         let (name, module) = (upload.name.clone(), upload.module.clone());
         let hash = blake3::hash(&module).to_string();
         let what = json!({ "plugin": name, "hash": hash });
-        let taken_in = self.one(&asker, AdminRequest::UploadPlugin { name, module });
-        let view = asker.change(what, self.shared.give_way.upload(taken_in)).await?;
+        let taken_in = self.one(&requester, AdminRequest::UploadPlugin { name, module });
+        let view = requester.change(what, self.shared.throttle.upload(taken_in)).await?;
         let directory = &self.shared.directory;
         Ok(Response::new(UploadReply {
-            plugin: Some(self.say(&view)),
+            plugin: Some(self.to_proto(&view)),
             ready: directory.names(&view.ready),
             waiting: directory.names(&view.waiting),
         }))
@@ -175,27 +180,31 @@ impl Plugins for PluginsService {
         &self,
         request: Request<v1::GetPluginRequest>,
     ) -> Result<Response<v1::GetPluginReply>, Status> {
-        let asker = Asker::of(&request)?;
-        let view = self.one(&asker, AdminRequest::GetPlugin { plugin: request.into_inner().plugin }).await?;
-        Ok(Response::new(v1::GetPluginReply { plugin: Some(self.say(&view)) }))
+        let requester = Requester::of(&request)?;
+        let view =
+            self.one(&requester, AdminRequest::GetPlugin { plugin: request.into_inner().plugin }).await?;
+        Ok(Response::new(v1::GetPluginReply { plugin: Some(self.to_proto(&view)) }))
     }
 
     async fn list(
         &self,
         request: Request<v1::ListPluginsRequest>,
     ) -> Result<Response<v1::ListPluginsReply>, Status> {
-        let views = self.views(&Asker::of(&request)?, AdminRequest::ListPlugins).await?;
-        Ok(Response::new(v1::ListPluginsReply { plugins: views.iter().map(|view| self.say(view)).collect() }))
+        let views = self.views(&Requester::of(&request)?, AdminRequest::ListPlugins).await?;
+        Ok(Response::new(v1::ListPluginsReply {
+            plugins: views.iter().map(|view| self.to_proto(view)).collect(),
+        }))
     }
 
     async fn remove(
         &self,
         request: Request<v1::RemovePluginRequest>,
     ) -> Result<Response<v1::RemovePluginReply>, Status> {
-        let asker = Asker::of(&request)?;
+        let requester = Requester::of(&request)?;
         let plugin = request.into_inner().plugin;
         let what = json!({ "plugin": plugin });
-        let view = asker.change(what, self.one(&asker, AdminRequest::RemovePlugin { plugin })).await?;
-        Ok(Response::new(v1::RemovePluginReply { plugin: Some(self.say(&view)) }))
+        let view =
+            requester.change(what, self.one(&requester, AdminRequest::RemovePlugin { plugin })).await?;
+        Ok(Response::new(v1::RemovePluginReply { plugin: Some(self.to_proto(&view)) }))
     }
 }

@@ -1,13 +1,13 @@
-//! The Principals service: who may do what.
+//! The Principals service: manages users (principals), their rights and their access tokens.
 //!
-//! In: names, and rights as text. Out: principals without their tokens; a new token, once, to whoever asked for it. Absent: whether a
-//! change may be, which core says; who may ask, which the guard knows.
+//! A new access token is returned once, to the caller that requested it, and is never listed. The guard
+//! authorizes the caller, and core validates the change.
 
-use super::{Shared, gone, problem};
-use crate::access::{Asker, FirstOperator, Who, new_token};
+use super::{Shared, node_stopping, problem};
+use crate::access::{FirstOperator, Requester, Who, new_token};
 use crate::error::Error;
 use merganser_core::admin::{AdminReply, AdminRequest, PrincipalChange, PrincipalsView};
-use merganser_core::catalog::{ANYONE, Grant, NoGrant, Principal, Token, TokenHash};
+use merganser_core::catalog::{ANYONE, AccessToken, Grant, InvalidGrant, Principal, TokenHash};
 use merganser_proto::v1::principals_server::Principals;
 use merganser_proto::v1::{self, PrincipalReply};
 use serde_json::{Value, json};
@@ -15,34 +15,34 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use tonic::{Request, Response, Status};
 
-/// See the head of this file.
+/// Implements `merganser.v1.Principals`.
 pub(crate) struct PrincipalsService {
     pub(crate) shared: Shared,
-    /// The node's data, beside which the first operator's token is.
+    /// The data directory, which holds the first operator's token file.
     pub(crate) dir: PathBuf,
 }
 
 impl PrincipalsService {
-    async fn view(&self, asker: &Asker, request: AdminRequest) -> Result<PrincipalsView, Status> {
-        match self.shared.door.ask_admin(request, asker.since).await.ok_or_else(gone)? {
+    async fn view(&self, requester: &Requester, request: AdminRequest) -> Result<PrincipalsView, Status> {
+        match self.shared.driver.admin_request(request, requester.since).await.ok_or_else(node_stopping)? {
             AdminReply::Principals(view) => Ok(view),
             AdminReply::Failed(problem) => Err(problem::admin_status(problem)),
-            _ => Err(Status::internal("core answered another question")),
+            _ => Err(Status::internal("unexpected reply from core")),
         }
     }
 
     async fn change(
         &self,
-        asker: &Asker,
+        requester: &Requester,
         name: String,
         what: Value,
         change: PrincipalChange,
     ) -> Result<PrincipalReply, Status> {
         let request = AdminRequest::ChangePrincipal { name: name.clone(), change };
-        let view = asker.change(what, self.view(asker, request)).await?;
+        let view = requester.change(what, self.view(requester, request)).await?;
         let directory = &self.shared.directory;
         Ok(PrincipalReply {
-            principal: view.principals.iter().find(|principal| principal.name == name).map(say),
+            principal: view.principals.iter().find(|principal| principal.name == name).map(to_proto),
             ready: directory.names(&view.ready),
             waiting: directory.names(&view.waiting),
             node: directory.name(directory.this),
@@ -50,9 +50,9 @@ impl PrincipalsService {
         })
     }
 
-    fn token(&self, text: &str, expires_in_ms: u64) -> Token {
+    fn token(&self, text: &str, expires_in_ms: u64) -> AccessToken {
         let expires_ms = (expires_in_ms > 0).then(|| self.after_now(expires_in_ms));
-        Token { hash: TokenHash::of(text.as_bytes()), expires_ms }
+        AccessToken { hash: TokenHash::of(text.as_bytes()), expires_ms }
     }
 
     fn after_now(&self, ms: u64) -> u64 {
@@ -61,13 +61,15 @@ impl PrincipalsService {
 }
 
 fn grants(field: &'static str, rights: &[String]) -> Result<BTreeSet<Grant>, Status> {
-    let grants: Result<_, NoGrant> = rights.iter().map(|right| right.parse()).collect();
+    let grants: Result<_, InvalidGrant> = rights.iter().map(|right| right.parse()).collect();
     grants.map_err(|error| problem::invalid(field, error.to_string()))
 }
 
-fn say(principal: &Principal) -> v1::Principal {
-    let token =
-        |token: &Token| v1::Token { id: token.hash.to_string(), expires_ms: token.expires_ms.unwrap_or(0) };
+fn to_proto(principal: &Principal) -> v1::Principal {
+    let token = |token: &AccessToken| v1::Token {
+        id: token.hash.to_string(),
+        expires_ms: token.expires_ms.unwrap_or(0),
+    };
     v1::Principal {
         name: principal.name.clone(),
         rights: principal.grants.iter().map(Grant::to_string).collect(),
@@ -82,7 +84,7 @@ fn failed(error: &Error) -> Status {
 #[tonic::async_trait]
 impl Principals for PrincipalsService {
     async fn add(&self, call: Request<v1::AddPrincipalRequest>) -> Result<Response<PrincipalReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let v1::AddPrincipalRequest { name, rights, without_token, expires_in_ms } = call.into_inner();
         let grants = grants("rights", &rights)?;
         let has_token = !without_token && name != ANYONE;
@@ -93,7 +95,7 @@ impl Principals for PrincipalsService {
             true => {
                 let dir = self.dir.clone();
                 let prepared = tokio::task::spawn_blocking(move || FirstOperator::prepare(&dir));
-                let prepared = prepared.await.map_err(|_| gone())?;
+                let prepared = prepared.await.map_err(|_| node_stopping())?;
                 Some(prepared.map_err(|error| failed(&error))?)
             }
             false => None,
@@ -101,7 +103,7 @@ impl Principals for PrincipalsService {
         let first_operator = first.as_ref().map(|first| first.token);
         let what = json!({ "principal": name, "rights": rights, "token": token.map(|token| token.hash.to_string()) });
         let change = PrincipalChange::Add { grants, token, first_operator };
-        let reply = self.change(&asker, name, what, change).await;
+        let reply = self.change(&requester, name, what, change).await;
         let file = first.and_then(|first| first.file(access));
         let operator_token_file = file.map_or_else(String::new, |file| file.display().to_string());
         Ok(Response::new(PrincipalReply { token: text, operator_token_file, ..reply? }))
@@ -111,16 +113,16 @@ impl Principals for PrincipalsService {
         &self,
         call: Request<v1::UpdatePrincipalRequest>,
     ) -> Result<Response<PrincipalReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let v1::UpdatePrincipalRequest { name, grant, revoke } = call.into_inner();
         let change =
             PrincipalChange::Set { grant: grants("grant", &grant)?, revoke: grants("revoke", &revoke)? };
         let what = json!({ "principal": name, "grant": grant, "revoke": revoke });
-        Ok(Response::new(self.change(&asker, name, what, change).await?))
+        Ok(Response::new(self.change(&requester, name, what, change).await?))
     }
 
     async fn renew(&self, call: Request<v1::RenewTokenRequest>) -> Result<Response<PrincipalReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let v1::RenewTokenRequest { name, expires_in_ms, former_for_ms } = call.into_inner();
         let text = new_token().map_err(|error| failed(&error))?;
         let token = self.token(&text, expires_in_ms);
@@ -128,7 +130,7 @@ impl Principals for PrincipalsService {
             json!({ "principal": name, "token": token.hash.to_string(), "former_for_ms": former_for_ms });
         let former_until_ms = (former_for_ms > 0).then(|| self.after_now(former_for_ms));
         let change = PrincipalChange::Renew { token, former_until_ms };
-        let reply = self.change(&asker, name, what, change).await?;
+        let reply = self.change(&requester, name, what, change).await?;
         Ok(Response::new(PrincipalReply { token: text, ..reply }))
     }
 
@@ -136,24 +138,26 @@ impl Principals for PrincipalsService {
         &self,
         call: Request<v1::RemovePrincipalRequest>,
     ) -> Result<Response<PrincipalReply>, Status> {
-        let asker = Asker::of(&call)?;
+        let requester = Requester::of(&call)?;
         let name = call.into_inner().name;
         let what = json!({ "principal": name });
-        Ok(Response::new(self.change(&asker, name, what, PrincipalChange::Remove).await?))
+        Ok(Response::new(self.change(&requester, name, what, PrincipalChange::Remove).await?))
     }
 
     async fn list(
         &self,
         call: Request<v1::ListPrincipalsRequest>,
     ) -> Result<Response<v1::ListPrincipalsReply>, Status> {
-        let view = self.view(&Asker::of(&call)?, AdminRequest::ListPrincipals).await?;
-        Ok(Response::new(v1::ListPrincipalsReply { principals: view.principals.iter().map(say).collect() }))
+        let view = self.view(&Requester::of(&call)?, AdminRequest::ListPrincipals).await?;
+        Ok(Response::new(v1::ListPrincipalsReply {
+            principals: view.principals.iter().map(to_proto).collect(),
+        }))
     }
 
     async fn who_am_i(&self, call: Request<v1::WhoAmIRequest>) -> Result<Response<v1::WhoAmIReply>, Status> {
         let open = self.shared.access.is_open();
-        let (principal, certificate_of) = match Asker::of(&call)?.who() {
-            Who::Principal(principal) => (Some(say(&principal)), String::new()),
+        let (principal, certificate_of) = match Requester::of(&call)?.who() {
+            Who::Principal(principal) => (Some(to_proto(&principal)), String::new()),
             Who::Node(name) => (None, name),
             Who::Nobody => (None, String::new()),
         };

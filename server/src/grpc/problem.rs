@@ -1,8 +1,8 @@
-//! One table: core's problems, the gRPC code of each, and the typed detail that travels with it.
+//! Maps core's problems to gRPC status codes and typed details.
 //!
-//! In: problems. Out: `merganser.v1.Problem`, inline in batches and pipelines, and in unary calls
-//! as a detail of the status (`google.rpc.Status` in `grpc-status-details-bin`), which grpcurl
-//! prints and client libraries decode. Absent: any text that core has not written.
+//! The resulting `merganser.v1.Problem` is sent inline in batches and pipelines. In unary calls it is a
+//! detail of the status (`google.rpc.Status` in `grpc-status-details-bin`), which grpcurl prints and client
+//! libraries decode. The message texts come from core.
 
 use super::advice::Advice;
 use super::directory::Directory;
@@ -14,10 +14,10 @@ use merganser_proto::v1::{self, invalid_context::Reason, problem::Detail};
 use prost::Message;
 use tonic::{Code, Status};
 
-/// What `details` name it.
+/// The type URL of a problem in the status details.
 pub(crate) const TYPE_URL: &str = "type.googleapis.com/merganser.v1.Problem";
 
-/// A problem with its advice.
+/// Builds a problem, with its retry advice.
 pub(super) fn new(code: Code, message: String, detail: Option<Detail>) -> v1::Problem {
     let Advice { effect, retry, .. } = Advice::of(code, detail.as_ref());
     let (effect, retry) = (effect.into(), retry.into());
@@ -27,17 +27,17 @@ pub(super) fn new(code: Code, message: String, detail: Option<Detail>) -> v1::Pr
     problem
 }
 
-/// As it travels.
+/// Converts one of core's problems to protobuf form.
 pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
     let (code, detail) = match problem {
-        // Nothing was done; another node, or the same a little later, may do it.
-        Problem::NotEnoughReplicas { needed, reachable, refilling } => (
+        // Nothing was done. A retry on another node, or later on this one, may succeed.
+        Problem::NotEnoughReplicas { needed, reachable, rebuilding } => (
             Code::Unavailable,
             Some(Detail::NotEnoughReplicas(v1::NotEnoughReplicas {
                 of_voters: false,
                 needed: *needed,
                 reachable: *reachable,
-                refilling: *refilling,
+                refilling: *rebuilding,
             })),
         ),
         // gRPC defines this code as: "may be returned even if the operation has completed".
@@ -70,14 +70,14 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
                 context: context.clone(),
             })),
         ),
-        // Nothing was done; a little later, or once a replica is back, it may be.
+        // Nothing was done. A retry may succeed later, or once a replica is back.
         Problem::DiskFull { node } => {
             (Code::ResourceExhausted, Some(Detail::DiskFull(v1::DiskFull { node: node.clone() })))
         }
         Problem::NotServing { node } => {
             (Code::Unavailable, Some(Detail::NotServing(v1::NotServing { node: node.clone() })))
         }
-        // gRPC names this case of this code: a test-and-set that fails.
+        // gRPC lists a failed test-and-set as a use of this code.
         Problem::Changed { context } => {
             (Code::Aborted, Some(Detail::Changed(v1::Changed { context: context.clone() })))
         }
@@ -86,7 +86,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
             (Code::Unavailable, Some(Detail::Stale(v1::Stale { missing })))
         }
         Problem::TooLarge { what, size_bytes, limit_bytes } => (
-            // A reply is too large for this call, not the request wrong.
+            // The request is valid; only its reply is too large for this call.
             if *what == "reply" { Code::OutOfRange } else { Code::InvalidArgument },
             Some(Detail::TooLarge(v1::TooLarge {
                 what: (*what).into(),
@@ -125,7 +125,6 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
             Code::ResourceExhausted,
             Some(Detail::KeyTooHot(v1::KeyTooHot { retry_after_ms: *retry_after_ms })),
         ),
-        // Nobody waits, as a rule; who does is to come again.
         Problem::RequestIdReused => {
             (Code::FailedPrecondition, Some(Detail::RequestIdReused(v1::RequestIdReused {})))
         }
@@ -140,7 +139,7 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
         Problem::Unresolved { reason } => {
             (Code::FailedPrecondition, Some(Detail::Unresolved(v1::Unresolved { reason: reason.clone() })))
         }
-        // Nothing was done; another node may do it.
+        // Nothing was done. A retry on another node may succeed.
         Problem::ClockSkew { node, ahead_ms } => (
             Code::Unavailable,
             Some(Detail::ClockSkew(v1::ClockSkew { node: node.clone(), ahead_ms: *ahead_ms })),
@@ -150,10 +149,10 @@ pub(crate) fn of(problem: &Problem, directory: &Directory) -> v1::Problem {
     new(code, problem.to_string(), detail)
 }
 
-/// Whoever asks lacks a right.
+/// Returns the problem for a requester that lacks a right.
 pub(crate) fn denied(missing: &MissingRight) -> v1::Problem {
     let MissingRight { principal, right, keyspace } = missing;
-    // Whoever is known may do other things; whoever is not has to say who he is.
+    // An anonymous requester must authenticate; an authenticated one is denied.
     let code = if principal.is_empty() { Code::Unauthenticated } else { Code::PermissionDenied };
     let detail = v1::MissingRight {
         principal: principal.clone(),
@@ -163,14 +162,14 @@ pub(crate) fn denied(missing: &MissingRight) -> v1::Problem {
     new(code, missing.to_string(), Some(Detail::MissingRight(detail)))
 }
 
-/// Nobody knows who asks. `right`: what he would need.
-pub(crate) fn unknown(why: &str, right: Option<Right>) -> v1::Problem {
+/// Returns the problem for an unauthenticated requester. `right` is the right that the call needs.
+pub(crate) fn unauthenticated(why: &str, right: Option<Right>) -> v1::Problem {
     let right = right.map_or("", Right::name).to_owned();
     let detail = v1::MissingRight { right, ..v1::MissingRight::default() };
     new(Code::Unauthenticated, why.into(), Some(Detail::MissingRight(detail)))
 }
 
-/// The status of a unary call.
+/// Converts a problem to the status of a unary call.
 pub(crate) fn status(problem: v1::Problem) -> Status {
     let code = Code::from(problem.code as i32);
     let details = tonic_types::pb::Status {
@@ -182,7 +181,7 @@ pub(crate) fn status(problem: v1::Problem) -> Status {
     Status::with_details_and_metadata(code, problem.message, details.encode_to_vec().into(), trailers)
 }
 
-/// The status of an operator's call.
+/// Converts an admin problem to a status.
 pub(crate) fn admin_status(problem: AdminProblem) -> Status {
     let message = problem.to_string();
     let (code, detail) = match problem {
@@ -192,7 +191,7 @@ pub(crate) fn admin_status(problem: AdminProblem) -> Status {
             Code::InvalidArgument,
             Some(Detail::InvalidArgument(v1::InvalidArgument { field: field.into(), reason })),
         ),
-        AdminProblem::Unjudged => return status(unknown(&problem.to_string(), None)),
+        AdminProblem::Unverified => return status(unauthenticated(&problem.to_string(), None)),
         AdminProblem::Refused(_) => (Code::FailedPrecondition, None),
         AdminProblem::Conflict { revision, .. } => {
             let revision = revision.map_or_else(String::new, |revision| revision.to_string());
@@ -219,18 +218,18 @@ pub(crate) fn admin_status(problem: AdminProblem) -> Status {
     status(new(code, message, detail))
 }
 
-/// Too much of this node's memory is taken just now.
+/// Returns the status for a call that exceeds a memory budget.
 pub(crate) fn overloaded(message: &str, retry_after_ms: u32) -> Status {
     let detail = Detail::Overloaded(v1::Overloaded { retry_after_ms });
     status(new(Code::ResourceExhausted, message.into(), Some(detail)))
 }
 
-/// An argument of an operator's call that cannot be.
+/// Returns the status for an invalid argument.
 pub(crate) fn invalid(field: &'static str, reason: impl Into<String>) -> Status {
     admin_status(AdminProblem::InvalidArgument { field, reason: reason.into() })
 }
 
-/// Something longer than it may be, of an operator's call.
+/// Returns the status for an argument that exceeds its size limit.
 pub(crate) fn too_large(what: &str, size_bytes: u64, limit_bytes: u64) -> Status {
     let message = format!("{what} has {size_bytes} bytes, the limit is {limit_bytes}");
     let detail = Detail::TooLarge(v1::TooLarge { what: what.into(), size_bytes, limit_bytes });

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// No client counts this far, and all but one in 65,536 random ids are above it.
 const SEQUENCE_MAX: u64 = 1 << 48;
 
-/// What a client is told whose operations carry random ids.
-pub(super) const RANDOM_ID_WARNING: &str = "the request id looks random; each such id adds 20 bytes to the key's state, and only \
-    the last 4,096 or fewer are protected against retries; use 8 bytes of a session and 8 of a big-endian counter";
+/// The warning for a client whose operations carry random ids.
+pub(super) const RANDOM_ID_WARNING: &str = "the request id looks random; each such id adds 20 bytes to the key's state, and only the last 4,096 \
+     or fewer are protected against retries; use an 8-byte client prefix and an 8-byte big-endian \
+     counter";
 
 /// Assigns ids in sequence from a random start.
 pub(crate) struct RequestIds(AtomicU64);
@@ -22,7 +23,7 @@ impl RequestIds {
         RequestIds(AtomicU64::new(StdRng::from_seed(seed).random()))
     }
 
-    /// The given id, or a new one if it is empty.
+    /// Returns the given id, or a new one if it is empty.
     pub(super) fn of(&self, given: &Bytes) -> Result<RequestId, Problem> {
         if given.is_empty() {
             return Ok(RequestId::assigned(self.0.fetch_add(1, Ordering::Relaxed)));
@@ -35,13 +36,14 @@ pub(super) fn parse(given: &Bytes) -> Result<RequestId, Problem> {
     given[..].try_into().map(RequestId).map_err(|_| Problem::InvalidArgument {
         field: "request_id",
         reason: format!(
-            "must have 16 bytes, has {}; use 8 bytes of a session and 8 of a big-endian counter, not text",
+            "must have 16 bytes, has {}; use an 8-byte client prefix and an 8-byte big-endian \
+                 counter, not text",
             given.len()
         ),
     })
 }
 
-/// Whether this is an operation whose id a replicated type cannot store compactly.
+/// Returns whether this is an operation whose id a replicated type cannot store compactly.
 pub(super) fn has_random_id(request: &Request) -> bool {
     let Operation::Apply { request_id, .. } = request.operation else { return false };
     !request_id.is_assigned() && u128::from_be_bytes(request_id.0) as u64 > SEQUENCE_MAX

@@ -1,18 +1,18 @@
-//! Makes problems and batch replies small enough for the limits of gRPC libraries. Texts are cut first, because a context is of
-//! use only whole.
+//! Shrinks problems and batch replies to fit the limits of gRPC libraries. Texts are truncated first, because
+//! a context is useful only if it is complete.
 
 use merganser_proto::v1::problem::Detail;
 use merganser_proto::v1::{self, write_outcome};
 use prost::Message;
 use std::cmp::Reverse;
 
-/// No text of a problem is longer. It may quote a request, which can have megabytes.
+/// Maximum size of a text in a problem. Texts may quote a request, which can have megabytes.
 pub(super) const TEXT_BYTES_MAX: usize = 8 << 10;
-/// No text is cut to less.
+/// Texts are never truncated below this size.
 pub(super) const TEXT_BYTES_MIN: usize = 256;
 const ELLIPSIS: &str = " [...] ";
 
-/// Cuts the middle out of a text: its beginning says what happened, and its end what to do.
+/// Removes the middle of a long text. Its beginning says what happened, and its end what to do.
 pub(super) fn text(text: &mut String, bytes_max: usize) {
     if text.len() > bytes_max {
         let half = (bytes_max - ELLIPSIS.len()) / 2;
@@ -21,7 +21,7 @@ pub(super) fn text(text: &mut String, bytes_max: usize) {
     }
 }
 
-/// Cuts every text of a problem that a client, an operator or a plugin can make long.
+/// Truncates every text of a problem that a client, an operator or a plugin can make long.
 pub(super) fn texts(problem: &mut v1::Problem, bytes_max: usize) {
     text(&mut problem.message, bytes_max);
     match &mut problem.detail {
@@ -46,7 +46,7 @@ pub(super) fn texts(problem: &mut v1::Problem, bytes_max: usize) {
     }
 }
 
-/// Leaves out the context of a problem, and says so.
+/// Removes the context from a problem and sets `context_omitted`.
 pub(super) fn omit_context(problem: &mut v1::Problem) {
     if let Some(
         Detail::Uncertain(v1::Uncertain { context, .. })

@@ -1,8 +1,8 @@
-//! How large messages may be, and a typed problem where one is larger.
+//! Message size limits of the Kv service.
 //!
-//! In: requests of the Kv service. Out: the same, through a server whose decoder takes only what
-//! the method needs; tonic's own refusal of larger ones becomes a `TooLarge`. A length is looked
-//! at before anything is read or reserved for it. Absent: the limits on keys and values.
+//! Each method's decoder accepts only the size that the method needs, and checks a message's length before
+//! reading it or allocating for it. tonic's refusal of a larger message is converted to a `TooLarge` problem.
+//! Limits on keys and values are in core.
 
 use super::problem;
 use merganser_core::request::SCAN_PAGE_BYTES_MAX;
@@ -15,25 +15,27 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::server::NamedService;
 use tonic::{Code, Status};
 
-/// One request; a value one byte too large still comes in, to be told so by name.
+/// Maximum size of one request. It admits a slightly oversized value, so that core can refuse it with a
+/// specific error.
 pub(crate) const CALL_BYTES_MAX: usize = 2 << 20;
-/// A batch of writes.
+/// Maximum size of a batch of writes.
 const BATCH_BYTES_MAX: usize = 64 << 20;
-/// One reply: what client libraries take by default. More comes by `GetStream`.
+/// Maximum size of one reply, which is the default limit of client libraries. Larger replies need
+/// `GetStream`.
 pub(crate) const REPLY_BYTES_MAX: usize = 4 << 20;
-// What core reckons for an item is not less than what it takes as a message, by a third.
+// An encoded item is at most a third larger than core's estimate.
 const _: () =
     assert!(SCAN_PAGE_BYTES_MAX + SCAN_PAGE_BYTES_MAX / 3 <= REPLY_BYTES_MAX, "a whole page is one reply");
 /// What a `PipelineReply` adds to a reply: its id, a tag and a length.
 pub(crate) const PIPELINE_ENVELOPE_BYTES: usize = 11 + 1 + 4;
-/// A batch of replies, for a client that says that it takes more than [`REPLY_BYTES_MAX`].
+/// Maximum size of a batch reply, for a client that declares a limit above [`REPLY_BYTES_MAX`].
 pub(crate) const BATCH_REPLY_BYTES_MAX: usize = 64 << 20;
-/// Items of a batch.
+/// Maximum number of items in a batch.
 pub(crate) const BATCH_ITEMS_MAX: usize = 1000;
 /// Bytes of a value in one frame of `GetStream`.
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 
-/// The Kv service, with decoders by method.
+/// The Kv service, with a message size limit for each method.
 pub(crate) struct SizedKv<T> {
     calls: KvServer<T>,
     batches: KvServer<T>,
@@ -73,7 +75,7 @@ impl<T: Kv> Service<http::Request<Body>> for SizedKv<T> {
     }
 }
 
-/// A response whose refusal for size is typed.
+/// A response future that converts the decoder's size error to a typed problem.
 pub(crate) struct Typed(BoxFuture<http::Response<Body>, Infallible>);
 
 impl Future for Typed {
@@ -86,7 +88,7 @@ impl Future for Typed {
     }
 }
 
-/// The typed form of the decoder's refusal; None of any other status.
+/// Converts the decoder's size error to a typed problem. Returns `None` for any other status.
 pub(crate) fn too_large(status: &Status) -> Option<Status> {
     let mut numbers = status.message().split(|c: char| !c.is_ascii_digit()).filter_map(|n| n.parse().ok());
     let (size_bytes, limit_bytes) = match status.code() {

@@ -92,7 +92,7 @@ fn readable(mut response: http::Response<Body>, bytes_max: usize) -> http::Respo
     with_short_texts(whole, bytes_max).unwrap_or(response)
 }
 
-/// The status with the longest texts that fit, if any do.
+/// Returns the status with the longest texts that fit, if any do.
 fn with_short_texts(mut problem: v1::Problem, bytes_max: usize) -> Option<http::Response<Body>> {
     let limits = std::iter::successors(Some(shorten::TEXT_BYTES_MAX), |bytes| Some(bytes / 2));
     limits.take_while(|bytes| *bytes >= shorten::TEXT_BYTES_MIN).find_map(|text_bytes_max| {

@@ -1,12 +1,12 @@
-//! How long the node works on a request, and until when a write may take effect.
+//! Request timeouts, and the deadline (`until`) by which a write may take effect.
 //!
-//! The timeout of a request is cut to fit its gRPC deadline, so that the client gets a typed outcome instead of a bare
-//! `DEADLINE_EXCEEDED`. A write without `until` gets one, counted from the earliest moment at which it may have arrived
-//! ([`Pauses`]).
+//! A request's timeout is shortened to fit its gRPC deadline, so that the client gets a typed outcome instead
+//! of a bare `DEADLINE_EXCEEDED`. A write without `until` gets one, counted from the earliest time at which
+//! it may have arrived ([`Pauses`]).
 
 use crate::config::Config;
-use merganser_core::moment::{HEARTBEAT_MS, Moment, Pauses};
 use merganser_core::request::Request;
+use merganser_core::uptime::{HEARTBEAT_MS, Pauses, Uptime};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,23 +14,24 @@ use tokio::time::Instant;
 
 /// A fifth of a gRPC deadline is left for the network, and at most this much.
 const MARGIN_MS_MAX: u64 = 200;
-/// No timeout can be longer. An `until` further ahead is a mistake, such as two numbers joined as text.
+/// The longest possible timeout. An `until` further ahead is a client error, such as two numbers concatenated
+/// as text.
 const UNTIL_AHEAD_MS_MAX: u64 = 3_600_000;
 
-/// The node's running time and its pauses.
+/// Tracks the node's uptime and its pauses.
 pub(crate) struct RequestClock {
-    session: u64,
+    boot_id: u64,
     began: Instant,
     timeout_ms: u64,
     timeout_ms_max: u64,
     pauses: Mutex<Pauses>,
 }
 
-/// When the node read something.
+/// The time at which the node read a request.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Arrival {
-    pub(super) at: Moment,
-    /// How long it may have waited before that, because the node was paused.
+    pub(super) at: Uptime,
+    /// How long the request may have waited before that because the node was paused.
     pub(super) waited_ms: u64,
 }
 
@@ -42,12 +43,12 @@ pub(super) struct Deadline {
 }
 
 impl RequestClock {
-    /// `began` is the origin of the running time of boot `session`. The heartbeat runs on the caller's runtime, which must be the
-    /// one that reads requests, until the clock is dropped.
-    pub(crate) fn start(config: &Config, session: u64, began: Instant) -> Arc<RequestClock> {
+    /// Starts the clock. `began` is the origin of the uptime of this boot. Until the clock is dropped, its
+    /// heartbeat runs on the caller's runtime, which must be the one that reads requests.
+    pub(crate) fn start(config: &Config, boot_id: u64, began: Instant) -> Arc<RequestClock> {
         let (timeout_ms, timeout_ms_max) = (config.limits.timeout_ms, config.limits.timeout_ms_max);
         let pauses = Mutex::default();
-        let clock = Arc::new(RequestClock { session, began, timeout_ms, timeout_ms_max, pauses });
+        let clock = Arc::new(RequestClock { boot_id, began, timeout_ms, timeout_ms_max, pauses });
         let weak = Arc::downgrade(&clock);
         tokio::spawn(async move {
             while weak.upgrade().map(|clock| clock.now()).is_some() {
@@ -60,7 +61,7 @@ impl RequestClock {
     pub(super) fn now(&self) -> Arrival {
         let running_ms = self.began.elapsed().as_millis() as u64;
         let waited_ms = self.pauses.lock().observe(running_ms);
-        Arrival { at: Moment { session: self.session, running_ms }, waited_ms }
+        Arrival { at: Uptime { boot_id: self.boot_id, running_ms }, waited_ms }
     }
 
     /// The deadline of a call that begins now with this `grpc-timeout` header. A malformed header is ignored, as tonic does.
@@ -92,8 +93,8 @@ impl RequestClock {
             until.running_ms =
                 until.running_ms.min(call.at.implied_until(call.waited_ms, call_ms).running_ms);
         }
-        let is_mistaken = |given: Moment| {
-            given.session == now.session && given.running_ms > now.running_ms + UNTIL_AHEAD_MS_MAX
+        let is_mistaken = |given: Uptime| {
+            given.boot_id == now.boot_id && given.running_ms > now.running_ms + UNTIL_AHEAD_MS_MAX
         };
         if request.operation.is_write() && request.until.is_none_or(is_mistaken) {
             request.until = Some(until);
@@ -109,14 +110,14 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// The arrival of a request that is read now.
+    /// Returns the arrival of a request that is read now.
     pub(super) fn next(&mut self, now: Arrival) -> Arrival {
         self.waited_ms = self.waited_ms.max(now.waited_ms);
         Arrival { waited_ms: self.waited_ms, ..now }
     }
 
-    /// No request is waiting on the stream.
-    pub(super) fn is_read(&mut self) {
+    /// Records that no request is waiting on the stream.
+    pub(super) fn mark_empty(&mut self) {
         self.waited_ms = 0;
     }
 }
@@ -128,9 +129,9 @@ mod tests {
     use crate::grpc::request_ids::RequestIds;
     use merganser_proto::v1;
 
-    const SESSION: u64 = 7;
+    const BOOT_ID: u64 = 7;
 
-    /// The timeout and the `until` of a put.
+    /// Returns the timeout and the `until` that a put gets.
     fn fitted(clock: &RequestClock, put: v1::PutRequest, grpc_timeout: &str) -> (Option<u64>, u64) {
         let mut request = convert::put(put, &RequestIds::new([0; 32])).unwrap();
         clock.fit(&mut request, clock.now(), clock.deadline(grpc_timeout));
@@ -138,11 +139,11 @@ mod tests {
     }
 
     fn clock() -> Arc<RequestClock> {
-        RequestClock::start(&Config::default(), SESSION, Instant::now())
+        RequestClock::start(&Config::default(), BOOT_ID, Instant::now())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_timeout_is_cut_to_the_grpc_deadline_less_a_margin() {
+    async fn timeout_fits_the_grpc_deadline_less_a_margin() {
         let clock = clock();
         for (timeout_ms, grpc_timeout, expected) in [
             (0, "", (None, 2_000)),
@@ -166,17 +167,17 @@ mod tests {
         let clock = clock();
         tokio::time::advance(Duration::from_secs(5)).await;
         for (given, expected) in [(None, 2_000), (Some(6_000), 6_000), (Some(50_003_000), 2_000)] {
-            let until = given.map(|running_ms| v1::Moment { session: SESSION, running_ms });
+            let until = given.map(|running_ms| v1::Moment { session: BOOT_ID, running_ms });
             assert_eq!(fitted(&clock, v1::PutRequest { until, ..Default::default() }, "").1, expected);
         }
         let mut backlog = Backlog::default();
         assert_eq!(backlog.next(clock.now()).waited_ms, 5_000);
 
-        // The heartbeat tells an idle node from a paused one.
+        // The heartbeat distinguishes an idle node from a paused one.
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(fitted(&clock, v1::PutRequest::default(), "").1, 12_000);
         assert_eq!(backlog.next(clock.now()).waited_ms, 5_000);
-        backlog.is_read();
+        backlog.mark_empty();
         assert_eq!(backlog.next(clock.now()).waited_ms, 0);
     }
 }

@@ -1,10 +1,8 @@
-//! What the node does by itself, as the Cluster service tells it.
-//!
-//! In: core's views. Out: the wire's messages. Absent: figures; those are metrics.
+//! Converts core's views of members, hints, repair and tombstone GC to replies of the Cluster service.
 
 use super::directory::Directory;
 use crate::driver::Snapshot;
-use merganser_core::admin::ChainView;
+use merganser_core::admin::MetadataLogView;
 use merganser_core::handoff::HintState;
 use merganser_core::membership::MemberState;
 use merganser_proto::v1::{
@@ -58,7 +56,7 @@ pub(super) fn nodes(snapshot: &Snapshot, directory: &Directory) -> Vec<NodeStatu
     directory.roster().entries().map(node).collect()
 }
 
-pub(super) fn chain(view: &ChainView, directory: &Directory) -> Chain {
+pub(super) fn metadata_log(view: &MetadataLogView, directory: &Directory) -> Chain {
     Chain {
         generation: view.head.generation,
         version: view.head.version,
@@ -75,14 +73,14 @@ pub(super) fn hints(snapshot: Snapshot, directory: &Directory) -> HintsReply {
         bytes: view.bytes,
         oldest_ms: view.oldest_ms.unwrap_or(0),
         dropped: view.dropped,
-        going_home: view.state == HintState::GoingHome,
+        going_home: view.state == HintState::Replaying,
     };
     HintsReply { targets: snapshot.hints.into_iter().map(of).collect() }
 }
 
 pub(super) fn collection(snapshot: Snapshot, directory: &Directory) -> CollectionReply {
     let view = snapshot.collection;
-    let of = |progress: merganser_core::fence::CollectionProgress| CollectionProgress {
+    let of = |progress: merganser_core::tombstone_gc::CollectionProgress| CollectionProgress {
         keyspace: progress.keyspace,
         slots: progress.slots,
         tombstones: progress.keys,
@@ -98,7 +96,7 @@ pub(super) fn collection(snapshot: Snapshot, directory: &Directory) -> Collectio
         retired: view.retired,
         refused: view.refused,
         last_round_ms: view.last_round_ms,
-        graves: view.graves,
+        graves: view.gc_markers,
         largest_context: view.largest_context,
         looking_back: view.looking_back,
         keyspaces: view.keyspaces.into_iter().map(of).collect(),

@@ -1,16 +1,16 @@
-//! The figures in the form in which Prometheus reads them (OpenMetrics text).
+//! Renders the metrics for Prometheus, in OpenMetrics text format.
 //!
 //! ```text
-//!   Snapshot, Metrics, the machine ─▶ families: name, help, samples with labels ─▶ text
+//!   Snapshot, Metrics, Machine ─▶ families: name, help, labelled samples ─▶ text
 //! ```
 //!
-//! In: what the node knows of itself. Out: text. Every name begins with `merganser_`, and every series says `cluster` and
-//! `node`. Labels are bounded: members, keyspaces up to a limit, modules up to a limit. Absent: HTTP.
+//! Every name starts with `merganser_`, and every series has the labels `cluster` and `node`. Label
+//! cardinality is bounded by the number of members and by limits on keyspaces and plugin modules.
 
-use super::histogram::Ranges;
+use super::histogram::Buckets;
 use super::machine::Machine;
 use super::requests::{KINDS, OUTCOMES};
-use super::{Metrics, STATES};
+use super::{GAUGES, Metrics};
 use crate::driver::Snapshot;
 use crate::grpc::Directory;
 use merganser_core::anti_entropy::RepairView;
@@ -23,7 +23,7 @@ use prometheus_client::metrics::{MetricType, exemplar::Exemplar};
 use prometheus_client::registry::Registry;
 use std::fmt;
 
-/// What the text is, for the one who asked.
+/// The HTTP content type of the rendered metrics.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Families of samples, in the order in which they are written.
@@ -47,10 +47,10 @@ struct Sample {
 #[derive(Debug)]
 enum Value {
     Number(f64),
-    Ranges(Ranges),
+    Buckets(Buckets),
 }
 
-/// All that the node tells, as text.
+/// Renders all of the node's metrics.
 pub(crate) fn render(
     snapshot: &Snapshot,
     metrics: &Metrics,
@@ -60,18 +60,27 @@ pub(crate) fn render(
 ) -> Result<String, fmt::Error> {
     let mut families = Families::default();
     let version = vec![("version", env!("CARGO_PKG_VERSION").to_owned())];
-    families.gauge("build", "1, by version: the release that the node runs.", [(version, 1.0)]);
-    families.one("ready", "1 while the node takes requests of clients, as `/readyz` says.", ready.into());
-    families.one("uptime_seconds", "Since the node started.", directory.started.elapsed().as_secs_f64());
+    families.gauge(
+        "build",
+        "Always 1. The label `version` is the release that the node runs.",
+        [(version, 1.0)],
+    );
+    families.one(
+        "ready",
+        "1 while the node is ready for client requests, as reported by `/readyz`.",
+        ready.into(),
+    );
+    families.one("uptime_seconds", "Time since the node started.", directory.started.elapsed().as_secs_f64());
     let expiry = directory.tls.iter().map(|tls| tls.expiry());
     let certificate =
         expiry.map(|expiry| (of("certificate", &expiry.certificate), expiry.remaining_s() as f64));
     families.gauge(
         "certificate_remaining_seconds",
-        "Time until the first certificate of the node's chain expires, the authority included; the label `certificate` names it.",
+        "Time until the first certificate in the node's chain expires, including the CA's. The label \
+             `certificate` names it.",
         certificate,
     );
-    families.figures(snapshot);
+    families.metrics(snapshot);
     families.requests(metrics);
     families.plugins(metrics, snapshot);
     families.storage(metrics, snapshot);
@@ -89,8 +98,8 @@ pub(crate) fn render(
 }
 
 impl Families {
-    /// What `Cluster.Status` has. Times are told in seconds, as Prometheus has them.
-    fn figures(&mut self, snapshot: &Snapshot) {
+    /// Adds the metrics of `Cluster.Status`. Times are converted to seconds, as is usual for Prometheus.
+    fn metrics(&mut self, snapshot: &Snapshot) {
         for metric in &snapshot.metrics {
             let (name, unit) = match metric.name.strip_suffix("_ms") {
                 Some(name) => (format!("{name}_seconds"), 1e3),
@@ -99,8 +108,8 @@ impl Families {
                     None => (metric.name.clone(), 1.0),
                 },
             };
-            let is_state = STATES.contains(&&*metric.name);
-            let kind = if is_state { MetricType::Gauge } else { MetricType::Counter };
+            let is_gauge = GAUGES.contains(&&*metric.name);
+            let kind = if is_gauge { MetricType::Gauge } else { MetricType::Counter };
             let help = sentence(&metric.help.replace("Microseconds", "Seconds"));
             let sample = Sample { labels: Vec::new(), value: Value::Number(metric.value / unit) };
             self.0.push(Family { name, help, kind, samples: vec![sample] });
@@ -123,14 +132,14 @@ impl Families {
         });
         self.histogram(
             "request_duration_seconds",
-            "Time from the arrival of a client's request to its outcome, by keyspace, kind and outcome.",
+            "Latency of client requests, by keyspace, kind and outcome.",
             times.filter(|(_, ranges)| ranges.count() > 0),
         );
         let siblings =
             all.iter().map(|(keyspace, series)| (of("keyspace", keyspace), series.siblings.read(1.0)));
         self.histogram(
             "siblings",
-            "Siblings that a key had after a write, by keyspace.",
+            "Number of siblings of a key after a write, by keyspace.",
             siblings.filter(|(_, ranges)| ranges.count() > 0),
         );
     }
@@ -140,22 +149,22 @@ impl Families {
         let labels = |keyspace: &String, module: &String| {
             vec![("keyspace", keyspace.clone()), ("plugin", module.clone())]
         };
-        let of_all = |read: fn(&super::plugins::Series) -> Ranges| {
+        let of_all = |read: fn(&super::plugins::Series) -> Buckets| {
             all.iter().map(move |((keyspace, module), series)| (labels(keyspace, module), read(series)))
         };
         self.histogram(
             "plugin_call_duration_seconds",
-            "Time that calls of a plugin took, by keyspace and plugin.",
+            "Duration of plugin calls, by keyspace and plugin.",
             of_all(|series| series.micros.read(1e-6)),
         );
         self.histogram(
             "plugin_call_fuel",
-            "Fuel that calls of a plugin used, by keyspace and plugin.",
+            "Fuel (Wasm instructions) used per plugin call, by keyspace and plugin.",
             of_all(|s| s.fuel.read(1.0)),
         );
         self.histogram(
             "plugin_call_memory_bytes",
-            "Memory that calls of a plugin used, by keyspace and plugin.",
+            "Memory used per plugin call, by keyspace and plugin.",
             of_all(|series| series.memory_bytes.read(1.0)),
         );
         let failed = all
@@ -163,7 +172,7 @@ impl Families {
             .map(|((keyspace, module), series)| (labels(keyspace, module), series.failed.get() as f64));
         self.counter(
             "plugin_call_failures",
-            "Calls of a plugin without an answer, by keyspace and plugin.",
+            "Plugin calls that failed without a result, by keyspace and plugin.",
             failed,
         );
         let breakers = snapshot.breakers.iter().map(|((keyspace, module), open)| {
@@ -171,22 +180,23 @@ impl Families {
         });
         self.gauge(
             "plugin_breaker_open",
-            "1 while a plugin is not asked for a keyspace, because it failed too often; by keyspace and plugin.",
+            "1 while a plugin is suspended for a keyspace because it failed too often, by keyspace \
+                 and plugin.",
             breakers,
         );
     }
 
     fn storage(&mut self, metrics: &Metrics, snapshot: &Snapshot) {
         let syncs = &snapshot.syncs;
-        let ranges = Ranges::of(&SYNC_BOUNDS_MICROS, syncs.counts.iter().copied(), syncs.micros, 1e-6);
+        let ranges = Buckets::of(&SYNC_BOUNDS_MICROS, syncs.counts.iter().copied(), syncs.micros, 1e-6);
         self.histogram(
             "storage_sync_duration_seconds",
-            "Time that syncs of the log took, each with the write before it.",
+            "Duration of write-ahead log syncs, including the preceding write.",
             [(vec![], ranges)],
         );
         self.histogram(
             "storage_scan_duration_seconds",
-            "Time that pages of a range took to be read, for repair, collection and checks.",
+            "Time to read one page of a key range, for repair, tombstone GC and verification.",
             [(vec![], metrics.scans.read(1e-6))],
         );
     }
@@ -198,17 +208,18 @@ impl Families {
         };
         self.gauge(
             "member_up",
-            "0 while this node takes a member to be down, by member.",
+            "0 while this node considers a member down, otherwise 1, by member.",
             of_others(|member| Some(f64::from(u8::from(member.state != MemberState::Down)))),
         );
         self.gauge(
             "member_linked",
-            "1 while this node has a link to a member, by member.",
+            "1 while this node has a connection to a member, by member.",
             of_others(|member| Some(f64::from(u8::from(member.linked)))),
         );
         self.gauge(
             "member_clock_ahead_seconds",
-            "By how much a member's clock is ahead of this node's, by member; negative: behind.",
+            "Offset of a member's clock from this node's clock, by member. Positive if the member is \
+                 ahead.",
             of_others(|member| Some(member.clock?.ahead_ms as f64 / 1e3)),
         );
         let hints = |value: fn(&HintView) -> f64| {
@@ -216,12 +227,12 @@ impl Families {
         };
         self.gauge(
             "member_hints",
-            "Writes that this node keeps for a member until it is back, by member.",
+            "Hints (writes awaiting delivery) that this node stores for a member, by member.",
             hints(|view| view.count as f64),
         );
         self.gauge(
             "member_hint_age_seconds",
-            "Age of the oldest write that this node keeps for a member, by member.",
+            "Age of the oldest hint that this node stores for a member, by member.",
             hints(|view| view.oldest_ms.unwrap_or(0) as f64 / 1e3),
         );
     }
@@ -239,43 +250,45 @@ impl Families {
         };
         self.gauge(
             "repair_behind_seconds",
-            "Time since all that this node and a member both hold was last proven equal, by member; of the keyspace that waits longest.",
+            "Time since anti-entropy last proved this node and a member equal, for the keyspace that \
+                 is furthest behind, by member.",
             of_member(&|view| view.proven_equal_ms_ago.unwrap_or(up_ms) as f64 / 1e3),
         );
         self.gauge(
             "repair_ranges_differing",
-            "Of 256 ranges that this node shares with a member, those that differed when last compared, by member; of the keyspace with most.",
+            "Ranges, out of 256 shared with a member, that differed in the last comparison, for the \
+                 keyspace with the most, by member.",
             of_member(&|view| view.branches_differing as f64),
         );
         let scrub = &snapshot.scrub;
         for (name, help, value) in [
-            ("scrub_walks", "Whole walks over all values.", scrub.passes),
-            ("scrub_records", "Records that these walks read.", scrub.records),
-            ("scrub_read_bytes", "Bytes that these walks read.", scrub.bytes),
-            ("scrub_rot_found", "Records and ranges that were not what was written.", scrub.rot_found),
+            ("scrub_walks", "Completed scrub passes over all values.", scrub.passes),
+            ("scrub_records", "Records read by the scrub.", scrub.records),
+            ("scrub_read_bytes", "Bytes read by the scrub.", scrub.bytes),
+            ("scrub_rot_found", "Corrupt records and ranges found by the scrub.", scrub.rot_found),
             (
                 "scrub_divergences",
-                "Keys with equal causality and unequal content on two replicas.",
+                "Keys for which two replicas have the same causal context but different content.",
                 scrub.divergences,
             ),
-            ("scrub_repaired", "Records and ranges that were repaired.", scrub.repaired),
+            ("scrub_repaired", "Records and ranges repaired by the scrub.", scrub.repaired),
         ] {
             self.counter(name, help, [(vec![], value as f64)]);
         }
-        self.one("scrub_damaged", "Ranges that wait for their repair.", scrub.damaged as f64);
+        self.one("scrub_damaged", "Damaged ranges that are waiting for repair.", scrub.damaged as f64);
         let oldest = snapshot.collection.oldest_ms.unwrap_or(0) as f64 / 1e3;
-        self.one("tombstone_age_seconds", "Since when the oldest delete waits to be forgotten.", oldest);
+        self.one(
+            "tombstone_age_seconds",
+            "Age of the oldest tombstone that is waiting for garbage collection.",
+            oldest,
+        );
     }
 
     fn machine(&mut self, machine: &Machine) {
-        for (name, help, value) in machine.figures() {
+        for (name, help, value) in machine.metrics() {
             self.one(name, help, value);
         }
-        self.counter(
-            "cpu_seconds",
-            "Processor time that the node's process took.",
-            [(vec![], machine.cpu_s)],
-        );
+        self.counter("cpu_seconds", "CPU time used by the node's process.", [(vec![], machine.cpu_s)]);
     }
 
     fn one(&mut self, name: &str, help: &str, value: f64) {
@@ -290,12 +303,12 @@ impl Families {
         self.add(name, help, MetricType::Counter, of.into_iter().map(|(l, value)| (l, Value::Number(value))));
     }
 
-    fn histogram(&mut self, name: &str, help: &str, of: impl IntoIterator<Item = (Labels, Ranges)>) {
+    fn histogram(&mut self, name: &str, help: &str, of: impl IntoIterator<Item = (Labels, Buckets)>) {
         self.add(
             name,
             help,
             MetricType::Histogram,
-            of.into_iter().map(|(l, value)| (l, Value::Ranges(value))),
+            of.into_iter().map(|(l, value)| (l, Value::Buckets(value))),
         );
     }
 
@@ -311,7 +324,7 @@ fn of(label: &'static str, value: &str) -> Labels {
     vec![(label, value.to_owned())]
 }
 
-/// With a capital and a full stop, as all of them are.
+/// Capitalizes a help text and ends it with a period.
 fn sentence(text: &str) -> String {
     let mut letters = text.chars();
     let first = letters.next().map(|letter| letter.to_uppercase().to_string()).unwrap_or_default();
@@ -319,7 +332,7 @@ fn sentence(text: &str) -> String {
     format!("{first}{}{stop}", letters.as_str())
 }
 
-/// The library writes labels as they are.
+/// Escapes a label value, which the library does not do.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -347,7 +360,7 @@ fn write(encoder: &mut MetricEncoder, kind: MetricType, value: &Value) -> fmt::R
     match (value, kind) {
         (Value::Number(value), MetricType::Counter) => encoder.encode_counter(value, None as None),
         (Value::Number(value), _) => encoder.encode_gauge(value),
-        (Value::Ranges(ranges), _) => encoder.encode_histogram::<Vec<(String, String)>>(
+        (Value::Buckets(ranges), _) => encoder.encode_histogram::<Vec<(String, String)>>(
             ranges.sum,
             ranges.count(),
             &ranges.counts,

@@ -1,14 +1,12 @@
-//! What the operating system says of the node's process and of its disk.
-//!
-//! In: `/proc` and the file system of `storage.dir`. Out: figures; what cannot be read is left out. Absent: anything that
-//! the node decides by.
+//! Process and disk metrics, read from `/proc` and the file system of `storage.dir`. Values that cannot be
+//! read are omitted.
 
 use std::path::Path;
 
-/// In which Linux tells programs their processor time, on every architecture.
+/// The unit in which Linux reports CPU time to programs, on every architecture.
 const TICKS_PER_S: f64 = 100.0;
 
-/// At one moment.
+/// A sample of the process and disk metrics.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Machine {
     pub(crate) disk_free_bytes: Option<f64>,
@@ -20,8 +18,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Asks; may wait for the disk.
-    pub(crate) fn look(storage: &Path) -> Machine {
+    /// Takes a sample. May block on the disk.
+    pub(crate) fn sample(storage: &Path) -> Machine {
         let disk = rustix::fs::statvfs(storage).ok();
         let blocks = |of: fn(&rustix::fs::StatVfs) -> u64| disk.as_ref().map(|d| (of(d) * d.f_frsize) as f64);
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -40,24 +38,40 @@ impl Machine {
         }
     }
 
-    /// Name, help, value.
-    pub(crate) fn figures(&self) -> impl Iterator<Item = (&'static str, &'static str, f64)> {
+    /// Returns the name, help and value of each gauge.
+    pub(crate) fn metrics(&self) -> impl Iterator<Item = (&'static str, &'static str, f64)> {
         [
-            ("disk_free_bytes", "Free on the file system of `storage.dir`.", self.disk_free_bytes),
-            ("disk_size_bytes", "Size of that file system.", self.disk_size_bytes),
-            ("memory_resident_bytes", "Memory that the node's process holds.", self.resident_bytes),
-            ("open_files", "Files and connections that the process has open.", self.open_files),
-            ("open_files_max", "As many as it may have.", self.open_files_max),
+            (
+                "disk_free_bytes",
+                "Free space on the file system of `storage.dir`, in bytes.",
+                self.disk_free_bytes,
+            ),
+            ("disk_size_bytes", "Size of the file system of `storage.dir`, in bytes.", self.disk_size_bytes),
+            (
+                "memory_resident_bytes",
+                "Resident memory of the node's process, in bytes.",
+                self.resident_bytes,
+            ),
+            (
+                "open_files",
+                "File descriptors that the process has open, including connections.",
+                self.open_files,
+            ),
+            (
+                "open_files_max",
+                "Maximum number of file descriptors that the process may open.",
+                self.open_files_max,
+            ),
         ]
         .into_iter()
         .filter_map(|(name, help, value)| Some((name, help, value?)))
     }
 }
 
-/// Of all threads, in user's and kernel's code.
+/// Returns the user and system CPU time of all threads, in seconds.
 fn cpu_s() -> Option<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The program's name, in parentheses, may hold anything.
+    // The program name, in parentheses, may contain any character.
     let (_, after_name) = stat.rsplit_once(')')?;
     let ticks = after_name.split_whitespace().skip(11).take(2).map(|ticks| ticks.parse::<f64>().ok());
     Some(ticks.sum::<Option<f64>>()? / TICKS_PER_S)

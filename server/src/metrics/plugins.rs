@@ -1,7 +1,7 @@
-//! Plugins' calls by keyspace and module: time, fuel, memory, failures.
+//! Metrics of plugin calls by keyspace and module: duration, fuel, memory and failures.
 //!
-//! In: what each call used. Out: series for whoever reads the figures, as many as there are keyspaces that ask plugins, up to
-//! [`SERIES_MAX`]. Absent: calls that were refused before they began.
+//! There are at most [`SERIES_MAX`] separate series. Calls that are refused before they start are not counted
+//! here.
 
 use super::Counter;
 use super::histogram::{FUEL, Histogram, MEMORY_BYTES, MICROS};
@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Beyond so many, calls are counted together.
+/// Maximum number of series. Further calls are counted under [`OTHERS`].
 const SERIES_MAX: usize = 200;
 const OTHERS: &str = "(others)";
 
-/// Of one keyspace and module.
+/// The metrics of one keyspace and module.
 #[derive(Debug)]
 pub(crate) struct Series {
     pub(crate) micros: Histogram,
@@ -23,16 +23,16 @@ pub(crate) struct Series {
     pub(crate) failed: Counter,
 }
 
-/// By keyspace, and the beginning of the module's hash.
+/// All series, by keyspace and the prefix of the module's hash.
 #[derive(Debug, Default)]
 pub(crate) struct PluginCalls(Mutex<BTreeMap<(String, String), Arc<Series>>>);
 
 impl PluginCalls {
-    pub(crate) fn note(&self, keyspace: &str, module: &str, stats: &Stats, failed: bool) {
+    pub(crate) fn record(&self, keyspace: &str, module: &str, stats: &Stats, failed: bool) {
         let series = self.series(keyspace, module);
-        series.micros.note(stats.micros);
-        series.fuel.note(stats.fuel);
-        series.memory_bytes.note(stats.memory_bytes);
+        series.micros.record(stats.micros);
+        series.fuel.record(stats.fuel);
+        series.memory_bytes.record(stats.memory_bytes);
         series.failed.add(failed.into());
     }
 
@@ -53,7 +53,7 @@ impl PluginCalls {
         Arc::clone(all.entry(key).or_insert_with(fresh))
     }
 
-    /// Forgets the modules that are not kept.
+    /// Removes the series of modules for which `kept` returns false.
     pub(crate) fn keep(&self, kept: impl Fn(&str) -> bool) {
         self.0.lock().retain(|(_, module), _| module == OTHERS || kept(module));
     }

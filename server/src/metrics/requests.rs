@@ -1,12 +1,12 @@
-//! Clients' requests by keyspace, kind and outcome: how long they took, and what siblings writes left.
+//! Metrics of client requests by keyspace, kind and outcome: latency, and the number of siblings after a
+//! write.
 //!
 //! ```text
-//!   a request comes in ─▶ series of its keyspace, found once ─▶ its outcome ─▶ one histogram of the series
+//!   request ─▶ its keyspace's series, looked up once ─▶ outcome ─▶ one histogram of the series
 //! ```
 //!
-//! In: requests and outcomes, from the driver alone. Out: series for whoever reads the figures. A keyspace that does not
-//! exist gets no series of its own, nor does one beyond the [`KEYSPACES_MAX`] first, or whoever asks could fill the memory.
-//! Absent: names and labels.
+//! Only the driver records them. Keyspaces that do not exist, and those beyond the first [`KEYSPACES_MAX`],
+//! share one series, so that clients cannot exhaust memory.
 
 use super::histogram::{Histogram, MICROS, SIBLINGS};
 use merganser_core::request::{Operation, Outcome, Problem, Request};
@@ -15,54 +15,54 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Keyspaces that have series of their own.
+/// Maximum number of keyspaces with their own series.
 const KEYSPACES_MAX: usize = 100;
-/// The series of all others. No keyspace can be called so.
+/// The label of all other keyspaces. It is not a valid keyspace name.
 const OTHERS: &str = "(others)";
 
-/// What was asked, as it is labelled.
+/// Values of the `kind` label.
 pub(crate) const KINDS: [&str; 6] = ["get", "put", "delete", "apply", "query", "scan"];
-/// What became of it, as it is labelled.
+/// Values of the `outcome` label.
 pub(crate) const OUTCOMES: [&str; 7] =
     ["ok", "refused", "overloaded", "elsewhere", "unavailable", "uncertain", "failed"];
 
-/// Of one keyspace.
+/// The request metrics of one keyspace.
 #[derive(Debug)]
 pub(crate) struct Series {
-    /// Its name, or [`OTHERS`].
+    /// The keyspace's name, or [`OTHERS`].
     pub(crate) keyspace: String,
-    /// By kind and outcome.
+    /// Latency by kind and outcome.
     pub(crate) times: [[Histogram; OUTCOMES.len()]; KINDS.len()],
-    /// That writes left behind at the node that took them.
+    /// Number of siblings after a write, on the node that handled it.
     pub(crate) siblings: Histogram,
 }
 
-/// By keyspace; shared between the driver, which asks once for each, and those who read.
+/// All series by keyspace. The driver locks this once per keyspace; exporters lock it to read.
 pub(crate) type ByKeyspace = Mutex<BTreeMap<String, Arc<Series>>>;
 
-/// The driver's own way to the series.
+/// The driver's private cache of the series, which avoids the lock.
 #[derive(Default)]
 pub(crate) struct Requests {
     known: HashMap<String, Arc<Series>>,
     others: Option<Arc<Series>>,
 }
 
-/// A request that waits for its outcome.
-pub(crate) struct Asked {
+/// Times one request in flight.
+pub(crate) struct RequestTimer {
     series: Arc<Series>,
     kind: usize,
     at: Instant,
 }
 
 impl Requests {
-    /// A request that was handed over at `at`. `exists`: whether there is such a keyspace.
-    pub(crate) fn asked(
+    /// Starts timing a request that arrived at `at`. `exists` reports whether a keyspace exists.
+    pub(crate) fn start(
         &mut self,
         request: &Request,
         at: Instant,
         all: &ByKeyspace,
         exists: impl FnOnce(&str) -> bool,
-    ) -> Asked {
+    ) -> RequestTimer {
         let series = match self.known.get(&request.keyspace) {
             Some(series) => series,
             None if exists(&request.keyspace) && self.known.len() < KEYSPACES_MAX => {
@@ -79,10 +79,10 @@ impl Requests {
             Operation::Query { .. } => 4,
             Operation::Scan(_) => 5,
         };
-        Asked { series: Arc::clone(series), kind, at }
+        RequestTimer { series: Arc::clone(series), kind, at }
     }
 
-    /// Keyspaces changed: those that are gone take their series with them.
+    /// Removes the series of keyspaces that no longer exist.
     pub(crate) fn keep(&mut self, all: &ByKeyspace, exists: impl Fn(&str) -> bool) {
         self.known.retain(|name, _| exists(name));
         all.lock().retain(|name, _| name == OTHERS || exists(name));
@@ -97,38 +97,38 @@ fn series(all: &ByKeyspace, keyspace: &str) -> Arc<Series> {
     Arc::clone(all.lock().entry(keyspace.to_owned()).or_insert_with(fresh))
 }
 
-impl Asked {
-    /// What became of it, at `now`.
-    pub(crate) fn answered(&self, outcome: &Outcome, now: Instant) {
+impl RequestTimer {
+    /// Records the request's outcome and its latency at `now`.
+    pub(crate) fn finish(&self, outcome: &Outcome, now: Instant) {
         let place = match outcome {
             Outcome::Got(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => 0,
             Outcome::Wrote(reply) => {
-                self.series.siblings.note(reply.siblings.into());
+                self.series.siblings.record(reply.siblings.into());
                 0
             }
             Outcome::Failed(problem) => class(problem),
         };
-        self.series.times[self.kind][place].note_time(self.took(now));
+        self.series.times[self.kind][place].record_duration(self.elapsed(now));
     }
 
-    /// One of [`KINDS`].
+    /// Returns the request's label from [`KINDS`].
     pub(crate) fn kind(&self) -> &'static str {
         KINDS[self.kind]
     }
 
-    /// As it is labelled.
+    /// Returns the request's `keyspace` label.
     pub(crate) fn keyspace(&self) -> &str {
         &self.series.keyspace
     }
 
-    /// How long it has taken by now.
-    pub(crate) fn took(&self, now: Instant) -> Duration {
+    /// Returns the time from the request's arrival to `now`.
+    pub(crate) fn elapsed(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.at)
     }
 }
 
-/// What went wrong, as it is labelled; None: nothing.
-pub(crate) fn trouble(outcome: &Outcome) -> Option<&'static str> {
+/// Returns the `outcome` label of a failure, or `None` on success.
+pub(crate) fn failure_label(outcome: &Outcome) -> Option<&'static str> {
     match outcome {
         Outcome::Failed(problem) => Some(OUTCOMES[class(problem)]),
         Outcome::Got(_)
@@ -139,10 +139,10 @@ pub(crate) fn trouble(outcome: &Outcome) -> Option<&'static str> {
     }
 }
 
-/// The place of a problem among [`OUTCOMES`]: whose affair it is.
+/// Returns the index of a problem's label in [`OUTCOMES`].
 fn class(problem: &Problem) -> usize {
     match problem {
-        // The client's.
+        // The request is at fault.
         Problem::SiblingLimit { .. }
         | Problem::OperandLimit { .. }
         | Problem::Changed { .. }
@@ -154,9 +154,9 @@ fn class(problem: &Problem) -> usize {
         | Problem::RequestIdReused
         | Problem::MissingRight(_)
         | Problem::InvalidArgument { .. } => 1,
-        // Too much was asked for.
+        // Overload.
         Problem::Overloaded { .. } | Problem::KeyTooHot { .. } | Problem::Late => 2,
-        // This node may not, and others may.
+        // Another node may be able to serve the request.
         Problem::DiskFull { .. }
         | Problem::ClockSkew { .. }
         | Problem::Stale { .. }
@@ -194,9 +194,9 @@ mod tests {
     #[test]
     fn a_request_is_counted_by_keyspace_kind_and_outcome() {
         let (all, mut requests, at) = (ByKeyspace::default(), Requests::default(), Instant::now());
-        let asked = requests.asked(&get("carts"), at, &all, |_| true);
-        let outcome = Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 });
-        asked.answered(&outcome, at + Duration::from_millis(3));
+        let asked = requests.start(&get("carts"), at, &all, |_| true);
+        let outcome = Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, rebuilding: 0 });
+        asked.finish(&outcome, at + Duration::from_millis(3));
         let series = Arc::clone(&all.lock()["carts"]);
         let counts = series.times.iter().map(|kind| kind.each_ref().map(|times| times.read(1.0).count()));
         assert_eq!(counts.flatten().sum::<u64>(), 1);
@@ -208,11 +208,11 @@ mod tests {
     fn keyspaces_that_do_not_exist_and_those_beyond_the_limit_share_one_series() {
         let (all, mut requests, at) = (ByKeyspace::default(), Requests::default(), Instant::now());
         for name in ["x", "y", "z"] {
-            requests.asked(&get(name), at, &all, |_| false);
+            requests.start(&get(name), at, &all, |_| false);
         }
         assert_eq!(names(&all), [OTHERS]);
         for number in 0..KEYSPACES_MAX + 10 {
-            requests.asked(&get(&format!("k{number}")), at, &all, |_| true);
+            requests.start(&get(&format!("k{number}")), at, &all, |_| true);
         }
         assert_eq!(names(&all).len(), KEYSPACES_MAX + 1);
         requests.keep(&all, |name| name == "k7");

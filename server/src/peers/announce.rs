@@ -1,4 +1,4 @@
-//! What a node tells a peer beside the messages of core: the addresses of members, and which nodes it is linked with.
+//! Sends a peer the members' addresses and the list of nodes that this node is linked with.
 //!
 //! Both travel in a field of `Messages` that earlier releases ignore.
 
@@ -14,9 +14,10 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-/// Changes are collected for this long. That also paces two processes of one name that outbid each other.
+/// Changes are batched for this long. This also slows down two processes with the same name that keep
+/// superseding each other.
 const PAUSE: Duration = Duration::from_millis(100);
-/// How often a peer that may be waiting to become ready is told of links that have ended.
+/// Interval at which lost links are reported to a peer that may be waiting to become ready.
 const LINKS_PERIOD: Duration = Duration::from_secs(1);
 
 /// Queues the first announcements ahead of all messages, and sends later ones until the result is dropped.
@@ -24,7 +25,7 @@ pub(super) fn start(shared: &Shared, peer: NodeId, outbox: Arc<Outbox>) -> JoinS
     let (book, pairs) = (Arc::clone(&shared.addresses), Arc::clone(&shared.pairs));
     let mut changes = book.subscribe();
     let mut announcer = Announcer { book, peer, outbox, sent: BTreeMap::new(), linked: pairs.linked() };
-    // The first frame always has news: this node's own announcement.
+    // The first frame always contains at least this node's own announcement.
     announcer.send(false);
     let peer_is_ready_by = Instant::now() + readiness::WAIT_MAX;
     let mut task = JoinSet::new();

@@ -1,20 +1,21 @@
-//! Chunks travel on a connection of their own and on threads of their own, so that no request waits behind one (E37, E42).
+//! Transfers chunks during rebalancing. Each chunk has its own connection and thread, so that requests never
+//! wait behind one.
 //!
 //! ```text
-//!   donor    export ─▶ the handshake of a link ─▶ ◀─ go, or busy ─ pieces at a pace ─▶ end with their digest ─▶ ◀─ taken, or a farewell
-//!   joiner                                          a place ─▶ a staged table ─▶ core's verdict ─▶ ingest
+//!   sender     export ─▶ link handshake ─▶ ◀─ Go or Busy ─ rate-limited pieces ─▶ ChunkEnd with digest ─▶ ◀─ Taken or Farewell
+//!   receiver                               a slot ─▶ staged table ─▶ core accepts ─▶ ingest
 //! ```
 //!
-//! In: core's orders; connections of peers that have proven themselves. Out: what became of each order; staged chunks for core. Absent:
-//! which keys are sent, and whether they are wanted.
+//! Core decides which keys are sent and whether a staged chunk is ingested. This module reports the result of
+//! each transfer to it.
 
 use super::Peers;
 use super::dial::connect;
 use super::link::{self, Purpose, Shared, Transport};
 use super::wire::{Keepalive, Wire};
-use crate::driver::{Door, Input};
+use crate::driver::{DriverHandle, Input};
+use crate::environment::Network;
 use crate::roster::Roster;
-use crate::surroundings::Network;
 use crate::{niceness, store};
 use bytes::Bytes;
 use merganser_core::chunk::{CHUNK_BYTES_MAX, CHUNK_KEYS_MAX, ChunkFailure, ChunkOrder, ChunkSent, Survey};
@@ -28,31 +29,31 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-/// Donors whose chunks a node takes at a time.
+/// Maximum number of chunks that a node receives concurrently.
 const DONORS_MAX: usize = 2;
-/// Another donor waits so long for its turn.
-const TURN_WITHIN: Duration = Duration::from_secs(5);
-/// While storage is further behind than this, it is given no chunk.
+/// How long a further sender waits for a free slot.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Storage pressure above which incoming chunks are refused.
 const PRESSURE_MAX: f32 = 0.5;
-/// Either side may wait for its disk so long.
+/// A long keepalive, because either side may block on its disk.
 const KEEPALIVE: Keepalive =
     Keepalive { interval: Duration::from_secs(10), timeout: Duration::from_secs(20) };
 
-/// What all chunks of a node share.
+/// State shared by all chunk transfers of a node.
 pub(crate) struct Bulk {
     db: Db,
     background: Background,
-    places: Arc<Semaphore>,
-    /// Every chunk under way holds a receiver.
+    slots: Arc<Semaphore>,
+    /// Every transfer in progress holds a receiver.
     stop: watch::Sender<bool>,
 }
 
 impl Bulk {
     pub(crate) fn new(db: Db, background: Background) -> Bulk {
-        Bulk { db, background, places: Arc::new(Semaphore::new(DONORS_MAX)), stop: watch::Sender::new(false) }
+        Bulk { db, background, slots: Arc::new(Semaphore::new(DONORS_MAX)), stop: watch::Sender::new(false) }
     }
 
-    /// `work` may wait for the disk.
+    /// Runs `work` on its own thread, so it may block on the disk. In stepped mode it runs as a task.
     fn run(&self, name: &str, work: impl Future<Output = ()> + Send + 'static) -> std::io::Result<()> {
         let mut stop = self.stop.subscribe();
         let work = async move {
@@ -68,7 +69,7 @@ impl Bulk {
             return Ok(());
         }
         let thread = std::thread::Builder::new().name(name.into()).spawn(move || {
-            niceness::yield_to_others();
+            niceness::lower_thread_priority();
             runtime.block_on(work);
         });
         thread.map(drop)
@@ -91,15 +92,15 @@ impl Peers {
                 if let Err(ChunkFailure::Failed(reason)) = &result {
                     tracing::warn!(reason, "chunk_failed");
                 }
-                shared.door.put(Input::Exported { ticket, result });
+                shared.driver.send(Input::Exported { ticket, result });
             });
             if let Err(error) = sent {
-                self.0.door.put(Input::Exported { ticket, result: Err(failed(error)) });
+                self.0.driver.send(Input::Exported { ticket, result: Err(failed(error)) });
             }
         }
     }
 
-    /// Ends all chunks under way, and waits until none holds the database.
+    /// Cancels all transfers, and waits until none of them uses the database.
     pub(crate) async fn end_chunks(&self) {
         self.0.bulk.stop.send_replace(true);
         self.0.bulk.stop.closed().await;
@@ -110,11 +111,11 @@ fn failed(error: impl Display) -> ChunkFailure {
     ChunkFailure::Failed(error.to_string())
 }
 
-/// What a frame means where another one was due.
+/// Returns the failure for an unexpected frame.
 fn unexpected(frame: &Frame) -> ChunkFailure {
     match frame {
         Frame::Busy(_) => ChunkFailure::Busy,
-        _ => failed("the other side does not keep to the order of a chunk's frames"),
+        _ => failed("unexpected frame during a chunk transfer"),
     }
 }
 
@@ -127,7 +128,7 @@ async fn export<N: Network>(
     let mut export = shared.bulk.db.export(store::spans(spans), CHUNK_KEYS_MAX, bytes_max);
     let mut piece = export.next_piece().map_err(failed)?;
     if piece.is_some() {
-        let entry = roster.entry(to).ok_or_else(|| failed("the receiver is no member"))?;
+        let entry = roster.entry(to).ok_or_else(|| failed("the receiver is not a member"))?;
         let socket = connect(network, shared, entry).await.map_err(failed)?;
         let (.., mut wire) =
             link::greet(shared, &entry.member.name, socket, Purpose::Chunk).await.map_err(failed)?;
@@ -157,22 +158,22 @@ async fn export<N: Network>(
     Ok(ChunkSent { keys, bytes, next })
 }
 
-/// The connection of a process that has a chunk for this node.
+/// Serves an incoming connection that carries a chunk.
 pub(super) async fn accepted(shared: Arc<Shared>, from: (NodeId, u64), mut wire: Wire<impl Transport>) {
     wire.trust(KEEPALIVE);
-    let place = tokio::time::timeout(TURN_WITHIN, Arc::clone(&shared.bulk.places).acquire_owned()).await;
+    let place = tokio::time::timeout(SLOT_TIMEOUT, Arc::clone(&shared.bulk.slots).acquire_owned()).await;
     let Some(place) = place.ok().and_then(Result::ok).filter(|_| shared.bulk.db.pressure() <= PRESSURE_MAX)
     else {
         return answer(wire, Err(ChunkFailure::Busy)).await;
     };
-    let (db, door) = (shared.bulk.db.clone(), shared.door.clone());
+    let (db, driver) = (shared.bulk.db.clone(), shared.driver.clone());
     let begun = shared.bulk.run("import", async move {
-        let result = import(&db, &door, from, &mut wire).await;
+        let result = import(&db, &driver, from, &mut wire).await;
         drop(place);
         answer(wire, result).await;
     });
     if let Err(error) = begun {
-        tracing::warn!(%error, "a chunk finds no thread");
+        tracing::warn!(%error, "cannot start a thread to receive a chunk");
     }
 }
 
@@ -187,23 +188,23 @@ async fn answer(wire: Wire<impl Transport>, result: Result<(), ChunkFailure>) {
 
 async fn import(
     db: &Db,
-    door: &Door,
-    (from, session): (NodeId, u64),
+    driver: &DriverHandle,
+    (from, boot_id): (NodeId, u64),
     wire: &mut Wire<impl Transport>,
 ) -> Result<(), ChunkFailure> {
     let (table, survey, placed) = stage(db, wire).await?;
     let (verdict, told) = oneshot::channel();
-    door.put(Input::ChunkStaged { from, session, placed, survey, verdict });
-    let ticket = told.await.map_err(|_| failed("the receiver does not serve"))??;
+    driver.send(Input::ChunkStaged { from, boot_id, placed, survey, verdict });
+    let ticket = told.await.map_err(|_| failed("the receiver is not serving"))??;
     let ingested = table.ingest();
-    door.put(Input::Committed {
+    driver.send(Input::Committed {
         tickets: vec![ticket],
         result: ingested.as_ref().copied().map_err(store::failure),
     });
     ingested.map_err(failed)
 }
 
-/// Writes the pieces of a connection as a table.
+/// Receives the pieces of a chunk and writes them to a staged table.
 async fn stage(
     db: &Db,
     wire: &mut Wire<impl Transport>,
@@ -220,7 +221,7 @@ async fn stage(
             Frame::ChunkEnd(ChunkEnd { placed, digest }) if hasher.finalize() == digest[..] => {
                 return table.sync().map(|()| (table, survey, PlanVersion(placed))).map_err(failed);
             }
-            Frame::ChunkEnd(_) => return Err(failed("the pieces that came are not those that were sent")),
+            Frame::ChunkEnd(_) => return Err(failed("the received chunk does not match its digest")),
             other => return Err(unexpected(&other)),
         }
     }

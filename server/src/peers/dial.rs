@@ -1,15 +1,16 @@
-//! Dialling: a link with each member for as long as it is a member.
+//! Dials each member and keeps a link to it for as long as it is a member.
 //!
-//! Either side of a pair can dial, so a member that has moved or whose name resolves to an old address is linked all the same. One side
-//! dials at once (see `Roster::dialled`), and the other only when no link comes about. After a failure the next attempt waits, twice as
-//! long each time up to a cap, with jitter, so that nodes that lost each other do not come back in step.
+//! Either side of a pair can dial, so a member is linked even if it has moved or its name resolves to an old
+//! address. One side dials at once (see `Roster::dialled`), and the other only if no link is established.
+//! Failed attempts back off exponentially up to a cap, with jitter, so that nodes do not reconnect in
+//! lockstep.
 
 use super::Peers;
 use super::link::{self, Failure, Shared, Transport};
 use super::wire::Ended;
 use crate::driver::Input;
+use crate::environment::Network;
 use crate::roster::{Entry, Roster};
-use crate::surroundings::Network;
 use crate::tls;
 use merganser_core::id::NodeId;
 use rand::Rng;
@@ -21,18 +22,20 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::either::Either;
 
-/// For each address of a peer, after the name lookup.
+/// Timeout for connecting to one address of a peer, after the name lookup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-const PAUSE_FIRST: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// How long the second side of a pair leaves the dialling to the first.
+const BACKOFF_INITIAL: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// How long the second side of a pair waits for the first to dial.
 const HEAD_START: Duration = Duration::from_millis(250);
-/// The same for a founder that may be of an earlier release, which would refuse the link and raise an alert. Its longest pause is shorter.
+/// The head start for a founder that may run an earlier release, which would refuse the link and raise an
+/// alert. It exceeds that release's longest backoff.
 const HEAD_START_LONG: Duration = Duration::from_secs(3);
-/// Part of that refusal. It does not mean that the founder is of another cluster.
+/// Part of the reason with which an earlier release refuses a link that was dialled in the wrong direction.
+/// It does not mean that the founder belongs to another cluster.
 const WRONG_DIRECTION: &str = "of a pair the later member dials";
 
-/// Starts a dialler for each member, as they come. All end with the runtime.
+/// Spawns a dial task for each current and future member. The tasks end with the runtime.
 pub(crate) async fn dial_all<N: Network>(
     network: N,
     peers: Peers,
@@ -43,7 +46,7 @@ pub(crate) async fn dial_all<N: Network>(
         let roster = Arc::clone(&rosters.borrow_and_update());
         for (peer, _) in roster.entries() {
             if roster.peer(peer).is_some() && started.insert(peer) {
-                tokio::spawn(keep_up(network.clone(), Arc::clone(&peers.0), peer, rosters.clone()));
+                tokio::spawn(maintain_link(network.clone(), Arc::clone(&peers.0), peer, rosters.clone()));
             }
         }
         if rosters.changed().await.is_err() {
@@ -52,48 +55,49 @@ pub(crate) async fn dial_all<N: Network>(
     }
 }
 
-/// A link that is up stays up when its peer leaves: the peer has to hear of that.
-async fn keep_up<N: Network>(
+/// Keeps a link to `peer` up. An established link stays up when the peer leaves the cluster, so that the peer
+/// learns of that.
+async fn maintain_link<N: Network>(
     network: N,
     shared: Arc<Shared>,
     peer: NodeId,
     mut rosters: watch::Receiver<Arc<Roster>>,
 ) {
     let pair = shared.pairs.with(peer);
-    let mut pause = PAUSE_FIRST;
-    // Why the last attempt failed; None if there was none since the last link.
-    let mut told = None;
+    let mut pause = BACKOFF_INITIAL;
+    // Why the last attempt failed. `None` if there has been none since the last link.
+    let mut last_failure = None;
     loop {
         if pair.is_linked() {
             pair.until(<[u64]>::is_empty).await;
-            (pause, told) = (PAUSE_FIRST, None);
+            (pause, last_failure) = (BACKOFF_INITIAL, None);
         } else {
             let wanted = rosters.wait_for(|roster| roster.peer(peer).is_some()).await;
             let Ok(roster) = wanted.map(|roster| Arc::clone(&roster)) else { return };
             let Some(entry) = roster.peer(peer) else { return };
-            if told.is_none() && roster.dialled(peer).is_none() {
-                let linked = pair.until(|sessions| !sessions.is_empty());
+            if last_failure.is_none() && roster.dialled(peer).is_none() {
+                let linked = pair.until(|boot_ids| !boot_ids.is_empty());
                 if timeout(head_start(&shared, &roster, peer), linked).await.is_ok() {
                     continue;
                 }
             }
             match dial(&network, &shared, entry).await {
-                // It was up: the other side is well, or was a moment ago.
-                Ok(()) => (pause, told) = (PAUSE_FIRST, None),
+                // The link was up, so the peer was healthy until just now.
+                Ok(()) => (pause, last_failure) = (BACKOFF_INITIAL, None),
                 // The peer has dialled meanwhile.
                 Err(_) if pair.is_linked() => continue,
                 Err(failure) => {
-                    note(&shared, peer, &failure);
-                    // One line for each new reason; a peer that is away is not news twice.
+                    record_failure(&shared, peer, &failure);
+                    // Log only when the reason changes.
                     let (member, reason) = (&entry.member, failure.to_string());
-                    if told.as_ref() != Some(&reason) {
+                    if last_failure.as_ref() != Some(&reason) {
                         tracing::warn!(
                             peer = member.name,
                             address = member.peer_address,
                             reason,
                             "link_failed"
                         );
-                        told = Some(reason);
+                        last_failure = Some(reason);
                     }
                 }
             }
@@ -103,20 +107,20 @@ async fn keep_up<N: Network>(
             biased;
             () = sleep(pause.mul_f64(jitter)) => {}
             () = pair.dial_now.notified() => {}
-            // A link that the peer opens resets the pause.
-            () = pair.until(|sessions| !sessions.is_empty()), if !pair.is_linked() => {}
+            // A link that the peer opens resets the backoff.
+            () = pair.until(|boot_ids| !boot_ids.is_empty()), if !pair.is_linked() => {}
         }
-        pause = (pause * 2).min(PAUSE_MAX);
+        pause = (pause * 2).min(BACKOFF_MAX);
     }
 }
 
 fn head_start(shared: &Shared, roster: &Roster, peer: NodeId) -> Duration {
-    let accepts = roster.changed_at.is_some() || shared.addresses.has_heard(peer);
+    let accepts = roster.changed_at.is_some() || shared.addresses.has_announced(peer);
     if accepts || shared.addresses.has_moved() { HEAD_START } else { HEAD_START_LONG }
 }
 
 /// Records a failed attempt for readiness, for the status and for the topology.
-fn note(shared: &Shared, peer: NodeId, failure: &Failure) {
+fn record_failure(shared: &Shared, peer: NodeId, failure: &Failure) {
     let is_refusal = match failure {
         Failure::Refused(_) | Failure::Tls(_) => true,
         Failure::Ended(Ended::Farewell(reason)) if !reason.contains(WRONG_DIRECTION) => {
@@ -129,11 +133,11 @@ fn note(shared: &Shared, peer: NodeId, failure: &Failure) {
     let mut seen = pair.seen.lock();
     seen.was_tried |= !matches!(failure, Failure::Lookup { .. });
     if is_refusal && !std::mem::replace(&mut seen.is_foreign, true) {
-        shared.door.put(Input::AddressInDoubt);
+        shared.driver.send(Input::AddressInDoubt);
     }
 }
 
-/// A connection to a member's peer port, in TLS where this node speaks that.
+/// Connects to a member's peer port, with TLS if this node uses it.
 pub(super) async fn connect<N: Network>(
     network: &N,
     shared: &Shared,
@@ -147,7 +151,10 @@ pub(super) async fn connect<N: Network>(
     }
     let socket = opened?;
     let Some(tls) = &shared.tls else { return Ok(Either::Left(socket)) };
-    link::within(async { Ok(Either::Right(tls.dial(member, socket).await.map_err(Ended::Broken)?)) }).await
+    link::with_handshake_timeout(async {
+        Ok(Either::Right(tls.dial(member, socket).await.map_err(Ended::Broken)?))
+    })
+    .await
 }
 
 /// Tries each address of `name` in turn.
@@ -180,7 +187,7 @@ async fn dial<N: Network>(network: &N, shared: &Shared, entry: &Entry) -> Result
         }
         link::dialled(shared, name, socket).await
     };
-    // The other side looks at this node's certificate last, so that its refusal comes with the first read.
+    // The peer verifies this node's certificate last, so its refusal arrives with the first read.
     linked.await.map_err(|failure| {
         let Failure::Ended(Ended::Broken(error)) = &failure else { return failure };
         let Some(reason) = tls::explain(error) else { return failure };

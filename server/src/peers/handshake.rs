@@ -1,16 +1,19 @@
-//! How two nodes prove to each other that they hold the cluster's secret, and are who they say.
+//! The peer handshake, in which two nodes identify themselves and prove that they have the cluster secret.
 //!
 //! ```text
-//!   dialler ── Hello(nonce d) ──▶ acceptor      protocol, cluster, layout, name checked on both sides
+//!   dialler ── Hello(nonce d) ──▶ acceptor      both sides check protocol, cluster, layout and name
 //!           ◀── Hello(nonce a) ──
-//!           ── Proof(mac over a) ──▶            the acceptor proves nothing to a stranger
-//!           ◀── Proof(mac over d) ──
+//!           ── Proof(MAC over a) ──▶            the acceptor sends its proof only after verifying this
+//!           ◀── Proof(MAC over d) ──
 //! ```
 //!
-//! A mac is BLAKE3, keyed with a key derived from the secret, over a domain string, the prover's
-//! name, the verifier's name and the verifier's nonce; a mac reflected to its maker names the
-//! wrong prover. While the secret is replaced, a node that holds both answers with both. Inside of TLS the certificate has said who it is, and this only finds nodes that were configured differently; without
-//! TLS it is all that keeps strangers out. In: frames of a stranger. Out: a proven name, or a reason. Absent: encryption.
+//! The MAC is BLAKE3, keyed with a key derived from the secret, over a domain string, the cluster name, the
+//! prover's name, the verifier's name and the verifier's nonce. A MAC that is reflected to its sender
+//! therefore names the wrong prover. During a secret rotation, a node that has both secrets sends a MAC for
+//! each.
+//!
+//! With TLS, the certificate already authenticates the peer, and the handshake only detects configuration
+//! differences. Without TLS, it is the only authentication. It does not encrypt anything.
 
 use super::layout;
 use crate::config::{Config, Secret};
@@ -24,37 +27,37 @@ use std::fmt;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Of a proof: of the secret in use, and of the one before it.
+/// Maximum number of MACs in a proof: for the current secret and the previous one.
 const MACS_MAX: usize = 2;
 pub(super) const NONCE_BYTES: usize = 32;
 const KEY_CONTEXT: &str = "merganser 2026-11 peer link v1";
 const DOMAIN: &[u8] = b"merganser.peer.proof.v1";
 
-/// What a node needs to prove itself and to judge others.
+/// What a node needs to authenticate itself and to verify peers.
 pub(crate) struct Credentials {
     pub(crate) cluster: String,
     pub(crate) node: String,
     keys: RwLock<Keys>,
     rosters: watch::Receiver<Arc<Roster>>,
-    /// Of the configuration.
+    /// Digests of the configured layout.
     layout: Layout,
-    /// Of this boot.
-    session: u64,
-    /// The newest that this node speaks.
+    /// This node's boot id.
+    boot_id: u64,
+    /// The newest protocol version that this node supports.
     protocol: Protocol,
     finalized: Arc<Finalized>,
 }
 
-/// What a node derives from the cluster's secret.
+/// The MAC keys derived from the cluster secret.
 #[derive(PartialEq)]
 struct Keys {
-    /// It proves with these, the newest first.
+    /// The keys for this node's proofs, newest first.
     own: Vec<[u8; 32]>,
-    /// It accepts a proof with any of these.
+    /// The keys that are accepted in a peer's proof.
     accepted: Vec<[u8; 32]>,
 }
 
-/// The protocol that the cluster was finalized for, as the driver learns of it: no earlier one is spoken any more.
+/// The protocol version that the cluster was finalized for, as set by the driver. Older versions are refused.
 #[derive(Debug)]
 pub(crate) struct Finalized(RwLock<Protocol>);
 
@@ -74,14 +77,14 @@ impl Finalized {
     }
 }
 
-/// The protocols that a node speaks, from the oldest to the newest.
+/// The range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Spoken {
+pub(crate) struct ProtocolRange {
     oldest: Protocol,
     newest: Protocol,
 }
 
-impl fmt::Display for Spoken {
+impl fmt::Display for ProtocolRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.oldest == self.newest {
             true => write!(f, "protocol {}", self.newest),
@@ -90,20 +93,22 @@ impl fmt::Display for Spoken {
     }
 }
 
-/// Why a link is closed before it is up.
+/// Why a handshake was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("the other side speaks {theirs}, this node {ours}; upgrade the older")]
-    Protocol { theirs: Spoken, ours: Spoken },
+    #[error("the peer supports {theirs}, but this node supports {ours}; upgrade the older node")]
+    Protocol { theirs: ProtocolRange, ours: ProtocolRange },
     #[error(
-        "the other side is of cluster {theirs:?}, this node of {ours:?}; check `cluster.name` and addresses"
+        "the peer belongs to cluster {theirs:?}, but this node belongs to {ours:?}; check \
+             `cluster.name` and the addresses"
     )]
     Cluster { theirs: String, ours: String },
     #[error(
-        "node {theirs:?} is no member here; give all founders the same `cluster.members`, and invite later nodes"
+        "node {theirs:?} is not a member; give all founders the same `cluster.members`, and invite \
+             later nodes"
     )]
     UnknownNode { theirs: String },
-    #[error("{expected:?} was dialled and {theirs:?} answered; check its `peer_address`")]
+    #[error("dialled {expected:?}, but {theirs:?} answered; check its `peer_address`")]
     OtherNode { expected: String, theirs: String },
     #[error(
         "node {theirs:?} was dialled under its own name; check the `peer_address` of each member, and that no name is used twice"
@@ -112,25 +117,26 @@ pub(crate) enum Refusal {
     #[error("node {theirs:?} has not been invited; run `merganser cluster invite {} --configured --address HOST:PORT`", theirs.escape_debug())]
     NotInvited { theirs: String },
     #[error(
-        "node {theirs:?} was told other {parts} than this node: one would write where the other does not read; give all nodes \
-        the same"
+        "node {theirs:?} is configured with different {parts} than this node, so they would disagree \
+             on where keys are stored; use the same settings on all nodes"
     )]
     Layout { theirs: String, parts: String },
-    #[error("the other side says that it is node {theirs:?}, and its certificate is that of {certificate}")]
+    #[error("the peer claims to be node {theirs:?}, but its certificate belongs to {certificate}")]
     Certificate { theirs: String, certificate: Identity },
     #[error(
-        "node {theirs:?} does not hold this cluster's secret; give all nodes the same `cluster.secret`, and bring a member that has lost \
-        its directory back with `merganser cluster invite NAME --again`"
+        "node {theirs:?} does not have this cluster's secret; give all nodes the same \
+             `cluster.secret`, or, if a member has lost its directory, run `merganser cluster invite NAME \
+             --again`"
     )]
     Secret { theirs: String },
-    #[error("the other side does not keep to the protocol: {0}")]
+    #[error("protocol violation by the peer: {0}")]
     Malformed(&'static str),
 }
 
 impl Credentials {
     pub(crate) fn new(
         config: &Config,
-        session: u64,
+        boot_id: u64,
         finalized: Arc<Finalized>,
         rosters: watch::Receiver<Arc<Roster>>,
     ) -> Credentials {
@@ -141,13 +147,13 @@ impl Credentials {
             keys: RwLock::new(keys(&cluster.secret)),
             rosters,
             layout: layout::of(cluster),
-            session,
+            boot_id,
             protocol: config.protocol(),
             finalized,
         }
     }
 
-    /// From now on this is the cluster's secret. True: it is another one than before.
+    /// Replaces the cluster secret, and returns whether it changed.
     pub(super) fn change_secret(&self, secret: &Secret) -> bool {
         let new = keys(secret);
         let mut known = self.keys.write();
@@ -156,23 +162,23 @@ impl Credentials {
         is_new
     }
 
-    fn spoken(&self) -> Spoken {
-        Spoken { oldest: self.finalized.get(), newest: self.protocol }
+    fn supported_protocols(&self) -> ProtocolRange {
+        ProtocolRange { oldest: self.finalized.get(), newest: self.protocol }
     }
 
-    /// Whether it is the name of a member, or of one that has left.
+    /// Returns the id of the current or former member with this name.
     pub(super) fn member(&self, name: &str) -> Option<NodeId> {
         let id = NodeId::from_name(name);
         (self.rosters.borrow().name(id) == Some(name)).then_some(id)
     }
 
-    /// Whether this node is the one of the pair that dials first.
+    /// Returns whether this node is the side of the pair that dials first.
     pub(super) fn dials_first(&self, peer: NodeId) -> bool {
         self.rosters.borrow().dialled(peer).is_some()
     }
 
     pub(crate) fn hello(&self, nonce: &[u8; NONCE_BYTES]) -> Hello {
-        let spoken = self.spoken();
+        let spoken = self.supported_protocols();
         Hello {
             protocol: spoken.newest.0,
             protocol_oldest: spoken.oldest.0,
@@ -180,35 +186,38 @@ impl Credentials {
             node: self.node.clone(),
             nonce: bytes::Bytes::copy_from_slice(nonce),
             layout: Some(self.layout.clone()),
-            session: self.session,
+            session: self.boot_id,
             members_changed_at: self.rosters.borrow().changed_at.unwrap_or(0),
             chunk: false,
             awaits_invitation: self.rosters.borrow().awaits_invitation,
         }
     }
 
-    /// Who the other side says it is: `expected` if it was dialled, else a node that may dial.
+    /// Validates a peer's hello and returns its claimed id. The peer must be `expected` if this node dialled,
+    /// and otherwise a node that is allowed to dial.
     ///
-    /// A node that knows of later members than this one may be one of them. Core lets only documents pass on its link until that is known.
-    pub(crate) fn judge(&self, hello: &Hello, expected: Option<&str>) -> Result<NodeId, Refusal> {
+    /// A peer that knows of a later membership change may itself be a new member. Until that is confirmed,
+    /// core accepts only cluster metadata on its link.
+    pub(crate) fn check_hello(&self, hello: &Hello, expected: Option<&str>) -> Result<NodeId, Refusal> {
         let newest = Protocol(hello.protocol);
         let oldest = if hello.protocol_oldest == 0 { newest } else { Protocol(hello.protocol_oldest) };
-        let (theirs, ours) = (Spoken { oldest, newest }, self.spoken());
+        let (theirs, ours) = (ProtocolRange { oldest, newest }, self.supported_protocols());
         if theirs.oldest > ours.newest || theirs.newest < ours.oldest {
             return Err(Refusal::Protocol { theirs, ours });
         }
         let theirs = hello.node.clone();
         if hello.nonce.len() != NONCE_BYTES {
-            return Err(Refusal::Malformed("a nonce has 32 bytes"));
+            return Err(Refusal::Malformed("the nonce must have 32 bytes"));
         }
         if hello.cluster != self.cluster {
             return Err(Refusal::Cluster { theirs: hello.cluster.clone(), ours: self.cluster.clone() });
         }
-        // Before it is looked for among the members: of two lists that differ it may be the one in which it is missing.
+        // Compare layouts before looking the peer up: if the member lists differ, it may be missing from
+        // ours.
         let (roster, mut layout) =
             (Arc::clone(&self.rosters.borrow()), hello.layout.clone().unwrap_or_default());
         let id = NodeId::from_name(&theirs);
-        // Under the name of a member that has left, it would be told to leave.
+        // Otherwise a new node with the name of a former member would be told to leave.
         if hello.awaits_invitation && roster.entry(id).is_none() {
             return Err(Refusal::NotInvited { theirs });
         }
@@ -232,8 +241,8 @@ impl Credentials {
         }
     }
 
-    /// Whether a node is who its certificate says. Without TLS there is none.
-    pub(crate) fn judge_certificate(
+    /// Checks that a peer's certificate matches its claimed name. Without TLS there is nothing to check.
+    pub(crate) fn check_certificate(
         &self,
         hello: &Hello,
         certificate: Option<&Identity>,
@@ -247,13 +256,13 @@ impl Credentials {
         }
     }
 
-    /// Answers the other side's nonce.
+    /// Returns this node's proof for the peer's nonce.
     pub(crate) fn prove(&self, to: &Hello) -> Proof {
         let macs = self.macs(&self.keys.read().own, &self.node, &to.node, &to.nonce);
         Proof { macs: macs.iter().map(|mac| bytes::Bytes::copy_from_slice(mac.as_bytes())).collect() }
     }
 
-    /// Whether the other side's proof answers our nonce.
+    /// Verifies the peer's proof for this node's nonce.
     pub(crate) fn verify(
         &self,
         proof: &Proof,
@@ -261,12 +270,12 @@ impl Credentials {
         nonce: &[u8; NONCE_BYTES],
     ) -> Result<(), Refusal> {
         if proof.macs.len() > MACS_MAX {
-            return Err(Refusal::Malformed("a proof is of one secret or two"));
+            return Err(Refusal::Malformed("a proof must have at most two MACs"));
         }
         let ours = self.macs(&self.keys.read().accepted, &from.node, &self.node, nonce);
         for mac in &proof.macs {
             let given: [u8; 32] =
-                mac[..].try_into().map_err(|_| Refusal::Malformed("a proof has 32 bytes"))?;
+                mac[..].try_into().map_err(|_| Refusal::Malformed("a MAC must have 32 bytes"))?;
             // Hashes compare in constant time.
             if ours.contains(&blake3::Hash::from(given)) {
                 return Ok(());
@@ -275,7 +284,8 @@ impl Credentials {
         Err(Refusal::Secret { theirs: from.node.clone() })
     }
 
-    /// One for each key. The former one comes last: an earlier release looks at that alone.
+    /// Returns one MAC per key. The previous key's comes last, because earlier releases read only the last
+    /// one.
     fn macs(&self, keys: &[[u8; 32]], prover: &str, verifier: &str, nonce: &[u8]) -> Vec<blake3::Hash> {
         let mac = |key: &[u8; 32]| {
             let mut hasher = blake3::Hasher::new_keyed(key);
@@ -297,7 +307,7 @@ fn keys(secret: &Secret) -> Keys {
     }
 }
 
-/// What both sides know: the newest protocol of another node, as far as this one speaks it.
+/// Returns the peer's newest protocol version, capped at the newest that this release knows.
 pub(super) fn protocol_of(hello: &Hello) -> Protocol {
     Protocol(hello.protocol).min(Protocol::NEWEST)
 }
@@ -324,7 +334,7 @@ mod tests {
         Credentials::new(&config, 7, Arc::default(), watch::channel(Arc::new(configured(&config))).1)
     }
 
-    /// The lower id of the two members, and the other.
+    /// Returns the names of the two members, lower id first.
     fn pair() -> (&'static str, &'static str) {
         if NodeId::from_name("a") < NodeId::from_name("b") { ("a", "b") } else { ("b", "a") }
     }
@@ -341,7 +351,7 @@ mod tests {
         let secret = Err(Refusal::Secret { theirs: high.into() });
         assert_eq!(mine.verify(&proof, &from, &other), secret);
         assert_eq!(mine.verify(&node(high, "another").prove(&hello), &from, &nonce), secret);
-        // Its own proof, sent back.
+        // A reflected proof.
         assert_eq!(mine.verify(&mine.prove(&hello), &from, &nonce), secret);
         let mac = |bytes: &'static [u8]| bytes::Bytes::from_static(bytes);
         for macs in [vec![mac(b"x")], vec![mac(&[0; 32]); 3]] {
@@ -393,53 +403,63 @@ mod tests {
         let (low, high) = pair();
         let (this, mut older) = (node(high, "secret"), node(low, "secret"));
         older.protocol = Protocol::OLDEST;
-        assert!(this.judge(&older.hello(&[1; 32]), None).is_ok());
+        assert!(this.check_hello(&older.hello(&[1; 32]), None).is_ok());
         this.finalized.set(Protocol::NEWEST);
-        let refusal = this.judge(&older.hello(&[1; 32]), None).unwrap_err().to_string();
-        assert_eq!(refusal, "the other side speaks protocol 3, this node protocol 4; upgrade the older");
-        assert!(matches!(older.judge(&this.hello(&[1; 32]), Some(high)), Err(Refusal::Protocol { .. })));
+        let refusal = this.check_hello(&older.hello(&[1; 32]), None).unwrap_err().to_string();
+        assert_eq!(
+            refusal,
+            "the peer supports protocol 3, but this node supports protocol 4; upgrade the older node"
+        );
+        assert!(matches!(
+            older.check_hello(&this.hello(&[1; 32]), Some(high)),
+            Err(Refusal::Protocol { .. })
+        ));
     }
 
     #[test]
     fn a_node_that_knows_of_later_members_is_let_in_whatever_its_configuration_lists() {
         let (this, mut later) = (node("a", "secret"), node("z", "secret").hello(&[1; 32]));
         later.layout.as_mut().expect("it is given").members.clear();
-        assert!(matches!(this.judge(&later, None), Err(Refusal::Layout { .. })));
+        assert!(matches!(this.check_hello(&later, None), Err(Refusal::Layout { .. })));
         later.members_changed_at = 5;
-        assert_eq!(this.judge(&later, None), Ok(NodeId::from_name("z")));
+        assert_eq!(this.check_hello(&later, None), Ok(NodeId::from_name("z")));
         later.layout.as_mut().expect("it is given").message_format += 1;
-        assert!(matches!(this.judge(&later, None), Err(Refusal::Layout { .. })));
+        assert!(matches!(this.check_hello(&later, None), Err(Refusal::Layout { .. })));
     }
 
     #[test]
-    fn strangers_are_told_why() {
+    fn invalid_hello_is_refused_with_a_reason() {
         let (low, high) = pair();
         let (this, peer) = (node(high, "secret"), node(low, "secret"));
         let good = peer.hello(&[1; 32]);
-        assert_eq!(this.judge(&good, None), Ok(NodeId::from_name(low)));
-        assert_eq!(this.judge(&good, Some(low)), Ok(NodeId::from_name(low)));
+        assert_eq!(this.check_hello(&good, None), Ok(NodeId::from_name(low)));
+        assert_eq!(this.check_hello(&good, Some(low)), Ok(NodeId::from_name(low)));
         let with = |change: fn(&mut Hello)| {
             let mut hello = good.clone();
             change(&mut hello);
-            this.judge(&hello, None).unwrap_err()
+            this.check_hello(&hello, None).unwrap_err()
         };
         let newer = with(|hello| (hello.protocol, hello.protocol_oldest) = (9, 8));
-        assert!(newer.to_string().starts_with("the other side speaks protocols 8 to 9"), "{newer}");
+        assert!(newer.to_string().starts_with("the peer supports protocols 8 to 9"), "{newer}");
         let older = with(|hello| (hello.protocol, hello.protocol_oldest) = (2, 0));
-        assert!(older.to_string().starts_with("the other side speaks protocol 2"), "{older}");
+        assert!(older.to_string().starts_with("the peer supports protocol 2"), "{older}");
         let newer = Hello { protocol: 9, protocol_oldest: 2, ..good.clone() };
-        assert!(this.judge(&newer, None).is_ok(), "it still speaks this one");
+        assert!(this.check_hello(&newer, None).is_ok(), "the version ranges overlap");
         assert!(matches!(with(|hello| hello.cluster = "x".into()), Refusal::Cluster { .. }));
         assert!(matches!(with(|hello| hello.node = "x".into()), Refusal::UnknownNode { .. }));
         let layout = with(|hello| hello.layout.as_mut().expect("it is given").vnodes = 9);
         assert!(matches!(&layout, Refusal::Layout { parts, .. } if parts.starts_with("vnodes")), "{layout}");
         assert!(matches!(with(|hello| hello.layout = None), Refusal::Layout { .. }));
         assert!(matches!(with(|hello| hello.nonce.clear()), Refusal::Malformed(_)));
-        assert!(matches!(this.judge(&good, Some(high)), Err(Refusal::OtherNode { .. })));
-        assert_eq!(peer.judge(&this.hello(&[1; 32]), None), Ok(NodeId::from_name(high)), "either may dial");
+        assert!(matches!(this.check_hello(&good, Some(high)), Err(Refusal::OtherNode { .. })));
+        assert_eq!(
+            peer.check_hello(&this.hello(&[1; 32]), None),
+            Ok(NodeId::from_name(high)),
+            "either may dial"
+        );
         let uninvited = with(|hello| (hello.node, hello.awaits_invitation) = ("x".into(), true));
         assert!(uninvited.to_string().contains("cluster invite x --configured"), "{uninvited}");
-        // One's own name, as a stranger would give it.
-        assert!(matches!(this.judge(&this.hello(&[1; 32]), None), Err(Refusal::OwnName { .. })));
+        // A peer that claims this node's own name.
+        assert!(matches!(this.check_hello(&this.hello(&[1; 32]), None), Err(Refusal::OwnName { .. })));
     }
 }

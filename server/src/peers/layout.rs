@@ -1,14 +1,16 @@
-//! What all members must have been told alike, or one node writes a key where another does not look for it.
+//! Detects peers whose layout settings differ. All members must agree on them, or one would write a key where
+//! another does not read it.
 //!
-//! In: the members and vnodes of the document (see `boot`). Out: a digest of each part for the first frame of a link; which parts differ.
-//! Absent: addresses, which each node may know by another name.
+//! The first frame of a link carries digests of the member names, zones and weights, plus the number of
+//! vnodes, as stored in the cluster metadata (see `boot`). Addresses are excluded, because nodes may reach a
+//! member under different names.
 
 use crate::config::Cluster;
 use merganser_proto::internal::v1::Layout;
 
 const DIGEST_BYTES: usize = 16;
 
-/// Of this node's configuration.
+/// Returns the layout digests of this node's configuration.
 pub(super) fn of(cluster: &Cluster) -> Layout {
     let mut members: Vec<_> = cluster.members.iter().collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -31,11 +33,11 @@ pub(super) fn of(cluster: &Cluster) -> Layout {
     }
 }
 
-/// Which parts differ, for people; None: none does.
+/// Describes the parts that differ, or returns `None` if the layouts match.
 pub(super) fn difference(ours: &Layout, theirs: &Layout) -> Option<String> {
     let mut parts = Vec::new();
     if ours.members != theirs.members {
-        // Digests of other members' zones and weights differ as well, and say nothing more.
+        // With different members, the zone and weight digests differ too and add no information.
         parts.push("members (names in `cluster.members`)".to_owned());
     } else {
         parts.extend((ours.zones != theirs.zones).then(|| "zones (`zone` in `cluster.members`)".to_owned()));
@@ -46,7 +48,7 @@ pub(super) fn difference(ours: &Layout, theirs: &Layout) -> Option<String> {
         parts.push(format!("vnodes (`cluster.vnodes` is {} there and {} here)", theirs.vnodes, ours.vnodes));
     }
     if ours.message_format != theirs.message_format {
-        parts.push("formats of messages (it runs another build)".to_owned());
+        parts.push("message formats (it runs another build)".to_owned());
     }
     (!parts.is_empty()).then(|| parts.join(" and "))
 }

@@ -1,8 +1,7 @@
-//! One link from its first frame to its last.
+//! The life cycle of one link: the handshake, then delivery of its frames to the driver until it closes.
 //!
-//! In: the frames of the other side. Out: inputs for the driver: up, messages, down; before that,
-//! the handshake. A peer that sends faster than the driver takes is read more slowly. Absent:
-//! who dials, and when again.
+//! If a peer sends faster than the driver consumes, the link stops reading, which applies backpressure.
+//! Dialling and retries are in `dial`.
 
 use super::announce;
 use super::bulk::{self, Bulk};
@@ -13,7 +12,7 @@ use super::refusals::Refusals;
 use super::wire::{Ended, Keepalive, Wire};
 use crate::accept::Caller;
 use crate::addresses::{AddressBook, Announcement};
-use crate::driver::{Door, Input};
+use crate::driver::{DriverHandle, Input};
 use crate::metrics::Metrics;
 use crate::tls::Tls;
 use crate::traces::{self, Parent};
@@ -29,21 +28,21 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 
-/// The whole handshake.
+/// Timeout for the whole handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the side that dials first tries its own way before it accepts a link that the peer has dialled.
 const OWN_DIAL_TIMEOUT: Duration = Duration::from_millis(500);
-/// Frames of one peer that may wait for the driver.
+/// Maximum number of frames of one peer that may be queued for the driver.
 const FRAMES_WAITING_MAX: usize = 8;
 
-/// What all links of a node share.
+/// State shared by all links of a node.
 pub(super) struct Shared {
     pub(super) credentials: Credentials,
     pub(super) queue_bytes_max: usize,
     pub(super) keepalive: Keepalive,
-    /// None: links are plaintext.
+    /// `None` if links use plaintext.
     pub(super) tls: Option<Arc<Tls>>,
-    pub(super) door: Door,
+    pub(super) driver: DriverHandle,
     pub(super) metrics: Arc<Metrics>,
     pub(super) refusals: Arc<Refusals>,
     pub(super) addresses: Arc<AddressBook>,
@@ -62,7 +61,7 @@ impl Shared {
     }
 }
 
-/// What a link runs on.
+/// A byte stream that can carry a link.
 pub(super) trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
@@ -85,13 +84,13 @@ pub(super) enum Failure {
     Tls(String),
     #[error("the handshake took more than {} s", HANDSHAKE_TIMEOUT.as_secs())]
     Slow,
-    #[error("the DNS resolver gave no address for {name}: {reason}")]
+    #[error("cannot resolve {name} with the DNS resolver: {reason}")]
     Lookup { name: String, reason: String },
-    #[error("the two nodes are linked already")]
+    #[error("the two nodes are already connected")]
     Superseded,
 }
 
-/// A link that another node opened.
+/// Serves a connection that another node opened.
 pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller: Caller) {
     let mut wire = shared.wire(socket);
     let (mut who, mut caller_name) = (None, None);
@@ -100,28 +99,28 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
         let theirs = next_hello(&mut wire).await?;
         who = shared.credentials.member(&theirs.node);
         caller_name = Some(theirs.node.clone());
-        let verdict = shared.credentials.judge(&theirs, None);
+        let verdict = shared.credentials.check_hello(&theirs, None);
         if matches!(verdict, Ok(_) | Err(Refusal::Layout { .. })) {
-            // Where the layouts differ the dialler is to find that out, too, and to say so.
+            // Also reply if the layouts differ, so that the dialler can report the difference too.
             wire.outbox().push_first(frame::Frame::Hello(shared.credentials.hello(&nonce)));
         }
         let peer = verdict?;
-        shared.credentials.judge_certificate(&theirs, caller.identity.as_deref())?;
+        shared.credentials.check_certificate(&theirs, caller.identity.as_deref())?;
         let proof = next_proof(&mut wire).await?;
         shared.credentials.verify(&proof, &theirs, &nonce)?;
-        caller.is_known();
+        caller.mark_authenticated();
         if !theirs.chunk && is_linked_by_own_dial(&shared, peer, theirs.session).await {
             return Err(Failure::Superseded);
         }
         wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
         Ok((peer, theirs))
     };
-    match within(handshake).await {
+    match with_handshake_timeout(handshake).await {
         Ok((peer, theirs)) if theirs.chunk => bulk::accepted(shared, (peer, theirs.session), wire).await,
         Ok((peer, theirs)) => run(&shared, peer, &theirs, wire).await,
         Err(Failure::Superseded) => wire.close(None).await,
         Err(failure) => {
-            note(&shared.metrics, &failure);
+            count_refusal(&shared.metrics, &failure);
             let outsider = match &failure {
                 Failure::Refused(Refusal::Cluster { .. }) => caller_name,
                 Failure::Refused(Refusal::Secret { .. } | Refusal::Layout { .. }) if who.is_none() => {
@@ -132,7 +131,7 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
             if let Some(name) = outsider {
                 shared.refusals.note_outsider(&name);
             }
-            // A probe of the port says nothing, and the gate logs its own refusals.
+            // Do not log port probes, or connections whose refusal the gate has already logged.
             let is_nobody =
                 who.is_none() && matches!(failure, Failure::Ended(Ended::There | Ended::Broken(_)));
             if !is_nobody && shared.refusals.note(who, &failure.to_string()) {
@@ -143,25 +142,26 @@ pub(super) async fn accepted(shared: Arc<Shared>, socket: impl Transport, caller
     }
 }
 
-/// If both sides of a pair kept the link that they saw last, two links at once could end each other. So the side that dials first
-/// prefers its own link, and gives it a moment to come up.
-async fn is_linked_by_own_dial(shared: &Shared, peer: NodeId, session: u64) -> bool {
+/// Returns whether this node's own link to this boot of the peer is up, or comes up shortly. If both sides
+/// kept the link that they saw last, two simultaneous links could close each other, so the side that dials
+/// first prefers its own.
+async fn is_linked_by_own_dial(shared: &Shared, peer: NodeId, boot_id: u64) -> bool {
     if !shared.credentials.dials_first(peer) {
         return false;
     }
     let pair = shared.pairs.with(peer);
     pair.dial_now.notify_one();
-    tokio::time::timeout(OWN_DIAL_TIMEOUT, pair.until(|sessions| sessions.contains(&session))).await.is_ok()
+    tokio::time::timeout(OWN_DIAL_TIMEOUT, pair.until(|boot_ids| boot_ids.contains(&boot_id))).await.is_ok()
 }
 
-/// A link that this node opened to `name`; Ok once it was up and has ended.
+/// Runs a link that this node opened to `name`. Returns `Ok` once it has been up and has ended.
 pub(super) async fn dialled(shared: &Shared, name: &str, socket: impl Transport) -> Result<(), Failure> {
     let (peer, theirs, wire) = greet(shared, name, socket, Purpose::Link).await?;
     run(shared, peer, &theirs, wire).await;
     Ok(())
 }
 
-/// The dialler's part of the handshake.
+/// Performs the dialler's side of the handshake.
 pub(super) async fn greet<S: Transport>(
     shared: &Shared,
     name: &str,
@@ -173,14 +173,14 @@ pub(super) async fn greet<S: Transport>(
     wire.outbox().push_first(frame::Frame::Hello(hello));
     let handshake = async {
         let theirs = next_hello(&mut wire).await?;
-        let peer = shared.credentials.judge(&theirs, Some(name))?;
+        let peer = shared.credentials.check_hello(&theirs, Some(name))?;
         wire.outbox().push_first(frame::Frame::Proof(shared.credentials.prove(&theirs)));
         let proof = next_proof(&mut wire).await?;
         shared.credentials.verify(&proof, &theirs, &nonce)?;
         Ok((peer, theirs))
     };
-    let (peer, theirs) = within(handshake).await.inspect_err(|failure| {
-        note(&shared.metrics, failure);
+    let (peer, theirs) = with_handshake_timeout(handshake).await.inspect_err(|failure| {
+        count_refusal(&shared.metrics, failure);
         if matches!(failure, Failure::Refused(_) | Failure::Ended(Ended::Malformed(_))) {
             shared.refusals.note(shared.credentials.member(name), &failure.to_string());
         }
@@ -188,63 +188,72 @@ pub(super) async fn greet<S: Transport>(
     Ok((peer, theirs, wire))
 }
 
-pub(super) async fn within<T>(handshake: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+pub(super) async fn with_handshake_timeout<T>(
+    handshake: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, Failure> {
     tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await.unwrap_or(Err(Failure::Slow))
 }
 
 async fn next_hello(wire: &mut Wire<impl Transport>) -> Result<Hello, Failure> {
     match wire.next().await? {
         frame::Frame::Hello(hello) => Ok(hello),
-        _ => Err(Refusal::Malformed("the first frame is a hello").into()),
+        _ => Err(Refusal::Malformed("the first frame must be a hello").into()),
     }
 }
 
 async fn next_proof(wire: &mut Wire<impl Transport>) -> Result<Proof, Failure> {
     match wire.next().await? {
         frame::Frame::Proof(proof) => Ok(proof),
-        _ => Err(Refusal::Malformed("the second frame is a proof").into()),
+        _ => Err(Refusal::Malformed("the second frame must be a proof").into()),
     }
 }
 
-/// From up to down. Requires: the peer has proven itself.
+/// Runs a link until it closes. The peer must be authenticated.
 async fn run(shared: &Shared, peer: NodeId, theirs: &Hello, mut wire: Wire<impl Transport>) {
     wire.trust(shared.keepalive);
-    let (name, session, protocol) = (&theirs.node, theirs.session, handshake::protocol_of(theirs));
+    let (name, boot_id, protocol) = (&theirs.node, theirs.session, handshake::protocol_of(theirs));
     static LINKS: AtomicU64 = AtomicU64::new(1);
     let link = LINKS.fetch_add(1, Ordering::Relaxed);
     tracing::info!(peer = %name, "link_up");
     shared.metrics.links_up.add(1);
     let pair = shared.pairs.with(peer);
-    let linked = pair.link(session);
+    let linked = pair.link(boot_id);
     let announcer = announce::start(shared, peer, Arc::clone(wire.outbox()));
-    shared.door.put(Input::LinkUp { peer, session, protocol, link, outbox: Arc::clone(wire.outbox()) });
-    let room = Arc::new(Semaphore::new(FRAMES_WAITING_MAX));
+    shared.driver.send(Input::LinkUp {
+        peer,
+        session: boot_id,
+        protocol,
+        link,
+        outbox: Arc::clone(wire.outbox()),
+    });
+    let frame_slots = Arc::new(Semaphore::new(FRAMES_WAITING_MAX));
     let reason = loop {
-        let Ok(permit) = Arc::clone(&room).acquire_owned().await else { break "closed".to_owned() };
-        // The driver shares this thread and waits for no link, so that room has come at once.
+        let Ok(permit) = Arc::clone(&frame_slots).acquire_owned().await else { break "closed".to_owned() };
+        // The driver shares this thread and never waits for a link, so a permit becomes available quickly.
         match wire.next().await {
             Ok(frame::Frame::Messages(mut messages)) => {
                 if let Some(Announcements { addresses, linked }) = messages.announcements.take() {
                     pair.seen.lock().links = Some(linked.into_iter().map(NodeId).collect());
                     let addresses = addresses.into_iter().filter_map(Announcement::from_wire).collect();
-                    shared.door.put(Input::Announced { from: peer, link, addresses });
+                    shared.driver.send(Input::Announced { from: peer, link, addresses });
                 }
                 let (messages, parents) = decode(shared, name, messages);
-                shared.door.put(Input::Frame { from: peer, link, messages, parents, room: permit });
+                shared.driver.send(Input::Frame { from: peer, link, messages, parents, permit });
             }
-            Ok(_) => break "a frame that is of no link".to_owned(),
+            Ok(_) => break "unexpected frame type on a link".to_owned(),
             Err(ended) => break ended.to_string(),
         }
     };
     tracing::info!(peer = %name, reason, "link_down");
     shared.metrics.links_down.add(1);
     drop((linked, announcer));
-    shared.door.put(Input::LinkDown { peer, link });
+    shared.driver.send(Input::LinkDown { peer, link });
     wire.close(None).await;
 }
 
-/// The messages, and by their places those that belong to a trace. What does not decode is left out: the peer may be of another release,
-/// and the rest is good.
+/// Decodes the messages of a frame, and returns them with the parent spans of traced ones, by index. A
+/// message that does not decode is skipped, because the peer may run another release and the rest are still
+/// usable.
 fn decode(shared: &Shared, name: &str, messages: Messages) -> (Vec<Message>, Vec<(usize, Parent)>) {
     let mut decoded = Vec::with_capacity(messages.messages.len());
     let mut parents = Vec::new();
@@ -257,7 +266,7 @@ fn decode(shared: &Shared, name: &str, messages: Messages) -> (Vec<Message>, Vec
             }
             Err(error) => {
                 shared.metrics.peer_messages_malformed.add(1);
-                tracing::warn!(peer = name, %error, "a message does not decode");
+                tracing::warn!(peer = name, %error, "cannot decode a message from a peer");
             }
         }
     }
@@ -265,7 +274,7 @@ fn decode(shared: &Shared, name: &str, messages: Messages) -> (Vec<Message>, Vec
     (decoded, parents)
 }
 
-fn note(metrics: &Metrics, failure: &Failure) {
+fn count_refusal(metrics: &Metrics, failure: &Failure) {
     let refusal = match failure {
         Failure::Refused(refusal) => refusal,
         Failure::Ended(Ended::Malformed(what)) => &Refusal::Malformed(what),

@@ -1,12 +1,13 @@
-//! Name lookups for one peer. They run apart from the attempts to connect, so a slow or failing resolver does not keep nodes apart.
+//! DNS lookups for one peer. They run independently of connection attempts, so that a slow or failing
+//! resolver does not prevent nodes from connecting.
 
-use crate::surroundings::Network;
+use crate::environment::Network;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The longest lookup. glibc waits 5 s for each name server, twice.
+/// Timeout of a lookup. glibc waits 5 s for each name server, twice.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// A lookup that takes longer is logged, and the last good addresses are used meanwhile.
 const SLOW: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ struct Lookup {
 }
 
 impl Lookups {
-    /// The addresses at which to try `name`, or why there are none. At most one lookup of a name runs at a time.
+    /// Returns the addresses of `name`, or why there are none. At most one lookup of a name runs at a time.
     pub(super) async fn resolve<N: Network>(&self, network: &N, name: &str) -> Result<Vec<String>, String> {
         let state = {
             let mut all = self.0.lock();

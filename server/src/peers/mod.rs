@@ -1,14 +1,14 @@
-//! Links to the other nodes: one connection for each pair, many messages a frame.
+//! Peer connections (links): one per pair of nodes, with many messages per frame.
 //!
 //! ```text
-//!   driver ── Outbox::push, once a turn ──▶ outbox ── frames ──▶ wire ──▶ peer
-//!   driver ◀── one input a frame ── link ◀── frames ── wire ◀── peer
+//!   driver ── Outbox::push, once per iteration ──▶ outbox ── frames ──▶ wire ──▶ peer
+//!   driver ◀── one input per frame ── link ◀── frames ── wire ◀── peer
 //! ```
 //!
-//! In: messages of core. Out: messages of peers that proved themselves (by certificate where there is TLS), and whether a link is up.
-//! A link that ends is dialled again by either of the two (see `dial`), with growing pauses; a newer
-//! link of a peer replaces the older. Absent: acknowledgements and repetition. A message may be
-//! lost with its link, and core knows that.
+//! Only authenticated peers get a link; with TLS they must present a certificate. The driver is notified when
+//! a link goes up or down. Either side redials a lost link, with exponential backoff (see `dial`), and a
+//! newer link replaces an older one. There are no acknowledgements or retransmissions: messages may be lost
+//! with their link, and core tolerates that.
 
 mod announce;
 mod bulk;
@@ -32,7 +32,7 @@ pub(crate) use refusals::Refusals;
 
 use crate::accept::Socket;
 use crate::config::Config;
-use crate::driver::Door;
+use crate::driver::DriverHandle;
 use crate::grpc::Directory;
 use crate::metrics::Metrics;
 use link::Shared;
@@ -49,12 +49,13 @@ use tokio_stream::{Stream, StreamExt as _};
 use tonic::transport::server::Connected as _;
 use wire::Keepalive;
 
-/// The largest frame that is read: a key's whole state may be so large.
+/// Maximum size of a received frame. It must fit the whole state of a key.
 const FRAME_BYTES_MAX: usize = merganser_core::limits::FRAME_BYTES_MAX;
-/// Connections to the peer port: each member's, some that are being replaced, some strangers'.
+/// Connections allowed on the peer port in addition to the members', for links that are being replaced and
+/// for non-members.
 pub(crate) const CONNECTIONS_SPARE: usize = 16;
 
-/// All that links of this node share.
+/// A handle to the state that all of this node's links share.
 #[derive(Clone)]
 pub(crate) struct Peers(Arc<Shared>);
 
@@ -63,7 +64,7 @@ impl Peers {
         credentials: Credentials,
         config: &Config,
         directory: &Directory,
-        door: Door,
+        driver: DriverHandle,
         metrics: Arc<Metrics>,
         bulk: Bulk,
         seed: [u8; 32],
@@ -76,7 +77,7 @@ impl Peers {
                 timeout: Duration::from_millis(config.listen.peer_keepalive_timeout_ms),
             },
             tls: directory.tls.clone(),
-            door,
+            driver,
             metrics,
             refusals: Arc::clone(&directory.refusals),
             addresses: Arc::clone(&directory.addresses),
@@ -86,7 +87,8 @@ impl Peers {
         }))
     }
 
-    /// Takes another secret of the cluster from this file, for as long as the node runs. Invitations find it in `config`.
+    /// Spawns a task that reloads the cluster secret from `file`. It also updates `config`, from which
+    /// invitations take the secret.
     pub(crate) fn follow_secret(&self, file: PathBuf, config: Arc<Mutex<Config>>) {
         tokio::spawn(secret::follow(Arc::clone(&self.0), file, config));
     }
@@ -104,8 +106,9 @@ impl Peers {
     }
 }
 
-/// A record that core lets through is one that storage takes, with the leaf and the markers of its batch; an answer of a plugin is one that core
-/// takes; a client's call holds what a client may send.
+/// Checks that the size limits nest: storage accepts every record that core allows, with the Merkle leaf and
+/// markers of its batch; core accepts every plugin result; and a gRPC message fits everything that a client
+/// may send.
 #[cfg(test)]
 mod tests {
     use crate::grpc::sizes::CALL_BYTES_MAX;

@@ -1,9 +1,8 @@
-//! What waits to be sent to one peer: filled by the driver once a turn, drained when the
-//! connection has room.
+//! The send queue for one peer. The driver fills it once per iteration, and the link drains it when the
+//! socket is writable.
 //!
-//! In: encoded messages. Out: frames, each with all that waits up to about 1 MiB; no timer.
-//! Bounded in bytes: what does not fit is dropped and counted, as a lossy network would.
-//! Absent: sockets.
+//! Each frame takes all queued messages up to about 1 MiB, without waiting for more. The queue is bounded in
+//! bytes: messages that do not fit are dropped and counted, as on a lossy network.
 
 use crate::metrics::Metrics;
 use bytes::Bytes;
@@ -14,10 +13,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// A frame is closed once it has so many bytes; a larger message goes alone.
+/// Target maximum size of a frame. A larger message is sent in its own frame.
 const FRAME_BYTES: usize = 1 << 20;
 
-/// See the head of this file.
+/// A bounded queue of encoded messages for one link.
 pub(crate) struct Outbox {
     state: Mutex<State>,
     bytes_max: usize,
@@ -26,7 +25,7 @@ pub(crate) struct Outbox {
 
 #[derive(Default)]
 struct State {
-    /// Go before any message.
+    /// Control frames, which are sent before any message.
     first: VecDeque<Frame>,
     messages: VecDeque<Bytes>,
     bytes: usize,
@@ -39,14 +38,14 @@ impl Outbox {
         Arc::new(Outbox { state: Mutex::default(), bytes_max, metrics })
     }
 
-    /// A frame that goes before any message, and also when the box is closed next.
+    /// Queues a frame ahead of all messages. It is sent even if the outbox is closed afterwards.
     pub(crate) fn push_first(&self, frame: Frame) {
         let mut state = self.state.lock();
         state.first.push_back(frame);
         wake(state);
     }
 
-    /// All messages of a turn, in order; `messages` is left empty.
+    /// Queues the messages of one iteration, in order, and leaves `messages` empty.
     pub(crate) fn push(&self, messages: &mut Vec<Bytes>) {
         let mut state = self.state.lock();
         for message in messages.drain(..) {
@@ -61,7 +60,7 @@ impl Outbox {
         wake(state);
     }
 
-    /// Ends the link, with a last word for the other side.
+    /// Closes the link and drops queued messages. `farewell` is sent to the peer as the reason.
     pub(crate) fn close(&self, farewell: Option<String>) {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.is_closed, true) {
@@ -73,12 +72,12 @@ impl Outbox {
         wake(state);
     }
 
-    /// For the one who takes the frames, while that one has no room for any.
+    /// Polls for the outbox to be closed, for a sender that cannot take frames at the moment.
     pub(super) fn poll_closed(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.state.lock().poll_closed(cx)
     }
 
-    /// None: the box is closed, and its last frame is taken.
+    /// Polls for the next frame. Returns `None` once the outbox is closed and empty.
     pub(super) fn poll_frame(&self, cx: &mut Context<'_>) -> Poll<Option<Frame>> {
         let mut state = self.state.lock();
         if let Some(frame) = state.first.pop_front() {
@@ -120,7 +119,7 @@ fn take_frame(state: &mut State) -> Option<Vec<Bytes>> {
     Some(frame)
 }
 
-/// Wakes after the lock is released, so that the woken does not wait for it.
+/// Wakes the link after releasing the lock, so that it does not block on it.
 fn wake(mut state: parking_lot::MutexGuard<'_, State>) {
     let waker = state.waker.take();
     drop(state);

@@ -7,22 +7,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
-/// One [`Pair`] for each member, and for each other node that has proven itself.
+/// One [`Pair`] for each member, and for each other authenticated node.
 #[derive(Default)]
 pub(crate) struct Pairs(Mutex<BTreeMap<NodeId, Arc<Pair>>>);
 
-/// This node and one peer.
+/// The connection state between this node and one peer.
 #[derive(Default)]
 pub(super) struct Pair {
-    /// The peer's session on each link that is up. There are two only while one link replaces another.
-    sessions: watch::Sender<Vec<u64>>,
-    /// Ends the pause between two attempts to dial.
+    /// The peer's boot id on each link that is up. There are two only while one link replaces another.
+    boot_ids: watch::Sender<Vec<u64>>,
+    /// Interrupts the backoff between two attempts to dial.
     pub(super) dial_now: Notify,
     pub(super) lookups: Lookups,
     pub(super) seen: Mutex<Seen>,
 }
 
-/// What has happened between the two since this node started.
+/// The history of a pair since this node started.
 #[derive(Default)]
 pub(super) struct Seen {
     was_linked: bool,
@@ -30,7 +30,8 @@ pub(super) struct Seen {
     pub(super) was_tried: bool,
     /// Since the last link, the peer's address was answered by a node that does not accept this one as a fellow member.
     pub(super) is_foreign: bool,
-    /// The nodes that the peer is linked with. `None` if it has not said so, as nodes of earlier releases never do.
+    /// The nodes that the peer is linked with. `None` if it has not reported them, as nodes of earlier
+    /// releases never do.
     pub(super) links: Option<BTreeSet<NodeId>>,
 }
 
@@ -39,29 +40,29 @@ pub(super) struct Linked<'a>(&'a Pair, u64);
 
 impl Drop for Linked<'_> {
     fn drop(&mut self) {
-        self.0.sessions.send_modify(|sessions| {
-            if let Some(place) = sessions.iter().position(|session| *session == self.1) {
-                sessions.remove(place);
+        self.0.boot_ids.send_modify(|boot_ids| {
+            if let Some(place) = boot_ids.iter().position(|boot_id| *boot_id == self.1) {
+                boot_ids.remove(place);
             }
         });
     }
 }
 
 impl Pair {
-    pub(super) fn link(&self, session: u64) -> Linked<'_> {
-        self.sessions.send_modify(|sessions| sessions.push(session));
+    pub(super) fn link(&self, boot_id: u64) -> Linked<'_> {
+        self.boot_ids.send_modify(|boot_ids| boot_ids.push(boot_id));
         *self.seen.lock() = Seen { was_linked: true, ..Seen::default() };
-        Linked(self, session)
+        Linked(self, boot_id)
     }
 
     pub(super) fn is_linked(&self) -> bool {
-        !self.sessions.borrow().is_empty()
+        !self.boot_ids.borrow().is_empty()
     }
 
-    /// Waits until the peer's sessions on the links that are up meet a condition.
+    /// Waits until the peer's boot ids on the links that are up satisfy `condition`.
     pub(super) async fn until(&self, condition: impl Fn(&[u64]) -> bool) {
         // The sender is a field of `self`, so the wait cannot fail.
-        let _ = self.sessions.subscribe().wait_for(|sessions| condition(sessions)).await;
+        let _ = self.boot_ids.subscribe().wait_for(|boot_ids| condition(boot_ids)).await;
     }
 }
 
@@ -74,13 +75,14 @@ impl Pairs {
         self.0.lock().iter().filter(|(_, pair)| pair.is_linked()).map(|(peer, _)| *peer).collect()
     }
 
-    /// Whether a node of another cluster may be at this member's address.
+    /// Returns whether a node of another cluster may be at this member's address.
     pub(crate) fn is_foreign(&self, member: NodeId) -> bool {
         self.0.lock().get(&member).is_some_and(|pair| pair.seen.lock().is_foreign)
     }
 
-    /// Those of `members` that this node has not linked with since its start, although they may be running. Without any link these
-    /// are the members that it has not tried yet; otherwise they are those that a linked peer sees.
+    /// Returns those of `members` that this node has not linked with since it started, although they may be
+    /// running. Without any link, these are the members that it has not tried yet; otherwise they are those
+    /// that a linked peer sees.
     pub(crate) fn awaited(&self, members: &[NodeId]) -> Vec<NodeId> {
         let linked = self.linked();
         let seen_by_peers: Vec<_> =

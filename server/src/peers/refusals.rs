@@ -1,7 +1,4 @@
-//! Why members are not linked, for whoever looks at the cluster's status, and for a log that does not say it twice a second.
-//!
-//! In: handshakes that failed. Out: the last reason of each member; whether a reason is news. Absent: the reasons, which
-//! are the handshake's.
+//! Remembers why links were refused, for the cluster status and to rate-limit repeated log lines.
 
 use merganser_core::id::NodeId;
 use parking_lot::Mutex;
@@ -9,15 +6,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A reason is logged again after so long.
+/// The same reason is logged again only after this long.
 const QUIET: Duration = Duration::from_secs(60);
-/// Strangers make up names as they like.
+/// Maximum number of remembered reasons. They can contain arbitrary names from unauthenticated peers.
 const REASONS_MAX: usize = 64;
-/// A node of another cluster that expects a member here dials more often than this.
+/// How long a dial from another cluster is remembered. A node that expects a member here dials more often
+/// than this.
 const OUTSIDER_FOR: Duration = Duration::from_secs(10);
 const NAME_CHARS_MAX: usize = 64;
 
-/// See the head of this file.
+/// The last refusal for each member, and the reasons that were logged recently.
 #[derive(Debug, Default)]
 pub(crate) struct Refusals(Mutex<Known>);
 
@@ -29,7 +27,7 @@ struct Known {
 }
 
 impl Refusals {
-    /// A link was refused, here or by the other side; whether to log it.
+    /// Records that either side refused a link, and returns whether to log it.
     pub(crate) fn note(&self, member: Option<NodeId>, reason: &str) -> bool {
         let mut known = self.0.lock();
         if let Some(member) = member {
@@ -44,22 +42,22 @@ impl Refusals {
         is_news
     }
 
-    /// A node of another cluster has dialled this one, under this name.
+    /// Records that a node of another cluster has dialled this one.
     pub(crate) fn note_outsider(&self, name: &str) {
         self.0.lock().outsider = Some((name.chars().take(NAME_CHARS_MAX).collect(), Instant::now()));
     }
 
-    /// The name of a node of another cluster that has dialled lately.
+    /// Returns the name of a node of another cluster that has dialled recently.
     pub(crate) fn outsider(&self) -> Option<String> {
         self.0.lock().outsider.clone().filter(|(_, at)| at.elapsed() < OUTSIDER_FOR).map(|(name, _)| name)
     }
 
-    /// A member is linked.
+    /// Clears the refusal of a member whose link is now up.
     pub(crate) fn linked(&self, member: NodeId) {
         self.0.lock().of_members.remove(&member);
     }
 
-    /// Why the last link with a member was refused; None: it was not, or is linked since.
+    /// Returns why the last link with a member was refused, unless it has been linked since.
     pub(crate) fn of(&self, member: NodeId) -> Option<String> {
         self.0.lock().of_members.get(&member).cloned()
     }

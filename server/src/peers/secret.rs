@@ -1,11 +1,11 @@
-//! The cluster's secret is replaced while nodes run.
+//! Reloads the cluster secret from `cluster.secret_file`, so that it can be rotated without restarts.
 //!
 //! ```text
-//!   each node's file   old ─▶ new, old ─▶ new       in any order of nodes, one step after the other
+//!   each node's file:   old ─▶ new, old ─▶ new       finish each step on all nodes, in any order
 //! ```
 //!
-//! In: the file that `cluster.secret_file` names. Out: what the next handshakes prove, and take for proof. Links that are up stay up.
-//! Absent: keys of contexts, which are the catalog's.
+//! A new secret applies to later handshakes; established links stay up. The keys that sign contexts are
+//! separate, and are stored in the catalog.
 
 use super::link::Shared;
 use crate::config::{Config, read_secret};
@@ -14,19 +14,19 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the file is looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// Interval at which the file is reread.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A file that cannot be used leaves the secret as it was.
+/// Rereads the file periodically. If it is unusable, the secret stays unchanged.
 pub(super) async fn follow(shared: Arc<Shared>, file: PathBuf, config: Arc<Mutex<Config>>) {
-    let mut told = None;
+    let mut last_error = None;
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(RELOAD_INTERVAL).await;
         let path = file.clone();
         let Ok(read) = tokio::task::spawn_blocking(move || read_secret(&path)).await else { return };
         match read {
             Ok(secret) => {
-                told = None;
+                last_error = None;
                 if shared.credentials.change_secret(&secret) {
                     let has_former = secret.each().count() > 1;
                     tracing::info!(file = %file.display(), has_former, "secret_read");
@@ -35,9 +35,9 @@ pub(super) async fn follow(shared: Arc<Shared>, file: PathBuf, config: Arc<Mutex
             }
             Err(error) => {
                 let error = error.to_string();
-                if told.as_ref() != Some(&error) {
+                if last_error.as_ref() != Some(&error) {
                     tracing::error!(error, "secret_unusable");
-                    told = Some(error);
+                    last_error = Some(error);
                 }
             }
         }

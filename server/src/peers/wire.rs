@@ -1,7 +1,8 @@
-//! Frames on a link's socket: four bytes of length, big-endian, and so many bytes of a `Frame`.
+//! Framing on a link's socket: a four-byte big-endian length, followed by an encoded `Frame`.
 //!
-//! One task reads and writes, so a message passes no other on its way (`docs/decisions/transport.md`). In: a socket, and the
-//! link's outbox. Out: the frames of the other side, or why there are no more. Pings and farewells end here. Absent: what frames mean.
+//! One task both reads and writes, so a message is not handed between tasks on its way
+//! (`docs/decisions/transport.md`). [`Wire`] sends the frames of the link's outbox and returns those of the
+//! peer. It handles pings and farewells itself.
 
 use super::FRAME_BYTES_MAX;
 use super::outbox::Outbox;
@@ -19,24 +20,24 @@ use tokio::time::{Instant, Sleep};
 use tokio_util::io::poll_read_buf;
 
 const LENGTH_BYTES: usize = 4;
-/// The largest frame of a side that has not proven itself.
+/// Maximum size of a frame before the peer is authenticated.
 const HANDSHAKE_FRAME_BYTES_MAX: usize = 16 << 10;
-/// What a link keeps for reading, and for writing. A larger frame has memory of its own.
+/// Size of a link's read buffer and of its write buffer. A larger frame gets its own allocation.
 const BUFFER_BYTES: usize = 64 << 10;
-/// The last frames may take so long.
+/// Timeout for sending the last frames when a link is closed.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(1);
 const FAREWELL_CHARS_MAX: usize = 1_000;
 
-/// Why no more frames come.
+/// Why a connection yields no more frames.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Ended {
     #[error("closed by this node")]
     Here,
-    #[error("closed by the other side")]
+    #[error("closed by the peer")]
     There,
-    #[error("closed by the other side: {0:?}")]
+    #[error("closed by the peer: {0:?}")]
     Farewell(String),
-    #[error("the other side does not answer a ping")]
+    #[error("the peer did not answer a keepalive ping")]
     Silent,
     #[error("{0}")]
     Malformed(&'static str),
@@ -44,14 +45,14 @@ pub(super) enum Ended {
     Broken(#[from] io::Error),
 }
 
-/// When a link asks for a sign of life, and how long it waits for one.
+/// How often an idle link is pinged, and how long it waits for a response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Keepalive {
     pub(super) interval: Duration,
     pub(super) timeout: Duration,
 }
 
-/// See the head of this file.
+/// A framed connection with keepalives.
 pub(super) struct Wire<S> {
     socket: S,
     outbox: Arc<Outbox>,
@@ -60,23 +61,25 @@ pub(super) struct Wire<S> {
     sending: Vec<u8>,
     sent_bytes: usize,
     is_unflushed: bool,
-    /// A ping or a pong that goes before the next frame. Either is a sign of life, so one place does for both.
+    /// A ping or pong to send before the next frame. Either shows that this side is alive, so one slot is
+    /// enough.
     signal: Option<frame::Frame>,
-    /// None until the other side has proven itself.
-    watch: Option<Watch>,
+    /// `None` until the peer is authenticated.
+    watch: Option<KeepaliveState>,
     traffic: Traffic,
-    /// Nothing more can be read. The gate ends a stranger's reading so, and the stranger is still told why.
+    /// Whether reading has failed. This is how the gate refuses an unauthenticated peer, which is still sent
+    /// the reason.
     is_broken: bool,
 }
 
-struct Watch {
+struct KeepaliveState {
     keepalive: Keepalive,
-    alarm: Pin<Box<Sleep>>,
-    /// The alarm is that of a ping's timeout.
-    has_asked: bool,
+    timer: Pin<Box<Sleep>>,
+    /// Whether a ping is outstanding, so that the timer is its timeout.
+    awaits_pong: bool,
 }
 
-/// What has passed since the last alarm.
+/// Traffic since the keepalive timer last fired.
 #[derive(Default)]
 struct Traffic {
     has_read: bool,
@@ -103,24 +106,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         &self.outbox
     }
 
-    /// The other side has proven itself: its frames may be large, and it must not be silent.
+    /// Marks the peer as authenticated: allows large frames and starts keepalives.
     pub(super) fn trust(&mut self, keepalive: Keepalive) {
-        let alarm = Box::pin(tokio::time::sleep(keepalive.interval));
-        self.watch = Some(Watch { keepalive, alarm, has_asked: false });
+        let timer = Box::pin(tokio::time::sleep(keepalive.interval));
+        self.watch = Some(KeepaliveState { keepalive, timer, awaits_pong: false });
     }
 
-    /// The next frame of the other side. Sends what the outbox has meanwhile. Loses nothing when it is cancelled.
+    /// Returns the peer's next frame, and sends the outbox's frames meanwhile. Cancel safe.
     pub(super) async fn next(&mut self) -> Result<frame::Frame, Ended> {
         let next = poll_fn(|cx| self.poll_next(cx)).await;
         self.is_broken |= matches!(next, Err(Ended::Broken(_) | Ended::Silent));
         next
     }
 
-    /// Sends a frame, and waits until the socket has taken it. The other side has nothing to say meanwhile but a farewell.
+    /// Sends a frame and waits until the socket has accepted it. Meanwhile the peer may send only a farewell.
     pub(super) async fn send(&mut self, frame: frame::Frame) -> Result<(), Ended> {
         self.outbox.push_first(frame);
         poll_fn(|cx| match self.poll_next(cx) {
-            Poll::Ready(next) => Poll::Ready(next.and(Err(Ended::Malformed("a frame out of turn")))),
+            Poll::Ready(next) => Poll::Ready(next.and(Err(Ended::Malformed("unexpected frame")))),
             Poll::Pending if self.is_blocked() => Poll::Pending,
             Poll::Pending => Poll::Ready(Ok(())),
         })
@@ -164,7 +167,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
                     )));
                 }
                 Poll::Ready(frame) => return Poll::Ready(Ok(frame)),
-                Poll::Pending => ready!(self.poll_alarm(cx))?,
+                Poll::Pending => ready!(self.poll_keepalive(cx))?,
             }
         }
     }
@@ -201,11 +204,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         loop {
             if let Some(bytes) = self.received.take_frame(bytes_max)? {
                 let frame = Frame::decode(bytes).ok().and_then(|frame| frame.frame);
-                return Poll::Ready(frame.ok_or(Ended::Malformed("a frame does not decode")));
+                return Poll::Ready(frame.ok_or(Ended::Malformed("cannot decode a frame")));
             }
             match ready!(poll_read_buf(Pin::new(&mut self.socket), cx, &mut self.received.bytes)) {
                 Ok(0) => return Poll::Ready(Err(Ended::There)),
-                // So TLS says that a process has ended.
+                // TLS reports the exit of the remote process this way.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
                     return Poll::Ready(Err(Ended::There));
                 }
@@ -215,25 +218,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
         }
     }
 
-    /// Any byte is a sign of life. A side that only receives pings, too: the other side's ping may wait behind a long frame.
-    fn poll_alarm(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
+    /// Drives keepalives. Any received byte shows that the peer is alive. A side that only receives also
+    /// pings, because the peer's ping may be queued behind a long frame.
+    fn poll_keepalive(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Ended>> {
         let Some(watch) = &mut self.watch else { return Poll::Pending };
-        if watch.has_asked && self.traffic.has_read {
-            watch.has_asked = false;
+        if watch.awaits_pong && self.traffic.has_read {
+            watch.awaits_pong = false;
             self.traffic = Traffic::default();
-            watch.alarm.as_mut().reset(Instant::now() + watch.keepalive.interval);
+            watch.timer.as_mut().reset(Instant::now() + watch.keepalive.interval);
         }
-        ready!(watch.alarm.as_mut().poll(cx));
-        if watch.has_asked {
+        ready!(watch.timer.as_mut().poll(cx));
+        if watch.awaits_pong {
             return Poll::Ready(Err(Ended::Silent));
         }
         let Traffic { has_read, has_written } = std::mem::take(&mut self.traffic);
         if !has_read || !has_written {
             self.signal = Some(frame::Frame::Ping(true));
         }
-        watch.has_asked = !has_read;
+        watch.awaits_pong = !has_read;
         let Keepalive { interval, timeout } = watch.keepalive;
-        watch.alarm.as_mut().reset(Instant::now() + if has_read { interval } else { timeout });
+        watch.timer.as_mut().reset(Instant::now() + if has_read { interval } else { timeout });
         Poll::Ready(Ok(()))
     }
 }
@@ -241,7 +245,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Wire<S> {
 fn encode(frame: frame::Frame, into: &mut Vec<u8>) -> io::Result<()> {
     let len = frame.encoded_len();
     if len > FRAME_BYTES_MAX {
-        return Err(io::Error::other(format!("a frame of {len} bytes was to be sent")));
+        return Err(io::Error::other(format!("cannot send a frame of {len} bytes, which exceeds the limit")));
     }
     into.reserve_exact(LENGTH_BYTES + len);
     into.extend_from_slice(&(len as u32).to_be_bytes());
@@ -249,7 +253,7 @@ fn encode(frame: frame::Frame, into: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-/// What was read, of which `taken_bytes` are done with.
+/// The read buffer, of which the first `taken_bytes` are consumed.
 #[derive(Default)]
 struct Received {
     bytes: Vec<u8>,
@@ -257,10 +261,12 @@ struct Received {
 }
 
 impl Received {
-    /// The next frame in memory of its own, since a slice of a frame may live long. None: there is room for more of the frame now.
+    /// Returns the next frame in its own allocation, since slices of a frame may live long. If the frame is
+    /// incomplete, reserves space for the rest and returns `None`.
     fn take_frame(&mut self, bytes_max: usize) -> Result<Option<Bytes>, Ended> {
         let rest = &self.bytes[self.taken_bytes..];
-        let whole = LENGTH_BYTES + rest.first_chunk().map_or(Ok(0), |length| judge(*length, bytes_max))?;
+        let whole =
+            LENGTH_BYTES + rest.first_chunk().map_or(Ok(0), |length| parse_length(*length, bytes_max))?;
         if rest.len() < whole {
             self.bytes.drain(..std::mem::take(&mut self.taken_bytes));
             self.bytes.reserve_exact(whole.max(BUFFER_BYTES) - self.bytes.len());
@@ -278,19 +284,19 @@ impl Received {
     }
 }
 
-/// The length of a frame, if it is one.
-fn judge(length: [u8; LENGTH_BYTES], bytes_max: usize) -> Result<usize, Ended> {
+/// Validates a length prefix, and recognizes the first bytes of gRPC and TLS.
+fn parse_length(length: [u8; LENGTH_BYTES], bytes_max: usize) -> Result<usize, Ended> {
     let len = u32::from_be_bytes(length) as usize;
     match length {
         _ if len <= bytes_max => Ok(len),
         [b'P', b'R', b'I', b' '] => {
-            Err(Ended::Malformed("the other side speaks gRPC; clients have a port of their own"))
+            Err(Ended::Malformed("the remote end uses gRPC; clients must connect to the client port"))
         }
-        // An alert.
+        // A TLS alert record.
         [0x15, 3, ..] => {
-            Err(Ended::Malformed("the other side speaks TLS, and this node does not; see `tls.dir`"))
+            Err(Ended::Malformed("the remote end uses TLS, but this node does not; see `tls.dir`"))
         }
-        _ => Err(Ended::Malformed("a frame is longer than any may be")),
+        _ => Err(Ended::Malformed("a frame exceeds the size limit")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Two ends of a link in memory, in moved time.
+//! Tests of both ends of an in-memory link, with a paused clock.
 
 use super::*;
 use merganser_proto::internal::v1::Messages;
@@ -9,12 +9,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3_600);
 const KEEPALIVE: Keepalive = Keepalive { interval: SECOND, timeout: Duration::from_secs(3) };
 
-fn stranger(socket: DuplexStream) -> Wire<DuplexStream> {
+fn unauthenticated(socket: DuplexStream) -> Wire<DuplexStream> {
     Wire::new(socket, Outbox::new(usize::MAX, Arc::default()))
 }
 
 fn trusted(socket: DuplexStream, keepalive: Keepalive) -> Wire<DuplexStream> {
-    let mut wire = stranger(socket);
+    let mut wire = unauthenticated(socket);
     wire.trust(keepalive);
     wire
 }
@@ -51,20 +51,20 @@ async fn frames_of_any_size_arrive_in_order_while_both_sides_send_through_any_so
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_frame_is_refused_by_name_before_memory_is_taken_for_it() {
+async fn invalid_frame_is_refused_with_a_reason_before_allocation() {
     let length = |bytes: usize| (bytes as u32).to_be_bytes();
     let rows: [(bool, &[u8], &str); 7] = [
-        (false, b"PRI * HTTP/2.0", "speaks gRPC"),
-        (false, &[0x15, 3, 3, 0, 2, 2, 50], "speaks TLS"),
-        (false, &length(HANDSHAKE_FRAME_BYTES_MAX + 1), "longer than any"),
-        (true, &length(FRAME_BYTES_MAX + 1), "longer than any"),
-        (true, &[0, 0, 0, 0], "does not decode"),
-        (true, &[0, 0, 0, 2, 0xff, 0xff], "does not decode"),
-        (true, &[0, 0, 0, 9, 1], "closed by the other side"),
+        (false, b"PRI * HTTP/2.0", "uses gRPC"),
+        (false, &[0x15, 3, 3, 0, 2, 2, 50], "uses TLS"),
+        (false, &length(HANDSHAKE_FRAME_BYTES_MAX + 1), "exceeds the size limit"),
+        (true, &length(FRAME_BYTES_MAX + 1), "exceeds the size limit"),
+        (true, &[0, 0, 0, 0], "cannot decode"),
+        (true, &[0, 0, 0, 2, 0xff, 0xff], "cannot decode"),
+        (true, &[0, 0, 0, 9, 1], "closed by the peer"),
     ];
     for (is_trusted, said, expected) in rows {
         let (near, mut far) = duplex(100);
-        let mut wire = if is_trusted { trusted(near, KEEPALIVE) } else { stranger(near) };
+        let mut wire = if is_trusted { trusted(near, KEEPALIVE) } else { unauthenticated(near) };
         far.write_all(said).await.expect("it fits");
         drop(far);
         let reason = wire.next().await.expect_err("no frame").to_string();
@@ -111,15 +111,15 @@ async fn a_frame_that_takes_longer_than_the_keepalive_ends_no_link() {
 #[tokio::test(start_paused = true)]
 async fn a_farewell_is_heard_after_the_frames_before_it() {
     let (near, far) = duplex(10);
-    let (near, mut far) = (stranger(near), stranger(far));
+    let (near, mut far) = (unauthenticated(near), unauthenticated(far));
     near.outbox.push_first(frame_of(100));
     let heard = async move { (far.next().await.ok(), far.next().await) };
     let ((), (frame, end)) = tokio::join!(near.close(Some("no\n".into())), heard);
     assert_eq!(frame, Some(frame_of(100)));
     assert_eq!(
         end.expect_err("a farewell").to_string(),
-        r#"closed by the other side: "no\n""#,
-        "and forges no line"
+        r#"closed by the peer: "no\n""#,
+        "the reason is escaped, so it cannot forge a log line"
     );
 }
 

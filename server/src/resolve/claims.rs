@@ -1,7 +1,7 @@
-//! Which node of this process needs which plugins.
+//! Tracks which plugins each node of this process needs.
 //!
-//! A process is one node, but for tests: theirs share one engine, and what one of them removes another may use. In: what
-//! each node keeps. Out: calls of the host that forget what none keeps. Absent: when that is looked at.
+//! In tests, several nodes share one engine, and one may still use a plugin that another has removed. A
+//! module is therefore unloaded only when no node claims it.
 
 use merganser_plugin_host::{Host, PluginHash, built_in};
 use parking_lot::Mutex;
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 static CLAIMS: Mutex<BTreeMap<u64, BTreeSet<PluginHash>>> = Mutex::new(BTreeMap::new());
 static NODES: AtomicU64 = AtomicU64::new(0);
 
-/// What one node keeps; nothing, once dropped.
+/// One node's claims, which are released on drop.
 pub(super) struct Claims(u64);
 
 impl Claims {
@@ -19,14 +19,14 @@ impl Claims {
         Claims(NODES.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Before it is loaded.
+    /// Claims a plugin. Call this before loading it.
     pub(super) fn add(&self, plugin: PluginHash) {
         CLAIMS.lock().entry(self.0).or_default().insert(plugin);
     }
 
-    /// This node keeps these alone.
+    /// Replaces this node's claims, and unloads the modules that no node claims.
     pub(super) fn set(&self, plugins: BTreeSet<PluginHash>, host: &Host) {
-        // Held until the host has forgotten the others: nobody claims one meanwhile and finds it loaded.
+        // Hold the lock while unloading, so that no node claims a module that is about to be unloaded.
         let mut claims = CLAIMS.lock();
         claims.insert(self.0, plugins);
         let built_in = built_in().iter().map(|plugin| plugin.hash);

@@ -1,4 +1,4 @@
-//! Between core's words for plugins and the host's. Absent: anything that decides.
+//! Converts plugin calls and results between core's types and the plugin host's.
 
 use merganser_core::catalog::{PluginEntry, Revision};
 use merganser_core::id::{NodeId, PluginHash};
@@ -51,7 +51,7 @@ fn sibling(sibling: core::PluginSibling) -> host::Sibling {
         millis: sibling.stamp.millis,
         logical: sibling.stamp.logical,
         content: sibling.content,
-        // Came in as text, so nothing is lost here.
+        // The content type arrived as text, so this conversion is lossless.
         content_type: sibling.content_type.map(|text| String::from_utf8_lossy(&text).into_owned()),
     }
 }
@@ -68,11 +68,13 @@ pub(super) fn answer(outcome: Result<Answer, Failure>) -> PluginAnswer {
         Ok(Answer::Rejected { kind, message }) => {
             PluginAnswer::Rejected { kind: kind.name().into(), message }
         }
-        Ok(Answer::Fingerprint(_)) => PluginAnswer::Failed("it answered another question".into()),
+        Ok(Answer::Fingerprint(_)) => {
+            PluginAnswer::Failed("the plugin returned the wrong kind of result".into())
+        }
         Err(Failure::TooLarge { bytes, limit }) => {
             PluginAnswer::TooLarge { size_bytes: bytes as u64, limit_bytes: limit as u64 }
         }
-        // The same question would come to the same.
+        // These failures are deterministic: a retry would fail in the same way.
         Err(
             failure @ (Failure::Trap(_) | Failure::OutOfFuel | Failure::OutOfMemory | Failure::BadAnswer(_)),
         ) => PluginAnswer::Broke(failure.to_string()),

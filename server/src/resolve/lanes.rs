@@ -1,10 +1,11 @@
-//! Calls that wait, in a lane for each keyspace and plugin.
+//! The queue of plugin calls, with one lane for each keyspace and plugin.
 //!
-//! In: calls. Out: the next one for a worker. Lanes take turns. A call that has begun holds its worker
-//! until it ends, so what is slow is kept from holding all of them: no lane has more than all but one of
-//! the workers, and the lanes whose calls lately took long have no more than that together (of
-//! one worker: that one). Bounded in bytes: over all lanes, and each lane to half of that, so that none
-//! fills the room of the others. Absent: threads, clocks.
+//! Workers take calls from the lanes round-robin. A running call occupies its worker until it ends, so one
+//! lane may use all but one of the workers, and the same limit applies to all recently slow lanes together.
+//! With a single worker, the limit is one.
+//!
+//! The queue is bounded in bytes. Each lane may use half of that bound, so that it cannot crowd out the
+//! others.
 
 use super::Lane;
 use super::poison::Subject;
@@ -13,14 +14,14 @@ use merganser_plugin_host::Call;
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Calls of a lane take long if they take so long on average.
+/// A lane is slow if its calls take at least this long on average.
 const SLOW_MICROS: u64 = 10_000;
-/// A new call moves the average by one part in so many.
+/// Each call has weight `1 / MEAN_OF` in the moving average.
 const MEAN_OF: u64 = 8;
-/// Lanes whose pace is remembered while they have nothing to do.
+/// Maximum number of lanes whose average call duration is remembered.
 const PACES_MAX: usize = 1_024;
 
-/// A call and who waits for it.
+/// A queued call and its ticket.
 pub(super) struct Job {
     pub(super) ticket: Ticket,
     pub(super) call: Call,
@@ -39,11 +40,11 @@ pub(super) struct Lanes {
 #[derive(Default)]
 struct State {
     lanes: BTreeMap<Lane, Waiting>,
-    /// Lanes with jobs, in the order of their turns.
-    turns: VecDeque<Lane>,
+    /// Lanes with queued jobs, in round-robin order.
+    ready: VecDeque<Lane>,
     /// How long calls of each lane take on average, in microseconds.
     paces: BTreeMap<Lane, u64>,
-    /// Calls under way of lanes that were slow when they began.
+    /// Number of running calls whose lanes were slow when they started.
     slow_running: usize,
     bytes: usize,
     closed: bool,
@@ -56,7 +57,7 @@ struct Waiting {
     bytes: usize,
 }
 
-/// A call that was taken; tell [`Lanes::done`] when it is over.
+/// A call that a worker has taken. Call [`Lanes::done`] when it ends.
 pub(super) struct Taken {
     pub(super) lane: Lane,
     pub(super) job: Job,
@@ -70,8 +71,8 @@ impl Lanes {
         Lanes { state: Mutex::default(), arrived: Condvar::new(), running_max, bytes_max }
     }
 
-    /// Whether the call fits; one alone always does.
-    pub(super) fn has_room(&self, lane: &Lane, call: &Call) -> bool {
+    /// Returns whether the call fits in the queue. It always fits in an empty queue.
+    pub(super) fn has_capacity(&self, lane: &Lane, call: &Call) -> bool {
         let state = self.state.lock();
         let of_lane = state.lanes.get(lane).map_or(0, |waiting| waiting.bytes);
         state.bytes == 0
@@ -87,13 +88,13 @@ impl Lanes {
         waiting.bytes += size(&job.call);
         waiting.jobs.push_back(job);
         if first {
-            state.turns.push_back(lane);
+            state.ready.push_back(lane);
         }
         drop(state);
         self.arrived.notify_one();
     }
 
-    /// Waits for the next job; None once closed. Call [`Lanes::done`] after it.
+    /// Waits for the next job, or returns `None` once closed. Call [`Lanes::done`] after running it.
     pub(super) fn take(&self) -> Option<Taken> {
         let mut state = self.state.lock();
         loop {
@@ -120,22 +121,22 @@ impl Lanes {
             state.lanes.get(lane).is_some_and(|waiting| waiting.running < self.running_max)
                 && (!is_slow(lane) || state.slow_running < self.running_max)
         };
-        let turn = state.turns.iter().position(may_run)?;
-        let lane = state.turns.remove(turn)?;
+        let position = state.ready.iter().position(may_run)?;
+        let lane = state.ready.remove(position)?;
         let slow = is_slow(&lane);
         let waiting = state.lanes.get_mut(&lane)?;
         let job = waiting.jobs.pop_front()?;
         waiting.running += 1;
         waiting.bytes -= size(&job.call);
         if !waiting.jobs.is_empty() {
-            state.turns.push_back(lane.clone());
+            state.ready.push_back(lane.clone());
         }
         state.slow_running += usize::from(slow);
         state.bytes -= size(&job.call);
         Some(Taken { lane, job, slow })
     }
 
-    /// A call is over; it was taken as slow or not, and took so long.
+    /// Records that a call has ended after `micros`. `slow` is the flag with which it was taken.
     pub(super) fn done(&self, lane: &Lane, slow: bool, micros: u64) {
         let mut state = self.state.lock();
         state.slow_running -= usize::from(slow);
@@ -155,7 +156,7 @@ impl Lanes {
             }
         }
         drop(state);
-        // Jobs of this lane, and of other slow ones, may have waited for nothing but this.
+        // Jobs of this lane, or of other slow lanes, may have been waiting for this call to end.
         self.arrived.notify_one();
     }
 
@@ -219,11 +220,11 @@ mod tests {
     fn what_waits_is_bounded_in_bytes_but_one_call_always_fits() {
         let lanes = Lanes::new(1, 15);
         let large = Call::Validate { key: KeyInfo::default(), value: Bytes::from(vec![0; 99]) };
-        assert!(lanes.has_room(&lane("a"), &large));
+        assert!(lanes.has_capacity(&lane("a"), &large));
         push(&lanes, "a", 1);
-        assert!(!lanes.has_room(&lane("a"), &large));
+        assert!(!lanes.has_capacity(&lane("a"), &large));
         assert_eq!(next(&lanes), Some(1));
-        assert!(lanes.has_room(&lane("a"), &large));
+        assert!(lanes.has_capacity(&lane("a"), &large));
     }
 
     #[test]
@@ -231,12 +232,12 @@ mod tests {
         let lanes = Lanes::new(2, 100);
         let call = Call::Validate { key: KeyInfo::default(), value: Bytes::from(vec![0; 10]) };
         let mut pushed = 0;
-        while lanes.has_room(&lane("flood"), &call) {
+        while lanes.has_capacity(&lane("flood"), &call) {
             push(&lanes, "flood", pushed);
             pushed += 1;
         }
         assert_eq!(pushed, 5);
-        assert!(lanes.has_room(&lane("other"), &call));
+        assert!(lanes.has_capacity(&lane("other"), &call));
     }
 
     #[test]
@@ -252,7 +253,7 @@ mod tests {
             push(&lanes, keyspace, ticket);
         }
         assert_eq!((next(&lanes), next(&lanes)), (Some(1), Some(2)));
-        // The third worker waits for whoever is fast.
+        // The third worker is reserved for fast lanes.
         assert_eq!(next(&lanes), None);
         push(&lanes, "fast", 10);
         assert_eq!(next(&lanes), Some(10));

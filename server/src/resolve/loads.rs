@@ -1,7 +1,7 @@
-//! Modules that wait to be compiled, in the order in which they are needed.
+//! The queue of modules to compile.
 //!
-//! In: loads, from any thread. Out: one at a time, built-in ones first, the rest as they came; one that failed for a
-//! reason that passes comes back later. Absent: compiling.
+//! Modules are loaded one at a time: built-in ones first, then the rest in arrival order. A load that fails
+//! transiently is retried later.
 
 use bytes::Bytes;
 use merganser_core::id::PluginHash;
@@ -9,16 +9,16 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-/// How long one that failed for a passing reason waits, when nothing else is to do.
-pub(super) const AGAIN: Duration = Duration::from_secs(5);
+/// Idle time after which transiently failed loads are retried.
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// Something to be compiled, or to be forgotten.
+/// A request to the loader thread.
 pub(super) enum Load {
-    /// Core waits for the outcome.
+    /// Compiles an uploaded module. Core waits for the result.
     Uploaded(PluginHash, Bytes),
-    /// So that the first call does not wait.
+    /// Compiles a built-in module ahead of its first call.
     BuiltIn(PluginHash),
-    /// All uploaded ones but these go, also those that came before this and are not compiled yet.
+    /// Unloads all uploaded modules except these, and cancels their earlier queued loads.
     Keep(BTreeSet<PluginHash>),
 }
 
@@ -30,7 +30,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    fn take(&mut self, load: Load, settle: &mut impl FnMut(&Load) -> bool) {
+    fn enqueue(&mut self, load: Load, settle: &mut impl FnMut(&Load) -> bool) {
         match &load {
             Load::BuiltIn(_) => self.built_in.push_back(load),
             Load::Uploaded(..) => self.uploaded.push_back(load),
@@ -45,22 +45,22 @@ impl Waiting {
     }
 }
 
-/// Runs loads until nobody can send any more. `settle` says whether a load is done with.
+/// Runs loads until all senders are gone. `settle` performs a load, and returns `false` to have it retried.
 pub(super) fn run(loads: &Receiver<Load>, again: Duration, mut settle: impl FnMut(&Load) -> bool) {
     let mut waiting = Waiting::default();
     loop {
         while let Ok(load) = loads.try_recv() {
-            waiting.take(load, &mut settle);
+            waiting.enqueue(load, &mut settle);
         }
         let Some(load) = waiting.built_in.pop_front().or_else(|| waiting.uploaded.pop_front()) else {
             match loads.recv_timeout(again) {
-                Ok(load) => waiting.take(load, &mut settle),
+                Ok(load) => waiting.enqueue(load, &mut settle),
                 Err(RecvTimeoutError::Timeout) => waiting.uploaded.append(&mut waiting.again),
                 Err(RecvTimeoutError::Disconnected) => return,
             }
             continue;
         };
-        // A built-in one is asked for with every change of the catalog, and waits once.
+        // A built-in module is requested on every catalog change. Queue its retry only once.
         let is_same = |other: &Load| matches!((other, &load), (Load::BuiltIn(one), Load::BuiltIn(other)) if one == other);
         if !settle(&load) && !waiting.again.iter().any(is_same) {
             waiting.again.push_back(load);
@@ -82,7 +82,7 @@ mod tests {
         sender.send(Load::BuiltIn(PluginHash([3; 32]))).unwrap();
         let mut sender = Some(sender);
         let mut order = Vec::new();
-        run(&loads, AGAIN, |load| {
+        run(&loads, RETRY_DELAY, |load| {
             match load {
                 Load::Uploaded(hash, _) => order.push(hash.0[0]),
                 Load::BuiltIn(hash) => {
@@ -125,7 +125,7 @@ mod tests {
         }
         drop(sender);
         let mut order = Vec::new();
-        run(&loads, AGAIN, |load| {
+        run(&loads, RETRY_DELAY, |load| {
             order.push(match load {
                 Load::Uploaded(hash, _) | Load::BuiltIn(hash) => hash.0[0],
                 Load::Keep(_) => 0,

@@ -1,29 +1,29 @@
-//! Keys whose plugin calls fail, each kept from burning more than its share.
+//! Per-key backoff for plugin calls that fail, which limits the CPU time that one key can consume.
 //!
 //! ```text
-//!   call of a key ──► waits? ──yes──► failed at once, with the reason of the last attempt
-//!                        └────no────► worker ──► failed: waits twice as long, and many times what it cost
-//!                                           └──► answered: forgotten
+//!   call for a key ──► backing off? ──yes──► fails at once, with the last attempt's reason
+//!                           └─────────no───► worker ──► failure: backoff doubles, and is at least a multiple of the call's duration
+//!                                                  └──► success: backoff cleared
 //! ```
 //!
-//! In: outcomes of calls. Out: whether a key's call is worth making now. A value that makes a plugin loop or trap thus
-//! costs its own key its resolution and the rest of the keyspace nothing. Absent: the breaker, which judges the plugin
-//! by how many *different* keys fail.
+//! A value that makes a plugin loop or trap therefore affects only its own key. The circuit breaker is
+//! separate: it suspends the plugin when many *different* keys fail.
 
 use super::Lane;
 use merganser_plugin_host::Call;
 use std::collections::BTreeMap;
 
-/// How long a key waits after its first failure.
+/// The backoff after a key's first failure.
 const FIRST_MS: u64 = 250;
-/// No key waits longer.
+/// The maximum backoff.
 const MAX_MS: u64 = 300_000;
-/// A key waits so many times as long as its failed call took: it uses at most one part in so many of a core.
+/// The backoff is at least this multiple of the failed call's duration, which limits a key to that fraction
+/// of a CPU core.
 const TIMES_COST: u64 = 50;
-/// Keys that are remembered. Beyond that failures are not held against keys, and the breaker alone sees them.
+/// Maximum number of tracked keys. Failures of further keys are seen only by the breaker.
 const KEYS_MAX: usize = 10_000;
 
-/// A kind of question about a key.
+/// A hash of a call's kind, budget and key, by which failures are tracked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Subject([u8; 16]);
 
@@ -39,7 +39,7 @@ impl Subject {
             Call::Query { .. } => 6,
         };
         let mut hasher = blake3::Hasher::new();
-        // With another budget it is another question: an operator who raises it is answered at once.
+        // The budget is included so that raising it takes effect at once.
         let budget = call.key().budget.unwrap_or(0).to_be_bytes();
         hasher.update(&[kind]).update(&budget).update(&call.key().key);
         let mut short = [0; 16];
@@ -48,28 +48,28 @@ impl Subject {
     }
 }
 
-struct Waiting {
+struct Backoff {
     until_ms: u64,
     wait_ms: u64,
     reason: String,
 }
 
-/// See the head of this file.
+/// The keys that are backing off, by lane.
 #[derive(Default)]
 pub(super) struct Poison {
-    lanes: BTreeMap<Lane, BTreeMap<Subject, Waiting>>,
+    lanes: BTreeMap<Lane, BTreeMap<Subject, Backoff>>,
     keys: usize,
 }
 
 impl Poison {
-    /// Why this call is not worth making now, if so.
+    /// Returns the reason to refuse this call, if its key is backing off.
     pub(super) fn reason(&self, lane: &Lane, subject: Subject, now_ms: u64) -> Option<String> {
         let waiting = self.lanes.get(lane)?.get(&subject)?;
         let left_ms = waiting.until_ms.checked_sub(now_ms).filter(|left| *left > 0)?;
-        Some(format!("{}; tried again in {} s", waiting.reason, left_ms.div_ceil(1_000)))
+        Some(format!("{}; will be retried in {} s", waiting.reason, left_ms.div_ceil(1_000)))
     }
 
-    /// A call failed after so long. Says whether this key is new among those that fail.
+    /// Records a call that failed after `micros`. Returns whether the key was not already tracked as failing.
     pub(super) fn failed(
         &mut self,
         lane: &Lane,
@@ -89,7 +89,7 @@ impl Poison {
         if self.keys < KEYS_MAX {
             let wait_ms = FIRST_MS.max(cost_ms).min(MAX_MS);
             let until_ms = now_ms.saturating_add(wait_ms);
-            keys.insert(subject, Waiting { until_ms, wait_ms, reason: reason.into() });
+            keys.insert(subject, Backoff { until_ms, wait_ms, reason: reason.into() });
             self.keys += 1;
         } else {
             self.forget_old(now_ms);
@@ -97,7 +97,7 @@ impl Poison {
         true
     }
 
-    /// A call was answered.
+    /// Clears a key's backoff after a successful call.
     pub(super) fn answered(&mut self, lane: &Lane, subject: Subject) {
         let Some(keys) = self.lanes.get_mut(lane) else { return };
         self.keys -= usize::from(keys.remove(&subject).is_some());
@@ -106,13 +106,13 @@ impl Poison {
         }
     }
 
-    /// An operator says that a keyspace's plugin was mended.
+    /// Clears the backoffs of a keyspace, for example after an operator has fixed its plugin.
     pub(super) fn forget(&mut self, keyspace: &str) {
         self.lanes.retain(|(name, _), _| name != keyspace);
         self.keys = self.lanes.values().map(BTreeMap::len).sum();
     }
 
-    /// Keys that nobody asked about since they might have been tried.
+    /// Removes keys that have not been called for a full backoff period since their backoff ended.
     fn forget_old(&mut self, now_ms: u64) {
         for keys in self.lanes.values_mut() {
             keys.retain(|_, waiting| waiting.until_ms.saturating_add(waiting.wait_ms) > now_ms);
@@ -142,7 +142,7 @@ mod tests {
     fn one_poison_key_that_is_polled_uses_a_fiftieth_of_a_core_and_others_go_on() {
         let mut poison = Poison::default();
         let (mut spent_ms, mut new) = (0, 0);
-        // Each attempt takes a second; it is asked 50 times a second for ten minutes.
+        // Each attempt takes a second. The key is requested 50 times a second for ten minutes.
         for now_ms in (0..600_000).step_by(20) {
             if poison.reason(&lane(), subject("poison"), now_ms).is_none() {
                 spent_ms += 1_000;
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_bounded_and_old_ones_make_room() {
+    fn keys_are_bounded_and_old_ones_are_evicted() {
         let mut poison = Poison::default();
         for number in 0..KEYS_MAX + 1 {
             let key = KeyInfo { key: number.to_string().into(), ..KeyInfo::default() };

@@ -55,7 +55,7 @@ impl Priorities {
             if is_awaited {
                 return load(priority);
             }
-            niceness::yield_to_others();
+            niceness::lower_thread_priority();
             load(Priority::Background)
         })
     }
@@ -67,7 +67,9 @@ impl Priorities {
     ) -> Result<T, Error> {
         let (done, outcome) = mpsc::channel();
         let _ = self.jobs.send(Box::new(move || drop(done.send(load(Priority::Caller)))));
-        outcome.recv().unwrap_or_else(|_| Err(Error::Host("no thread could compile it".into())))
+        outcome
+            .recv()
+            .unwrap_or_else(|_| Err(Error::Host("cannot start a thread to compile the plugin".into())))
     }
 }
 
@@ -85,7 +87,7 @@ mod tests {
         let (used, unused) = (PluginHash([1; 32]), PluginHash([2; 32]));
         priorities.note_awaited(used);
         let worker = move || {
-            niceness::yield_to_others();
+            niceness::lower_thread_priority();
             let observe = |priority| Ok((priority, niceness()));
             assert_eq!(priorities.load_now(observe), Ok((Priority::Caller, normal)));
             assert_eq!(priorities.load(used, observe), Ok((Priority::Caller, normal)));

@@ -1,25 +1,25 @@
-//! A thread that makes plugin calls, and the thread that takes its place after the engine has failed on it.
+//! Worker threads for plugin calls.
 //!
-//! What a panic of the engine leaves behind goes with its thread. In: work. Out: a thread that does the work until it is over.
-//! Absent: the calls themselves.
+//! After the Wasm engine fails on a thread, that thread is replaced, so that any state left by a panic is
+//! discarded with it.
 
 use crate::niceness;
 
 /// What a worker does after one piece of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    GoOn,
-    /// The engine has failed on this thread: another thread goes on.
+    Continue,
+    /// The engine failed on this thread, so a new thread takes over.
     Replace,
-    /// The node stops.
+    /// The node is stopping.
     End,
 }
 
-/// Does `work` again and again on a thread of this name.
+/// Spawns a thread with this name that calls `work` repeatedly.
 pub(super) fn start(name: String, mut work: impl FnMut() -> Next + Send + 'static) -> std::io::Result<()> {
     let started = std::thread::Builder::new().name(name.clone()).spawn(move || {
-        niceness::yield_to_others();
-        let last = std::iter::repeat_with(&mut work).find(|next| *next != Next::GoOn);
+        niceness::lower_thread_priority();
+        let last = std::iter::repeat_with(&mut work).find(|next| *next != Next::Continue);
         if last == Some(Next::Replace)
             && let Err(error) = start(name.clone(), work)
         {
@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn a_thread_on_which_the_engine_failed_makes_no_other_call_and_a_new_one_goes_on() {
         let (sender, threads) = std::sync::mpsc::channel();
-        let mut steps = [Next::GoOn, Next::Replace, Next::GoOn, Next::End].into_iter();
+        let mut steps = [Next::Continue, Next::Replace, Next::Continue, Next::End].into_iter();
         let work = move || {
             sender.send(std::thread::current().id()).unwrap();
             steps.next().unwrap()

@@ -1,8 +1,7 @@
-//! One thing that goes wrong a hundred thousand times is told a few times, and counted.
+//! Rate-limits log lines per call site, and counts those that it suppresses.
 //!
-//! In: log events, each from its place in the program. Out: which of them are told, and how many of a place were
-//! kept back. Debug and trace levels are told whole: whoever asked for them wants them. Lines of plugins, whose place
-//! is one for all plugins, are bounded where they are made. Absent: what the lines say.
+//! Debug and trace lines are never limited. Lines from plugins are exempt too, because they all share one
+//! call site and are limited where they are produced.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -14,29 +13,29 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::Context;
 
-/// Lines of one place that are told in one period.
-const TOLD_MAX: u32 = 20;
+/// Maximum number of lines logged per call site and period.
+const LOGGED_MAX: u32 = 20;
 const PERIOD: Duration = Duration::from_secs(10);
 /// The target of the lines of plugins.
 const PLUGIN_TARGET: &str = "merganser::plugin";
 
-/// What was said lately, by place.
+/// The rate limiter's state for each call site.
 #[derive(Default)]
 pub(super) struct Flood {
-    places: Mutex<HashMap<Identifier, Place>>,
+    sites: Mutex<HashMap<Identifier, CallSite>>,
 }
 
-struct Place {
+struct CallSite {
     since: Instant,
-    told: u32,
-    kept: u64,
+    logged: u32,
+    suppressed: u64,
     line: String,
     target: &'static str,
 }
 
-/// Lines of one place that were not told.
+/// The suppressed lines of one call site.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct Suppressed {
     /// The first of them, without its fields.
     pub(super) line: String,
     pub(super) target: &'static str,
@@ -44,49 +43,49 @@ pub(super) struct Kept {
 }
 
 impl Flood {
-    fn may_tell(
+    fn may_log(
         &self,
         now: Instant,
         place: Identifier,
         target: &'static str,
         line: impl FnOnce() -> String,
     ) -> bool {
-        let mut places = self.places.lock();
-        let place = places.entry(place).or_insert_with(|| Place {
+        let mut places = self.sites.lock();
+        let place = places.entry(place).or_insert_with(|| CallSite {
             since: now,
-            told: 0,
-            kept: 0,
+            logged: 0,
+            suppressed: 0,
             line: String::new(),
             target,
         });
-        if place.kept == 0 && now.duration_since(place.since) >= PERIOD {
-            (place.since, place.told) = (now, 0);
+        if place.suppressed == 0 && now.duration_since(place.since) >= PERIOD {
+            (place.since, place.logged) = (now, 0);
         }
-        if place.told < TOLD_MAX {
-            place.told += 1;
+        if place.logged < LOGGED_MAX {
+            place.logged += 1;
             return true;
         }
-        if place.kept == 0 {
+        if place.suppressed == 0 {
             place.line = line();
         }
-        place.kept += 1;
+        place.suppressed += 1;
         false
     }
 
-    /// What was kept back in periods that are over; it counts as told from here on.
-    pub(super) fn kept_back(&self, now: Instant) -> Vec<Kept> {
-        let mut places = self.places.lock();
-        let over = |place: &&mut Place| place.kept > 0 && now.duration_since(place.since) >= PERIOD;
-        let take = |place: &mut Place| {
-            let (line, count) = (std::mem::take(&mut place.line), std::mem::take(&mut place.kept));
-            (place.since, place.told) = (now, 0);
-            Kept { line, target: place.target, count }
+    /// Takes the counts of suppressed lines for periods that have ended, and starts new periods for them.
+    pub(super) fn take_suppressed(&self, now: Instant) -> Vec<Suppressed> {
+        let mut places = self.sites.lock();
+        let over = |place: &&mut CallSite| place.suppressed > 0 && now.duration_since(place.since) >= PERIOD;
+        let take = |place: &mut CallSite| {
+            let (line, count) = (std::mem::take(&mut place.line), std::mem::take(&mut place.suppressed));
+            (place.since, place.logged) = (now, 0);
+            Suppressed { line, target: place.target, count }
         };
         places.values_mut().filter(over).map(take).collect()
     }
 }
 
-/// Asks before each event.
+/// A tracing layer that applies the rate limit to each event.
 pub(super) struct Layer(pub(super) Arc<Flood>);
 
 impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
@@ -100,7 +99,7 @@ impl<S: Subscriber> tracing_subscriber::Layer<S> for Layer {
             event.record(&mut message);
             message.0
         };
-        self.0.may_tell(Instant::now(), place.callsite(), place.target(), line)
+        self.0.may_log(Instant::now(), place.callsite(), place.target(), line)
     }
 }
 
@@ -134,14 +133,14 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_thousand_lines_of_one_place_are_told_in_twenty_and_one() {
+    fn flood_from_one_call_site_logs_twenty_lines_and_a_summary() {
         let (flood, through) = (Arc::new(Flood::default()), Through::default());
         let subscriber = tracing_subscriber::registry().with(Layer(Arc::clone(&flood))).with(through.clone());
         tracing::subscriber::with_default(subscriber, || {
             for key in 0..100_000 {
                 tracing::error!(key, "corrupt_record");
                 if key % 10_000 == 0 {
-                    // Other places are not kept back for it, nor are lines that somebody asked for.
+                    // Other call sites and debug lines are not suppressed.
                     tracing::info!("another");
                     tracing::debug!(key, "detail");
                 }
@@ -152,14 +151,14 @@ mod tests {
             }
         });
         let count = |line: &str| through.0.lock().iter().filter(|told| *told == line).count();
-        assert_eq!(count("corrupt_record"), TOLD_MAX as usize);
+        assert_eq!(count("corrupt_record"), LOGGED_MAX as usize);
         assert_eq!((count("another"), count("detail"), count("of a plugin")), (10, 110, 100));
         let now = Instant::now();
-        assert_eq!(flood.kept_back(now), [], "the period is not over");
-        let kept = flood.kept_back(now + PERIOD);
+        assert_eq!(flood.take_suppressed(now), [], "the period is not over");
+        let kept = flood.take_suppressed(now + PERIOD);
         let counts: Vec<(&str, u64)> = kept.iter().map(|kept| (kept.line.as_str(), kept.count)).collect();
-        assert_eq!(counts, [("corrupt_record", 100_000 - u64::from(TOLD_MAX))]);
-        assert_eq!(flood.kept_back(now + 2 * PERIOD), [], "told once");
+        assert_eq!(counts, [("corrupt_record", 100_000 - u64::from(LOGGED_MAX))]);
+        assert_eq!(flood.take_suppressed(now + 2 * PERIOD), [], "told once");
     }
 
     #[test]
@@ -167,15 +166,15 @@ mod tests {
         let (flood, through) = (Arc::new(Flood::default()), Through::default());
         let subscriber = tracing_subscriber::registry().with(Layer(Arc::clone(&flood))).with(through);
         tracing::subscriber::with_default(subscriber, || {
-            for _ in 0..=TOLD_MAX {
+            for _ in 0..=LOGGED_MAX {
                 tracing::warn!("again");
             }
         });
-        let place = flood.places.lock().keys().next().cloned().expect("one place");
+        let place = flood.sites.lock().keys().next().cloned().expect("one place");
         let now = Instant::now();
-        let may = |now| flood.may_tell(now, place.clone(), "", String::new);
+        let may = |now| flood.may_log(now, place.clone(), "", String::new);
         assert!(!may(now + PERIOD), "what was kept back is told first");
-        assert_eq!(flood.kept_back(now + PERIOD).len(), 1);
+        assert_eq!(flood.take_suppressed(now + PERIOD).len(), 1);
         assert!(may(now + PERIOD));
     }
 }

@@ -1,28 +1,27 @@
-//! Log lines on their way out, written by a thread of their own.
+//! Writes log lines from a dedicated thread, so that logging never blocks.
 //!
-//! In: lines from any thread, which never waits. Out: the same lines in order. A file that is full, a pipe that is
-//! closed or that nobody reads costs lines: they are dropped, and the next line that gets through is preceded by
-//! how many those were. Absent: what the lines say.
+//! Lines keep their order. If the output is full, closed or not being read, lines are dropped, and the next
+//! line that is written is preceded by their count.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-/// Lines that may wait.
+/// Maximum number of queued lines.
 const LINES_MAX: usize = 16 << 10;
-/// Their bytes together.
+/// Maximum total size of queued lines.
 const BYTES_MAX: usize = 4 << 20;
-/// How often the thread looks up from its lines.
-const LOOK: Duration = Duration::from_secs(1);
+/// Longest interval between calls of the periodic callback.
+const TICK: Duration = Duration::from_secs(1);
 
 enum Job {
     Line(Vec<u8>),
-    /// Answers when everything before is out.
+    /// Is acknowledged when all earlier lines are written.
     Flush(mpsc::SyncSender<()>),
 }
 
-/// A way to the thread. Clones share it.
+/// A cloneable handle to the writer thread.
 #[derive(Clone)]
 pub(super) struct Lines {
     queue: mpsc::SyncSender<Job>,
@@ -36,23 +35,24 @@ struct Waiting {
 }
 
 impl Lines {
-    /// `lost` words how many lines were lost. `look` is called now and then, between lines.
+    /// Starts the thread. `lost` formats the count of dropped lines. `on_tick` is called periodically,
+    /// between lines.
     pub(super) fn start(
         out: impl Write + Send + 'static,
         lost: fn(u64) -> String,
-        look: impl FnMut() + Send + 'static,
+        on_tick: impl FnMut() + Send + 'static,
     ) -> io::Result<Lines> {
         let (queue, jobs) = mpsc::sync_channel(LINES_MAX);
         let waiting = Arc::new(Waiting::default());
         let thread = Thread { out, lost, waiting: Arc::clone(&waiting) };
-        std::thread::Builder::new().name("log-lines".into()).spawn(move || thread.run(&jobs, look))?;
+        std::thread::Builder::new().name("log-lines".into()).spawn(move || thread.run(&jobs, on_tick))?;
         Ok(Lines { queue, waiting })
     }
 
-    /// Waits until all lines so far are out, or for so long.
+    /// Waits until all earlier lines are written, for at most `at_most`.
     pub(super) fn flush(&self, at_most: Duration) {
         let (done, out) = mpsc::sync_channel(1);
-        // A full queue is one that nobody takes from: nothing is worth waiting for.
+        // A full queue means that the output is blocked, so waiting is pointless.
         if self.queue.try_send(Job::Flush(done)).is_ok() {
             let _ = out.recv_timeout(at_most);
         }
@@ -82,16 +82,16 @@ struct Thread<W> {
 }
 
 impl<W: Write> Thread<W> {
-    /// Until nobody is left who could say something.
-    fn run(mut self, jobs: &mpsc::Receiver<Job>, mut look: impl FnMut()) {
+    /// Runs until all handles are dropped.
+    fn run(mut self, jobs: &mpsc::Receiver<Job>, mut on_tick: impl FnMut()) {
         loop {
-            match jobs.recv_timeout(LOOK) {
+            match jobs.recv_timeout(TICK) {
                 Ok(Job::Line(line)) => self.put(&line),
                 Ok(Job::Flush(done)) => drop(done.send(())),
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
-            look();
+            on_tick();
         }
     }
 
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
     use parking_lot::{Condvar, Mutex};
 
-    /// Takes lines, refuses them, or makes their writer wait.
+    /// An output that accepts lines, rejects them, or blocks.
     #[derive(Clone, Default)]
     struct Reader(Arc<(Mutex<State>, Condvar)>);
 
@@ -183,7 +183,7 @@ mod tests {
         }
         assert!(lines.waiting.bytes.load(Ordering::Relaxed) <= BYTES_MAX);
         let lost = lines.waiting.lost.load(Ordering::Relaxed);
-        // One more than may wait is in the hands of the thread.
+        // The thread holds one line in addition to the queue.
         assert!(lost as usize + 1 >= BYTES_MAX / line.len(), "{lost}");
         reader.set(|state| state.asleep = false);
         lines.flush(LONG);

@@ -35,7 +35,8 @@ pub(crate) struct Expiry {
 }
 
 impl Expiry {
-    /// The first certificate after whose end no valid path leads from `own` to one of the `authorities`.
+    /// Returns the first certificate after whose expiry no valid path leads from `own` to one of the
+    /// `authorities`.
     pub(super) fn of_chain(
         own: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -68,7 +69,8 @@ impl Expiry {
         earlier.into_iter().find(|other| !is_valid_after(other.until)).unwrap_or(node)
     }
 
-    /// `place`: its position in its file, from 1. A certificate whose dates cannot be read counts as never expiring.
+    /// Reads a certificate's lifetime. `place` is its position in its file, from 1. A certificate whose dates
+    /// cannot be read counts as never expiring.
     fn of(der: &CertificateDer<'_>, role: Role, place: usize) -> Expiry {
         let (from, until) = files::validity(der).unwrap_or((Duration::ZERO, Duration::MAX));
         let file = if role == Role::Authority { "ca.crt" } else { "tls.crt" };
@@ -76,7 +78,7 @@ impl Expiry {
         Expiry { role, certificate: format!("certificate {place} of {file}{name}"), from, until }
     }
 
-    /// 0 once it has expired.
+    /// Returns the seconds until expiry, or 0 once it has expired.
     pub(crate) fn remaining_s(&self) -> u64 {
         self.until.saturating_sub(now()).as_secs()
     }

@@ -1,13 +1,12 @@
-//! The three files of a node's certificates, read and typed.
+//! Reads and parses a node's three certificate files.
 //!
 //! ```text
-//!   ca.crt    whom this node believes: one certificate or several
-//!   tls.crt   who this node is: its certificate, then those between it and the authority, if any
-//!   tls.key   the key of that certificate
+//!   ca.crt    the trusted certificate authorities: one certificate or several
+//!   tls.crt   this node's certificate, followed by any intermediates
+//!   tls.key   the private key of that certificate
 //! ```
 //!
-//! In: a directory. Out: certificates, a key, how long they hold; or which file is wrong, and why. The names are those
-//! under which Kubernetes keeps certificates. Absent: what they are used for.
+//! The file names are those that Kubernetes uses for certificates. Errors name the file at fault.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -27,7 +26,7 @@ pub(super) struct Files {
     pub(super) key: Vec<u8>,
 }
 
-/// What is wrong with which file.
+/// A file that cannot be used, and why.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {problem}", path.display())]
 pub(crate) struct BadFile {
@@ -48,7 +47,7 @@ impl Files {
         certificates(&self.authority).map_err(|problem| BadFile { path: dir.join(AUTHORITY), problem })
     }
 
-    /// The node's own first.
+    /// Returns the certificate chain, starting with the node's own certificate.
     pub(super) fn chain(&self, dir: &Path) -> Result<Vec<CertificateDer<'static>>, BadFile> {
         certificates(&self.certificate).map_err(|problem| BadFile { path: dir.join(CERTIFICATE), problem })
     }
@@ -62,16 +61,16 @@ impl Files {
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
-        Ok(found) if found.is_empty() => Err("there is no certificate in it".into()),
+        Ok(found) if found.is_empty() => Err("the file contains no certificate".into()),
         Ok(found) => Ok(found),
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// From when to when a certificate holds, since 1970.
+/// Returns the start and end of a certificate's validity, since 1970.
 pub(super) fn validity(certificate: &CertificateDer<'_>) -> Option<(Duration, Duration)> {
     let parsed = EndEntityCert::try_from(certificate).ok()?;
-    // The library tells these times only to whoever asks at the wrong one.
+    // The library exposes these times only in its errors, so verify at times outside the validity period.
     let refusal = |at| {
         let at = UnixTime::since_unix_epoch(at);
         parsed.verify_for_usage(&[], &[], &[], at, KeyUsage::server_auth(), None, None).err()

@@ -1,7 +1,8 @@
-//! Handshakes run on a thread of their own. A handshake computes for about a millisecond, and no request is to wait for that.
+//! Runs TLS handshakes on a dedicated thread, because each takes about a millisecond of CPU time, which would
+//! delay requests.
 //!
-//! In: a handshake with its socket, from any node of this process. Out: its outcome. Absent: a deadline and a bound on their number,
-//! which are the callers' (`strangers`, `link`).
+//! All nodes of a process share the thread. The callers (`unauthenticated`, `link`) limit the duration and
+//! the number of handshakes.
 
 use crate::niceness;
 use std::io;
@@ -9,23 +10,26 @@ use std::sync::LazyLock;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// None: the system has given no thread, and handshakes run where they are asked for.
-static THREAD: LazyLock<Option<Handle>> =
-    LazyLock::new(|| start().inspect_err(|error| tracing::warn!(%error, "handshakes find no thread")).ok());
+/// The handshake thread's runtime. `None` if the thread could not be started, in which case handshakes run
+/// inline.
+static THREAD: LazyLock<Option<Handle>> = LazyLock::new(|| {
+    start().inspect_err(|error| tracing::warn!(%error, "cannot start the TLS handshake thread")).ok()
+});
 
-/// The runtime needs no reactor: a socket stays with that of its node, which wakes this thread.
+/// Starts the thread. Its runtime needs no reactor: a socket stays registered with its node's reactor, which
+/// wakes this thread.
 fn start() -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().build()?;
     let handle = runtime.handle().clone();
     std::thread::Builder::new().name("handshakes".into()).spawn(move || {
-        niceness::yield_to_others();
+        niceness::lower_thread_priority();
         runtime.block_on(std::future::pending::<()>());
     })?;
     Ok(handle)
 }
 
-/// The outcome of a handshake. A caller that waits no more ends the handshake, which closes its socket.
-pub(crate) async fn aside<T: Send + 'static>(handshake: impl Future<Output = T> + Send + 'static) -> T {
+/// Runs a handshake on the handshake thread. Dropping the future cancels the handshake and closes its socket.
+pub(crate) async fn offload<T: Send + 'static>(handshake: impl Future<Output = T> + Send + 'static) -> T {
     let Some(thread) = &*THREAD else { return handshake.await };
     let (mut ended, outcome) = oneshot::channel();
     thread.spawn(async move {
@@ -35,7 +39,7 @@ pub(crate) async fn aside<T: Send + 'static>(handshake: impl Future<Output = T> 
             outcome = handshake => drop(ended.send(outcome)),
         }
     });
-    outcome.await.expect("a handshake ends without an outcome only by a panic")
+    outcome.await.expect("the handshake task panicked")
 }
 
 #[cfg(test)]
@@ -45,14 +49,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_handshake_takes_no_time_of_its_callers_thread() {
-        let name = aside(async { std::thread::current().name().map(str::to_owned) }).await;
+        let name = offload(async { std::thread::current().name().map(str::to_owned) }).await;
         assert_eq!(name.as_deref(), Some("handshakes"));
     }
 
     #[tokio::test]
     async fn a_handshake_that_nobody_waits_for_closes_its_socket() {
         let (mut here, mut there) = tokio::io::duplex(1);
-        let silent = aside(async move { here.write_u8(1).await.and(here.read_u8().await) });
+        let silent = offload(async move { here.write_u8(1).await.and(here.read_u8().await) });
         tokio::select! {
             outcome = silent => panic!("nobody has answered, and yet: {outcome:?}"),
             greeting = there.read_u8() => assert_eq!(greeting.ok(), Some(1)),

@@ -1,13 +1,13 @@
-//! Who a certificate speaks for: a URI among its names.
+//! The identity in a certificate, which is a URI among its subject alternative names.
 //!
 //! ```text
-//!   merganser://CLUSTER                the authority that signs the others
+//!   merganser://CLUSTER                the certificate authority
 //!   merganser://CLUSTER/NODE           a node
 //!   merganser://CLUSTER/client/NAME    a client
 //! ```
 //!
-//! In: a certificate that was verified, or names. Out: the identity, or its URI. Names are written as URIs write them: what is
-//! no letter or digit as `%` and two hex digits, but for `-`, `.`, `_` and `~`. Absent: whether a certificate is to be believed.
+//! Names are percent-encoded, except for letters, digits, `-`, `.`, `_` and `~`. This module only parses and
+//! formats identities; it does not verify certificates.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use std::fmt;
@@ -18,16 +18,16 @@ const SCHEME: &str = "merganser://";
 const CLIENT: &str = "client";
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Who a certificate speaks for. [`fmt::Display`] writes the URI.
+/// The identity in a certificate. [`fmt::Display`] formats it as a URI.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Identity {
-    /// `cluster.name`.
+    /// The cluster's name (`cluster.name`).
     pub cluster: String,
-    /// Who it is there.
+    /// The node or client within that cluster.
     pub holder: Holder,
 }
 
-/// Who holds a certificate.
+/// The holder of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holder {
     /// A member, by its name.
@@ -37,7 +37,7 @@ pub enum Holder {
 }
 
 impl Identity {
-    /// The identity that this URI names, if it names one.
+    /// Parses an identity URI.
     pub fn parse(uri: &str) -> Option<Identity> {
         let decoded = |part: &str| {
             let name = percent_decode_str(part).decode_utf8().ok()?;
@@ -52,12 +52,12 @@ impl Identity {
         Some(Identity { cluster: decoded(cluster)?, holder })
     }
 
-    /// The URI that the certificate of a cluster's authority has among its names.
+    /// Returns the URI in the certificate of a cluster's authority.
     pub fn uri_of_authority(cluster: &str) -> String {
         format!("{SCHEME}{}", utf8_percent_encode(cluster, ENCODED))
     }
 
-    /// The cluster of an authority, by its certificate in PEM.
+    /// Returns the cluster name in an authority's PEM certificate.
     pub fn cluster_of_authority(certificate: &[u8]) -> Option<String> {
         let certificate = CertificateDer::from_pem_slice(certificate).ok()?;
         let parsed = EndEntityCert::try_from(&certificate).ok()?;
@@ -73,7 +73,7 @@ impl Identity {
         Some(EndEntityCert::try_from(&certificate).ok()?.verify_is_valid_for_subject_name(&host).is_ok())
     }
 
-    /// The identity that a certificate in DER names, believed or not.
+    /// Returns the identity in a DER certificate, without verifying the certificate.
     pub fn of(certificate: &[u8]) -> Option<Identity> {
         let certificate = CertificateDer::from(certificate);
         let parsed = EndEntityCert::try_from(&certificate).ok()?;

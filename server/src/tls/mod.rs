@@ -1,31 +1,30 @@
-//! TLS 1.3 on both ports, and who is at the other end.
+//! TLS 1.3 for the client and peer ports, with certificate-based identities.
 //!
 //! ```text
-//!   ca.crt, tls.crt, tls.key ── read at the start, and again when they change ──▶ Keys
-//!                                                                                  │
-//!   client port ◀── who is of this cluster (or anybody, if the operator says so) ──┤
-//!   peer port   ◀── nodes of this cluster ─────────────────────────────────────────┤
-//!   dialling    ──▶ the member that was meant ─────────────────────────────────────┘
+//!   ca.crt, tls.crt, tls.key ── read at startup, and again when they change ──▶ Keys
+//!                                                                                │
+//!   client port ◀── any identity of this cluster (or anonymous, if allowed) ─────┤
+//!   peer port   ◀── nodes of this cluster ───────────────────────────────────────┤
+//!   dialling    ──▶ exactly the intended member ─────────────────────────────────┘
 //! ```
 //!
-//! In: a directory with three files. Out: settings for each handshake; an [`Identity`] for each connection. New files hold for
-//! new connections; what is open stays open. Files that cannot be used leave the former ones in force. Absent: sockets, and what
-//! an identity may do.
+//! Each verified certificate yields an [`Identity`]; authorization is in `access`. New files apply to new
+//! connections, and open connections are unaffected. If the new files are unusable, the previous ones stay in
+//! use.
 
 mod expiry;
 mod files;
 mod handshakes;
 mod identity;
-mod judge;
+mod verifier;
 
 pub(crate) use expiry::{Expiry, Role};
-pub(crate) use handshakes::aside;
+pub(crate) use handshakes::offload;
 pub use identity::{Holder, Identity};
-pub(crate) use judge::explain;
+pub(crate) use verifier::explain;
 
 use crate::config::{Config, ConfigError, Member};
 use files::{BadFile, Files};
-use judge::{Callers, Dialled, Expected};
 use parking_lot::RwLock;
 use std::io;
 use std::path::PathBuf;
@@ -41,14 +40,15 @@ use tokio_rustls::rustls::server::{NoServerSessionStorage, WebPkiClientVerifier}
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, version::TLS13};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
+use verifier::{Expected, IncomingVerifier, OutgoingVerifier};
 
-/// How often the files are looked at.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// How often the log says that a certificate is about to expire.
+/// Interval at which the files are reread.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval between warnings that a certificate is about to expire.
 const WARN_EVERY: Duration = Duration::from_secs(86_400);
 const HTTP2: &[u8] = b"h2";
 
-/// What a node needs for its handshakes.
+/// A node's TLS configuration.
 pub(crate) struct Tls {
     dir: PathBuf,
     this: Identity,
@@ -56,10 +56,10 @@ pub(crate) struct Tls {
     keys: RwLock<Arc<Keys>>,
 }
 
-/// Made of one state of the files.
+/// The TLS state built from one version of the files.
 struct Keys {
     files: Files,
-    /// What this node shows, to callers and to whom it dials.
+    /// The certificate that this node presents, as server and as client.
     own: Arc<SingleCertAndKey>,
     clients: TlsAcceptor,
     peers: TlsAcceptor,
@@ -72,16 +72,16 @@ struct Keys {
 pub(crate) enum Unusable {
     #[error(transparent)]
     File(#[from] BadFile),
-    #[error("tls.crt is the certificate of {}, and this node is {this}", theirs.as_ref().map_or_else(|| "nobody".to_owned(), ToString::to_string))]
+    #[error("tls.crt is the certificate of {}, and this node is {this}", theirs.as_ref().map_or_else(|| "no known identity".to_owned(), ToString::to_string))]
     OtherNodes { theirs: Option<Identity>, this: Identity },
     #[error("tls.crt expired {days} days ago")]
     Expired { days: u64 },
-    #[error("the certificates do not work: {0}")]
+    #[error("the certificates are invalid: {0}")]
     Refused(String),
 }
 
 impl Tls {
-    /// None: this node speaks plaintext.
+    /// Loads the certificates. Returns `None` if this node uses plaintext.
     pub(crate) fn open(config: &Config) -> Result<Option<Arc<Tls>>, ConfigError> {
         let Some(dir) = config.tls.dir.clone() else { return Ok(None) };
         let this =
@@ -89,7 +89,7 @@ impl Tls {
         let unusable = |error: Unusable| ConfigError::Invalid {
             key: "tls.dir".into(),
             problem: format!("is {}: {error}", dir.display()),
-            fix: format!("make this node's certificate with `merganser cert node {}`", config.node.name),
+            fix: format!("create this node's certificate with `merganser cert node {}`", config.node.name),
         };
         let anonymous_clients = config.tls.anonymous_clients;
         let files = Files::read(&dir).map_err(|error| unusable(error.into()))?;
@@ -106,7 +106,7 @@ impl Tls {
         self.keys.read().peers.clone()
     }
 
-    /// The handshake with this member and with nobody else.
+    /// Performs a client handshake that accepts only this member's certificate.
     pub(crate) async fn dial<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         &self,
         member: &Member,
@@ -116,27 +116,27 @@ impl Tls {
         let holder = Holder::Node(member.name.clone());
         let expected = Expected::Node(Identity { cluster: self.this.cluster.clone(), holder });
         let algorithms = provider().signature_verification_algorithms;
-        let judge = Dialled { authorities: Arc::clone(&keys.authorities), algorithms, expected };
+        let verifier = OutgoingVerifier { authorities: Arc::clone(&keys.authorities), algorithms, expected };
         let config = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_protocol_versions(&[&TLS13])
             .map_err(io::Error::other)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(judge))
+            .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_cert_resolver(keys.own.clone());
-        // The judge looks at no host name; a proxy on the way may.
+        // The verifier ignores host names, but a proxy may route by them.
         let host = member.peer_address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']));
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        aside(async move { TlsConnector::from(Arc::new(config)).connect(name, socket).await }).await
+        offload(async move { TlsConnector::from(Arc::new(config)).connect(name, socket).await }).await
     }
 
-    /// The certificate of this node's chain that expires first.
+    /// Returns the certificate of this node's chain that expires first.
     pub(crate) fn expiry(&self) -> Expiry {
         self.keys.read().expiry.clone()
     }
 
-    /// Looks at the files now and then, for as long as the node runs.
+    /// Periodically reloads the files and warns of expiry, for as long as the node runs.
     pub(crate) async fn follow(self: Arc<Tls>) {
-        let mut told = None;
+        let mut last_error = None;
         let mut warned: Option<tokio::time::Instant> = None;
         loop {
             let expiry = self.expiry();
@@ -145,20 +145,20 @@ impl Tls {
                 let (days, certificate) = (expiry.remaining_s() / 86_400, expiry.certificate);
                 tracing::warn!(days, certificate, dir = %self.dir.display(), "certificate_expires");
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             let this = Arc::clone(&self);
-            let looked = tokio::task::spawn_blocking(move || this.look()).await;
+            let looked = tokio::task::spawn_blocking(move || this.reload()).await;
             match looked {
-                Ok(Ok(false)) => told = None,
+                Ok(Ok(false)) => last_error = None,
                 Ok(Ok(true)) => {
-                    (told, warned) = (None, None);
+                    (last_error, warned) = (None, None);
                     tracing::info!(days = self.expiry().remaining_s() / 86_400, "certificates_read");
                 }
                 Ok(Err(error)) => {
                     let error = error.to_string();
-                    if told.as_ref() != Some(&error) {
+                    if last_error.as_ref() != Some(&error) {
                         tracing::error!(error, "certificates_unusable");
-                        told = Some(error);
+                        last_error = Some(error);
                     }
                 }
                 Err(_) => return,
@@ -166,7 +166,7 @@ impl Tls {
         }
     }
 
-    /// Whether the files could be used as they are now.
+    /// Checks whether the current files are usable, without applying them.
     pub(crate) fn check_files(&self) -> Result<(), Unusable> {
         let files = Files::read(&self.dir)?;
         if self.keys.read().files == files {
@@ -175,8 +175,8 @@ impl Tls {
         Keys::new(files, &self.dir, &self.this, self.anonymous_clients).map(drop)
     }
 
-    /// Takes what the files hold now. True: they have changed.
-    fn look(&self) -> Result<bool, Unusable> {
+    /// Reloads the files, and returns whether they had changed.
+    fn reload(&self) -> Result<bool, Unusable> {
         let files = Files::read(&self.dir)?;
         if self.keys.read().files == files {
             return Ok(false);
@@ -212,12 +212,12 @@ impl Keys {
         }
 
         let provider = Arc::new(provider());
-        // Nobody else would take it either.
+        // Verify the node's own chain, since peers would reject an invalid one.
         let algorithms = provider.signature_verification_algorithms.all;
         let own = ParsedCertificate::try_from(&chain[0]).map_err(|error| refused(&error))?;
         let at = UnixTime::since_unix_epoch(now());
         verify_server_cert_signed_by_trust_anchor(&own, &authorities, &chain[1..], at, algorithms)
-            .map_err(|error| Unusable::Refused(judge::words(&error)))?;
+            .map_err(|error| Unusable::Refused(verifier::describe(&error)))?;
         let expiry = Expiry::of_chain(&chain[0], &chain[1..], &roots);
         let own = CertifiedKey::from_der(chain, files.private_key(dir)?, &provider)
             .map_err(|error| refused(&error))?;
@@ -230,7 +230,7 @@ impl Keys {
                 WebPkiClientVerifier::builder_with_provider(Arc::clone(&authorities), Arc::clone(&provider));
             let builder = if anonymous { builder.allow_unauthenticated() } else { builder };
             let authority = builder.build().map_err(|error| refused(&error))?;
-            let callers = Arc::new(Callers { authority, expected });
+            let callers = Arc::new(IncomingVerifier { authority, expected });
             server_config(&provider, callers, Arc::clone(&own), protocols)
                 .map(|config| TlsAcceptor::from(Arc::new(config)))
                 .map_err(|error| refused(&error))
@@ -244,7 +244,7 @@ impl Keys {
 
 fn server_config(
     provider: &Arc<CryptoProvider>,
-    callers: Arc<Callers>,
+    callers: Arc<IncomingVerifier>,
     own: Arc<SingleCertAndKey>,
     protocols: &[&[u8]],
 ) -> Result<ServerConfig, tokio_rustls::rustls::Error> {
@@ -253,14 +253,15 @@ fn server_config(
         .with_client_cert_verifier(callers)
         .with_cert_resolver(own);
     config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
-    // A session that is taken up again would bring back an identity that no longer holds.
+    // Disable session resumption, which could restore an identity that is no longer valid.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
 }
 
-/// The one that builds quickly and with nothing but a C compiler (docs/decisions/transport.md).
-#[allow(deprecated, reason = "deprecated for want of post-quantum algorithms alone")]
+/// Returns the `ring` provider, which builds quickly and needs only a C compiler
+/// (docs/decisions/transport.md).
+#[allow(deprecated, reason = "deprecated only because it lacks post-quantum algorithms")]
 fn provider() -> CryptoProvider {
     ring::default_provider()
 }

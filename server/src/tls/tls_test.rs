@@ -1,4 +1,4 @@
-//! Who is let in where, and told why not; certificates that change. Handshakes in memory, no ports.
+//! Tests of certificate verification on both ports and of certificate reloading. Handshakes run in memory.
 
 use super::*;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, SanType, date_time_ymd};
@@ -18,7 +18,7 @@ impl Authority {
         Authority { certificate, issuer: Issuer::new(params, key) }
     }
 
-    /// A certificate with this name, good until the end of a year.
+    /// Issues a certificate for `uri` that is valid until the end of the year `until`.
     fn issue(&self, uri: &str, until: i32) -> Files {
         let mut params = CertificateParams::default();
         params.not_before = date_time_ymd(2020, 1, 1);
@@ -35,7 +35,7 @@ impl Authority {
     }
 }
 
-const HOLDS: i32 = 2090;
+const VALID: i32 = 2090;
 const EXPIRED: i32 = 2022;
 
 fn write(files: &Files, dir: &Path) {
@@ -68,13 +68,13 @@ fn open(
     (Tls::open(&config).map(|tls| tls.expect("there is a directory")), dir)
 }
 
-/// What both sides of a handshake say of it: nothing if it succeeds.
+/// Runs a handshake and returns the errors of the acceptor and the dialler. Both are empty on success.
 async fn handshake(acceptor: TlsAcceptor, dialler: ClientConfig) -> (String, String) {
     let (here, there) = tokio::io::duplex(64 << 10);
     let name = ServerName::try_from("elsewhere.example").unwrap();
     let dialled = async {
         let mut stream = TlsConnector::from(Arc::new(dialler)).connect(name, there).await?;
-        // The dialler is judged last, and hears of it when it reads.
+        // The dialler is verified last, and learns of a refusal when it reads.
         tokio::io::AsyncReadExt::read_u8(&mut stream).await
     };
     let accepted = async {
@@ -86,18 +86,19 @@ async fn handshake(acceptor: TlsAcceptor, dialler: ClientConfig) -> (String, Str
     (accepted.err().map_or_else(String::new, words), dialled.err().map_or_else(String::new, words))
 }
 
-/// A dialler that believes whom `expected` says, and shows this.
+/// Returns a client configuration that accepts `expected`, and presents the certificate in `files` if `shows`
+/// is set.
 fn dialler(files: &Files, expected: Expected, shows: bool) -> ClientConfig {
     let dir = Path::new("");
     let mut authorities = RootCertStore::empty();
     authorities.add(files.authorities(dir).unwrap().remove(0)).unwrap();
     let algorithms = provider().signature_verification_algorithms;
-    let judge = Dialled { authorities: Arc::new(authorities), algorithms, expected };
+    let verifier = OutgoingVerifier { authorities: Arc::new(authorities), algorithms, expected };
     let config = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_protocol_versions(&[&TLS13])
         .unwrap()
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(judge));
+        .with_custom_certificate_verifier(Arc::new(verifier));
     match shows {
         true => {
             config.with_client_auth_cert(files.chain(dir).unwrap(), files.private_key(dir).unwrap()).unwrap()
@@ -113,18 +114,22 @@ fn check(said: &str, expected: &str, row: &str) {
 #[tokio::test]
 async fn each_port_lets_in_whom_it_should_and_names_why_not() {
     let (ours, others) = (Authority::new(), Authority::new());
-    let (tls, _dir) = open("a", &ours.issue("merganser://shop/a", HOLDS), false);
+    let (tls, _dir) = open("a", &ours.issue("merganser://shop/a", VALID), false);
     let tls = tls.unwrap();
     let authority = ours.certificate.as_bytes();
-    // Who dials; what the client port says, and what the peer port.
+    // The dialler's files, and the expected errors on the client port and on the peer port.
     let rows = [
-        (ours.issue("merganser://shop/b", HOLDS), "", ""),
-        (ours.issue("merganser://shop/client/ada", HOLDS), "", "no member of this cluster"),
-        (ours.issue("merganser://shop/c", HOLDS), "", ""),
-        (ours.issue("merganser://mall/b", HOLDS), "this is cluster \"shop\"", "this is cluster \"shop\""),
-        (ours.issue("https://shop/b", HOLDS), "names nobody", "names nobody"),
+        (ours.issue("merganser://shop/b", VALID), "", ""),
+        (ours.issue("merganser://shop/client/ada", VALID), "", "not a member of this cluster"),
+        (ours.issue("merganser://shop/c", VALID), "", ""),
+        (ours.issue("merganser://mall/b", VALID), "this is cluster \"shop\"", "this is cluster \"shop\""),
+        (ours.issue("https://shop/b", VALID), "no Merganser identity", "no Merganser identity"),
         (ours.issue("merganser://shop/b", EXPIRED), "expired", "expired"),
-        (others.issue("merganser://shop/b", HOLDS), "another authority", "another authority"),
+        (
+            others.issue("merganser://shop/b", VALID),
+            "an authority that is not in",
+            "an authority that is not in",
+        ),
     ];
     for (number, (mut files, by_clients, by_peers)) in rows.into_iter().enumerate() {
         files.authority = authority.to_vec();
@@ -133,7 +138,7 @@ async fn each_port_lets_in_whom_it_should_and_names_why_not() {
             let whom = Expected::Anybody { cluster: "shop".into() };
             let (accepted, dialled) = handshake(acceptor, dialler(&files, whom, true)).await;
             check(&accepted, expected, &row);
-            let told = if expected.is_empty() { "" } else { "refuses this node's certificate" };
+            let told = if expected.is_empty() { "" } else { "refused this node's certificate" };
             check(&dialled, told, &row);
         }
     }
@@ -142,11 +147,11 @@ async fn each_port_lets_in_whom_it_should_and_names_why_not() {
 #[tokio::test]
 async fn clients_without_a_certificate_come_in_only_where_the_operator_says_so_and_nodes_never() {
     let ours = Authority::new();
-    let files = ours.issue("merganser://shop/a", HOLDS);
-    for (anonymous_clients, by_clients) in [(false, "shows no certificate"), (true, "")] {
+    let files = ours.issue("merganser://shop/a", VALID);
+    for (anonymous_clients, by_clients) in [(false, "presented no certificate"), (true, "")] {
         let (tls, _dir) = open("a", &files, anonymous_clients);
         let tls = tls.unwrap();
-        let ports = [(tls.for_clients(), by_clients), (tls.for_peers(), "shows no certificate")];
+        let ports = [(tls.for_clients(), by_clients), (tls.for_peers(), "presented no certificate")];
         for (acceptor, expected) in ports {
             let whom = Expected::Anybody { cluster: "shop".into() };
             let (accepted, _) = handshake(acceptor, dialler(&files, whom, false)).await;
@@ -158,15 +163,15 @@ async fn clients_without_a_certificate_come_in_only_where_the_operator_says_so_a
 #[tokio::test]
 async fn a_node_that_was_dialled_is_the_one_that_was_meant() {
     let (ours, others) = (Authority::new(), Authority::new());
-    let (tls, _dir) = open("a", &ours.issue("merganser://shop/a", HOLDS), false);
+    let (tls, _dir) = open("a", &ours.issue("merganser://shop/a", VALID), false);
     let tls = tls.unwrap();
     let node = |name: &str| Expected::Node(Identity::parse(&format!("merganser://shop/{name}")).unwrap());
-    let b = ours.issue("merganser://shop/b", HOLDS);
+    let b = ours.issue("merganser://shop/b", VALID);
     let deceived = Files { authority: others.certificate.clone().into(), ..b.clone() };
     for (files, meant, expected) in [
         (&b, "a", ""),
-        (&b, "c", "and merganser://shop/c was dialled"),
-        (&deceived, "a", "another authority"),
+        (&b, "c", "but merganser://shop/c was dialled"),
+        (&deceived, "a", "an authority that is not in"),
     ] {
         let (_, dialled) = handshake(tls.for_peers(), dialler(files, node(meant), true)).await;
         check(&dialled, expected, meant);
@@ -176,7 +181,7 @@ async fn a_node_that_was_dialled_is_the_one_that_was_meant() {
 #[test]
 fn a_node_does_not_start_with_a_certificate_that_nobody_would_take() {
     let ours = Authority::new();
-    let good = ours.issue("merganser://shop/a", HOLDS);
+    let good = ours.issue("merganser://shop/a", VALID);
     let with = |change: fn(&mut Files)| {
         let mut files = good.clone();
         change(&mut files);
@@ -185,15 +190,18 @@ fn a_node_does_not_start_with_a_certificate_that_nobody_would_take() {
     let rows = [
         (good.clone(), ""),
         (
-            ours.issue("merganser://shop/b", HOLDS),
+            ours.issue("merganser://shop/b", VALID),
             "certificate of merganser://shop/b, and this node is merganser://shop/a",
         ),
         (ours.issue("merganser://shop/a", EXPIRED), "expired"),
-        (with(|files| files.certificate.clear()), "tls.crt: there is no certificate in it"),
-        (with(|files| files.authority = b"nonsense".into()), "ca.crt: there is no certificate in it"),
+        (with(|files| files.certificate.clear()), "tls.crt: the file contains no certificate"),
+        (with(|files| files.authority = b"nonsense".into()), "ca.crt: the file contains no certificate"),
         (with(|files| files.key.clear()), "tls.key"),
-        (with(|files| files.key = KeyPair::generate().unwrap().serialize_pem().into()), "do not work"),
-        (Files { authority: Authority::new().certificate.into(), ..good.clone() }, "another authority"),
+        (with(|files| files.key = KeyPair::generate().unwrap().serialize_pem().into()), "are invalid"),
+        (
+            Files { authority: Authority::new().certificate.into(), ..good.clone() },
+            "an authority that is not in",
+        ),
     ];
     for (files, expected) in rows {
         let (opened, _dir) = open("a", &files, false);
@@ -208,11 +216,11 @@ fn new_files_are_taken_while_the_node_runs_and_bad_ones_leave_the_former_in_forc
     let (tls, dir) = open("a", &ours.issue("merganser://shop/a", 2040), false);
     let tls = tls.unwrap();
     let years = || (now() + Duration::from_secs(tls.expiry().remaining_s())).as_secs() / 31_556_952;
-    assert_eq!((years(), tls.look().unwrap()), (2041 - 1970 - 1, false));
+    assert_eq!((years(), tls.reload().unwrap()), (2041 - 1970 - 1, false));
     write(&ours.issue("merganser://shop/a", 2050), dir.path());
-    assert!(tls.look().unwrap());
+    assert!(tls.reload().unwrap());
     assert_eq!(years(), 2050 - 1970);
     write(&ours.issue("merganser://shop/b", 2060), dir.path());
-    assert!(tls.look().is_err());
+    assert!(tls.reload().is_err());
     assert_eq!(years(), 2050 - 1970);
 }

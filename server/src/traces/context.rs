@@ -1,42 +1,41 @@
-//! To which trace something belongs, as it is said on the way.
+//! Propagates trace context between processes.
 //!
 //! ```text
-//!   client ── `traceparent` of W3C Trace Context ──▶ node ── 25 bytes in front of a message ──▶ node
+//!   client ── W3C `traceparent` header ──▶ node ── 25-byte prefix of a message ──▶ node
 //! ```
 //!
-//! In: headers of clients and messages of peers, neither trusted: what is malformed belongs to no trace. Out: the same, to be sent on.
-//! Absent: what is recorded.
+//! Neither source is trusted: malformed context is treated as no trace.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// In front of a message that belongs to a trace. Core's own messages never begin with it.
+/// The first byte of a traced message. Core's own messages never start with it.
 const TRACED: u8 = 2;
 const _: () = assert!(TRACED != merganser_core::message::FORMAT);
 const ENVELOPE_BYTES: usize = 1 + 16 + 8;
 
-/// A span that is recorded, as what comes of it names it.
+/// The ids of a sampled span, by which its children refer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Parent {
     pub(crate) trace: [u8; 16],
     pub(crate) span: [u8; 8],
 }
 
-/// What a client says of the span in which it asks.
+/// The trace context that a client sends with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TraceParent {
     pub(crate) parent: Parent,
-    /// Whether the client records it.
+    /// Whether the client samples the trace.
     pub(crate) sampled: bool,
 }
 
 impl TraceParent {
-    /// Of the header's text: <https://www.w3.org/TR/trace-context/#traceparent-header>.
+    /// Parses the header's value: <https://www.w3.org/TR/trace-context/#traceparent-header>.
     pub(crate) fn read(text: &[u8]) -> Option<TraceParent> {
         let text = std::str::from_utf8(text).ok()?;
         let mut parts = text.split('-');
         let [version, trace, span, flags] = [(); 4].map(|()| parts.next().unwrap_or_default());
         let version: [u8; 1] = hex(version)?;
-        // Later versions may say more behind.
+        // Later versions may append more fields.
         if version == [0xff] || (version == [0] && parts.next().is_some()) {
             return None;
         }
@@ -47,7 +46,7 @@ impl TraceParent {
     }
 }
 
-/// Lower-case digits, exactly as many as fit.
+/// Parses exactly `2 * N` lower-case hex digits.
 fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     let digits = text.as_bytes();
     if digits.len() != 2 * N {
@@ -65,7 +64,7 @@ fn hex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// The message in the name of a span.
+/// Prefixes a message with its parent span.
 pub(crate) fn envelope(parent: &Parent, message: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(ENVELOPE_BYTES + message.len());
     bytes.put_u8(TRACED);
@@ -75,7 +74,7 @@ pub(crate) fn envelope(parent: &Parent, message: &[u8]) -> Bytes {
     bytes.freeze()
 }
 
-/// The message, and in whose name it comes.
+/// Splits a message into its parent span, if it has one, and its payload.
 pub(crate) fn open(mut bytes: Bytes) -> (Option<Parent>, Bytes) {
     if bytes.first() != Some(&TRACED) || bytes.len() < ENVELOPE_BYTES {
         return (None, bytes);

@@ -1,9 +1,8 @@
-//! Spans for whoever wants to know where a request spent its time, exported by OTLP.
+//! Exports request traces with OTLP.
 //!
-//! In: finished spans, from the driver. Out: batches to a collector, made and sent by OpenTelemetry's own processor on a thread of its
-//! own: it never lets the driver wait, and drops what it cannot get rid of. Which requests are recorded is decided here: one of so many,
-//! and those whose client says that it records them. Keys and values are in no span. Absent: what a span is about, which
-//! `driver::spans` knows.
+//! `driver::spans` builds the spans. OpenTelemetry's batch processor sends them from its own thread; it never
+//! blocks the driver, and drops spans that it cannot send. A configured fraction of requests is sampled, and
+//! a request within a client's trace follows the client's decision. Spans never contain keys or values.
 
 mod context;
 mod sampler;
@@ -23,43 +22,44 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tonic::transport::{Certificate, ClientTlsConfig};
 
-/// How long the end of a node waits until the last spans are out.
+/// How long shutdown waits for the last spans to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the head of this file.
+/// A node's trace sampler and exporter.
 pub(crate) struct Traces {
     processor: Arc<BatchSpanProcessor>,
     scope: InstrumentationScope,
     sampler: Sampler,
-    /// A request that took longer tells its own span at least.
+    /// A request that takes longer is exported even if it was not sampled.
     pub(crate) slow: Duration,
 }
 
-/// A span that is over.
+/// A span, which is exported when it ends.
 pub(crate) struct Span {
     pub(crate) id: Parent,
-    /// None: a trace begins with it.
+    /// The parent span's id. `None` for the root of a trace.
     pub(crate) parent: Option<[u8; 8]>,
-    /// Whether the parent is another process's.
-    pub(crate) from_elsewhere: bool,
+    /// Whether the parent span is in another process.
+    pub(crate) has_remote_parent: bool,
     pub(crate) kind: SpanKind,
     pub(crate) name: &'static str,
     pub(crate) began: SystemTime,
     pub(crate) attributes: Vec<KeyValue>,
 }
 
-/// The PEM text of `traces.ca_file`, if traces are sent and that key is given.
+/// Returns the PEM text of `traces.ca_file`, if tracing is enabled and that key is set.
 pub(crate) fn collector_authority(config: &Config) -> Result<Option<Vec<u8>>, ConfigError> {
     let (Some(_), Some(file)) = (&config.traces.endpoint, &config.traces.ca_file) else { return Ok(None) };
     merganser_text::read_pem(file).map(Some).map_err(|error| ConfigError::Invalid {
         key: "traces.ca_file".into(),
         problem: format!("is {}: {error}", file.display()),
-        fix: "name a file with the certificate of the collector's authority".into(),
+        fix: "set it to a file that contains the collector's CA certificate".into(),
     })
 }
 
 impl Traces {
-    /// None: nobody wants traces. Requires: within the runtime that sends them.
+    /// Starts the exporter, or returns `None` if tracing is disabled. Must be called within the runtime that
+    /// sends the spans.
     pub(crate) fn start(config: &Config) -> Result<Option<Traces>, ConfigError> {
         let Some(endpoint) = &config.traces.endpoint else { return Ok(None) };
         let mut exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint);
@@ -70,7 +70,7 @@ impl Traces {
         let exporter = exporter.build().map_err(|error| ConfigError::Invalid {
             key: "traces.endpoint".into(),
             problem: format!("is {endpoint:?}: {error}"),
-            fix: "write http://HOST:PORT of an OTLP collector that speaks gRPC".into(),
+            fix: "use http://HOST:PORT of an OTLP/gRPC collector".into(),
         })?;
         let mut processor = BatchSpanProcessor::builder(exporter).build();
         let resource = Resource::builder()
@@ -87,26 +87,26 @@ impl Traces {
         }))
     }
 
-    /// The root of what is recorded of the next request, if that one is recorded.
+    /// Returns the id of the next request's root span, if the request is sampled.
     pub(crate) fn begin(&mut self, client: Option<&TraceParent>) -> Option<Parent> {
-        let chosen = self.sampler.chooses(client);
-        chosen.then(|| self.span_below(client.map(|client| &client.parent)))
+        let chosen = self.sampler.should_sample(client);
+        chosen.then(|| self.new_span_id(client.map(|client| &client.parent)))
     }
 
-    /// A span below this one; without one a trace begins.
-    pub(crate) fn span_below(&mut self, parent: Option<&Parent>) -> Parent {
-        self.sampler.span_below(parent)
+    /// Returns a new span id under `parent`, or in a new trace if there is none.
+    pub(crate) fn new_span_id(&mut self, parent: Option<&Parent>) -> Parent {
+        self.sampler.new_span_id(parent)
     }
 
-    /// `error`: what went wrong, in a word.
-    pub(crate) fn tell(&self, span: Span, error: Option<&'static str>) {
-        let Span { id, parent, from_elsewhere, kind, name, began, mut attributes } = span;
+    /// Ends and exports a span. `error` is its `error.type`, if it failed.
+    pub(crate) fn export(&self, span: Span, error: Option<&'static str>) {
+        let Span { id, parent, has_remote_parent, kind, name, began, mut attributes } = span;
         attributes.extend(error.map(|error| KeyValue::new("error.type", error)));
         let (trace, span) = (TraceId::from_bytes(id.trace), SpanId::from_bytes(id.span));
         self.processor.on_end(SpanData {
             span_context: SpanContext::new(trace, span, TraceFlags::SAMPLED, false, TraceState::NONE),
             parent_span_id: parent.map_or(SpanId::INVALID, SpanId::from_bytes),
-            parent_span_is_remote: from_elsewhere,
+            parent_span_is_remote: has_remote_parent,
             span_kind: kind,
             name: name.into(),
             start_time: began,
@@ -120,7 +120,8 @@ impl Traces {
         });
     }
 
-    /// What is left to do once the node has ended: the last spans leave. The runtime must go on meanwhile.
+    /// Returns a future that sends the last spans after the node has ended. The runtime must keep running
+    /// meanwhile.
     pub(crate) fn flush(&self) -> impl Future<Output = ()> + use<> {
         let processor = Arc::clone(&self.processor);
         async move {

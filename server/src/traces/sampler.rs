@@ -1,29 +1,27 @@
-//! Which requests are recorded.
-//!
-//! In: what clients say of their own spans, and a ratio. Out: yes or no, for the price of counting down. Absent: spans.
+//! Decides which requests are traced. For most requests, the decision costs one decrement.
 
 use super::context::{Parent, TraceParent};
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-/// See the head of this file.
+/// Samples requests at random, with a fixed ratio.
 pub(super) struct Sampler {
     ratio: f64,
-    /// Requests that are left out before the next one is recorded.
+    /// Number of requests to skip before the next sample.
     skips: u64,
     random: SmallRng,
 }
 
 impl Sampler {
-    /// `ratio`: the share of requests that is recorded, 0 to 1.
+    /// Creates a sampler for a fraction `ratio` of requests, from 0 to 1.
     pub(super) fn new(ratio: f64, random: SmallRng) -> Sampler {
         let mut sampler = Sampler { ratio, skips: 0, random };
         sampler.skips = sampler.draw_skips();
         sampler
     }
 
-    /// Whether the next request is recorded. A client that has a trace of its own decides for itself.
-    pub(super) fn chooses(&mut self, client: Option<&TraceParent>) -> bool {
+    /// Returns whether to trace the next request. A client's own sampling decision takes precedence.
+    pub(super) fn should_sample(&mut self, client: Option<&TraceParent>) -> bool {
         if let Some(client) = client {
             return client.sampled;
         }
@@ -39,7 +37,8 @@ impl Sampler {
         }
     }
 
-    /// Geometric, so that each request has the same chance and no rhythm of the clients' decides who is seen.
+    /// Draws from a geometric distribution, so that every request has the same chance regardless of traffic
+    /// patterns.
     fn draw_skips(&mut self) -> u64 {
         if self.ratio <= 0.0 {
             return u64::MAX;
@@ -49,8 +48,8 @@ impl Sampler {
         (luck.ln() / (1.0 - self.ratio).ln()) as u64
     }
 
-    /// A span below this one; without one a trace begins.
-    pub(super) fn span_below(&mut self, parent: Option<&Parent>) -> Parent {
+    /// Returns a new span id under `parent`, or in a new trace if there is none.
+    pub(super) fn new_span_id(&mut self, parent: Option<&Parent>) -> Parent {
         let trace = parent.map_or_else(|| self.random.random(), |parent| parent.trace);
         Parent { trace, span: self.random.random() }
     }
@@ -67,7 +66,7 @@ mod tests {
             [(0.0, 0, 0), (0.01, 900, 1_100), (0.5, 49_000, 51_000), (1.0, 100_000, 100_000)]
         {
             let mut sampler = Sampler::new(ratio, SmallRng::seed_from_u64(1));
-            let chosen = (0..100_000).filter(|_| sampler.chooses(None)).count();
+            let chosen = (0..100_000).filter(|_| sampler.should_sample(None)).count();
             assert!((least..=most).contains(&chosen), "{ratio}: {chosen}");
         }
     }
@@ -77,10 +76,10 @@ mod tests {
         let parent = Parent { trace: [1; 16], span: [2; 8] };
         for (ratio, sampled) in [(0.0, true), (1.0, false)] {
             let mut sampler = Sampler::new(ratio, SmallRng::seed_from_u64(1));
-            assert_eq!(sampler.chooses(Some(&TraceParent { parent, sampled })), sampled);
+            assert_eq!(sampler.should_sample(Some(&TraceParent { parent, sampled })), sampled);
         }
         let mut sampler = Sampler::new(0.0, SmallRng::seed_from_u64(1));
-        assert_eq!(sampler.span_below(Some(&parent)).trace, parent.trace);
-        assert_ne!(sampler.span_below(None).trace, sampler.span_below(None).trace);
+        assert_eq!(sampler.new_span_id(Some(&parent)).trace, parent.trace);
+        assert_ne!(sampler.new_span_id(None).trace, sampler.new_span_id(None).trace);
     }
 }

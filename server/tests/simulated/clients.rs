@@ -1,6 +1,6 @@
-//! Requests: answered, refused, in time, and round nodes that hang.
+//! Tests of requests: replies, rejections, deadlines, and failover from nodes that hang.
 
-use super::{NAMES, World, address, elapsed, heal, hold, pass, told};
+use super::{NAMES, World, address, elapsed, heal, hold, pass, run_scenario};
 use crate::cluster::problem;
 use merganser_client::proto::kv_client::KvClient;
 use merganser_client::proto::plugins_client::PluginsClient;
@@ -15,7 +15,7 @@ use tonic::Code;
 
 #[test]
 fn a_value_put_by_the_client_is_read_at_every_node() {
-    told(
+    run_scenario(
         1,
         |_| {},
         async |world| {
@@ -33,7 +33,7 @@ fn a_value_put_by_the_client_is_read_at_every_node() {
 
 #[test]
 fn no_read_takes_longer_than_a_second_while_a_node_hangs_and_no_write_longer_than_its_limit() {
-    told(
+    run_scenario(
         2,
         |_| {},
         async |world| {
@@ -41,7 +41,7 @@ fn no_read_takes_longer_than_a_second_while_a_node_hangs_and_no_write_longer_tha
                 [world.connect(1).await?, world.client(2).pipelined(true).connect(NAMES.map(address)).await?];
             hold("b");
             let began = elapsed();
-            let busy = clients.map(|client| tokio::spawn(ask_for(Duration::from_secs(20), client)));
+            let busy = clients.map(|client| tokio::spawn(send_requests_for(Duration::from_secs(20), client)));
             for (number, client) in busy.into_iter().enumerate() {
                 let (answered, [write, read]) = client.await??;
                 println!("client {number}: {answered} requests, the slowest took {write:?} and {read:?}");
@@ -55,19 +55,20 @@ fn no_read_takes_longer_than_a_second_while_a_node_hangs_and_no_write_longer_tha
     );
 }
 
-/// One request after the other, each of which must succeed: how many, and how long the slowest write and read took.
-async fn ask_for(time: Duration, client: Client) -> anyhow::Result<(u32, [Duration; 2])> {
+/// Sends requests one after another, each of which must succeed. Returns their number, and the latency of the
+/// slowest write and read.
+async fn send_requests_for(time: Duration, client: Client) -> anyhow::Result<(u32, [Duration; 2])> {
     let keys = client.keyspace("k");
     let (began, mut answered, mut slowest) = (elapsed(), 0, [Duration::ZERO; 2]);
     while elapsed() - began < time {
-        let (asked, key) = (elapsed(), format!("key-{}", answered / 2 % 60));
+        let (sent_at, key) = (elapsed(), format!("key-{}", answered / 2 % 60));
         if answered % 2 == 0 {
             keys.put_blind(key, format!("{answered}")).await?;
         } else {
             keys.get(key).await?;
         }
         let slowest = &mut slowest[answered as usize % 2];
-        *slowest = (*slowest).max(elapsed() - asked);
+        *slowest = (*slowest).max(elapsed() - sent_at);
         answered += 1;
         pass(Duration::from_millis(10)).await;
     }
@@ -76,7 +77,7 @@ async fn ask_for(time: Duration, client: Client) -> anyhow::Result<(u32, [Durati
 
 #[test]
 fn what_a_node_hears_of_when_its_client_has_given_it_up_is_not_carried_out() {
-    told(
+    run_scenario(
         5,
         |_| {},
         async |world| {
@@ -87,7 +88,7 @@ fn what_a_node_hears_of_when_its_client_has_given_it_up_is_not_carried_out() {
                 keys.put_blind(name, "0").await?;
             }
             hold("b");
-            // Those of which `b` is asked first are written by another in the end, and replaced.
+            // Writes that first go to `b` are eventually applied by another node, and then replaced.
             let mut puts: tokio::task::JoinSet<_> = names
                 .iter()
                 .cloned()
@@ -112,7 +113,7 @@ fn what_a_node_hears_of_when_its_client_has_given_it_up_is_not_carried_out() {
                     siblings.siblings().iter().map(|sibling| sibling.value().cloned()).collect();
                 assert_eq!(values, [Some("2".into())], "{name}");
             }
-            assert!(world.figure("b", "requests_late").await? >= 1.0);
+            assert!(world.metric("b", "requests_late").await? >= 1.0);
             Ok(())
         },
     );
@@ -120,18 +121,18 @@ fn what_a_node_hears_of_when_its_client_has_given_it_up_is_not_carried_out() {
 
 #[test]
 fn a_deadline_is_kept_by_the_node_and_by_the_client() {
-    told(
+    run_scenario(
         3,
         |_| {},
         async |world| {
             let mut kv = KvClient::new(world.channel("a").await?);
             hold("c");
-            // The node answers in time, by name, that a replica did not.
+            // The node reports with a typed error, before the deadline, that a replica did not respond.
             let all = proto::Quorum { kind: Some(Kind::Level(Level::All as i32)), ..Default::default() };
             let put = PutRequest { write: Some(all), timeout_ms: 300, ..put("k1", 1) };
-            let asked = elapsed();
+            let sent_at = elapsed();
             let status = kv.put(put).await.unwrap_err();
-            let took = elapsed() - asked;
+            let took = elapsed() - sent_at;
             let detail = problem(&status).detail;
             assert!(
                 matches!(detail, Some(Detail::Uncertain(_) | Detail::NotEnoughReplicas(_))),
@@ -139,20 +140,20 @@ fn a_deadline_is_kept_by_the_node_and_by_the_client() {
             );
             assert!((Duration::from_millis(250)..Duration::from_millis(400)).contains(&took), "{took:?}");
 
-            // The library tries again until the whole time is up, and not longer.
+            // The client retries until its timeout, and no longer.
             let all = world.connect(1).await?.keyspace("k").with_write(Quorum::All);
-            let asked = elapsed();
+            let sent_at = elapsed();
             let error = all.with_timeout(Duration::from_secs(1)).put_blind("k2", "v").await.unwrap_err();
-            let took = elapsed() - asked;
+            let took = elapsed() - sent_at;
             assert!(matches!(error, Error::Uncertain(_) | Error::NotEnoughReplicas { .. }), "{error}");
             assert!((Duration::from_millis(500)..Duration::from_millis(1_050)).contains(&took), "{took:?}");
 
-            // Nobody answers at all.
+            // No node responds at all.
             let alone = world.client(2).follow_topology(false).connect([address("c")]).await?;
-            let asked = elapsed();
+            let sent_at = elapsed();
             let get = alone.keyspace("k").with_timeout(Duration::from_secs(1));
             let error = get.get("k1").await.unwrap_err();
-            let took = elapsed() - asked;
+            let took = elapsed() - sent_at;
             assert!(matches!(error, Error::Unavailable { .. }), "{error}");
             assert!((Duration::from_millis(500)..Duration::from_millis(1_050)).contains(&took), "{took:?}");
             Ok(())
@@ -162,7 +163,7 @@ fn a_deadline_is_kept_by_the_node_and_by_the_client() {
 
 #[test]
 fn a_message_beyond_its_limit_is_refused_by_name_and_its_connection_goes_on() {
-    told(
+    run_scenario(
         4,
         |_| {},
         async |world| {
@@ -175,7 +176,7 @@ fn a_message_beyond_its_limit_is_refused_by_name_and_its_connection_goes_on() {
             }
             kv.put(put("k1", 1 << 20)).await?;
             let get = GetRequest { keyspace: "k".into(), key: "k1".into(), ..Default::default() };
-            assert_eq!(kv.get(get).await?.into_inner().siblings.len(), 2, "two were taken");
+            assert_eq!(kv.get(get).await?.into_inner().siblings.len(), 2, "two puts were accepted");
             assert_eq!(turmoil::established_tcp_stream_count(), connections);
             Ok(())
         },
@@ -184,7 +185,7 @@ fn a_message_beyond_its_limit_is_refused_by_name_and_its_connection_goes_on() {
 
 #[test]
 fn uploads_that_trickle_keep_nobody_out_and_end() {
-    told(
+    run_scenario(
         6,
         |_| {},
         async |world| {
@@ -206,7 +207,7 @@ fn uploads_that_trickle_keep_nobody_out_and_end() {
             });
             let slow: Vec<_> = slow.collect();
             pass(Duration::from_secs(1)).await;
-            // Whoever sends something else meanwhile is heard at once.
+            // Another upload is still handled immediately.
             let empty = PluginsClient::new(channel.clone())
                 .upload(tokio_stream::iter([header(0)]))
                 .await
@@ -233,7 +234,7 @@ pub(super) fn put(key: &'static str, size: usize) -> PutRequest {
     }
 }
 
-/// A client that knows one node.
+/// Returns a client that uses only one node.
 pub(super) async fn only(world: &World, name: &str) -> anyhow::Result<Client> {
     Ok(world.client(9).follow_topology(false).connect([address(name)]).await?)
 }

@@ -1,6 +1,6 @@
-//! A node whose disk is full: what clients are told, what goes on, and how it ends.
+//! Tests of a node with a full disk: the errors that clients get, what keeps working, and recovery.
 
-use super::{World, pass, told};
+use super::{World, pass, run_scenario};
 use crate::cluster::problem;
 use merganser_client::Quorum;
 use merganser_client::proto::kv_client::KvClient;
@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 
 const VALUE_BYTES: usize = 100_000;
 
-/// Bytes that do not compress, others for each number.
+/// Returns incompressible bytes that differ for each number.
 fn noise(number: u32) -> Vec<u8> {
     let mut state = u64::from(number) + 1;
     let mut byte = || {
@@ -34,10 +34,10 @@ fn put(number: u32) -> PutRequest {
 }
 
 async fn is_full(world: &World, name: &str) -> anyhow::Result<bool> {
-    Ok(world.figure(name, "storage_full").await? > 0.0)
+    Ok(world.metric(name, "storage_full").await? > 0.0)
 }
 
-/// Reads and deletes a key, asked of one node alone.
+/// Reads and deletes a key through one node.
 async fn delete(kv: &mut KvClient<Channel>, key: &str) -> anyhow::Result<()> {
     let one = proto::Quorum { kind: Some(Kind::Level(Level::One as i32)), ..Default::default() };
     let get = GetRequest {
@@ -59,8 +59,8 @@ async fn delete(kv: &mut KvClient<Channel>, key: &str) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_full_disk_is_told_by_name_reads_and_deletes_go_on_and_room_that_comes_is_used() {
-    told(
+fn a_full_disk_gives_a_typed_error_serves_reads_and_deletes_and_recovers() {
+    run_scenario(
         31,
         |_| {},
         async |world| {
@@ -79,11 +79,11 @@ fn a_full_disk_is_told_by_name_reads_and_deletes_go_on_and_room_that_comes_is_us
             assert_eq!(status.code(), Code::ResourceExhausted);
             let detail = problem(&status).detail;
             assert!(matches!(&detail, Some(Detail::DiskFull(full)) if full.node == "b"), "{detail:?}");
-            // The library asks another node at once.
+            // The client fails over immediately.
             keys.put_blind("new-1", noise(1)).await?;
             delete(&mut kv, "key-0").await?;
 
-            // Without power and back, on the disk as it is.
+            // Restart after a power failure, with the disk still full.
             world.lose_power("b");
             pass(Duration::from_secs(1)).await;
             world.start("b");

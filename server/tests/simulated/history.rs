@@ -1,8 +1,8 @@
-//! What clients were told, and what must follow from it.
+//! Records client operations, and checks that reads are consistent with them.
 //!
-//! In: each write with what its writer had seen, and how it ended; in the end, what is there. Out:
-//! the first thing that cannot be. Small on purpose: the other simulation looks into disks and
-//! states; this one asks whether the shell lost or doubled something on the way.
+//! The history holds each write, the versions that its writer had seen, and its outcome. The checker is
+//! deliberately small: the core simulator inspects disks and states, while this one only checks that the
+//! server neither lost nor duplicated a write.
 
 use merganser_client::{Dot, Entry};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,7 @@ pub(super) enum End {
     Refused,
 }
 
-/// A version that a read showed.
+/// A version that a read returned.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Shown {
     value: String,
@@ -26,7 +26,7 @@ pub(super) struct Shown {
 }
 
 impl Shown {
-    /// All that an entry shows, in order.
+    /// Returns the values of an entry, sorted.
     pub(super) fn of(entry: &Entry) -> Vec<Shown> {
         let shown = |sibling: &merganser_client::Sibling| {
             let value = String::from_utf8_lossy(sibling.value()?).into_owned();
@@ -44,13 +44,13 @@ struct Write {
     end: End,
 }
 
-/// All writes, by the value that each put, which no other did.
+/// All writes, by key and by value. Each write has a unique value.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     keys: BTreeMap<String, BTreeMap<String, Write>>,
-    /// Values that are shown beside what replaced them, because their write has two dots.
+    /// The number of values that coexist with their replacement because their write has two dots.
     pub(super) doubled: usize,
-    /// What happened when, for whoever reads a failure.
+    /// A timeline of events, for debugging a failure.
     pub(super) trace: Vec<String>,
 }
 
@@ -70,8 +70,8 @@ impl History {
         self.keys.values().flat_map(BTreeMap::values).filter(|write| write.end == end).count()
     }
 
-    /// Whether what a read showed can be: put there for this key, not refused, and each once.
-    pub(super) fn judge_read(&self, key: &str, shown: &[Shown]) -> Result<(), String> {
+    /// Checks that every value in a read was put to this key, was not refused, and appears once.
+    pub(super) fn check_read(&self, key: &str, shown: &[Shown]) -> Result<(), String> {
         let nothing = BTreeMap::new();
         let writes = self.keys.get(key).unwrap_or(&nothing);
         for (index, Shown { value, .. }) in shown.iter().enumerate() {
@@ -89,13 +89,13 @@ impl History {
         Ok(())
     }
 
-    /// Whether what all replicas show in the end can be. A write that was asked of two nodes, because
-    /// the first was silent, may have two dots: who replaced one of them did not replace the other.
-    pub(super) fn judge_end(&mut self, key: &str, shown: &[Shown]) -> Result<(), String> {
-        self.judge_read(key, shown)?;
+    /// Checks the converged state of a key. A write that was retried at a second node may have two dots, and
+    /// replacing one of them does not replace the other.
+    pub(super) fn check_final(&mut self, key: &str, shown: &[Shown]) -> Result<(), String> {
+        self.check_read(key, shown)?;
         let Some(writes) = self.keys.get(key) else { return Ok(()) };
         let mut doubled = BTreeSet::new();
-        // What is shown, and all that was seen on the way to it.
+        // The final values, and all values that they directly or indirectly replaced.
         let mut reached = BTreeSet::new();
         let mut next: Vec<&String> = shown.iter().map(|shown| &shown.value).collect();
         while let Some(value) = next.pop() {
@@ -123,7 +123,7 @@ impl History {
 #[test]
 fn a_history_tells_what_is_lost_what_is_back_and_what_is_doubled() {
     use merganser_client::ActorId;
-    // Each value has the dot of its number; but a retry of 2 has another one, too.
+    // Each value has the dot with its number. 12 is a second dot of value 2, from a retry.
     let dot = |counter| Dot { actor: ActorId(1), counter };
     let versions = |numbers: &[u64]| -> Vec<Shown> {
         let shown = |number: &u64| Shown { value: (number % 10).to_string(), dots: vec![dot(*number)] };
@@ -139,12 +139,12 @@ fn a_history_tells_what_is_lost_what_is_back_and_what_is_doubled() {
         history.begin("k", value, saw);
         history.end("k", value, end);
     }
-    let mut judged = |shown: &[u64]| history.judge_end("k", &versions(shown)).err();
-    assert_eq!(judged(&[3]), None);
-    assert_eq!(judged(&[3, 12]), None);
-    assert!(judged(&[]).is_some_and(|why| why.contains("lost")));
-    assert!(judged(&[3, 2]).is_some_and(|why| why.contains("there again")));
-    assert!(judged(&[3, 3]).is_some_and(|why| why.contains("twice")));
-    assert!(judged(&[3, 4]).is_some_and(|why| why.contains("refused")));
-    assert!(judged(&[3, 5]).is_some_and(|why| why.contains("nobody")));
+    let mut check = |shown: &[u64]| history.check_final("k", &versions(shown)).err();
+    assert_eq!(check(&[3]), None);
+    assert_eq!(check(&[3, 12]), None);
+    assert!(check(&[]).is_some_and(|why| why.contains("lost")));
+    assert!(check(&[3, 2]).is_some_and(|why| why.contains("there again")));
+    assert!(check(&[3, 3]).is_some_and(|why| why.contains("twice")));
+    assert!(check(&[3, 4]).is_some_and(|why| why.contains("refused")));
+    assert!(check(&[3, 5]).is_some_and(|why| why.contains("nobody")));
 }

@@ -1,12 +1,12 @@
-//! Links between nodes: black-holed, cut in one direction, slow.
+//! Tests of peer links that are black-holed, partitioned in one direction, or slow.
 
 use super::clients::only;
-use super::{NAMES, World, elapsed, heal, hold, pass, told};
+use super::{NAMES, World, elapsed, heal, hold, pass, run_scenario};
 use merganser_client::{Error, Quorum, State};
 use merganser_server::Config;
 use std::time::Duration;
 
-/// Keepalive asks, waits, and the dialler's longest pause; a second for the rest.
+/// The keepalive interval and timeout, the dialer's longest backoff, and one second of slack.
 const LINKED_AGAIN_MAX: Duration = Duration::from_secs(1 + 3 + 2 + 1);
 
 fn no_keepalive(config: &mut Config) {
@@ -14,8 +14,8 @@ fn no_keepalive(config: &mut Config) {
     config.listen.peer_keepalive_timeout_ms = 3_600_000;
 }
 
-/// Half a second in which all that `a` and `b` say to each other is lost: what comes after it on
-/// the same connection can never be delivered.
+/// Drops all traffic between `a` and `b` for half a second. Later data on the same connection can never be
+/// delivered.
 async fn lose_half_a_second() {
     turmoil::partition("a", "b");
     pass(Duration::from_millis(500)).await;
@@ -23,14 +23,14 @@ async fn lose_half_a_second() {
 }
 
 async fn put_at_all(world: &World, key: &str) -> Result<(), Error> {
-    let client = only(world, "a").await.expect("a client that asks nobody yet");
+    let client = only(world, "a").await.expect("creating the client needs no connection");
     let all = client.keyspace("k").with_write(Quorum::All).with_timeout(Duration::from_secs(1));
     all.put_blind(key, "v").await.map(drop)
 }
 
 #[test]
 fn keepalive_ends_a_black_holed_link_and_it_is_dialled_again() {
-    told(
+    run_scenario(
         11,
         |_| {},
         async |world| {
@@ -48,10 +48,10 @@ fn keepalive_ends_a_black_holed_link_and_it_is_dialled_again() {
 
 #[test]
 fn without_keepalive_a_black_holed_link_stays_one() {
-    told(11, no_keepalive, async |world| {
+    run_scenario(11, no_keepalive, async |world| {
         lose_half_a_second().await;
         pass(Duration::from_secs(60)).await;
-        assert_eq!(world.figure("a", "links_down").await?, 0.0, "nobody has noticed");
+        assert_eq!(world.metric("a", "links_down").await?, 0.0, "the dead link was not detected");
         let error = put_at_all(&world, "k1").await.unwrap_err();
         assert!(matches!(error, Error::Uncertain(_) | Error::NotEnoughReplicas { .. }), "{error}");
         Ok(())
@@ -59,24 +59,24 @@ fn without_keepalive_a_black_holed_link_stays_one() {
 }
 
 #[test]
-fn a_cut_in_one_direction_stops_no_quorum_and_heals() {
-    told(
+fn a_one_way_partition_stops_no_quorum_and_heals() {
+    run_scenario(
         12,
         |_| {},
         async |world| {
             let keys = world.connect(1).await?.keyspace("k");
             for (from, to) in [("a", "b"), ("b", "c"), ("c", "a")] {
                 turmoil::partition_oneway(from, to);
-                let cut = elapsed();
+                let partitioned_at = elapsed();
                 for number in 0.. {
-                    let asked = elapsed();
+                    let sent_at = elapsed();
                     keys.put_blind(format!("{from}{number}"), "v").await?;
                     assert!(
-                        elapsed() - asked <= Duration::from_secs(1),
+                        elapsed() - sent_at <= Duration::from_secs(1),
                         "{from} to {to}: {:?}",
-                        elapsed() - asked
+                        elapsed() - sent_at
                     );
-                    if elapsed() - cut > Duration::from_secs(6) {
+                    if elapsed() - partitioned_at > Duration::from_secs(6) {
                         break;
                     }
                     pass(Duration::from_millis(50)).await;
@@ -93,26 +93,26 @@ fn a_cut_in_one_direction_stops_no_quorum_and_heals() {
 
 #[test]
 fn what_waits_for_a_slow_peer_is_bounded_and_slows_no_quorum() {
-    let settle = |config: &mut Config| {
-        // The link stays, however slow.
+    let configure = |config: &mut Config| {
+        // Keep the link open, however slow it is.
         no_keepalive(config);
         config.limits.peer_queue_mb = 1;
     };
-    told(13, settle, async |world| {
+    run_scenario(13, configure, async |world| {
         let keys = only(&world, "a").await?.keyspace("k");
         turmoil::hold("a", "c");
         const VALUES: usize = 60;
         for number in 0..VALUES {
-            let asked = elapsed();
+            let sent_at = elapsed();
             keys.put_blind(format!("{number}"), vec![number as u8; 256 << 10]).await?;
-            let took = elapsed() - asked;
+            let took = elapsed() - sent_at;
             assert!(took <= Duration::from_millis(200), "{number}: {took:?}");
         }
-        // 15 MiB did not go into 1 MiB and what a connection holds: they were dropped, not kept.
-        let dropped = world.figure("a", "peer_messages_dropped").await?;
+        // 15 MiB do not fit in the 1 MiB queue and the connection's buffers, so messages were dropped.
+        let dropped = world.metric("a", "peer_messages_dropped").await?;
         assert!(dropped >= 20.0, "{dropped}");
         heal();
-        // What was dropped comes home by itself.
+        // The dropped writes reach `c` automatically.
         let at_c = only(&world, "c").await?.keyspace("k").with_read(Quorum::One);
         let healed = elapsed();
         let mut missing = VALUES;
@@ -130,7 +130,7 @@ fn what_waits_for_a_slow_peer_is_bounded_and_slows_no_quorum() {
 
 #[test]
 fn a_node_that_hangs_is_known_to_be_back_soon_after() {
-    told(
+    run_scenario(
         14,
         |_| {},
         async |world| {

@@ -1,15 +1,15 @@
-//! The shell under turmoil: real nodes and the real client over a simulated network, in one thread
-//! and simulated time.
+//! Tests of the server under turmoil: real nodes and the real client on a simulated network, in one thread
+//! and with simulated time.
 //!
 //! ```text
 //!   host "a", "b", "c"   run_within: gRPC, links, driver, core, storage ── SimFs, stepped
-//!   host "client"        the story: the client library, plain gRPC where it hides too much
-//!   turmoil              delays, holds and drops segments; moves time, a millisecond a step
+//!   host "client"        the scenario: the client library, or plain gRPC for details that it hides
+//!   turmoil              delays, holds and drops segments; advances time by a millisecond per step
 //! ```
 //!
-//! In: how many nodes, a seed, a story. Out: the story's end, or its failure with the seed. A story
-//! may cut the network itself; machines are stopped and started between two steps of the world.
-//! Absent: what replicas decide, which is the other simulation's business.
+//! A test passes a seed and a scenario to `run_scenario`, and a failure reports the seed. A scenario
+//! partitions the network directly, while machines are stopped and started between two simulation steps. The
+//! replication logic itself is tested by the core simulator.
 
 mod clients;
 mod clocks;
@@ -24,7 +24,7 @@ mod stops;
 use merganser_client::proto::cluster_client::ClusterClient;
 use merganser_client::proto::{KeyspaceSettings, StatusReply, StatusRequest, TopologyReply, TopologyRequest};
 use merganser_client::{Builder, Client};
-use merganser_server::{Config, Member, Secret, Surroundings, run_within};
+use merganser_server::{Config, Environment, Member, Secret, run_within};
 use merganser_storage::fs::sim::SimFs;
 use network::Simulated;
 use parking_lot::Mutex;
@@ -37,20 +37,20 @@ use turmoil::net::TcpListener;
 
 const CLIENT_PORT: u16 = 7401;
 const PEER_PORT: u16 = 7501;
-/// Where simulated time begins: 2026.
+/// The start of simulated time: the beginning of 2026.
 const EPOCH: Duration = Duration::from_secs(1_767_225_600);
-/// No story takes longer, in its own time.
-const STORY_MAX: Duration = Duration::from_secs(600);
+/// The limit on a scenario's simulated duration.
+const SCENARIO_MAX: Duration = Duration::from_secs(600);
 pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// What is done to a machine, between two steps of the world.
+/// An action on a machine, applied between two simulation steps.
 #[derive(Clone, Copy, Debug)]
-enum Order {
-    /// SIGTERM; when the node has ended, its sockets close with its process.
+enum Command {
+    /// Like SIGTERM. Once the node has stopped, its sockets are closed.
     Stop(&'static str),
-    /// kill -9 and what the disk had not synced is lost; the network tells nobody.
+    /// Like a power failure: unsynced data is lost, and peers are not notified.
     LosePower(&'static str),
-    /// Starts again, on what its disk holds.
+    /// Restarts the machine with its existing disk.
     Start(&'static str),
 }
 
@@ -62,23 +62,23 @@ struct Machine {
     boots: Mutex<u8>,
 }
 
-/// What a story has at hand. Cheap to clone.
+/// A scenario's handle to the simulated cluster. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct World {
     seed: u64,
-    orders: Arc<Mutex<Vec<Order>>>,
+    commands: Arc<Mutex<Vec<Command>>>,
     machines: Arc<Vec<Machine>>,
 }
 
-/// Tells a story to three nodes that are linked, and have a keyspace `k` of three replicas.
-pub(crate) fn told<S>(seed: u64, settle: impl Fn(&mut Config), story: impl FnOnce(World) -> S)
+/// Runs a scenario on three connected nodes that have a keyspace `k` with three replicas.
+pub(crate) fn run_scenario<S>(seed: u64, configure: impl Fn(&mut Config), scenario: impl FnOnce(World) -> S)
 where
     S: Future<Output = anyhow::Result<()>> + 'static,
 {
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(UNIX_EPOCH + EPOCH)
-        .simulation_duration(STORY_MAX)
+        .simulation_duration(SCENARIO_MAX)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(Duration::from_millis(5))
         .tcp_capacity(1024)
@@ -90,31 +90,31 @@ where
         ended: Mutex::default(),
         boots: Mutex::default(),
     });
-    let world = World { seed, orders: Arc::default(), machines: Arc::new(machines.into()) };
+    let world = World { seed, commands: Arc::default(), machines: Arc::new(machines.into()) };
     for (node, name) in NAMES.into_iter().enumerate() {
         let mut config = config(node);
-        settle(&mut config);
+        configure(&mut config);
         let world = world.clone();
-        sim.host(name, move || live(world.clone(), node, config.clone()));
+        sim.host(name, move || run_machine(world.clone(), node, config.clone()));
     }
     let began = world.clone();
-    let told = story(world.clone());
+    let running = scenario(world.clone());
     sim.client("client", async move {
         began.formed().await?;
-        told.await?;
+        running.await?;
         Ok(())
     });
     loop {
         match sim.step() {
-            Ok(false) => world.obey(&mut sim),
+            Ok(false) => world.apply_commands(&mut sim),
             Ok(true) => return,
             Err(error) => panic!("seed {seed}, after {:?}: {error}", sim.elapsed()),
         }
     }
 }
 
-/// A machine from its start to its end.
-async fn live(world: World, node: usize, config: Config) -> turmoil::Result {
+/// Runs one boot of a machine.
+async fn run_machine(world: World, node: usize, config: Config) -> turmoil::Result {
     let machine = &world.machines[node];
     let (stop, stopped) = oneshot::channel();
     *machine.stop.lock() = Some(stop);
@@ -126,7 +126,7 @@ async fn live(world: World, node: usize, config: Config) -> turmoil::Result {
     let mut seed = [boot; 32];
     seed[0] = node as u8;
     seed[8..16].copy_from_slice(&world.seed.to_le_bytes());
-    let surroundings = Surroundings {
+    let environment = Environment {
         network: Simulated,
         clients: TcpListener::bind((Ipv4Addr::UNSPECIFIED, CLIENT_PORT)).await?,
         peers: TcpListener::bind((Ipv4Addr::UNSPECIFIED, PEER_PORT)).await?,
@@ -134,9 +134,9 @@ async fn live(world: World, node: usize, config: Config) -> turmoil::Result {
         wall: || turmoil::since_epoch().unwrap_or_default(),
         seed,
     };
-    let ended = run_within(config, surroundings, stopped).await;
+    let ended = run_within(config, environment, stopped).await;
     *machine.ended.lock() = Some(ended.map_err(|error| error.to_string()));
-    // The world takes the process away, and its sockets with it.
+    // `World` crashes the host, which closes its sockets.
     std::future::pending().await
 }
 
@@ -167,12 +167,12 @@ fn config(node: usize) -> Config {
 }
 
 impl World {
-    fn obey(&self, sim: &mut turmoil::Sim<'_>) {
-        for order in std::mem::take(&mut *self.orders.lock()) {
+    fn apply_commands(&self, sim: &mut turmoil::Sim<'_>) {
+        for order in std::mem::take(&mut *self.commands.lock()) {
             tracing::info!(?order, "order");
             match order {
-                Order::Stop(name) => drop(self.machine(name).stop.lock().take().map(|stop| stop.send(()))),
-                Order::LosePower(name) => {
+                Command::Stop(name) => drop(self.machine(name).stop.lock().take().map(|stop| stop.send(()))),
+                Command::LosePower(name) => {
                     for other in NAMES.iter().chain(&["client"]).filter(|other| **other != name) {
                         sim.partition(name, *other);
                     }
@@ -183,7 +183,7 @@ impl World {
                     let machine = self.machine(name);
                     machine.files.crash(self.seed + u64::from(*machine.boots.lock()));
                 }
-                Order::Start(name) => sim.bounce(name),
+                Command::Start(name) => sim.bounce(name),
             }
         }
         for machine in self.machines.iter() {
@@ -199,29 +199,29 @@ impl World {
         self.machines.iter().find(|machine| machine.name == name).expect("it is one of three")
     }
 
-    fn order(&self, order: Order) {
-        self.orders.lock().push(order);
+    fn enqueue(&self, order: Command) {
+        self.commands.lock().push(order);
     }
 
     pub(crate) fn stop(&self, name: &'static str) {
-        self.order(Order::Stop(name));
+        self.enqueue(Command::Stop(name));
     }
 
     pub(crate) fn lose_power(&self, name: &'static str) {
-        self.order(Order::LosePower(name));
+        self.enqueue(Command::LosePower(name));
     }
 
     pub(crate) fn start(&self, name: &'static str) {
-        self.order(Order::Start(name));
+        self.enqueue(Command::Start(name));
     }
 
-    /// How much a machine's disk holds, of whatever files; None: more than anybody writes.
+    /// Sets the capacity of a machine's disk. `None` means unlimited.
     pub(crate) fn limit_disk(&self, name: &str, bytes: Option<u64>) {
         self.machine(name).files.set_capacity_bytes(bytes);
     }
 
-    /// A client with the library's own settings, over the simulated network. `number` tells clients
-    /// of one story apart.
+    /// Returns a client builder with default settings for the simulated network. Each client of a scenario
+    /// needs a different `number`.
     pub(crate) fn client(&self, number: u64) -> Builder {
         Client::builder()
             .seed(self.seed.wrapping_mul(1_000).wrapping_add(number))
@@ -232,7 +232,7 @@ impl World {
         Ok(self.client(number).connect(NAMES.map(address)).await?)
     }
 
-    /// A connection of its own to a node, and no library around it.
+    /// Opens a plain gRPC connection to a node.
     pub(crate) async fn channel(&self, name: &str) -> anyhow::Result<Channel> {
         let endpoint = Endpoint::from_shared(format!("http://{}", address(name)))?;
         Ok(endpoint.connect_with_connector(network::connector()).await?)
@@ -243,30 +243,30 @@ impl World {
         Ok(cluster.status(StatusRequest {}).await?.into_inner())
     }
 
-    /// One of a node's figures.
-    pub(crate) async fn figure(&self, name: &str, figure: &str) -> anyhow::Result<f64> {
+    /// Returns the value of one of a node's metrics.
+    pub(crate) async fn metric(&self, name: &str, metric_name: &str) -> anyhow::Result<f64> {
         let status = self.status(name).await?;
-        let found = status.metrics.iter().find(|metric| metric.name == figure);
-        Ok(found.ok_or_else(|| anyhow::anyhow!("no figure {figure}"))?.value)
+        let found = status.metrics.iter().find(|metric| metric.name == metric_name);
+        Ok(found.ok_or_else(|| anyhow::anyhow!("no metric {metric_name}"))?.value)
     }
 
-    /// Until a node's topology is as wished; follows its stream.
+    /// Follows a node's topology stream until it satisfies the predicate.
     pub(crate) async fn until(
         &self,
         name: &str,
-        wished: impl Fn(&TopologyReply) -> bool,
+        predicate: impl Fn(&TopologyReply) -> bool,
     ) -> anyhow::Result<()> {
         let mut cluster = ClusterClient::new(self.channel(name).await?);
         let mut replies = cluster.topology(TopologyRequest {}).await?.into_inner();
         while let Some(reply) = replies.message().await? {
-            if wished(&reply) {
+            if predicate(&reply) {
                 return Ok(());
             }
         }
-        anyhow::bail!("{name} ended its topology")
+        anyhow::bail!("{name} ended its topology stream")
     }
 
-    /// Until these nodes are linked to all others.
+    /// Waits until these nodes are connected to all others.
     pub(crate) async fn linked(&self, names: &[&str]) -> anyhow::Result<()> {
         for name in names {
             self.until(name, |topology| topology.nodes.iter().all(|node| node.up)).await?;
@@ -275,7 +275,7 @@ impl World {
     }
 
     async fn formed(&self) -> anyhow::Result<()> {
-        // Ports are open a moment after the start.
+        // The ports open shortly after the start.
         tokio::time::sleep(Duration::from_millis(10)).await;
         self.linked(&NAMES).await?;
         let settings = KeyspaceSettings { n: 3, policy: "siblings".into(), ..Default::default() };
@@ -291,13 +291,13 @@ pub(crate) fn address(name: &str) -> String {
     format!("{name}:{CLIENT_PORT}")
 }
 
-/// Nothing gets from or to `name`, and nothing is lost: it comes late. As a process that is paused.
+/// Holds all traffic to and from `name` without losing any, as if its process were paused.
 pub(crate) fn hold(name: &str) {
     others(name).for_each(|other| turmoil::hold(name, other));
 }
 
-/// What was held arrives, and whatever was cut is whole. What was lost stays lost: a connection
-/// that lost something is black-holed until somebody closes it.
+/// Delivers held traffic and heals all network partitions. Lost segments stay lost, so a connection that lost
+/// any is black-holed until it is closed.
 pub(crate) fn heal() {
     for (index, one) in NAMES.iter().enumerate() {
         turmoil::release(*one, "client");
@@ -309,7 +309,7 @@ pub(crate) fn others(name: &str) -> impl Iterator<Item = &'static str> {
     NAMES.into_iter().chain(["client"]).filter(move |other| *other != name)
 }
 
-/// Time of the story.
+/// Returns the simulated time since the start.
 pub(crate) fn elapsed() -> Duration {
     turmoil::elapsed()
 }

@@ -1,7 +1,7 @@
 //! Links between nodes whose names resolve slowly, not at all, or to addresses at which nothing answers.
 
 use super::network::{Answer, SILENT, resolve_with};
-use super::{NAMES, World, elapsed, told};
+use super::{NAMES, World, elapsed, run_scenario};
 use std::time::Duration;
 
 async fn restart(world: &World, name: &'static str) -> anyhow::Result<Duration> {
@@ -19,11 +19,11 @@ async fn restart(world: &World, name: &'static str) -> anyhow::Result<Duration> 
 #[test]
 fn nodes_link_although_each_lookup_takes_twelve_seconds_and_a_known_address_is_used_meanwhile() {
     resolve_with(|name| Answer { after: Duration::from_secs(12), addresses: Some(vec![name.into()]) });
-    told(
+    run_scenario(
         21,
         |_| {},
         async |world| {
-            assert!(elapsed() >= Duration::from_secs(12), "the resolver was not asked");
+            assert!(elapsed() >= Duration::from_secs(12), "the resolver was not used");
             // The others have looked its name up before, and need not wait for the resolver again.
             let took = restart(&world, "a").await?;
             assert!(took < Duration::from_secs(6), "{took:?}");
@@ -34,7 +34,7 @@ fn nodes_link_although_each_lookup_takes_twelve_seconds_and_a_known_address_is_u
 
 #[test]
 fn the_last_good_addresses_are_used_while_the_resolver_fails() {
-    told(
+    run_scenario(
         22,
         |_| {},
         async |world| {
@@ -51,7 +51,7 @@ fn the_last_good_addresses_are_used_while_the_resolver_fails() {
 #[test]
 fn a_dead_first_address_does_not_hide_the_second() {
     resolve_with(|name| Answer { after: Duration::ZERO, addresses: Some(vec![SILENT.into(), name.into()]) });
-    told(
+    run_scenario(
         23,
         |_| {},
         async |world| {
@@ -69,7 +69,7 @@ fn a_node_whose_name_leads_to_its_old_address_dials_the_others() {
             let address = if name.starts_with(moved) { SILENT } else { name };
             Answer { after: Duration::ZERO, addresses: Some(vec![address.into()]) }
         });
-        told(
+        run_scenario(
             24,
             |_| {},
             async move |world| {

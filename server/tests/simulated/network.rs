@@ -1,4 +1,4 @@
-//! Turmoil's sockets as the server and the client want them.
+//! Adapts turmoil's sockets for the server and the client.
 
 use hyper_util::rt::TokioIo;
 use merganser_server::Network;
@@ -14,13 +14,14 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use tower::Service;
 use turmoil::net::{TcpListener, TcpStream};
 
-/// Turmoil counts segments of any size; a real connection holds some megabytes.
+/// Turmoil limits the number of segments but not their size. This keeps a connection's buffer at a realistic
+/// few megabytes.
 const SEGMENT_BYTES_MAX: usize = 4 << 10;
 
 /// An address at which a connection is neither accepted nor refused.
 pub(super) const SILENT: &str = "silent:7501";
 
-/// What the resolver says about a name.
+/// The resolver's response for a name.
 pub(super) struct Answer {
     pub(super) after: Duration,
     /// `None`: the lookup fails.

@@ -1,11 +1,10 @@
-//! Random faults, one after the other, from a seed; clients that go on all the while; a history
-//! that must hold in the end.
+//! Injects a seeded sequence of random faults while clients run continuously, and then checks their history.
 //!
-//! `MERGANSER_SEEDS=7` or `MERGANSER_SEEDS=100..200` runs these instead of those that are always run.
+//! Set `MERGANSER_SEEDS=7` or `MERGANSER_SEEDS=100..200` to run other seeds than the default ones.
 
 use super::clients::only;
 use super::history::{self, End, History};
-use super::{NAMES, World, elapsed, heal, hold, others, pass, told};
+use super::{NAMES, World, elapsed, heal, hold, others, pass, run_scenario};
 use merganser_client::{Client, Error, Quorum};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -19,9 +18,9 @@ const SEEDS: Range<u64> = 1..21;
 const CLIENTS: u64 = 3;
 const KEYS: u32 = 6;
 const FAULTS: u32 = 6;
-/// Of these no request may need more, whatever the fault.
+/// The timeout of every request.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// In so long all is equal once all is whole again.
+/// The time within which replicas must converge after all faults are healed.
 const CONVERGED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
@@ -49,8 +48,8 @@ fn seeds() -> Range<u64> {
 fn run(seed: u64) -> History {
     let history: Arc<Mutex<History>> = Arc::default();
     let kept = Arc::clone(&history);
-    let telling = Telling(Arc::clone(&history));
-    told(
+    let trace_guard = TraceOnPanic(Arc::clone(&history));
+    run_scenario(
         seed,
         |_| {},
         async move |world| {
@@ -60,7 +59,7 @@ fn run(seed: u64) -> History {
                 let client = world.client(number).pipelined(number % 2 == 0);
                 let client = client.connect(NAMES.map(super::address)).await?;
                 let random = StdRng::seed_from_u64(seed * 100 + number);
-                let asking = ask(number, random, client, Arc::clone(&history), Arc::clone(&over));
+                let asking = run_client(number, random, client, Arc::clone(&history), Arc::clone(&over));
                 busy.push(tokio::spawn(asking));
             }
             let mut random = StdRng::seed_from_u64(seed);
@@ -76,14 +75,14 @@ fn run(seed: u64) -> History {
             converge(&world, &history).await
         },
     );
-    drop(telling);
+    drop(trace_guard);
     kept.lock().clone()
 }
 
-/// Shows what happened if the story fails.
-struct Telling(Arc<Mutex<History>>);
+/// Prints the history's trace if the scenario panics.
+struct TraceOnPanic(Arc<Mutex<History>>);
 
-impl Drop for Telling {
+impl Drop for TraceOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.0.lock().trace.iter().for_each(|line| println!("{line}"));
@@ -91,7 +90,7 @@ impl Drop for Telling {
     }
 }
 
-/// One fault, from its beginning to its end.
+/// Injects one fault, waits, and heals it.
 async fn fault(world: &World, random: &mut StdRng, history: &Mutex<History>) {
     let first = random.random_range(0..NAMES.len());
     let (one, other) = (NAMES[first], NAMES[(first + random.random_range(1..NAMES.len())) % NAMES.len()]);
@@ -114,8 +113,8 @@ async fn fault(world: &World, random: &mut StdRng, history: &Mutex<History>) {
     heal();
 }
 
-/// A client: reads, puts beside what is there, and over what it has seen.
-async fn ask(
+/// Runs a client that performs reads, blind puts and read-modify-writes.
+async fn run_client(
     number: u64,
     mut random: StdRng,
     client: Client,
@@ -123,12 +122,12 @@ async fn ask(
     over: Arc<Mutex<bool>>,
 ) -> anyhow::Result<()> {
     let keys = client.keyspace("k").with_timeout(TIMEOUT);
-    for turn in 0.. {
+    for iteration in 0.. {
         if *over.lock() {
             break;
         }
         let key = format!("key-{}", random.random_range(0..KEYS));
-        let value = format!("{number}.{turn}");
+        let value = format!("{number}.{iteration}");
         let kind = random.random_range(0..10);
         let ended = if kind < 4 {
             history.lock().begin(&key, &value, Vec::new());
@@ -137,7 +136,7 @@ async fn ask(
             match keys.get_siblings(&key).await {
                 Ok(mut entry) => {
                     let shown = history::Shown::of(&entry);
-                    history.lock().judge_read(&key, &shown).map_err(anyhow::Error::msg)?;
+                    history.lock().check_read(&key, &shown).map_err(anyhow::Error::msg)?;
                     if kind < 8 {
                         history.lock().begin(&key, &value, shown);
                         Some(entry.put(value.clone()).await.map(drop))
@@ -169,16 +168,17 @@ async fn ask(
     Ok(())
 }
 
-/// What a client may be told while one node is away: nothing that is its own fault.
+/// Checks that `error` is one that a client may get while a node is down.
 fn may_fail(error: &Error) -> anyhow::Result<()> {
     match error {
         Error::Unavailable { .. } | Error::NotEnoughReplicas { .. } | Error::Overloaded { .. } => Ok(()),
         Error::SiblingLimit { .. } => Ok(()),
-        other => anyhow::bail!("a client was told: {other}"),
+        other => anyhow::bail!("unexpected client error: {other}"),
     }
 }
 
-/// Until every node shows the same of every key by itself; then that is judged.
+/// Waits until every node returns the same versions of every key on its own, and checks them against the
+/// history.
 async fn converge(world: &World, history: &Mutex<History>) -> anyhow::Result<()> {
     let healed = elapsed();
     let mut nodes = Vec::new();
@@ -198,7 +198,7 @@ async fn converge(world: &World, history: &Mutex<History>) -> anyhow::Result<()>
             pass(Duration::from_millis(200)).await;
         };
         let mut history = history.lock();
-        history.judge_end(&key, &shown).map_err(anyhow::Error::msg)?;
+        history.check_final(&key, &shown).map_err(anyhow::Error::msg)?;
         history.trace.push(format!("{:?} {key} {shown:?}", elapsed()));
     }
     Ok(())

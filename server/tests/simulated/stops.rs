@@ -1,13 +1,13 @@
-//! Nodes that stop, in order and without, while they are asked.
+//! Tests of graceful stops and power failures under load.
 
-use super::{NAMES, elapsed, pass, told};
+use super::{NAMES, elapsed, pass, run_scenario};
 use merganser_client::{Client, Quorum};
 use std::time::Duration;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-/// Puts values that nobody else puts, one after the other, until `until`; those that were acknowledged.
+/// Puts unique values one after another until `until`, and returns those that were acknowledged.
 async fn put_until(until: Duration, number: usize, client: Client) -> anyhow::Result<Vec<String>> {
     let keys = client.keyspace("k");
     let mut acknowledged = Vec::new();
@@ -30,8 +30,8 @@ async fn are_there(client: &Client, values: &[String]) -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_stop_in_order_costs_no_client_an_error() {
-    told(
+fn a_graceful_stop_causes_no_client_errors() {
+    run_scenario(
         21,
         |_| {},
         async |world| {
@@ -54,11 +54,11 @@ fn a_stop_in_order_costs_no_client_an_error() {
             }
             pass(Duration::from_secs(2)).await;
             world.stop("a");
-            let told = watched.message().await?.map(|reply| reply.status());
+            let health_status = watched.message().await?.map(|reply| reply.status());
             assert_eq!(
-                told,
+                health_status,
                 Some(ServingStatus::NotServing),
-                "balancers are told before anything is refused"
+                "load balancers are notified before any request is rejected"
             );
             let mut acknowledged = Vec::new();
             for client in busy {
@@ -69,7 +69,7 @@ fn a_stop_in_order_costs_no_client_an_error() {
             world.start("a");
             pass(Duration::from_millis(100)).await;
             world.linked(&NAMES).await?;
-            assert_eq!(world.status("a").await?.incarnation, before, "it stopped clean");
+            assert_eq!(world.status("a").await?.incarnation, before, "the node shut down cleanly");
             are_there(&world.connect(5).await?, &acknowledged).await
         },
     );
@@ -77,7 +77,7 @@ fn a_stop_in_order_costs_no_client_an_error() {
 
 #[test]
 fn a_node_that_lost_power_comes_back_and_nothing_acknowledged_is_lost() {
-    told(
+    run_scenario(
         22,
         |_| {},
         async |world| {

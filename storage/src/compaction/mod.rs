@@ -1,8 +1,8 @@
-//! Keeping the number of sorted runs small.
+//! Size-tiered compaction, which keeps the number of sorted runs small.
 //!
-//! In: the sizes of the runs. Out: a choice (`pick`, pure) and its execution (`run`: merge, reduce, write).
-//! Applying the result, the manifest edit and the new shape, is `db::background`'s. Deliberately absent:
-//! leveled compaction, and splitting runs by key ranges.
+//! `pick` chooses the input runs, and `run` merges them into new tables. `db::install` records the result in
+//! the manifest. A compaction always takes whole runs: there is no leveled compaction, and runs are not split
+//! by key range.
 
 pub(crate) mod pick;
 pub(crate) mod run;

@@ -1,43 +1,47 @@
-//! Decide: which runs to merge. Size-tiered: once `fanout` neighbours are of similar size, they become one.
+//! The compaction picker. These are pure functions from a list of sorted runs, newest first, to the range of
+//! runs to compact.
 //!
-//! In: runs from newest to oldest. Out: a range of them, or nothing. Only neighbours in age are merged, so
-//! that a run stays a contiguous piece of history and "newer hides older" needs no sequence numbers on keys. A run
-//! of which something was given up hides what is older, and is only merged together with all of that.
-//! Pure: no I/O, no state.
+//! The main strategy is size-tiered: `fanout` adjacent runs of similar size are merged into one. Two
+//! invariants restrict every choice:
+//!
+//! - Only runs that are adjacent in age are merged. Each run therefore covers a contiguous range of sequence
+//!   numbers, and newer data shadows older data without per-key sequence numbers.
+//! - An excised span (see `Db::excise`) shadows all older data, so a run that has one is only compacted
+//!   together with all older runs.
 
 use std::ops::Range;
 
-/// A run as the choice sees it.
+/// The properties of a sorted run that the picker needs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Run {
     pub(crate) bytes: u64,
-    /// Being compacted already, or damaged.
-    pub(crate) aside: bool,
-    /// Some of it was given up.
+    /// Whether the run is excluded from compaction, because it is already being compacted or is damaged.
+    pub(crate) excluded: bool,
+    /// Whether the run has an excised span.
     pub(crate) excised: bool,
-    /// Bytes of older runs that this one hides, an estimate.
+    /// Estimated bytes in older runs that this run shadows.
     pub(crate) hidden_bytes: u64,
-    /// Bytes of its own that a merge lets go of by now.
+    /// Bytes in this run that have expired.
     pub(crate) expired_bytes: u64,
-    /// Bytes of its own in spans that were removed, an estimate.
+    /// Estimated bytes in this run that `Db::remove_spans` has removed.
     pub(crate) removed_bytes: u64,
 }
 
-/// When hidden or expired bytes are worth a merge.
+/// The amount of garbage (shadowed, expired or removed bytes) that justifies a compaction.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Garbage {
-    /// Their part in what would be rewritten, in percent.
+pub(crate) struct GarbageThreshold {
+    /// Minimum garbage as a percentage of the input.
     pub(crate) percent: u64,
-    /// Fewer are not worth it.
+    /// Minimum garbage in bytes.
     pub(crate) bytes_min: u64,
 }
 
-/// The sizes that make runs similar.
+/// The size tiers into which runs are grouped.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Tiers {
-    /// Runs up to this size are of the lowest tier.
+    /// Maximum size of a run in the lowest tier.
     pub(crate) base_bytes: u64,
-    /// Each tier holds runs up to so many times larger; so many of them merge.
+    /// The size ratio between tiers, and the number of runs that fill a tier.
     pub(crate) fanout: usize,
 }
 
@@ -53,73 +57,82 @@ impl Tiers {
     }
 }
 
-/// The neighbours to merge next, newest first; the lowest tier that is full goes first.
+/// Picks adjacent runs from the lowest full tier.
 pub(crate) fn pick(runs: &[Run], tiers: Tiers) -> Option<Range<usize>> {
     assert!(tiers.fanout >= 2, "merging fewer than two runs makes no progress");
-    let (free, fused_from) = free(runs);
-    // What was given up and all that is older count as one run.
-    let mut tier_of: Vec<Option<u32>> =
-        runs[..fused_from].iter().zip(&free).map(|(run, free)| free.then(|| tiers.of(run.bytes))).collect();
-    if fused_from < runs.len() {
-        tier_of.push(Some(tiers.of(runs[fused_from..].iter().map(|run| run.bytes).sum())));
+    let (eligible, tail_start) = eligible(runs);
+    // The excised run and all older runs count as one.
+    let mut tier_of: Vec<Option<u32>> = runs[..tail_start]
+        .iter()
+        .zip(&eligible)
+        .map(|(run, eligible)| eligible.then(|| tiers.of(run.bytes)))
+        .collect();
+    if tail_start < runs.len() {
+        tier_of.push(Some(tiers.of(runs[tail_start..].iter().map(|run| run.bytes).sum())));
     }
     let highest = tier_of.iter().flatten().max().copied()?;
     let range = (0..=highest).find_map(|tier| window(&tier_of, tier, tiers.fanout))?;
-    Some(if range.end > fused_from { range.start..runs.len() } else { range })
+    Some(if range.end > tail_start { range.start..runs.len() } else { range })
 }
 
-/// The runs that hide the most, with all that is older, where that is worth it: overwritten and removed data goes only
-/// when it meets what hides it.
-pub(crate) fn hiding(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
-    let (free, _) = free(runs);
+/// Picks the runs that shadow the most data, together with all older runs, if that reaches the threshold.
+/// Overwritten and removed data is dropped only when it is compacted with the run that shadows it.
+pub(crate) fn pick_shadowing(runs: &[Run], garbage: GarbageThreshold) -> Option<Range<usize>> {
+    let (eligible, _) = eligible(runs);
     let (mut bytes, mut hidden, mut best) = (0u64, 0u64, None);
     for at in (0..runs.len()).rev() {
-        if !free[at] {
+        if !eligible[at] {
             break;
         }
-        // No more can be hidden than there is.
+        // A run cannot shadow more bytes than the older runs hold.
         hidden = (hidden + runs[at].hidden_bytes).min(bytes);
         bytes += runs[at].bytes;
-        let worth = hidden >= garbage.bytes_min.max(1) && hidden * 100 >= bytes * garbage.percent;
-        if worth && best.as_ref().is_none_or(|(most, _)| hidden > *most) {
+        let reaches_threshold = hidden >= garbage.bytes_min.max(1) && hidden * 100 >= bytes * garbage.percent;
+        if reaches_threshold && best.as_ref().is_none_or(|(most, _)| hidden > *most) {
             best = Some((hidden, at..runs.len()));
         }
     }
     best.map(|(_, range)| range)
 }
 
-/// The run of which the most has expired, where that is worth it.
-pub(crate) fn expired(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
+/// Picks the run with the most expired bytes, if they reach the threshold.
+pub(crate) fn pick_expired(runs: &[Run], garbage: GarbageThreshold) -> Option<Range<usize>> {
     most_wasteful(runs, garbage, |run| run.expired_bytes)
 }
 
-/// The run of which the most was removed by spans, where that is worth it.
-pub(crate) fn removed(runs: &[Run], garbage: Garbage) -> Option<Range<usize>> {
+/// Picks the run with the most bytes in removed spans, if they reach the threshold.
+pub(crate) fn pick_removed(runs: &[Run], garbage: GarbageThreshold) -> Option<Range<usize>> {
     most_wasteful(runs, garbage, |run| run.removed_bytes)
 }
 
-fn most_wasteful(runs: &[Run], garbage: Garbage, waste_bytes: fn(&Run) -> u64) -> Option<Range<usize>> {
-    let worth = |at: &usize| {
+fn most_wasteful(
+    runs: &[Run],
+    garbage: GarbageThreshold,
+    waste_bytes: fn(&Run) -> u64,
+) -> Option<Range<usize>> {
+    let reaches_threshold = |at: &usize| {
         let waste = waste_bytes(&runs[*at]);
         waste >= garbage.bytes_min.max(1) && waste * 100 >= runs[*at].bytes * garbage.percent
     };
-    let mut candidates: Vec<usize> = (0..runs.len()).filter(worth).collect();
+    let mut candidates: Vec<usize> = (0..runs.len()).filter(reaches_threshold).collect();
     candidates.sort_by_key(|at| std::cmp::Reverse(waste_bytes(&runs[*at])));
-    candidates.into_iter().find_map(|at| alone(runs, at))
+    candidates.into_iter().find_map(|at| pick_single(runs, at))
 }
 
-/// One run to be written anew by itself, or with what must go with it; `None` if that has to wait.
-pub(crate) fn alone(runs: &[Run], at: usize) -> Option<Range<usize>> {
-    let (free, fused_from) = free(runs);
-    free[at].then(|| if at >= fused_from { fused_from..runs.len() } else { at..at + 1 })
+/// Picks the run at `at` for a rewrite, together with any runs that must be compacted with it. Returns `None`
+/// if it cannot be compacted yet.
+pub(crate) fn pick_single(runs: &[Run], at: usize) -> Option<Range<usize>> {
+    let (eligible, tail_start) = eligible(runs);
+    eligible[at].then(|| if at >= tail_start { tail_start..runs.len() } else { at..at + 1 })
 }
 
-/// The newest stretch that is not as small as it can be; `has_removes` tells of a run by its place.
-pub(crate) fn whole_stretch(runs: &[Run], has_removes: impl Fn(usize) -> bool) -> Option<Range<usize>> {
-    let (free, _) = free(runs);
+/// Picks the newest range of eligible runs that is not fully compacted, for a manual compaction.
+/// `has_removes` returns whether the run at an index contains removes.
+pub(crate) fn pick_manual(runs: &[Run], has_removes: impl Fn(usize) -> bool) -> Option<Range<usize>> {
+    let (eligible, _) = eligible(runs);
     let mut start = 0;
     while start < runs.len() {
-        let len = free[start..].iter().take_while(|free| **free).count();
+        let len = eligible[start..].iter().take_while(|eligible| **eligible).count();
         let range = start..start + len;
         let is_bottom = range.end == runs.len();
         if len > 1 || (len == 1 && is_bottom && (has_removes(start) || runs[start].excised)) {
@@ -130,26 +143,27 @@ pub(crate) fn whole_stretch(runs: &[Run], has_removes: impl Fn(usize) -> bool) -
     None
 }
 
-/// Which runs may be merged at all, and from where on the rest only goes as a whole.
-fn free(runs: &[Run]) -> (Vec<bool>, usize) {
-    let bottom = runs.iter().rposition(|run| run.aside).map_or(0, |at| at + 1);
-    let fused_from = (bottom..runs.len()).find(|at| runs[*at].excised).unwrap_or(runs.len());
-    let may = |(at, run): (usize, &Run)| !run.aside && (!run.excised || at >= bottom);
-    (runs.iter().enumerate().map(may).collect(), fused_from)
+/// Returns which runs are eligible for compaction, and the index from which the remaining runs can only be
+/// compacted together.
+fn eligible(runs: &[Run]) -> (Vec<bool>, usize) {
+    let bottom = runs.iter().rposition(|run| run.excluded).map_or(0, |at| at + 1);
+    let tail_start = (bottom..runs.len()).find(|at| runs[*at].excised).unwrap_or(runs.len());
+    let may = |(at, run): (usize, &Run)| !run.excluded && (!run.excised || at >= bottom);
+    (runs.iter().enumerate().map(may).collect(), tail_start)
 }
 
-/// The oldest stretch of idle runs, none above `tier`, that begins and ends with that tier and holds at least
-/// `fanout` of it.
+/// Returns the oldest range of eligible runs, none above `tier`, that begins and ends with a run of that tier
+/// and contains at least `fanout` of them.
 fn window(tier_of: &[Option<u32>], tier: u32, fanout: usize) -> Option<Range<usize>> {
     let mut end = tier_of.len();
     while end > 0 {
-        let stretch = tier_of[..end].iter().rev().take_while(|t| t.is_some_and(|t| t <= tier)).count();
-        let range = end - stretch..end;
+        let adjacent = tier_of[..end].iter().rev().take_while(|t| t.is_some_and(|t| t <= tier)).count();
+        let range = end - adjacent..end;
         let members: Vec<usize> = range.clone().filter(|at| tier_of[*at] == Some(tier)).collect();
         if members.len() >= fanout {
             return Some(members[0]..members[members.len() - 1] + 1);
         }
-        end = range.start.saturating_sub(usize::from(stretch == 0)).min(end - 1);
+        end = range.start.saturating_sub(usize::from(adjacent == 0)).min(end - 1);
     }
     None
 }
@@ -158,11 +172,12 @@ fn window(tier_of: &[Option<u32>], tier: u32, fanout: usize) -> Option<Range<usi
 mod tests {
     use super::*;
 
-    /// Sizes newest first, `x` after a size for what is set aside, `e` for what has something given up.
+    /// Parses run sizes, newest first. The suffix `x` marks an excluded run, and `e` a run with an excised
+    /// span.
     fn parse(runs: &str) -> Vec<Run> {
         let parse = |word: &str| Run {
             bytes: word.trim_end_matches(['x', 'e']).parse().expect("a size"),
-            aside: word.contains('x'),
+            excluded: word.contains('x'),
             excised: word.contains('e'),
             ..Run::default()
         };
@@ -184,14 +199,14 @@ mod tests {
             ("1 1 1 1 1", Some(0..5)),
             ("1 1 1 4 4 4", None),
             ("1 1 1 1 4 4 4", Some(0..4)),
-            // Newer, smaller runs are not dragged along …
+            // Newer, smaller runs are not included.
             ("1 1 4 4 4 4", Some(2..6)),
-            // … but those between are.
+            // Smaller runs in between are included.
             ("4 1 4 1 4 4", Some(0..6)),
-            // A larger run parts its neighbours: order in age is sacred.
+            // A larger run separates its neighbours, because the order by age must be preserved.
             ("1 1 16 1 1", None),
             ("1 1 1 1 16 1 1 1 1", Some(5..9)),
-            // What is being compacted is left alone, and parts too.
+            // A run that is being compacted is skipped, and also separates its neighbours.
             ("1x 1x 1x 1x 1 1 1 1", Some(4..8)),
             ("1 1 1x 1 1", None),
             // The lowest full tier goes first.
@@ -204,27 +219,27 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_merged_only_with_all_that_is_older() {
+    fn an_excised_run_is_compacted_only_with_all_older_runs() {
         for (runs, expected) in [
-            // It and what is older count as one run of their sizes together.
+            // The excised run and all older runs count as one run of their total size.
             ("1 1 1 1e", Some(0..4)),
             ("4 4 4 1e 1 1 1", Some(0..7)),
             ("1 1 1 1e 1 1 1", None),
             ("1 1 1 1 1e 16", Some(0..4)),
-            // While something older is set aside, it is too.
+            // An excised run is not eligible while an older run is excluded.
             ("1 1 1 1e 1x", None),
             ("1 1 1 1 1e 1x 1 1 1 1", Some(6..10)),
             ("1e 1x 1 1 1e 1", None),
         ] {
             check(runs, expected);
         }
-        assert_eq!(alone(&parse("1 1 1"), 1), Some(1..2));
-        assert_eq!(alone(&parse("1 1e 1"), 1), Some(1..3));
-        assert_eq!(alone(&parse("1 1e 1x"), 1), None);
+        assert_eq!(pick_single(&parse("1 1 1"), 1), Some(1..2));
+        assert_eq!(pick_single(&parse("1 1e 1"), 1), Some(1..3));
+        assert_eq!(pick_single(&parse("1 1e 1x"), 1), None);
     }
 
     #[test]
-    fn everything_becomes_as_few_runs_as_what_is_set_aside_allows() {
+    fn manual_compaction_leaves_as_few_runs_as_excluded_runs_allow() {
         for (runs, expected) in [
             ("", None),
             ("1", None),
@@ -235,10 +250,10 @@ mod tests {
             ("1 1e 1 1x 1", None),
             ("1 1x", None),
         ] {
-            assert_eq!(whole_stretch(&parse(runs), |_| false), expected, "{runs}");
+            assert_eq!(pick_manual(&parse(runs), |_| false), expected, "{runs}");
         }
-        assert_eq!(whole_stretch(&parse("1x 1"), |_| true), Some(1..2));
-        assert_eq!(whole_stretch(&parse("1 1x"), |_| true), None, "removes still hide what is older");
+        assert_eq!(pick_manual(&parse("1x 1"), |_| true), Some(1..2));
+        assert_eq!(pick_manual(&parse("1 1x"), |_| true), None, "removes still hide what is older");
     }
 
     #[test]
@@ -257,14 +272,19 @@ mod tests {
         assert_eq!(runs.iter().map(|run| run.bytes).sum::<u64>(), 1000);
         assert!(rewritten <= 1000 * 5, "{rewritten}");
     }
-    /// Bytes and, after a colon, what is hidden, newest first; `x` and `e` as above.
-    fn check_hiding(runs: &str, expected: Option<Range<usize>>) {
+    /// Checks `pick_shadowing`. Runs are written as `bytes:shadowed bytes`, newest first, with the suffixes
+    /// of `parse`.
+    fn check_shadowing(runs: &str, expected: Option<Range<usize>>) {
         let parse = |word: &str| {
             let (run, hidden) = word.split_once(':').unwrap_or((word, "0"));
             Run { hidden_bytes: hidden.parse().expect("a size"), ..parse(run)[0] }
         };
         let runs: Vec<Run> = runs.split_whitespace().map(parse).collect();
-        assert_eq!(hiding(&runs, Garbage { percent: 50, bytes_min: 10 }), expected, "{runs:?}");
+        assert_eq!(
+            pick_shadowing(&runs, GarbageThreshold { percent: 50, bytes_min: 10 }),
+            expected,
+            "{runs:?}"
+        );
     }
 
     #[test]
@@ -273,23 +293,23 @@ mod tests {
             ("", None),
             ("100", None),
             ("1 100", None),
-            // Removes of nearly all.
+            // Nearly all keys were removed.
             ("1:90 100", Some(0..2)),
             ("1 1:90 100", Some(1..3)),
             ("1:90 38 38 38", Some(0..4)),
             // Together they hide enough.
             ("10:30 10:40 100", Some(0..3)),
             ("100:40 100", None),
-            // An estimate beyond what there is counts as all.
+            // The estimate is capped at the size of the older runs.
             ("1:900 9", None),
             ("1:900 19", Some(0..2)),
-            // Only what is free, down to the oldest.
+            // All runs down to the oldest must be eligible.
             ("1:90 100x", None),
             ("1x 1:90 100", Some(1..3)),
             ("1:90 1x 100", None),
             ("1e:90 100", Some(0..2)),
         ] {
-            check_hiding(runs, expected);
+            check_shadowing(runs, expected);
         }
     }
 
@@ -300,7 +320,7 @@ mod tests {
             ("100 100:49", None),
             ("100 100:50 100", Some(1..2)),
             ("100:60 200:190 100", Some(1..2)),
-            // Too little to be worth it; set aside; and what was given up goes with all that is older.
+            // Below the threshold; excluded; and excised, which pulls in all older runs.
             ("9:9 100", None),
             ("100:60 200x:190", Some(0..1)),
             ("100 200e:190 100", Some(1..3)),
@@ -310,7 +330,11 @@ mod tests {
                 Run { expired_bytes: expired.parse().expect("a size"), ..parse(run)[0] }
             };
             let runs: Vec<Run> = runs.split_whitespace().map(parse).collect();
-            assert_eq!(expired(&runs, Garbage { percent: 50, bytes_min: 10 }), expected, "{runs:?}");
+            assert_eq!(
+                pick_expired(&runs, GarbageThreshold { percent: 50, bytes_min: 10 }),
+                expected,
+                "{runs:?}"
+            );
         }
     }
 
@@ -325,18 +349,18 @@ mod tests {
             let mut runs: Vec<Run> = (0..below(9))
                 .map(|_| Run {
                     bytes: 1 + below(1_000),
-                    aside: below(8) == 0,
+                    excluded: below(8) == 0,
                     excised: below(8) == 0,
                     hidden_bytes: below(1_500),
                     ..Run::default()
                 })
                 .collect();
-            let rule = Garbage { percent: 20 + below(60), bytes_min: below(300) };
+            let rule = GarbageThreshold { percent: 20 + below(60), bytes_min: below(300) };
             let mut merges = 0;
-            while let Some(range) = hiding(&runs, rule) {
+            while let Some(range) = pick_shadowing(&runs, rule) {
                 assert_eq!(range.end, runs.len());
-                assert!(range.len() >= 2 && runs[range.clone()].iter().all(|run| !run.aside));
-                // The oldest hides nothing, so that what was merged is not merged again for what it hid.
+                assert!(range.len() >= 2 && runs[range.clone()].iter().all(|run| !run.excluded));
+                // The oldest run shadows nothing, so the output is not picked again.
                 let bytes = runs[range.clone()].iter().map(|run| run.bytes).sum();
                 runs.splice(range, [Run { bytes, ..Run::default() }]);
                 merges += 1;

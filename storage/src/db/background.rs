@@ -1,9 +1,10 @@
-//! Background threads: their turns, their failures, and how they wait.
+//! The background threads: starting them, waking them and handling their errors. The work itself is in
+//! `install`.
 //!
-//! In: wake-ups when a memtable freezes or a table is installed. Out: calls of the work in `install`.
-//! Failures other than a failed sync leave everything as it was; they are remembered, slow the writers
-//! through the debt they leave, and are tried again. A table in which a compaction found damage is set aside; the
-//! others go on at once. Deliberately absent: the work itself.
+//! The flush and compaction threads wake up when a memtable is frozen or a table is installed. A failed sync
+//! poisons the database. Any other error leaves the state unchanged and is recorded and retried, while the
+//! growing debt throttles writers. If a compaction finds a damaged table, that table is excluded and the
+//! others can still be compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,30 +17,32 @@ use std::time::{Duration, Instant};
 use parking_lot::{Condvar, Mutex};
 
 use super::Inner;
-use super::shape::Shape;
+use super::read_state::ReadState;
 use crate::error::Error;
 
-/// Little is written: less than this part of a memtable from look to look, as a power of two.
-const LITTLE_SHIFT: u32 = 10;
-/// How long threads wait before they look again, also after a failure.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// A poll counts as idle if at most `memtable_bytes >> IDLE_BYTES_SHIFT` bytes were written since the
+/// previous poll.
+const IDLE_BYTES_SHIFT: u32 = 10;
+/// How long a thread waits before it polls for work again, including after an error.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What is going on, and what went wrong.
+/// The progress and errors of background work.
 #[derive(Default)]
 pub(super) struct Work {
     /// Numbers of the tables that are being compacted.
     pub(super) busy: BTreeSet<u64>,
-    /// By its sequence, when each run that ingests have made since the open got its last table.
+    /// For each run that ingestion has created since the open, keyed by sequence number: when its last table
+    /// was added.
     pub(super) ingested: BTreeMap<u64, u64>,
-    /// Set after a failure until something changes, so that `step` comes to rest.
+    /// Set after an error until the state changes, so that `step` becomes idle instead of retrying forever.
     stalled: bool,
     last_error: String,
-    /// Why the last attempt at a flush failed, until one succeeds.
+    /// The error of the last flush, until a flush succeeds.
     flush_failure: Option<Error>,
-    /// What had been written at the last look, and how often in a row it was about the same.
+    /// Total bytes written as of the last poll. The next field counts consecutive idle polls.
     ingested_bytes: u64,
-    idle_looks: u32,
-    /// Counts wake-ups, so that none is missed between looking for work and waiting for it.
+    idle_polls: u32,
+    /// Counts wake-ups, so that none is lost between checking for work and waiting.
     changes: u64,
 }
 
@@ -47,7 +50,7 @@ pub(super) struct Work {
 pub(super) struct BackgroundState {
     pub(super) work: Mutex<Work>,
     pub(super) changed: Condvar,
-    /// One flush at a time: memtables become tables in order of age.
+    /// Serializes flushes, so that memtables are flushed oldest first.
     pub(super) flushing: Mutex<()>,
 }
 
@@ -61,7 +64,7 @@ impl BackgroundState {
         self.work.lock().changes
     }
 
-    /// Waits unless something has changed since `changes` was read. True if nothing changed in all that time.
+    /// Waits unless something has changed since `changes` was read. Returns true if the wait timed out.
     fn wait_since(&self, changes: u64, at_most: Duration) -> bool {
         let mut work = self.work.lock();
         work.changes == changes && self.changed.wait_for(&mut work, at_most).timed_out()
@@ -75,7 +78,7 @@ impl BackgroundState {
         self.work.lock().stalled = false;
     }
 
-    /// Why flushes fail at present; `None` while they do not.
+    /// Returns the error of the last flush, or `None` if it succeeded.
     pub(super) fn flush_failure(&self) -> Option<Error> {
         self.work.lock().flush_failure.clone()
     }
@@ -115,12 +118,12 @@ pub(super) fn start_threads(
 
 impl Inner {
     fn flush_thread(&self) {
-        // At the priority of the writers, who wait for it when memory is full.
+        // Runs at the writers' priority, because they wait for it when the memtables are full.
         self.work_until_closed(Inner::try_flush_one);
     }
 
     fn compaction_thread(&self) {
-        (self.options.begin_thread)();
+        (self.options.on_compaction_thread_start)();
         self.work_until_closed(Inner::try_compact_one);
     }
 
@@ -130,16 +133,16 @@ impl Inner {
             match work(self) {
                 Ok(true) => {}
                 Ok(false) => {
-                    if self.background.wait_since(changes, LOOK_AGAIN) {
-                        self.look();
+                    if self.background.wait_since(changes, POLL_INTERVAL) {
+                        self.on_idle();
                     }
                 }
                 Err(error) => {
-                    self.note_failure(&error);
+                    self.record_error(&error);
                     // A wake-up must not turn a full disk into a busy loop.
-                    let until = Instant::now() + LOOK_AGAIN;
+                    let until = Instant::now() + POLL_INTERVAL;
                     while self.check_usable().is_ok() && Instant::now() < until {
-                        self.background.wait_for_change(LOOK_AGAIN / 4);
+                        self.background.wait_for_change(POLL_INTERVAL / 4);
                     }
                     self.background.retry_failed_work();
                 }
@@ -147,41 +150,42 @@ impl Inner {
         }
     }
 
-    /// Takes note that there was nothing to do. Once little has been written for a while, what the memtable removes or
-    /// overwrites is made part of the tables, where it can be weighed. True if a memtable was frozen for that.
-    pub(super) fn look(&self) -> bool {
+    /// Records a poll that found no work. After enough idle polls, freezes the active memtable if it may
+    /// shadow much data, so that its removes and overwrites reach the tables and the compaction picker sees
+    /// them. Returns true if it froze a memtable.
+    pub(super) fn on_idle(&self) -> bool {
         self.restore_ballast();
         let ingested = self.counters.ingested_bytes.load(Ordering::Relaxed);
         let mut work = self.background.work.lock();
-        let little = ingested - work.ingested_bytes <= self.options.memtable_bytes as u64 >> LITTLE_SHIFT;
+        let little = ingested - work.ingested_bytes <= self.options.memtable_bytes as u64 >> IDLE_BYTES_SHIFT;
         work.ingested_bytes = ingested;
-        work.idle_looks = if little { work.idle_looks.saturating_add(1) } else { 0 };
-        let due = work.idle_looks == self.options.idle_looks;
+        work.idle_polls = if little { work.idle_polls.saturating_add(1) } else { 0 };
+        let due = work.idle_polls == self.options.idle_polls;
         drop(work);
-        if !due || !self.hides_much(&self.shape()) {
+        if !due || !self.shadows_much_data(&self.read_state()) {
             return false;
         }
         let rotated = self.rotate(&mut self.log.lock());
-        rotated.inspect_err(|error| self.note_failure(error)).is_ok()
+        rotated.inspect_err(|error| self.record_error(error)).is_ok()
     }
 
-    /// Whether the active memtable may hide enough of the tables to be flushed for it before it is full.
-    fn hides_much(&self, shape: &Shape) -> bool {
-        let keys: u64 = shape.tables().map(|table| table.meta().properties.keys).sum();
-        let bytes_per_key = shape.table_bytes() / keys.max(1);
-        let hidden = shape.active.keys() as u64 * bytes_per_key;
+    /// Returns whether the active memtable may shadow enough table data to justify an early flush.
+    fn shadows_much_data(&self, read_state: &ReadState) -> bool {
+        let keys: u64 = read_state.tables().map(|table| table.meta().properties.keys).sum();
+        let bytes_per_key = read_state.table_bytes() / keys.max(1);
+        let hidden = read_state.active.keys() as u64 * bytes_per_key;
         hidden >= self.options.memtable_bytes as u64 / 4
-            && hidden * 100 >= shape.table_bytes() * self.options.garbage_percent_idle
+            && hidden * 100 >= read_state.table_bytes() * self.options.garbage_percent_idle
     }
 
     pub(super) fn is_idle(&self, work: &Work) -> bool {
-        work.idle_looks >= self.options.idle_looks
+        work.idle_polls >= self.options.idle_polls
     }
 
-    /// Remembers a failure of background work; a failed sync poisons.
-    pub(super) fn note_failure(&self, error: &Error) {
+    /// Records a background error. A failed sync poisons the database.
+    pub(super) fn record_error(&self, error: &Error) {
         match error {
-            // Given up because the database closes.
+            // The work was cancelled because the database is closing.
             Error::NotOpen => return,
             Error::Poisoned { .. } => drop(self.poison(error)),
             _ => {}
@@ -192,16 +196,17 @@ impl Inner {
         work.stalled = true;
     }
 
-    /// Flushes one memtable if there is one; failures are noted and end the attempt until something changes.
+    /// Flushes one memtable, if there is one. An error is recorded and stalls background work until the state
+    /// changes.
     pub(super) fn flush_one(&self) -> bool {
-        self.noted(Inner::try_flush_one)
+        self.run_unless_stalled(Inner::try_flush_one)
     }
 
-    /// Runs one compaction if one is due. One that came upon new damage counts: its table is set aside now, and
-    /// another choice may be due.
+    /// Runs one compaction if one is due. Also returns true if it found new damage, because excluding that
+    /// table may make another compaction due.
     pub(super) fn compact_one(&self) -> bool {
         let seen = self.damage_numbers.last();
-        let compacted = self.noted(Inner::try_compact_one);
+        let compacted = self.run_unless_stalled(Inner::try_compact_one);
         let found = self.damage_numbers.last() > seen;
         if found {
             self.background.retry_failed_work();
@@ -209,12 +214,12 @@ impl Inner {
         compacted || found
     }
 
-    fn noted(&self, work: fn(&Inner) -> Result<bool, Error>) -> bool {
+    fn run_unless_stalled(&self, work: fn(&Inner) -> Result<bool, Error>) -> bool {
         if self.background.work.lock().stalled || self.check_poison().is_err() {
             return false;
         }
         work(self).unwrap_or_else(|error| {
-            self.note_failure(&error);
+            self.record_error(&error);
             false
         })
     }

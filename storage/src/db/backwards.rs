@@ -1,11 +1,12 @@
-//! Pages of a range from its end towards its beginning.
+//! Reverse scans: reads a page of a range from its end towards its start.
 //!
 //! ```text
-//!   … ├── window 3 ──┼── window 2 ──┼── window 1 ──┤ end      each is walked forwards, and told in reverse
+//!   … ├── window 3 ──┼── window 2 ──┼── window 1 ──┤ end      each is read forwards, then reversed
 //! ```
 //!
-//! A window begins where some run has a block before its end, so that a walk over it reads few blocks of each run. In: a request for a page. Out:
-//! the page. Deliberately absent: a walk that turns round; nobody but readers of one partition wants what is last first.
+//! The iterators only move forwards, since reverse order is needed only for reads of one partition. Each
+//! window starts at a block boundary of some run, chosen so that reading the window touches few blocks of
+//! each run.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -14,13 +15,14 @@ use bytes::Bytes;
 
 use super::page::{Page, PageRequest};
 use super::scan::{fold_for_page, unfolded};
-use super::{Db, Shape};
+use super::{Db, ReadState};
 use crate::error::Error;
 use crate::key_span::KeySpan;
 use crate::reread::PageReads;
 use crate::table::Table;
 
-/// Keys of a memtable in the first window, and blocks of a run in the last ones.
+/// The first window spans at most `WINDOW_KEYS_MIN` keys of a memtable and one block of a run. Windows then
+/// double, up to `WINDOW_BLOCKS_MAX` blocks.
 const WINDOW_KEYS_MIN: usize = 64;
 const WINDOW_BLOCKS_MAX: usize = 16;
 
@@ -33,7 +35,7 @@ impl Db {
         let (mut page, fold) = (Page::default(), self.inner.fold.as_ref());
         let (mut end, mut bytes, mut blocks) = (request.to.clone(), 0, 1);
         while request.from < end {
-            let begin = self.inner.shape().window(&request.from, &end, blocks);
+            let begin = self.inner.read_state().window(&request.from, &end, blocks);
             let window = (Bound::Included(begin.to_vec()), Bound::Excluded(end.to_vec()));
             for item in unfolded(self.inner.clone(), window, reads).into_iter().rev() {
                 if page.entries.len() + page.damaged.len() >= request.records_max
@@ -42,11 +44,11 @@ impl Db {
                     page.next = Some(end);
                     return Ok(page);
                 }
-                let told = item.and_then(|(key, parts)| {
+                let folded = item.and_then(|(key, parts)| {
                     let record = fold_for_page(&key, parts, fold, request.heads_only, reads)?;
                     Ok((key, record))
                 });
-                match told {
+                match folded {
                     Ok((key, record)) => {
                         end = key.clone();
                         if let Some(record) = record {
@@ -55,7 +57,7 @@ impl Db {
                         }
                     }
                     Err(error) => {
-                        let Some(KeySpan { from, to }) = error.hidden_keys() else { return Err(error) };
+                        let Some(KeySpan { from, to }) = error.unreadable_keys() else { return Err(error) };
                         end = end.min(from.clone());
                         page.damaged.push((from, to));
                     }
@@ -68,8 +70,8 @@ impl Db {
     }
 }
 
-impl Shape {
-    /// Where to begin a walk that ends before `end`, for so many blocks of some run, and no more of any other.
+impl ReadState {
+    /// Returns the start of a window that ends before `end` and spans at most `blocks` blocks of any run.
     fn window(&self, from: &Bytes, end: &Bytes, blocks: usize) -> Bytes {
         let keys = WINDOW_KEYS_MIN * blocks;
         let in_memory = self.memtables().filter_map(|memtable| memtable.nth_before(from, end, keys));
@@ -82,7 +84,7 @@ impl Shape {
     }
 }
 
-/// Where the last blocks of a table begin that have keys before `end`.
+/// Returns the first key of the table's last `blocks` blocks that have keys before `end`.
 fn blocks_before(table: &Arc<Table>, end: &Bytes, blocks: usize) -> Bytes {
     let index = table.index();
     let mut last = index.block_for(end).unwrap_or(0);
@@ -90,7 +92,7 @@ fn blocks_before(table: &Arc<Table>, end: &Bytes, blocks: usize) -> Bytes {
         last -= 1;
     }
     match index.len() {
-        // Nothing of it can be read: all of it is one gap.
+        // The index is unreadable, so the whole table is one gap.
         0 => table.keys().from,
         _ => table.block_keys((last + 1).saturating_sub(blocks)).from,
     }

@@ -1,8 +1,8 @@
-//! Room that is kept back for a full disk: a file that holds nothing and is given up when there is no other room.
+//! The ballast: a file that reserves disk space, and is deleted when the disk fills up.
 //!
-//! In: work that found the disk full. Out: the ballast's room, once; and the answer whether the disk counts as full.
-//! While the ballast is gone, only writes that keep the node alive or make room are taken: removes, and records of a
-//! head alone, such as what a delete leaves. Deliberately absent: which work may ask (`commit`, `install`, `recovery`).
+//! `commit`, `install` and `recovery` release it when they run out of space. Until it is restored, the disk
+//! counts as full, and only writes that free space or keep the node running are accepted: removes, and
+//! records without a body, such as the tombstone of a delete.
 
 use std::io::{self, IoSlice};
 use std::path::Path;
@@ -16,13 +16,13 @@ use crate::fs::{File, Fs};
 use crate::names;
 use crate::record::Op;
 
-/// A ballast that has to be written is written in pieces of this size.
+/// Size of each write when the ballast has to be filled with data.
 const PIECE_BYTES: u64 = 1 << 20;
 
-/// Whether there is a ballast.
+/// Tracks whether the ballast file exists.
 pub(super) struct Ballast {
     held: AtomicBool,
-    /// Taken to make the file or to give it up.
+    /// Held while the file is created or deleted.
     changing: Mutex<()>,
 }
 
@@ -36,11 +36,12 @@ impl Ballast {
     }
 }
 
-/// Makes the ballast, or keeps the one that is there; false: there is no room for it.
-pub(super) fn make(fs: &dyn Fs, dir: &Path, bytes: u64) -> Result<bool, Error> {
+/// Creates the ballast file, or keeps the existing one. Returns false if there is not enough space or `bytes`
+/// is 0.
+pub(super) fn create(fs: &dyn Fs, dir: &Path, bytes: u64) -> Result<bool, Error> {
     let path = names::ballast(dir);
     if bytes == 0 {
-        give_up(fs, dir)?;
+        release(fs, dir)?;
         return Ok(false);
     }
     let file = match fs.open(&path) {
@@ -52,33 +53,35 @@ pub(super) fn make(fs: &dyn Fs, dir: &Path, bytes: u64) -> Result<bool, Error> {
     };
     let len = file.len().map_err(|e| Error::io("read", &path, e))?;
     if len > bytes {
-        // Made under another setting.
-        give_up(fs, dir)?;
-        return make(fs, dir, bytes);
+        // The file was created with a larger setting.
+        release(fs, dir)?;
+        return create(fs, dir, bytes);
     }
     if occupies(file.as_ref(), bytes).map_err(|e| Error::io("read", &path, e))? && len == bytes {
         return Ok(true);
     }
-    // Synced, so that the room is still there after a power loss.
+    // Sync, so that the space is still reserved after a power loss.
     let made =
         reserve(file.as_ref(), &path, bytes).and_then(|()| file.sync_data()).and_then(|()| fs.sync_dir(dir));
     match made.map_err(|e| Error::io("allocate", &path, e)) {
         Ok(()) => Ok(true),
         Err(Error::NoSpace { .. }) => {
-            give_up(fs, dir)?;
+            release(fs, dir)?;
             Ok(false)
         }
         Err(error) => Err(error),
     }
 }
 
-/// Whether the file takes about so much disk space. File systems count in different ways, so a tenth may be missing.
+/// Returns whether the file occupies about `bytes` of disk space. File systems count in different ways, so a
+/// tenth may be missing.
 fn occupies(file: &dyn File, bytes: u64) -> io::Result<bool> {
     Ok(file.occupied_bytes()? >= bytes - bytes / 10)
 }
 
-/// Makes the file take so much disk space. Some file systems, such as ZFS, report an allocation as done and reserve nothing.
-/// There the file is filled with bytes that can be neither compressed nor shared with another node's ballast.
+/// Makes the file occupy `bytes` of disk space. Some file systems, such as ZFS, report a successful
+/// allocation but reserve nothing. There, the file is filled with bytes that can be neither compressed nor
+/// deduplicated with another node's ballast.
 fn reserve(file: &dyn File, path: &Path, bytes: u64) -> io::Result<()> {
     file.allocate(bytes)?;
     if occupies(file, bytes)? {
@@ -94,8 +97,8 @@ fn reserve(file: &dyn File, path: &Path, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Gives the ballast's room back to the file system; whether there was any.
-pub(super) fn give_up(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
+/// Deletes the ballast file. Returns whether it existed.
+pub(super) fn release(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
     let path = names::ballast(dir);
     match fs.unlink(&path) {
         Ok(()) => Ok(true),
@@ -104,8 +107,8 @@ pub(super) fn give_up(fs: &dyn Fs, dir: &Path) -> Result<bool, Error> {
     }
 }
 
-/// Whether operations only remove, or store what keeps a node alive: no values.
-pub(super) fn spares_room(ops: &[Op]) -> bool {
+/// Returns whether the operations contain no values, and are therefore allowed on a full disk.
+pub(super) fn allowed_when_full(ops: &[Op]) -> bool {
     ops.iter().all(|op| match op {
         Op::Put { record, .. } | Op::Merge { record, .. } => record.body.is_empty(),
         Op::Remove { .. } => true,
@@ -113,34 +116,35 @@ pub(super) fn spares_room(ops: &[Op]) -> bool {
 }
 
 impl Inner {
-    /// Whether the ballast had to be given up, so that no values are taken.
+    /// Returns whether the ballast has been released, so that writes with values are rejected.
     pub(super) fn is_full(&self) -> bool {
         self.options.ballast_bytes > 0 && !self.ballast.is_held()
     }
 
-    /// Gives the ballast up for work that found no room. True: it is worth another attempt.
+    /// Releases the ballast after an operation ran out of space. Returns true if the operation should be
+    /// retried.
     pub(super) fn release_ballast(&self) -> bool {
         let _changing = self.ballast.changing.lock();
         if !self.ballast.held.swap(false, Ordering::Relaxed) {
             return false;
         }
-        match give_up(self.fs.as_ref(), &self.dir) {
+        match release(self.fs.as_ref(), &self.dir) {
             Ok(released) => {
                 tracing::warn!(
                     dir = %self.dir.display(),
                     bytes = self.options.ballast_bytes,
-                    "the disk is full: the ballast is given up, and only removes are taken until there is room"
+                    "disk full: ballast released; only removes are accepted until space is freed"
                 );
                 released
             }
             Err(error) => {
-                tracing::warn!(%error, "could not give up the ballast");
+                tracing::warn!(%error, "failed to release the ballast");
                 false
             }
         }
     }
 
-    /// Makes the ballast again once that leaves room for a memtable besides, so that it does not come and go.
+    /// Recreates the ballast once there is space for it plus one memtable. The margin prevents flapping.
     pub(super) fn restore_ballast(&self) {
         if !self.is_full() || self.check_usable().is_err() {
             return;
@@ -149,17 +153,17 @@ impl Inner {
         if !self.is_full() || self.available_bytes() < self.wanted_bytes() {
             return;
         }
-        match make(self.fs.as_ref(), &self.dir, self.options.ballast_bytes) {
+        match create(self.fs.as_ref(), &self.dir, self.options.ballast_bytes) {
             Ok(true) => {
                 self.ballast.held.store(true, Ordering::Relaxed);
-                tracing::info!(dir = %self.dir.display(), "there is room again: all writes are taken");
+                tracing::info!(dir = %self.dir.display(), "disk space recovered: all writes are accepted again");
             }
             Ok(false) => {}
-            Err(error) => tracing::warn!(%error, "could not make the ballast again"),
+            Err(error) => tracing::warn!(%error, "failed to restore the ballast"),
         }
     }
 
-    /// What must be freed before values are taken again.
+    /// Returns how many bytes must be freed before writes with values are accepted again.
     pub(super) fn lacking_bytes(&self) -> u64 {
         self.wanted_bytes().saturating_sub(self.available_bytes())
     }
@@ -168,7 +172,7 @@ impl Inner {
         self.options.ballast_bytes + self.options.memtable_bytes as u64
     }
 
-    /// What may still be written; where nobody can tell, anything.
+    /// Returns the free disk space, or `u64::MAX` if it is unknown.
     pub(super) fn available_bytes(&self) -> u64 {
         self.fs.available_bytes(&self.dir).unwrap_or(u64::MAX)
     }
@@ -183,9 +187,9 @@ mod tests {
     fn a_sparse_ballast_is_filled_with_bytes_that_do_not_compress() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (path, bytes) = (names::ballast(dir.path()), 2 * PIECE_BYTES + 5_000);
-        // What an allocation leaves on ZFS.
+        // A sparse file is what an allocation leaves on ZFS.
         std::fs::File::create(&path).and_then(|file| file.set_len(bytes)).expect("a sparse file");
-        assert!(make(&OsFs, dir.path(), bytes).expect("there is disk space"));
+        assert!(create(&OsFs, dir.path(), bytes).expect("there is disk space"));
         let content = std::fs::read(&path).expect("read");
         assert_eq!(content.len() as u64, bytes);
         assert!(zstd::bulk::compress(&content, 3).expect("compressed").len() >= content.len());

@@ -1,8 +1,8 @@
-//! Group commit: many writes, one log write, one sync, one completion call.
+//! Group commit: many writes share one WAL write, one sync and one completion call.
 //!
-//! In: writes in order of submission. Out: durable frames, memtable entries, calls of the sink, in that
-//! order. One thread (or `step`) does this; submitters only append to a queue. Deliberately absent: any
-//! timer that waits for company. A group is whatever came while the last one was being synced.
+//! Submitters only append to a queue. One thread (or `step`) takes a group in submission order, writes it to
+//! the WAL, syncs if required, applies it to the memtable and then notifies the sink. There is no batching
+//! delay: a group is whatever arrived while the previous one was being synced.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::ballast::spares_room;
+use super::ballast::allowed_when_full;
 use super::queue::{Queued, Waiter};
 use super::{Inner, Step};
 use crate::compress;
@@ -22,67 +22,67 @@ use crate::metrics::Counters;
 use crate::names;
 use crate::options::{Background, Options};
 use crate::record::{Durability, Op};
-use crate::wal::format::Staged;
+use crate::wal::format::FrameBuilder;
 use crate::wal::writer::LogWriter;
 
-/// Debt up to this slows nobody …
-const DEBT_FREE: f32 = 0.6;
-/// … and all of it slows writers to so many bytes a microsecond: about what compactions get through, whether the bytes
-/// come in one write or in many.
-const BYTES_PER_US_IN_DEBT: f32 = 16.0;
+/// Writes are not throttled up to this debt.
+const THROTTLE_DEBT_MIN: f32 = 0.6;
+/// The write rate at full debt, in bytes per microsecond, regardless of the number of writes. It is about the
+/// throughput of compactions.
+const THROTTLED_BYTES_PER_US: f32 = 16.0;
 /// Raw bodies up to this size are copied into the log frame's buffer.
 const COPY_RAW_BYTES_MAX: usize = 16 << 10;
-/// What kind and lengths of an operation take, from above.
+/// Upper bound on the encoded size of an operation's kind and lengths.
 const FRAMING_BYTES: usize = 16;
 
-/// The log being written, and what belongs to it.
+/// The active WAL and its state.
 pub(super) struct LogState {
     pub(super) writer: LogWriter,
     pub(super) sequence_next: u64,
-    /// When the oldest unsynced interval write was written; unused when stepped.
+    /// When the oldest unsynced `Durability::Interval` write was written. Unused in stepped mode.
     pub(super) unsynced_since: Option<Instant>,
-    /// A new log could not be started: the size of the memtable at which that is tried again; 0 while all is well.
+    /// After a failed log rotation, the memtable size at which it is retried. Otherwise 0.
     pub(super) retry_at_bytes: usize,
     /// Set by `close`: nothing may be appended after the seal.
     pub(super) sealed: bool,
 }
 
 impl Inner {
-    /// The log thread's whole life.
+    /// Runs the log thread until the database is closed.
     pub(super) fn log_thread(&self) {
         loop {
             let deadline = self.log.lock().unsynced_since.map(|since| since + self.options.sync_interval);
             self.queue.wait(deadline, || self.is_closed());
             if self.queue.len() > 0 {
-                self.slow_down();
+                self.throttle_writes();
                 self.commit_group();
             } else if self.is_closed() {
                 return;
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                // A failure has poisoned the database; later commits tell.
+                // An error poisons the database, which later commits report.
                 let _ = self.sync_log();
             }
         }
     }
 
-    /// Slows the log by a delay that grows with the debt, instead of stopping it at a threshold. Only a full
-    /// set of frozen memtables makes it wait, as memory is finite; while flushes fail, waiting is no use.
-    fn slow_down(&self) {
-        let is_full = || self.shape().frozen.len() >= self.options.memtables_frozen_max;
+    /// Throttles commits with a delay that grows with the debt. Stalls only when the limit of frozen
+    /// memtables is reached, and not while flushes are failing, since waiting would not help.
+    fn throttle_writes(&self) {
+        let is_full = || self.read_state().frozen.len() >= self.options.memtables_frozen_max;
         while is_full() && self.check_usable().is_ok() && self.background.flush_failure().is_none() {
             self.background.wait_for_change(Duration::from_millis(50));
         }
         let debt = self.debt();
-        if debt > DEBT_FREE {
-            let share = (debt - DEBT_FREE).min(1.0 - DEBT_FREE) / (1.0 - DEBT_FREE);
+        if debt > THROTTLE_DEBT_MIN {
+            let share = (debt - THROTTLE_DEBT_MIN).min(1.0 - THROTTLE_DEBT_MIN) / (1.0 - THROTTLE_DEBT_MIN);
             let bytes = self.queue.bytes().min(self.options.group_bytes_max);
-            let delay = share * bytes as f32 / BYTES_PER_US_IN_DEBT;
+            let delay = share * bytes as f32 / THROTTLED_BYTES_PER_US;
             self.background.wait_for_change(Duration::from_micros(delay as u64));
         }
     }
 
-    /// Commits one group; returns how many writes completed, refused ones included.
+    /// Commits one group. Returns the number of completed writes, including rejected ones.
     pub(super) fn commit_group(&self) -> usize {
         let mut log = self.log.lock();
         let mut group = self.queue.take(self.options.group_bytes_max);
@@ -103,9 +103,9 @@ impl Inner {
         count
     }
 
-    /// Completes the writes that may not use what room is left; gives the others.
+    /// If the disk is full, fails the writes that contain values. Returns the remaining writes.
     fn refuse_values_while_full(&self, group: Vec<Queued>) -> Vec<Queued> {
-        if !self.is_full() || group.iter().all(|write| spares_room(&write.ops)) {
+        if !self.is_full() || group.iter().all(|write| allowed_when_full(&write.ops)) {
             return group;
         }
         self.restore_ballast();
@@ -113,7 +113,7 @@ impl Inner {
             return group;
         }
         let (accepted, refused): (Vec<_>, Vec<_>) =
-            group.into_iter().partition(|write| spares_room(&write.ops));
+            group.into_iter().partition(|write| allowed_when_full(&write.ops));
         let error =
             Error::NoSpace { file: names::ballast(&self.dir), needed_bytes: Some(self.lacking_bytes()) };
         self.complete(refused.into_iter().map(|write| write.waiter), Err(error));
@@ -128,14 +128,14 @@ impl Inner {
         if log.sealed {
             return Err(Error::NotOpen);
         }
-        self.make_room(log)?;
+        self.maybe_rotate(log)?;
         let sync = group.iter().any(|write| write.durability == Durability::Sync);
         let interval = group.iter().any(|write| write.durability == Durability::Interval);
         let bytes = group.iter().map(|write| write.bytes).sum::<usize>();
         let append = AssertUnwindSafe(|| self.append_and_apply(log, self.stage(group), sync));
         let result = catch_unwind(append).unwrap_or_else(|panic| {
-            // The caller's fold panicked. Nobody may be left waiting for ever.
-            let cause = "a panic while committing".to_owned();
+            // The caller's fold panicked. Fail all waiters, so that none blocks forever.
+            let cause = "panic during commit".to_owned();
             let waiters: Vec<Waiter> = group.iter().map(|write| write.waiter.clone()).collect();
             self.complete(waiters, Err(self.poison(&Error::Poisoned { cause })));
             resume_unwind(panic)
@@ -152,14 +152,14 @@ impl Inner {
         result
     }
 
-    /// Puts writes into one frame. Bodies are packed first, so that the buffer, which the memtable keeps, is
-    /// made as large as it will be and holds no slack.
-    fn stage(&self, writes: &[Queued]) -> Staged {
+    /// Encodes writes into one frame. Bodies are compressed first, so that the buffer, which the memtable
+    /// retains, can be allocated without spare capacity.
+    fn stage(&self, writes: &[Queued]) -> FrameBuilder {
         let ops = || writes.iter().flat_map(|write| &write.ops);
         let mut packed: Vec<Body> = Vec::with_capacity(ops().count());
         packed.extend(ops().map(|op| match op {
             Op::Put { record, .. } | Op::Merge { record, .. } => {
-                own(pack(&self.options, record.body.clone()), &record.body)
+                detach(pack(&self.options, record.body.clone()), &record.body)
             }
             Op::Remove { .. } => Body::default(),
         }));
@@ -170,7 +170,7 @@ impl Inner {
         let copied = packed.iter().filter(|body| !has_own_buffer(body)).map(|body| body.stored.len());
         let framing = FRAMING_BYTES * (packed.len() + writes.len());
         let mut staged =
-            Staged::with_capacity(heads_and_keys.sum::<usize>() + copied.sum::<usize>() + framing);
+            FrameBuilder::with_capacity(heads_and_keys.sum::<usize>() + copied.sum::<usize>() + framing);
         let mut packed = packed.into_iter();
         for write in writes {
             staged.begin_write(write.ops.len());
@@ -188,9 +188,9 @@ impl Inner {
         staged
     }
 
-    fn append_and_apply(&self, log: &mut LogState, staged: Staged, sync: bool) -> Result<(), Error> {
+    fn append_and_apply(&self, log: &mut LogState, staged: FrameBuilder, sync: bool) -> Result<(), Error> {
         let sequence_first = log.sequence_next;
-        // An append may wait for the device, too; that time counts as the sync's.
+        // An append may also wait for the device, so its time counts towards the sync latency.
         let began = Instant::now();
         let frame_bytes = log.writer.append(&staged, sequence_first, sync).map_err(|error| match error {
             // The position did not move: the next group overwrites the half-written frame.
@@ -202,7 +202,7 @@ impl Inner {
         }
         let writes = u64::from(staged.writes);
         log.sequence_next += writes;
-        let memtable = self.shape().active.clone();
+        let memtable = self.read_state().active.clone();
         let ops = staged.into_ops();
         memtable.charge(frame_bytes as usize);
         Counters::add(&self.counters.commit_groups, 1);
@@ -215,15 +215,16 @@ impl Inner {
         Ok(())
     }
 
-    /// Freezes a full memtable before more goes in. Failing to start a log is survivable for a while, as the
-    /// old one can still grow; failing to flush is until all memtables are full.
-    fn make_room(&self, log: &mut LogState) -> Result<(), Error> {
-        let shape = self.shape();
-        let held = shape.active.bytes();
+    /// Rotates the log and the memtable if the memtable is full. A failed rotation is tolerated for a while,
+    /// because the old log can still grow. Failed flushes are tolerated until the limit of frozen memtables
+    /// is reached.
+    fn maybe_rotate(&self, log: &mut LogState) -> Result<(), Error> {
+        let read_state = self.read_state();
+        let held = read_state.active.bytes();
         if held < self.options.memtable_bytes {
             return Ok(());
         }
-        if shape.frozen.len() >= self.options.memtables_frozen_max
+        if read_state.frozen.len() >= self.options.memtables_frozen_max
             && let Some(failure) = self.background.flush_failure()
         {
             return Err(failure);
@@ -234,9 +235,9 @@ impl Inner {
         let held_max = 4 * self.options.memtable_bytes;
         match self.rotate(log) {
             Err(error) if self.check_poison().is_ok() && held < held_max => {
-                // Not with each commit: what fails is rarely better a moment later.
+                // Back off, because a retry at the next commit would probably fail too.
                 log.retry_at_bytes = (held + self.options.memtable_bytes / 4).min(held_max);
-                tracing::warn!(%error, "could not start a new log; the old one grows on");
+                tracing::warn!(%error, "failed to rotate the WAL; continuing with the current file");
                 Ok(())
             }
             other => other,
@@ -245,11 +246,11 @@ impl Inner {
 
     /// Seals the log and the memtable and starts the next ones. Does nothing while the memtable is empty.
     pub(super) fn rotate(&self, log: &mut LogState) -> Result<(), Error> {
-        if self.shape().active.is_empty() {
+        if self.read_state().active.is_empty() {
             return Ok(());
         }
         if log.writer.has_unsynced() {
-            // The next log's header will vouch for this one's length.
+            // Sync first, because the next log's header records this log's length as durable.
             self.sync(log, Instant::now())?;
         }
         let writer = self.start_log(&log.writer)?;
@@ -257,14 +258,14 @@ impl Inner {
         log.writer = writer;
         log.retry_at_bytes = 0;
         log.unsynced_since = None;
-        let mut shape = self.shape.write();
-        *shape = Arc::new(shape.frozen_into(active));
-        drop(shape);
+        let mut read_state = self.read_state.write();
+        *read_state = Arc::new(read_state.frozen_into(active));
+        drop(read_state);
         self.background.wake();
         Ok(())
     }
 
-    /// Makes unsynced writes durable; says whether there were any.
+    /// Syncs the log if it has unsynced writes, and returns whether it had any.
     pub(super) fn sync_log(&self) -> Result<bool, Error> {
         let mut log = self.log.lock();
         log.unsynced_since = None;
@@ -282,7 +283,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Commits what waits, then writes an empty frame that proves, after a restart, that nothing is missing.
+    /// Commits the queued writes, then appends an empty frame that proves to recovery that no write is
+    /// missing.
     pub(super) fn seal(&self) -> Result<(), Error> {
         while self.queue.len() > 0 {
             self.commit_group();
@@ -294,13 +296,13 @@ impl Inner {
         self.check_poison()?;
         log.sealed = true;
         let sequence = log.sequence_next;
-        log.writer.append(&Staged::default(), sequence, true)?;
+        log.writer.append(&FrameBuilder::default(), sequence, true)?;
         log.writer.sync().map_err(|error| self.poison(&error))
     }
 
-    /// One unit of work, chosen by fixed priorities.
+    /// Performs one unit of work, chosen by fixed priorities.
     pub(super) fn step(&self) -> Step {
-        let crowded = self.shape().frozen.len() + 1 >= self.options.memtables_frozen_max;
+        let crowded = self.read_state().frozen.len() + 1 >= self.options.memtables_frozen_max;
         if crowded && self.flush_one() {
             return Step::Flushed;
         }
@@ -317,15 +319,16 @@ impl Inner {
         if self.compact_one() {
             return Step::Compacted;
         }
-        // A failure has poisoned the database; the next call tells.
+        // An error poisons the database, which the next call reports.
         if self.sync_log().unwrap_or(false) {
             return Step::Synced;
         }
-        if self.look() && self.flush_one() { Step::Flushed } else { Step::Idle }
+        if self.on_idle() && self.flush_one() { Step::Flushed } else { Step::Idle }
     }
 }
 
-/// Bytes in the form they keep for life: a large body is compressed, once, if that pays.
+/// Converts a body to its stored form. A large body is compressed if that saves space, and is never
+/// recompressed later.
 pub(super) fn pack(options: &Options, raw: Bytes) -> Body {
     if raw.len() >= options.large_value_bytes
         && let Some(stored) = compress::compress(&raw, options.value_zstd_level)
@@ -335,16 +338,16 @@ pub(super) fn pack(options: &Options, raw: Bytes) -> Body {
     Body::raw(raw)
 }
 
-/// A body that stayed the caller's bytes may be a small part of a receive buffer, which would be kept alive: a long one
-/// gets a buffer of its own, a short one is copied with the frame.
-fn own(body: Body, callers: &Bytes) -> Body {
+/// Copies a large uncompressed body into its own buffer, because the caller's bytes may be a slice that would
+/// keep a whole receive buffer alive. Small bodies are copied with the frame instead.
+fn detach(body: Body, callers: &Bytes) -> Body {
     if body.zstd || !has_own_buffer(&body) {
         return body;
     }
     Body::raw(Bytes::copy_from_slice(callers))
 }
 
-/// Whether a body goes into log and memtable in a buffer of its own.
+/// Returns whether a body keeps its own buffer in the WAL frame and the memtable.
 fn has_own_buffer(body: &Body) -> bool {
     body.zstd || body.stored.len() > COPY_RAW_BYTES_MAX
 }

@@ -1,13 +1,13 @@
-//! Spans of keys leave as sorted pieces, for another database to ingest.
+//! Exports key spans as sorted records, for another database to ingest.
 //!
 //! ```text
 //!   piece     record …
-//!   record    key │ head │ raw length · 2 + is compressed │ body as it is stored        each behind its length
+//!   record    key │ head │ raw length · 2 + is compressed │ stored body        byte fields are length-prefixed
 //! ```
 //!
-//! In: spans, bounds on a chunk. Out: pieces, and where the next chunk begins. A large body is neither decompressed nor compressed. A
-//! key that cannot be read or folded is left out, so a chunk proves nothing of what is absent. Deliberately absent: the cache, a
-//! checksum of the way, and pacing.
+//! One export produces one *chunk*, which is split into *pieces*. Large bodies are copied in their stored
+//! form, and the block cache is bypassed. A key that cannot be read or folded is skipped, so a key's absence
+//! from a chunk proves nothing. Pieces have no checksum, and pacing is up to the caller.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -23,38 +23,39 @@ use crate::fragment::{Body, Fragments, Value, reduce};
 use crate::key_span::KeySpan;
 use crate::limits::{BODY_BYTES_MAX, HEAD_BYTES_MAX, KEY_BYTES_MAX};
 use crate::memtable::Group;
-use crate::merge::{Found, Merged};
+use crate::merge::{MergingIterator, SourceItem};
 
-/// A piece ends with the record that passes so many bytes.
+/// A piece ends with the record that reaches this size.
 const PIECE_BYTES: usize = 256 << 10;
-/// What the last record of a piece takes as a rule.
+/// Extra capacity for a piece's last record.
 const SLACK_BYTES: usize = 32 << 10;
 
-/// The pieces of one chunk, in the order of their keys. May wait for the disk.
+/// Produces the pieces of one chunk, in key order. May wait for the disk.
 pub struct Export {
     inner: Arc<Inner>,
-    /// What is left, in order and apart.
+    /// The remaining spans, sorted and disjoint.
     spans: VecDeque<KeySpan>,
-    /// From somewhere in or before the first span on.
-    walk: Option<Merged>,
+    /// An iterator positioned in or before the first remaining span.
+    walk: Option<MergingIterator>,
     keys_max: u64,
     bytes_max: u64,
     done: Exported,
 }
 
-/// What an export has given so far.
+/// The totals of an export.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Exported {
     /// Keys in all pieces.
     pub keys: u64,
     /// Bytes of all pieces.
     pub bytes: u64,
-    /// The key with which the next chunk begins, once a bound has ended this one.
+    /// The first key of the next chunk, if a limit ended this one.
     pub next: Option<Bytes>,
 }
 
 impl Db {
-    /// The records of `spans`, which are in order and apart, up to the one that reaches either bound.
+    /// Starts an export of `spans`, which must be sorted and disjoint. It ends with the record that reaches
+    /// either limit.
     pub fn export(&self, spans: Vec<KeySpan>, keys_max: u64, bytes_max: u64) -> Export {
         let (inner, done) = (self.inner.clone(), Exported::default());
         Export { inner, spans: spans.into(), walk: None, keys_max, bytes_max, done }
@@ -62,7 +63,7 @@ impl Db {
 }
 
 impl Export {
-    /// `None`: the chunk is at its end.
+    /// Returns the next piece, or `None` at the end of the chunk.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         self.inner.check_usable()?;
         let mut piece = Vec::new();
@@ -74,13 +75,13 @@ impl Export {
                 self.spans.clear();
                 break;
             }
-            match self.whole(&key, fragments) {
+            match self.fold_record(&key, fragments) {
                 Ok(Some((head, body))) => {
                     piece.reserve((PIECE_BYTES + SLACK_BYTES).saturating_sub(piece.len()));
                     put_record(&mut piece, &key, &head, &body);
                     self.done.keys += 1;
                 }
-                Err(error) if error.hidden_keys().is_none() => return Err(error),
+                Err(error) if error.unreadable_keys().is_none() => return Err(error),
                 Ok(None) | Err(_) => {}
             }
         }
@@ -88,38 +89,40 @@ impl Export {
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
 
-    /// What the pieces so far come to.
+    /// Ends the export and returns its totals.
     pub fn end(self) -> Exported {
         self.done
     }
 
-    /// A walk begins anew where it would pass keys between two spans, so an export seeks once a span or once a key, whichever is less.
+    /// Returns the next key within the spans. Seeks instead of stepping over keys between two spans, so an
+    /// export seeks once per span or once per key, whichever is less.
     fn next_key(&mut self) -> Result<Option<Group>, Error> {
         while let (Some(first), Some(last)) = (self.spans.front(), self.spans.back()) {
             let walk = self.walk.get_or_insert_with(|| {
-                self.inner.shape().walk(
+                self.inner.read_state().iter_range(
                     &Bound::Included(first.from.to_vec()),
                     &Bound::Excluded(last.to.to_vec()),
                     None,
                 )
             });
             match walk.next()? {
-                Some(Found::Group(group)) => {
+                Some(SourceItem::Group(group)) => {
                     while self.spans.pop_front_if(|span| span.to <= group.0).is_some() {}
                     if self.spans.front().is_some_and(|span| span.from <= group.0) {
                         return Ok(Some(group));
                     }
                     self.walk = None;
                 }
-                Some(Found::Gap(_)) => {}
+                Some(SourceItem::Gap(_)) => {}
                 None => self.spans.clear(),
             }
         }
         Ok(None)
     }
 
-    /// `None`: the key is removed, or its fragments do not fold.
-    fn whole(&self, key: &[u8], fragments: Fragments) -> Result<Option<(Bytes, Body)>, Error> {
+    /// Returns the key's folded head and stored body, or `None` if it is removed or its fragments do not
+    /// fold.
+    fn fold_record(&self, key: &[u8], fragments: Fragments) -> Result<Option<(Bytes, Body)>, Error> {
         let Inner { fold, options, .. } = self.inner.as_ref();
         let mut reduced = reduce(key, fragments, true, fold.as_ref(), &mut |body| pack(options, body))?;
         let Some(whole) = reduced.fragments.pop().filter(|_| !reduced.fold_failed) else { return Ok(None) };
@@ -138,7 +141,8 @@ fn put_record(piece: &mut Vec<u8>, key: &[u8], head: &[u8], body: &Body) {
     put_slice(piece, &body.stored);
 }
 
-/// The next record of `piece`: key, head, body. `None`: the bytes are none that a table can hold.
+/// Decodes the next record of `piece` as key, head and body. Returns `None` if it is malformed or exceeds the
+/// table format's limits.
 pub(super) fn read_record(piece: &Bytes, reader: &mut Reader) -> Option<(Bytes, Bytes, Body)> {
     let (key, head) = (reader.slice()?, reader.slice()?);
     let (form, stored) = (reader.len_up_to(BODY_BYTES_MAX << 1 | 1)?, reader.slice()?);

@@ -1,4 +1,5 @@
-//! Shows the caller some of its records before an open changes any file, so that it can refuse a format that it does not know.
+//! Lets the caller inspect selected records before an open changes any file, so that it can reject an unknown
+//! data format.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -12,20 +13,21 @@ use crate::error::Error;
 use crate::fragment::{Fragment, Kind};
 use crate::metrics::Counters;
 use crate::record::Record;
-use crate::table::{Patience, SortedRun};
+use crate::table::{ReadMode, SortedRun};
 use crate::wal::reader::LogContents;
 
 /// A check that [`Db::open`](crate::Db::open) runs before it writes.
 #[derive(Debug, Clone)]
 pub struct FormatCheck {
-    /// Keys that are only ever put or removed, and never merged.
+    /// The keys to check. They must only ever be put or removed, never merged.
     pub keys: Vec<Bytes>,
-    /// Gets the records of those keys that exist and are not damaged. An error becomes [`Error::UnknownFormat`].
+    /// Receives the records of the keys that exist and are not damaged. An error becomes
+    /// [`Error::UnknownFormat`].
     pub check: fn(BTreeMap<Bytes, Record>) -> Result<(), String>,
 }
 
 impl FormatCheck {
-    /// `logs` are in order from the oldest, `runs` from the newest.
+    /// Runs the check. `logs` are ordered oldest first, and `runs` newest first.
     pub(super) fn run(
         &self,
         dir: &Path,
@@ -49,7 +51,8 @@ impl FormatCheck {
     }
 }
 
-/// None also where the key cannot be read: the first read after the open reports that.
+/// Returns the key's newest fragment in the tables. Also returns `None` if the key is unreadable, which the
+/// first read after the open reports.
 fn newest_in_tables(runs: &[SortedRun], key: &[u8]) -> Option<Fragment> {
     let (cache, counters) = (Cache::new(0), Counters::default());
     let tables = runs.iter().filter_map(|run| run.table_for(key));
@@ -58,7 +61,7 @@ fn newest_in_tables(runs: &[SortedRun], key: &[u8]) -> Option<Fragment> {
             return None;
         }
         if !table.health().is_removed(key) {
-            let found = table.get(key, &cache, &counters, Patience::Waits).ok()??;
+            let found = table.get(key, &cache, &counters, ReadMode::Blocking).ok()??;
             if let Some(newest) = found.into_iter().next() {
                 return Some(newest);
             }

@@ -1,13 +1,16 @@
-//! Pieces of an export become a table, and the table becomes part of the database: no log, no memtable.
+//! Ingestion: builds a table from the pieces of an export and adds it to the database, bypassing the WAL and
+//! the memtable.
 //!
 //! ```text
-//!   stage ─▶ add, piece by piece ─▶ sync ─▶ ingest: into a run of earlier chunks that has a gap for it, or as the newest run
-//!                                        └▶ dropped: the file goes
+//!   stage ─▶ add each piece ─▶ sync ─▶ ingest: into an ingested run that it does not overlap, or as the newest run
+//!                                   └▶ drop: the file is deleted
 //! ```
 //!
-//! Every record is a merge, so an ingest hides nothing. What the database holds of a key may hide the ingested record, if it is a put or
-//! a remove: the caller must not count on any record. Chunks that follow one another make one run, so that no merge rewrites them. In:
-//! pieces that are never trusted. Out: one edit of the manifest. Deliberately absent: whether the records are wanted.
+//! Pieces are untrusted and validated. The table becomes visible atomically, with one manifest edit.
+//! Consecutive chunks join one sorted run, so that no compaction has to rewrite them.
+//!
+//! Every record is ingested as a merge, so it shadows nothing. An existing put or remove of the key may
+//! shadow the ingested record, so the caller must not rely on any record being visible.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,27 +30,28 @@ use crate::names;
 use crate::table::SortedRun;
 use crate::table::builder::{TableBuilder, TableOptions};
 
-/// A staged table is synced so often at least: it is written faster than any other, and the log's syncs wait behind its own.
+/// Maximum bytes between syncs of a staged table. It is written faster than other tables, and WAL syncs queue
+/// behind its syncs.
 const SYNC_BYTES_MAX: u64 = 2 << 20;
-/// A run that got a table within so long is taken to get more.
+/// A run that received a table within this time is expected to receive more.
 const GROWING_MS: u64 = 30_000;
 
-/// A table that is being written, and that no read sees.
+/// A table that is being built for ingestion and is not yet visible to reads.
 pub struct StagedTable {
     inner: Arc<Inner>,
     path: PathBuf,
-    /// `None` once the table is the database's, or is taken away by whoever failed to make it so.
+    /// `None` once `ingest` has taken the builder, and with it the responsibility for the file.
     builder: Option<TableBuilder>,
 }
 
 impl Db {
-    /// Begins a table for the pieces of one chunk. Refused while the disk is full.
+    /// Starts a table for the pieces of one chunk. Fails while the disk is full.
     pub fn stage(&self) -> Result<StagedTable, Error> {
         let inner = self.inner.clone();
         inner.check_usable()?;
         let number = inner.new_file_number();
         let path = names::table(&inner.dir, number);
-        inner.check_room(&path)?;
+        inner.check_disk_space(&path)?;
         let options = inner.table_options(inner.options.block_zstd_level);
         let options = TableOptions { sync_bytes: options.sync_bytes.min(SYNC_BYTES_MAX), ..options };
         let builder = TableBuilder::create(inner.fs.as_ref(), path.clone(), number, options)?;
@@ -56,7 +60,8 @@ impl Db {
 }
 
 impl StagedTable {
-    /// Adds the records of a piece for whose key and head `is_kept` says so. [`Error::Corruption`]: the bytes are no next piece.
+    /// Adds the records of `piece` whose key and head `is_kept` accepts. Returns [`Error::Corruption`] if the
+    /// piece is malformed or out of order.
     pub fn add(
         &mut self,
         piece: &Bytes,
@@ -64,41 +69,41 @@ impl StagedTable {
     ) -> Result<(), Error> {
         let (StagedTable { inner, path, builder }, mut reader) = (self, Reader::new(piece));
         let builder = builder.as_mut().expect("a table is staged until it is consumed");
-        inner.check_room(path)?;
+        inner.check_disk_space(path)?;
         while reader.remaining() > 0 {
             let offset = reader.position() as u64;
             let malformed = |what| Error::corruption(path, offset, what);
             let (key, head, mut body) =
-                read_record(piece, &mut reader).ok_or_else(|| malformed("no record"))?;
+                read_record(piece, &mut reader).ok_or_else(|| malformed("malformed record"))?;
             if builder.last_key().is_some_and(|last| key <= *last) {
-                return Err(malformed("a key out of order"));
+                return Err(malformed("key out of order"));
             }
             if body.zstd && (body.raw_len as usize) < inner.options.large_value_bytes {
-                body = Body::raw(body.load().ok_or_else(|| malformed("a body that does not decompress"))?);
+                body = Body::raw(body.load().ok_or_else(|| malformed("failed to decompress a body"))?);
             }
             if is_kept(&key, &head) {
                 let mut fragment = Fragment { kind: Kind::Merge, head, value: Value::Held(body) };
-                builder.note_expiry(inner.fold.as_ref(), &key, &mut fragment, 0);
+                builder.apply_expiry(inner.fold.as_ref(), &key, &mut fragment, 0);
                 builder.add(&key, &[fragment])?;
             }
         }
         Ok(())
     }
 
-    /// Puts what was added on the device, so that [`StagedTable::ingest`] is quick.
+    /// Syncs the data added so far, so that [`StagedTable::ingest`] is quick.
     pub fn sync(&mut self) -> Result<(), Error> {
         let synced = self.builder.as_mut().map_or(Ok(()), TableBuilder::sync);
         synced.inspect_err(|error| self.inner.poison_if_unknown(error))
     }
 
-    /// Makes the records visible, all or none, durably.
+    /// Makes the records visible, atomically and durably.
     pub fn ingest(mut self) -> Result<(), Error> {
         self.inner.check_usable()?;
         let Some(keys) = self.builder.as_ref().and_then(TableBuilder::keys) else { return Ok(()) };
         let (inner, builder) = (&self.inner, self.builder.take().expect("it has keys"));
-        let host = inner.claim_host(&keys);
-        let installed = inner.install_ingested(builder, &self.path, host.as_ref());
-        host.iter().for_each(|host| inner.release(std::slice::from_ref(host)));
+        let target = inner.claim_target_run(&keys);
+        let installed = inner.install_ingested(builder, &self.path, target.as_ref());
+        target.iter().for_each(|target| inner.release(std::slice::from_ref(target)));
         inner.after_install();
         installed.inspect_err(|error| inner.poison_if_unknown(error))
     }
@@ -113,17 +118,18 @@ impl Drop for StagedTable {
 }
 
 impl Inner {
-    /// Whether chunks are still coming for a run. A merge of such runs would be done again and again, unless runs are getting many.
+    /// Returns whether more chunks are expected for a run. Compacting such a run would be repeated work, so
+    /// it is deferred unless there are too many runs.
     pub(super) fn is_growing(&self, work: &Work, run: &SortedRun) -> bool {
         let (first, last) = run.sequences();
         let is_recent = |at_ms: &u64| self.now_ms.load(Ordering::Relaxed).abs_diff(*at_ms) < GROWING_MS;
         first == last
             && work.ingested.get(&first).is_some_and(is_recent)
-            && self.shape().runs.len() < self.options.runs_max / 2
+            && self.read_state().runs.len() < self.options.runs_max / 2
     }
 
-    /// An ingest leaves the writers room for a flush.
-    fn check_room(&self, path: &Path) -> Result<(), Error> {
+    /// Checks that the disk is not full and still has space for a flush.
+    fn check_disk_space(&self, path: &Path) -> Result<(), Error> {
         let lacking = (self.options.memtable_bytes as u64).saturating_sub(self.available_bytes());
         match self.is_full() || lacking > 0 {
             true => Err(Error::NoSpace { file: path.to_owned(), needed_bytes: Some(self.lacking_bytes()) }),
@@ -137,12 +143,14 @@ impl Inner {
         }
     }
 
-    /// Of the runs of earlier chunks that have a gap for these keys, the one that ends nearest before them. No merge takes it meanwhile.
-    fn claim_host(&self, keys: &KeySpan) -> Option<SortedRun> {
+    /// Picks the ingested run that does not overlap `keys` and ends closest before them, and marks it busy so
+    /// that no compaction takes it.
+    fn claim_target_run(&self, keys: &KeySpan) -> Option<SortedRun> {
         let mut work = self.background.work.lock();
-        let shape = self.shape();
-        work.ingested
-            .retain(|sequence, _| shape.runs.iter().any(|run| run.sequences() == (*sequence, *sequence)));
+        let read_state = self.read_state();
+        work.ingested.retain(|sequence, _| {
+            read_state.runs.iter().any(|run| run.sequences() == (*sequence, *sequence))
+        });
         let has_gap = |run: &&SortedRun| {
             work.ingested.contains_key(&run.sequences().0)
                 && run.tables().iter().all(|table| {
@@ -152,32 +160,39 @@ impl Inner {
         let end_before = |run: &&SortedRun| {
             run.tables().iter().map(|table| table.keys().to).filter(|end| *end <= keys.from).max()
         };
-        let host = shape.runs.iter().filter(has_gap).max_by_key(end_before)?.clone();
-        work.busy.extend(host.tables().iter().map(|table| table.meta().number));
-        Some(host)
+        let target = read_state.runs.iter().filter(has_gap).max_by_key(end_before)?.clone();
+        work.busy.extend(target.tables().iter().map(|table| table.meta().number));
+        Some(target)
     }
 
     fn install_ingested(
         &self,
         builder: TableBuilder,
         path: &Path,
-        host: Option<&SortedRun>,
+        target: Option<&SortedRun>,
     ) -> Result<(), Error> {
-        // A flush makes a newest run, too.
-        let _flushing = host.is_none().then(|| self.background.flushing.lock());
-        let newest = self.shape().next_sequence();
-        let sequences = host.map_or((newest, newest), SortedRun::sequences);
+        // Exclude flushes, which also add a newest run.
+        let _flushing = target.is_none().then(|| self.background.flushing.lock());
+        let newest = self.read_state().next_sequence();
+        let sequences = target.map_or((newest, newest), SortedRun::sequences);
         let written = builder.finish(sequences);
-        let run = self.adopt(vec![written.inspect_err(|_| self.discard(path))?])?.expect("one table");
+        let run =
+            self.open_new_tables(vec![written.inspect_err(|_| self.discard(path))?])?.expect("one table");
         let table = &run.tables()[0];
-        let mut ledger = self.ledger.lock();
-        self.record(&mut ledger, &[Change::AddTable(Box::new(table.meta().clone()))], run.tables())?;
-        let mut shape = self.shape.write();
-        *shape = Arc::new(match host {
-            Some(host) => shape.compacted(std::slice::from_ref(host), Some(host.with(table.clone()))),
-            None => shape.with_newest(run),
+        let mut manifest_state = self.manifest_state.lock();
+        self.log_and_apply(
+            &mut manifest_state,
+            &[Change::AddTable(Box::new(table.meta().clone()))],
+            run.tables(),
+        )?;
+        let mut read_state = self.read_state.write();
+        *read_state = Arc::new(match target {
+            Some(target) => {
+                read_state.compacted(std::slice::from_ref(target), Some(target.with(table.clone())))
+            }
+            None => read_state.with_newest(run),
         });
-        drop((shape, ledger));
+        drop((read_state, manifest_state));
         self.background.work.lock().ingested.insert(sequences.0, self.now_ms.load(Ordering::Relaxed));
         Ok(())
     }

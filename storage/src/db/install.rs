@@ -1,8 +1,7 @@
-//! Do and apply: memtables become tables, tables become one, and the manifest and the shape say so.
+//! Runs flushes and compactions, and installs their results: first in the manifest, then in the read state.
 //!
-//! In: frozen memtables and runs that were chosen. Out: tables in the manifest and then in the shape. A
-//! failure leaves everything as it was. Deliberately absent: whose turn it is (`background`), the choice
-//! (`compaction::pick`) and the merge (`compaction::run`).
+//! A failure leaves both unchanged. `background` schedules this work, `compaction::pick` chooses the inputs,
+//! and `compaction::run` merges them.
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -12,11 +11,13 @@ use std::sync::atomic::Ordering;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Inner;
-use super::background::{LOOK_AGAIN, Work};
+use super::background::{POLL_INTERVAL, Work};
 use super::commit::pack;
+use super::read_state::ReadState;
 use super::remove::Removal;
-use super::shape::Shape;
-use crate::compaction::pick::{Garbage, Run, Tiers, alone, expired, hiding, pick, removed, whole_stretch};
+use crate::compaction::pick::{
+    GarbageThreshold, Run, Tiers, pick, pick_expired, pick_manual, pick_removed, pick_shadowing, pick_single,
+};
 use crate::compaction::run::{Job, run};
 use crate::error::Error;
 use crate::key_span::KeySpan;
@@ -31,11 +32,11 @@ use crate::table::builder::TableOptions;
 use crate::table::sorted_run::RunSource;
 use crate::table::{SortedRun, Table, TableMeta};
 
-/// A table with more removed spans is written anew: the manifest names each of them.
+/// A table with more removed spans than this is rewritten, because the manifest lists every span.
 const REMOVED_SPANS_MAX: usize = 4096;
 
-/// What must change together: the manifest, and what it says.
-pub(super) struct Ledger {
+/// The manifest writer and the state that the manifest describes, which must change together.
+pub(super) struct ManifestState {
     pub(super) manifest: ManifestWriter,
     pub(super) levels: Levels,
 }
@@ -54,17 +55,19 @@ impl Inner {
 
     fn flush_oldest(&self) -> Result<bool, Error> {
         let _flushing = self.background.flushing.lock();
-        let shape = self.shape();
-        let Some(memtable) = shape.frozen.last() else { return Ok(false) };
-        let newer = shape.frozen.iter().rev().nth(1).unwrap_or(&shape.active);
-        // An ingested run has a sequence that no write had.
-        let (first, flushed) = (memtable.sequence_first.max(shape.next_sequence()), newer.sequence_first - 1);
+        let read_state = self.read_state();
+        let Some(memtable) = read_state.frozen.last() else { return Ok(false) };
+        let newer = read_state.frozen.iter().rev().nth(1).unwrap_or(&read_state.active);
+        // An ingested run uses a sequence number that no write had.
+        let (first, flushed) =
+            (memtable.sequence_first.max(read_state.next_sequence()), newer.sequence_first - 1);
         let sequences = (first, flushed.max(first));
         let source: Box<dyn Source> =
             Box::new(MemtableSource::new(memtable.clone(), Bound::Unbounded, Bound::Unbounded));
-        // A first table will soon be rewritten, whatever lies below it: the fast level.
+        // Use the fast compression level, even for a bottommost table, because a flushed table is soon
+        // compacted.
         let level = self.options.block_zstd_level;
-        let run = self.merge_into_run(vec![source], &shape.runs, sequences, level)?;
+        let run = self.merge_into_run(vec![source], &read_state.runs, sequences, level)?;
         let bytes = run.as_ref().map_or(0, SortedRun::bytes);
         self.install_flush(memtable, newer.log_number, flushed, run)?;
         Counters::add(&self.counters.flushes, 1);
@@ -82,68 +85,71 @@ impl Inner {
         let added = run.as_ref().map_or(&[][..], SortedRun::tables);
         let mut changes = vec![Change::LogFloor(log_floor), Change::SequenceFlushed(sequence_flushed)];
         changes.extend(added.iter().map(|table| Change::AddTable(Box::new(table.meta().clone()))));
-        let mut ledger = self.ledger.lock();
-        self.record(&mut ledger, &changes, added)?;
-        let mut shape = self.shape.write();
-        *shape = Arc::new(shape.flushed(memtable, run));
-        drop(shape);
-        drop(ledger);
+        let mut manifest_state = self.manifest_state.lock();
+        self.log_and_apply(&mut manifest_state, &changes, added)?;
+        let mut read_state = self.read_state.write();
+        *read_state = Arc::new(read_state.flushed(memtable, run));
+        drop(read_state);
+        drop(manifest_state);
         let log = names::log(&self.dir, memtable.log_number);
-        let mut spare_logs = self.spare_logs.lock();
-        // On a full disk the room is worth more than a cheaper sync.
-        if spare_logs.len() < self.options.log_files_recycled_max && !self.is_full() {
-            spare_logs.push(log);
+        let mut recycled_logs = self.recycled_logs.lock();
+        // On a full disk, freeing the space matters more than the cheaper syncs of a recycled log.
+        if recycled_logs.len() < self.options.log_files_recycled_max && !self.is_full() {
+            recycled_logs.push(log);
         } else {
             self.discard(&log);
         }
-        drop(spare_logs);
+        drop(recycled_logs);
         self.after_install();
         Ok(())
     }
 
-    /// Makes an edit durable. On failure the tables that it would have added are taken away again.
-    pub(super) fn record(
+    /// Durably appends an edit to the manifest and applies it. If the edit is known to have failed, deletes
+    /// the `added` tables.
+    pub(super) fn log_and_apply(
         &self,
-        ledger: &mut Ledger,
+        manifest_state: &mut ManifestState,
         changes: &[Change],
         added: &[Arc<Table>],
     ) -> Result<(), Error> {
-        let mut levels = ledger.levels.clone();
-        // After a poisoning the shape may be behind the ledger.
+        let mut levels = manifest_state.levels.clone();
+        // In a poisoned database, the read state may lag behind the manifest.
         let appended = self.check_poison().and_then(|()| {
-            levels.apply(changes).expect("our own edits fit our own state");
-            ledger.manifest.append(changes)
+            levels.apply(changes).expect("an edit built from the current state applies to it");
+            manifest_state.manifest.append(changes)
         });
         match appended {
-            Ok(()) => ledger.levels = levels,
+            Ok(()) => manifest_state.levels = levels,
             Err(Error::Poisoned { cause }) => return Err(self.poison(&Error::Poisoned { cause })),
             Err(error) => {
                 added.iter().for_each(|table| self.discard(table.path()));
                 return Err(error);
             }
         }
-        self.roll_manifest(ledger)
+        self.maybe_rotate_manifest(manifest_state)
     }
 
-    /// Replaces a manifest that has grown long by a snapshot. That may fail: the old one goes on.
-    fn roll_manifest(&self, ledger: &mut Ledger) -> Result<(), Error> {
-        if !ledger.manifest.is_long(self.options.manifest_bytes_max)
-            && !ledger.manifest.understates(&ledger.levels)
+    /// Replaces a long manifest, or one with too low a format version, with a snapshot. If that fails, the
+    /// old manifest stays in use.
+    fn maybe_rotate_manifest(&self, manifest_state: &mut ManifestState) -> Result<(), Error> {
+        if !manifest_state.manifest.is_long(self.options.manifest_bytes_max)
+            && !manifest_state.manifest.needs_newer_version(&manifest_state.levels)
         {
             return Ok(());
         }
         let number = self.new_file_number();
-        match ManifestWriter::create(self.fs.as_ref(), &self.dir, number, &ledger.levels) {
+        match ManifestWriter::create(self.fs.as_ref(), &self.dir, number, &manifest_state.levels) {
             Ok(manifest) => {
-                let old = std::mem::replace(&mut ledger.manifest, manifest);
+                let old = std::mem::replace(&mut manifest_state.manifest, manifest);
                 self.discard(old.path());
             }
             Err(error @ Error::Poisoned { .. }) => return Err(self.poison(&error)),
-            // Not pointed to, unless the pointer says so: then edits of the old one would be lost.
+            // Keep the old manifest only if `CURRENT` does not name the new one. Otherwise, later edits to
+            // the old one would be lost.
             Err(error)
                 if manifest::current(self.fs.as_ref(), &self.dir).is_ok_and(|at| at != Some(number)) =>
             {
-                tracing::warn!(%error, "could not write the manifest anew; the old one grows on");
+                tracing::warn!(%error, "failed to rotate the manifest; continuing with the current file");
             }
             Err(error) => return Err(self.poison(&error)),
         }
@@ -151,19 +157,19 @@ impl Inner {
     }
 
     pub(super) fn after_install(&self) {
-        let shape = self.shape();
-        self.cache.reserve(shape.tables().map(|table| table.resident_bytes()).sum());
+        let read_state = self.read_state();
+        self.cache.reserve(read_state.tables().map(|table| table.resident_bytes()).sum());
         self.restore_ballast();
         self.background.retry_failed_work();
         self.background.wake();
     }
 
-    /// Takes a file's name away. What stays is an orphan, which the next open removes.
+    /// Deletes an obsolete file. If that fails, the next open deletes it as an orphan.
     pub(super) fn discard(&self, path: &Path) {
         if let Err(error) = self.fs.unlink(path)
             && error.kind() != std::io::ErrorKind::NotFound
         {
-            tracing::warn!(file = %path.display(), %error, "could not remove a file that is no longer needed");
+            tracing::warn!(file = %path.display(), %error, "failed to delete an obsolete file");
         }
     }
 
@@ -173,49 +179,57 @@ impl Inner {
         self.compact(inputs).map(|()| true)
     }
 
-    /// Chooses runs and marks them, in one breath.
+    /// Picks the input runs of a compaction and marks them busy, atomically.
     fn claim_compaction(&self) -> Option<Vec<SortedRun>> {
         let mut work = self.background.work.lock();
-        let shape = self.shape();
-        let runs = self.runs(&shape, &work);
+        let read_state = self.read_state();
+        let runs = self.runs(&read_state, &work);
         let fanout = self.options.tier_fanout.max(2);
         let tiers = Tiers { base_bytes: self.options.memtable_bytes as u64, fanout };
-        let is_worn = |table: &Arc<Table>| {
-            table.health().is_frail() || table.health().removed().len() > REMOVED_SPANS_MAX
+        let needs_rewrite = |table: &Arc<Table>| {
+            table.health().needs_rewrite() || table.health().removed().len() > REMOVED_SPANS_MAX
         };
-        let anew = (0..runs.len())
-            .filter(|at| shape.runs[*at].tables().iter().any(is_worn))
-            .find_map(|at| alone(&runs, at));
+        let rewrite = (0..runs.len())
+            .filter(|at| read_state.runs[*at].tables().iter().any(needs_rewrite))
+            .find_map(|at| pick_single(&runs, at));
         let percent = if self.is_idle(&work) {
             self.options.garbage_percent_idle
         } else {
             self.options.garbage_percent
         };
-        let garbage = Garbage { percent, bytes_min: self.options.memtable_bytes as u64 / 4 };
+        let garbage = GarbageThreshold { percent, bytes_min: self.options.memtable_bytes as u64 / 4 };
         let grown = runs
             .iter()
-            .zip(&shape.runs)
-            .map(|(run, of)| Run { aside: run.aside || self.is_growing(&work, of), ..*run });
+            .zip(&read_state.runs)
+            .map(|(run, of)| Run { excluded: run.excluded || self.is_growing(&work, of), ..*run });
         let grown: Vec<Run> = grown.collect();
-        // In this order: what fits is done, though something larger would come first.
-        let removed = removed(&runs, Garbage { percent: self.options.garbage_percent_idle, ..garbage });
-        let choices = [anew, pick(&grown, tiers), hiding(&runs, garbage), expired(&runs, garbage), removed];
-        let with_room = choices.iter().flatten().find(|range| self.has_room_for(&runs[(*range).clone()], 0));
-        // What makes room may use the ballast.
-        let mut making_room = choices[2..].iter().flatten();
-        let range = with_room.or_else(|| making_room.find(|range| self.makes_room(&runs[(*range).clone()])));
-        let inputs = shape.runs[range?.clone()].to_vec();
+        // Candidates in order of priority. The first that fits on the disk is chosen.
+        let removed =
+            pick_removed(&runs, GarbageThreshold { percent: self.options.garbage_percent_idle, ..garbage });
+        let choices = [
+            rewrite,
+            pick(&grown, tiers),
+            pick_shadowing(&runs, garbage),
+            pick_expired(&runs, garbage),
+            removed,
+        ];
+        let fitting = choices.iter().flatten().find(|range| self.has_space_for(&runs[(*range).clone()], 0));
+        // A compaction that reclaims space may use the ballast.
+        let mut reclaiming = choices[2..].iter().flatten();
+        let range =
+            fitting.or_else(|| reclaiming.find(|range| self.release_ballast_for(&runs[(*range).clone()])));
+        let inputs = read_state.runs[range?.clone()].to_vec();
         work.busy.extend(numbers(&inputs));
         Some(inputs)
     }
 
-    fn runs(&self, shape: &Shape, work: &Work) -> Vec<Run> {
+    fn runs(&self, read_state: &ReadState, work: &Work) -> Vec<Run> {
         let now_ms = self.now_ms.load(Ordering::Relaxed);
         let as_run = |run: &SortedRun| {
             let (bytes, tables) = (run.bytes(), run.tables());
             Run {
                 bytes,
-                aside: tables
+                excluded: tables
                     .iter()
                     .any(|table| work.busy.contains(&table.meta().number) || table.health().is_damaged()),
                 excised: tables.iter().any(|table| table.health().has_excised()),
@@ -227,26 +241,27 @@ impl Inner {
                 removed_bytes: tables.iter().map(|table| table.health().removed_bytes()).sum(),
             }
         };
-        shape.runs.iter().map(as_run).collect()
+        read_state.runs.iter().map(as_run).collect()
     }
 
-    /// Whether a merge of these runs fits on the disk beside them, with room for the memtables that will be flushed
-    /// meanwhile. A merge that finds out at its end has taken that room from the writers, for nothing.
-    fn has_room_for(&self, runs: &[Run], besides_bytes: u64) -> bool {
+    /// Returns whether the output of compacting `runs` fits on the disk, with space left for a flush. A
+    /// compaction that ran out of space near its end would have taken that space from the writers for
+    /// nothing.
+    fn has_space_for(&self, runs: &[Run], extra_bytes: u64) -> bool {
         let bytes: u64 = runs.iter().map(|run| run.bytes).sum();
         let garbage: u64 =
             runs.iter().map(|run| run.hidden_bytes + run.expired_bytes + run.removed_bytes).sum();
         let output = bytes.saturating_sub(garbage).max(bytes / 16);
-        let available = self.available_bytes().saturating_add(besides_bytes);
+        let available = self.available_bytes().saturating_add(extra_bytes);
         output.saturating_add(self.options.memtable_bytes as u64) <= available
     }
 
-    /// Whether a merge that gives back more than it takes fits with the ballast, which is then given up for it.
-    fn makes_room(&self, runs: &[Run]) -> bool {
-        self.has_room_for(runs, self.options.ballast_bytes) && self.release_ballast()
+    /// Releases the ballast if that makes a space-reclaiming compaction fit, and returns whether it did.
+    fn release_ballast_for(&self, runs: &[Run]) -> bool {
+        self.has_space_for(runs, self.options.ballast_bytes) && self.release_ballast()
     }
 
-    /// Merges neighbours that were claimed, and releases them.
+    /// Compacts the claimed runs and releases them.
     fn compact(&self, inputs: Vec<SortedRun>) -> Result<(), Error> {
         let result = self.compact_claimed(&inputs);
         self.release(&inputs);
@@ -256,7 +271,7 @@ impl Inner {
         result
     }
 
-    /// Runs that were claimed may be chosen again.
+    /// Makes claimed runs eligible for compaction again.
     pub(super) fn release(&self, claimed: &[SortedRun]) {
         let mut work = self.background.work.lock();
         numbers(claimed).for_each(|number| {
@@ -266,9 +281,9 @@ impl Inner {
 
     fn compact_claimed(&self, inputs: &[SortedRun]) -> Result<(), Error> {
         let (newest, oldest) = (inputs.first().expect("some inputs"), inputs.last().expect("some inputs"));
-        let shape = self.shape();
-        let below = shape.runs.iter().position(|run| run.is(oldest)).map_or(0, |at| at + 1);
-        let bottom = below == shape.runs.len();
+        let read_state = self.read_state();
+        let below = read_state.runs.iter().position(|run| run.is(oldest)).map_or(0, |at| at + 1);
+        let bottom = below == read_state.runs.len();
         let sequences = (oldest.sequences().0, newest.sequences().1);
         let source = |run: &SortedRun| -> Box<dyn Source> {
             Box::new(RunSource::new(run, &Bound::Unbounded, &Bound::Unbounded, None))
@@ -277,36 +292,37 @@ impl Inner {
         let removed_before: Vec<_> = tables().map(|table| table.health().removed()).collect();
         let sources = inputs.iter().map(source).collect();
         if !bottom && tables().any(|table| table.health().has_excised()) {
-            // Given up since the choice: what it hides is only forgotten together with all that is older.
+            // A span was excised after the inputs were picked. It can only be dropped together with all older
+            // data.
             return Ok(());
         }
         let level = if bottom { self.options.bottom_zstd_level } else { self.options.block_zstd_level };
-        let output = self.merge_into_run(sources, &shape.runs[below..], sequences, level)?;
+        let output = self.merge_into_run(sources, &read_state.runs[below..], sequences, level)?;
         let added = output.as_ref().map_or(&[][..], SortedRun::tables);
         let mut changes: Vec<Change> = numbers(inputs).map(Change::RemoveTable).collect();
         changes.extend(added.iter().map(|table| Change::AddTable(Box::new(table.meta().clone()))));
         let bytes = output.as_ref().map_or(0, SortedRun::bytes);
-        let mut ledger = self.ledger.lock();
-        // The merge may have copied what was removed since it began.
+        let mut manifest_state = self.manifest_state.lock();
+        // The output may contain spans that were removed while the compaction ran.
         let mut removed_since: Vec<KeySpan> = Vec::new();
         for (table, before) in tables().zip(removed_before) {
             removed_since.extend(table.health().removed().iter().flat_map(|span| span.without(&before)));
         }
         let removal = Removal::of(added.iter(), &removed_since);
         changes.extend(removal.changes());
-        self.record(&mut ledger, &changes, added)?;
+        self.log_and_apply(&mut manifest_state, &changes, added)?;
         removal.apply();
-        let mut shape = self.shape.write();
-        *shape = Arc::new(shape.compacted(inputs, output));
-        drop(shape);
-        drop(ledger);
+        let mut read_state = self.read_state.write();
+        *read_state = Arc::new(read_state.compacted(inputs, output));
+        drop(read_state);
+        drop(manifest_state);
         tables().for_each(|table| self.discard(table.path()));
         Counters::add(&self.counters.compactions, 1);
         Counters::add(&self.counters.compacted_bytes, bytes);
         Ok(())
     }
 
-    /// Writes, syncs, names and opens the tables of a run; `None` when nothing was left to write.
+    /// Merges `sources` into a run of durable, open tables. Returns `None` if the output is empty.
     fn merge_into_run(
         &self,
         sources: Vec<Box<dyn Source>>,
@@ -340,7 +356,7 @@ impl Inner {
         };
         let outcome = run(&job, sources)?;
         Counters::add(&self.counters.folds_refused, outcome.folds_refused);
-        self.adopt(outcome.tables)
+        self.open_new_tables(outcome.tables)
     }
 
     pub(super) fn table_options(&self, zstd_level: i32) -> TableOptions {
@@ -357,14 +373,17 @@ impl Inner {
         }
     }
 
-    /// Makes the names of finished tables durable and opens them, which reads back what was written.
-    pub(super) fn adopt(&self, written: Vec<(PathBuf, TableMeta)>) -> Result<Option<SortedRun>, Error> {
+    /// Syncs the directory entries of finished tables and opens them, which reads back their metadata.
+    pub(super) fn open_new_tables(
+        &self,
+        written: Vec<(PathBuf, TableMeta)>,
+    ) -> Result<Option<SortedRun>, Error> {
         if !written.is_empty() {
             self.fs.sync_dir(&self.dir).map_err(|e| Error::failed_sync(&self.dir, e))?;
         }
         let open = |(path, meta): &(PathBuf, TableMeta)| {
             let table = Table::open(self.fs.as_ref(), path, meta.clone(), &self.damage_numbers, Vec::new())?;
-            match table.lost() {
+            match table.open_error() {
                 Some(error) => Err(error.clone()),
                 None => Ok(Arc::new(table)),
             }
@@ -382,11 +401,11 @@ impl Inner {
         self.rotate(&mut log)?;
         drop(log);
         self.background.retry_failed_work();
-        let newest = self.shape().frozen.first().cloned();
+        let newest = self.read_state().frozen.first().cloned();
         let Some(newest) = newest else { return Ok(()) };
-        while self.shape().frozen.iter().any(|memtable| Arc::ptr_eq(memtable, &newest)) {
-            // Several may flush; they take turns.
-            self.try_flush_one().inspect_err(|error| self.note_failure(error))?;
+        while self.read_state().frozen.iter().any(|memtable| Arc::ptr_eq(memtable, &newest)) {
+            // Concurrent callers are serialized by the flush lock.
+            self.try_flush_one().inspect_err(|error| self.record_error(error))?;
         }
         Ok(())
     }
@@ -397,23 +416,23 @@ impl Inner {
             self.check_usable()?;
             let mut work = self.background.work.lock();
             if !work.busy.is_empty() {
-                self.background.changed.wait_for(&mut work, LOOK_AGAIN);
+                self.background.changed.wait_for(&mut work, POLL_INTERVAL);
                 continue;
             }
-            let shape = self.shape();
+            let read_state = self.read_state();
             let has_removes = |at: usize| {
-                let mut tables = shape.runs[at].tables().iter();
+                let mut tables = read_state.runs[at].tables().iter();
                 tables
                     .any(|table| table.meta().properties.removes > 0 || !table.health().removed().is_empty())
             };
-            let Some(range) = whole_stretch(&self.runs(&shape, &work), has_removes) else { return Ok(()) };
-            let inputs = shape.runs[range].to_vec();
+            let Some(range) = pick_manual(&self.runs(&read_state, &work), has_removes) else { return Ok(()) };
+            let inputs = read_state.runs[range].to_vec();
             work.busy.extend(numbers(&inputs));
             drop(work);
             let seen = self.damage_numbers.last();
             if let Err(error) = self.compact(inputs) {
-                self.note_failure(&error);
-                // What is damaged is set aside now.
+                self.record_error(&error);
+                // Continue only if new damage was found, since its table is now excluded.
                 if self.damage_numbers.last() == seen {
                     return Err(error);
                 }
@@ -422,7 +441,7 @@ impl Inner {
     }
 }
 
-/// The numbers of all tables of some runs.
+/// Returns the file numbers of all tables in `runs`.
 fn numbers(runs: &[SortedRun]) -> impl Iterator<Item = u64> {
     runs.iter().flat_map(SortedRun::tables).map(|table| table.meta().number)
 }

@@ -1,6 +1,4 @@
-//! The database: one handle over log, memtables and tables.
-//!
-//! In: writes with tickets, keys, ranges. Out: completions through the sink, folded records, ordered walks.
+//! [`Db`], the handle to the write-ahead log (WAL), the memtables and the tables.
 //!
 //! ```text
 //!   submit ─► queue ─► commit: one write, one sync ─► memtable ─► sink
@@ -10,8 +8,8 @@
 //!   get ─► memtables, newest first ─► tables, newest first ─► fold
 //! ```
 //!
-//! Deliberately absent: transactions, snapshots of single keys in time, and any lock held across I/O that a
-//! read would wait for.
+//! Writes complete asynchronously through a [`CommitSink`]. Reads never wait for a lock that is held across
+//! I/O. There are no transactions or point-in-time snapshots.
 
 mod background;
 mod backwards;
@@ -24,12 +22,12 @@ mod install;
 mod page;
 mod queue;
 mod read;
+mod read_state;
 mod recovery;
 mod remove;
 mod repair;
 mod replay;
 mod scan;
-mod shape;
 
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -61,28 +59,28 @@ pub use scan::{Scan, ScanHeads};
 use background::BackgroundState;
 use ballast::Ballast;
 use commit::LogState;
-use install::Ledger;
+use install::ManifestState;
 use queue::Queue;
-use shape::Shape;
+use read_state::ReadState;
 
-/// A range of keys, as bounds.
+/// A range of keys whose ends may be inclusive, exclusive or unbounded.
 pub type KeyRange = (Bound<Vec<u8>>, Bound<Vec<u8>>);
 
-/// One unit of background work, as [`Db::step`] did it.
+/// The unit of background work that [`Db::step`] performed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     /// There was nothing to do.
     Idle,
-    /// One group commit with so many writes; they are visible and the sink was told.
+    /// One group was committed. Its writes are visible, and the sink has been notified.
     Committed {
-        /// Writes completed, refused ones included.
+        /// Number of writes that completed, including rejected ones.
         n: usize,
     },
-    /// What was written under `Durability::Interval` is durable now.
+    /// Writes with `Durability::Interval` were synced.
     Synced,
-    /// One memtable became a table.
+    /// One memtable was flushed.
     Flushed,
-    /// Some runs of tables became one.
+    /// One compaction ran.
     Compacted,
 }
 
@@ -93,7 +91,7 @@ pub struct Db {
     handle: Arc<Handle>,
 }
 
-/// What only handles own, so that threads can notice that no handle is left.
+/// State that only `Db` clones own, not the background threads. Dropping it stops the threads.
 struct Handle {
     inner: Arc<Inner>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -102,7 +100,8 @@ struct Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         self.inner.stop();
-        // Joined, so that the directory is unlocked when the last handle is gone; a sink may hold that one.
+        // Join the threads, so that the directory is unlocked on return. Skip the current thread, because a
+        // sink may drop the last handle.
         let here = std::thread::current().id();
         for thread in self.threads.get_mut().drain(..).filter(|thread| thread.thread().id() != here) {
             let _ = thread.join();
@@ -117,20 +116,20 @@ struct Inner {
     options: Options,
     fold: Arc<dyn Fold>,
     sink: Arc<dyn CommitSink>,
-    shape: RwLock<Arc<Shape>>,
+    read_state: RwLock<Arc<ReadState>>,
     queue: Queue,
     log: Mutex<LogState>,
     background: BackgroundState,
-    ledger: Mutex<Ledger>,
-    /// Logs that are no longer needed and wait for reuse.
-    spare_logs: Mutex<Vec<PathBuf>>,
+    manifest_state: Mutex<ManifestState>,
+    /// Obsolete log files that are kept for reuse.
+    recycled_logs: Mutex<Vec<PathBuf>>,
     ballast: Ballast,
     cache: Arc<Cache>,
     rereads: Arc<Rereads>,
     damage_numbers: Arc<DamageNumbers>,
     hash_seed: u64,
     next_file: AtomicU64,
-    /// The caller's clock, as it was told last.
+    /// The time last passed to `set_clock`.
     now_ms: AtomicU64,
     counters: Arc<Counters>,
     poison: OnceLock<String>,
@@ -139,10 +138,10 @@ struct Inner {
 }
 
 impl Db {
-    /// Opens or makes a database in a directory of its own and recovers what was durable.
+    /// Opens or creates a database in a dedicated directory, and recovers all durable writes.
     ///
-    /// Everything that recovery found is written anew and synced before this returns: what a failed sync
-    /// left in the page cache is not believed.
+    /// Recovered logs and the manifest are rewritten and synced before this returns, because data that a
+    /// failed sync left in the page cache may not be on disk.
     pub fn open(
         fs: Arc<dyn Fs>,
         dir: &Path,
@@ -163,20 +162,20 @@ impl Db {
         Ok((Db { inner, handle }, recovery))
     }
 
-    /// Hands over writes; each completes through the sink, in order of submission. Never waits for I/O.
+    /// Queues writes without waiting for I/O. Each completes through the sink, in submission order.
     ///
-    /// The sink is called from the log thread or from `step`; only after a close it is called from here.
+    /// The sink is called from the log thread or from `step`. After a close, it is called from this method.
     pub fn submit(&self, writes: Vec<Write>) {
         self.inner.submit(writes);
     }
 
-    /// Writes and waits for completion: for start-up and tools. Works with threads and stepped. Not to be
-    /// called from the sink or the fold, which run on the log thread.
+    /// Writes and waits for completion, in either background mode. Intended for startup and tools. Must not
+    /// be called from the sink or the fold, which run on the log thread.
     pub fn write(&self, ops: Vec<Op>, durability: Durability) -> Result<(), Error> {
         self.inner.write_and_wait(ops, durability)
     }
 
-    /// Reads without ever waiting for the disk.
+    /// Reads the folded state of a key without waiting for the disk.
     pub fn try_get(&self, key: &[u8]) -> Result<Lookup, Error> {
         self.inner.try_get(key)
     }
@@ -186,8 +185,8 @@ impl Db {
         self.inner.get(key)
     }
 
-    /// Reads the folded head of a key. Bodies are only read where several fragments must fold and the fold
-    /// cannot do so by heads alone.
+    /// Reads the folded head of a key. Reads bodies only if the key has several fragments that cannot be
+    /// folded from their heads.
     pub fn get_head(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         self.inner.get_head(key)
     }
@@ -197,124 +196,132 @@ impl Db {
         self.inner.try_get_head(key)
     }
 
-    /// The fragments of a key as they are, newest first, unfolded: for when a fold fails.
+    /// Returns a key's unfolded fragments, newest first. Useful when a fold fails.
     pub fn get_fragments(&self, key: &[u8]) -> Result<Vec<Record>, Error> {
         self.inner.get_fragments(key)
     }
 
-    /// Walks a range in order of keys, folded. Tables are pinned as they are now; a key written meanwhile is
-    /// seen in its old or in a newer state.
+    /// Iterates over a range in key order, yielding folded records. The current tables are pinned. A key that
+    /// is written during the scan appears in its old or a newer state.
     pub fn scan(&self, range: KeyRange) -> Scan {
         Scan::new(self.inner.clone(), range)
     }
 
-    /// As [`Db::scan`], but only heads; bodies stored apart are not touched.
+    /// Like [`Db::scan`], but yields only heads and does not read separately stored bodies.
     pub fn scan_heads(&self, range: KeyRange) -> ScanHeads {
         ScanHeads::new(self.inner.clone(), range)
     }
 
-    /// What is known to be damaged: found by reads, scans, compactions or [`Db::verify_some`] since the open, and
-    /// neither given up nor written anew. Such tables are left out of compactions.
+    /// Returns the damage that reads, scans, compactions and [`Db::verify_some`] have found since the open,
+    /// unless it has been excised or rewritten. Damaged tables are excluded from compaction.
     pub fn damaged(&self) -> Vec<Damage> {
         self.inner.damaged()
     }
 
-    /// The number of the damage that was found last; 0 before any.
+    /// Returns the number of the most recently found damage, or 0 if there was none.
     pub fn damage_seen(&self) -> u64 {
         self.inner.damage_numbers.last()
     }
 
-    /// Gives up, durably, the damaged pieces of `keys` that were found up to the number `seen`, so that reads and
-    /// compactions go past them. Says how many pieces that were.
+    /// Durably excises (discards) the damaged spans within `keys` whose damage number is at most `seen`, so
+    /// that reads and compactions can skip them. Returns the number of excised spans.
     ///
-    /// What was given up could have hidden anything older, a state by a newer one or by a remove. So it goes on
-    /// hiding: of a key that the damaged table may have held, older fragments count no more.
+    /// The lost data may have overwritten or removed older data. An excised span therefore acts like a range
+    /// tombstone: older fragments of any key that the damaged table may have held are ignored.
     ///
-    /// The caller first takes the number from [`Db::damage_seen`], then writes the complete state of every key
-    /// in `keys` anew, from other copies, with [`Op::Put`], durably; then it calls this with that number. Damage
-    /// that was found later could be in a newer table and hide what was written since: it is left for another round.
+    /// The caller must follow this order:
+    ///
+    /// 1. Get `seen` from [`Db::damage_seen`].
+    /// 2. Durably rewrite the complete state of every key in `keys` from other replicas, with [`Op::Put`].
+    /// 3. Call this method.
+    ///
+    /// Damage found after step 1 could be in a newer table and shadow the rewritten keys, so it is left for
+    /// another round.
     pub fn excise(&self, keys: &KeySpan, seen: u64) -> Result<usize, Error> {
         self.inner.excise(keys, seen)
     }
 
-    /// Reads about `budget_bytes` of tables on from a cursor, only to find damage, past the cache. To be called
-    /// again and again at whatever pace the caller likes, from a thread that may block.
+    /// Verifies about `budget_bytes` of tables starting at `cursor`, bypassing the block cache. Call it
+    /// repeatedly, at any pace, from a thread that may block.
     pub fn verify_some(&self, cursor: VerifyCursor, budget_bytes: u64) -> Result<VerifyProgress, Error> {
         self.inner.verify_some(cursor, budget_bytes)
     }
 
-    /// Says what time it is, in milliseconds of the clock by which [`Fold::expiry`] tells. Until then nothing expires.
+    /// Sets the current time in milliseconds, on the clock that [`Fold::expiry`] uses. Nothing expires before
+    /// the first call.
     pub fn set_clock(&self, now_ms: u64) {
         self.inner.now_ms.store(now_ms, Ordering::Relaxed);
     }
 
-    /// Makes everything committed so far part of a table, and waits for that.
+    /// Flushes all committed writes to tables, and waits for the flush.
     pub fn flush(&self) -> Result<(), Error> {
         self.inner.flush()
     }
 
-    /// Flushes and merges all tables into one, and waits for that. Damaged tables stay apart, and part others.
+    /// Flushes, compacts all tables into one sorted run, and waits for that. A run with a damaged table is
+    /// skipped, and the runs on either side of it are compacted separately.
     pub fn compact_all(&self) -> Result<(), Error> {
         self.inner.compact_all()
     }
 
-    /// Commits what was submitted, syncs, seals the log and stops all threads. Other handles then answer
-    /// `Error::NotOpen`. Not to be called from the sink, whose thread this waits for.
+    /// Commits the submitted writes, syncs and seals the log, and stops all threads. Other handles then
+    /// return `Error::NotOpen`. Must not be called from the sink, because it waits for the sink's thread.
     pub fn close(self) -> Result<(), Error> {
         self.inner.check_usable()?;
         self.inner.stop();
         let threads = std::mem::take(&mut *self.handle.threads.lock());
         for thread in threads {
-            // A thread that panicked has poisoned the database; the seal tells.
+            // A thread that panicked has poisoned the database, which `seal` reports.
             let _ = thread.join();
         }
         self.inner.seal()
     }
 
-    /// Does one unit of background work, in an order that depends only on what was submitted.
+    /// Performs one unit of background work. The order of work is deterministic: it depends only on what was
+    /// submitted.
     ///
     /// # Panics
-    /// With `Background::Threads`, where threads do this.
+    /// Panics with `Background::Threads`, where threads do this work.
     pub fn step(&self) -> Step {
         assert_eq!(self.inner.options.background, Background::Stepped, "step() is for stepped databases");
         self.inner.step()
     }
 
-    /// Writes that wait for a commit.
+    /// Returns the number of writes waiting to be committed.
     pub fn pending_commit(&self) -> usize {
         self.inner.queue.len()
     }
 
-    /// How far the engine is behind, from 0 to 1; near 1, writes are slowed and then refused.
+    /// Returns the write pressure, from 0 to 1. Near 1, writes are throttled and then rejected.
     pub fn pressure(&self) -> f32 {
         self.inner.pressure()
     }
 
-    /// Whether the disk is full: the room kept back is in use, and writes that hold values complete with
-    /// [`Error::NoSpace`] until there is room for it again.
+    /// Returns whether the disk is full. In that state the ballast has been released, and writes with values
+    /// fail with [`Error::NoSpace`] until there is enough space to restore it.
     pub fn is_full(&self) -> bool {
         self.inner.is_full()
     }
 
-    /// What may still be written on the disk; where nobody can tell, anything.
+    /// Returns the free disk space, or `u64::MAX` if it is unknown.
     pub fn available_bytes(&self) -> u64 {
         self.inner.available_bytes()
     }
 
-    /// Counters and sizes.
+    /// Returns a snapshot of the engine's counters and sizes.
     pub fn metrics(&self) -> Metrics {
         self.inner.metrics()
     }
 
-    /// The directory this was opened in.
+    /// Returns the database directory.
     pub fn dir(&self) -> &Path {
         &self.inner.dir
     }
 }
 
 impl Inner {
-    fn shape(&self) -> Arc<Shape> {
-        self.shape.read().clone()
+    fn read_state(&self) -> Arc<ReadState> {
+        self.read_state.read().clone()
     }
 
     fn new_file_number(&self) -> u64 {
@@ -331,7 +338,7 @@ impl Inner {
         self.closed.load(Ordering::SeqCst)
     }
 
-    /// Marks the database as unusable. The first cause stays.
+    /// Marks the database as unusable. Only the first cause is kept.
     fn poison(&self, cause: &Error) -> Error {
         let text = self.poison.get_or_init(|| {
             tracing::error!(dir = %self.dir.display(), %cause, "storage poisoned");
@@ -358,27 +365,28 @@ impl Inner {
         self.debt().max(share(self.queue.bytes(), self.options.queue_bytes_max)).clamp(0.0, 1.0)
     }
 
-    /// How much work in the background is outstanding. (A full queue is none: slowing the log would grow it.)
+    /// Returns the flush and compaction debt, where 1 is the configured limit. The write queue does not
+    /// count, because throttling the log would only grow it.
     fn debt(&self) -> f32 {
-        let shape = self.shape();
+        let read_state = self.read_state();
         let runs_soft = self.options.runs_max / 2;
-        let runs = shape.runs.len().saturating_sub(runs_soft);
-        share(shape.frozen.len(), self.options.memtables_frozen_max)
+        let runs = read_state.runs.len().saturating_sub(runs_soft);
+        share(read_state.frozen.len(), self.options.memtables_frozen_max)
             .max(share(runs, self.options.runs_max - runs_soft))
     }
 
     fn metrics(&self) -> Metrics {
-        let shape = self.shape();
+        let read_state = self.read_state();
         let mut metrics = self.counters.snapshot();
-        metrics.memtable_bytes = shape.active.bytes() as u64;
-        metrics.memtables_frozen = shape.frozen.len() as u64;
-        metrics.runs = shape.runs.len() as u64;
-        metrics.tables = shape.tables().count() as u64;
-        metrics.table_bytes = shape.table_bytes();
-        metrics.table_keys = shape.tables().map(|table| table.meta().properties.keys).sum();
+        metrics.memtable_bytes = read_state.active.bytes() as u64;
+        metrics.memtables_frozen = read_state.frozen.len() as u64;
+        metrics.runs = read_state.runs.len() as u64;
+        metrics.tables = read_state.tables().count() as u64;
+        metrics.table_bytes = read_state.table_bytes();
+        metrics.table_keys = read_state.tables().map(|table| table.meta().properties.keys).sum();
         metrics.full = u64::from(self.is_full());
         metrics.queue_bytes = self.queue.bytes() as u64;
-        metrics.damaged_pieces = shape.tables().map(|table| table.health().damage().len() as u64).sum();
+        metrics.damaged_pieces = read_state.tables().map(|table| table.health().damage().len() as u64).sum();
         metrics.background_error = self.background.last_error();
         self.cache.report(&mut metrics);
         metrics

@@ -1,64 +1,67 @@
-//! A range in pages, for those who walk all of it a bit at a time.
+//! Paginated range scans.
 //!
-//! In: a range, bounds on records and bytes. Out: folded records up to whichever bound is met first, where the
-//! next page begins, and which keys could not be read. Deliberately absent: pacing, which is the caller's.
+//! A page holds folded records up to a limit on records or bytes, the key at which the next page starts, and
+//! the spans that could not be read. Pacing is up to the caller.
 
 use std::ops::Bound;
 
 use bytes::Bytes;
 
 use super::Db;
-use super::scan::{Walk, fold_for_page};
+use super::scan::{DbIterator, fold_for_page};
 use crate::error::Error;
-use crate::loan::{Borrower, Loan, Room};
+use crate::loan::{Borrower, Loan, PageBudget};
 use crate::record::Record;
 use crate::reread::PageReads;
 
-/// What of a range is wanted at once.
+/// The range and limits of one page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PageRequest {
-    /// The first key, inclusive.
+    /// The start of the range, inclusive.
     pub from: Bytes,
-    /// The last key, exclusive.
+    /// The end of the range, exclusive.
     pub to: Bytes,
-    /// Records at most.
+    /// Maximum number of records.
     pub records_max: usize,
-    /// Bytes after which the page ends; the record that passes them is the last one in it.
+    /// Size limit. The record that reaches it is the last in the page.
     pub bytes_max: usize,
-    /// Leave bodies where they are.
+    /// Whether to return only heads, with empty bodies.
     pub heads_only: bool,
-    /// From the last key to the first.
+    /// Whether to scan in descending key order.
     pub backwards: bool,
-    /// In a damaged range, give also the keys whose newer fragments lie above the damage, as [`Db::excise`] will leave them.
-    /// Only a page that goes forwards does that.
+    /// Whether to also return keys in a damaged range that have fragments newer than the damage, in the state
+    /// that [`Db::excise`] will leave them in. Applies only to forward scans.
     pub above_damage: bool,
 }
 
-/// Some records of a range.
+/// One page of a range scan.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// In the order of their keys, or the other way round.
+    /// The records, in scan order.
     pub entries: Vec<(Bytes, Record)>,
-    /// Where the next page begins, backwards: ends; `None`: nothing is left.
+    /// The next page's `from`, or its `to` in a backward scan. `None` at the end of the range.
     pub next: Option<Bytes>,
-    /// Half-open ranges in which records could not be read; what could be, also there, is among the entries.
+    /// Half-open ranges in which some records were unreadable. Readable records within them are still in
+    /// `entries`.
     pub damaged: Vec<(Bytes, Bytes)>,
-    /// The number of the damage that was found last, this page's included: what [`Db::excise`] wants to know,
-    /// once the page's range was written anew.
+    /// The number of the most recently found damage, including this page's. Pass it to [`Db::excise`] after
+    /// rewriting the page's range.
     pub damage_seen: u64,
 }
 
 impl Db {
-    /// Reads a page of a range, folded; may wait for the disk. Damage is told as a range, never as an absence.
+    /// Reads a page of folded records. May wait for the disk. Damaged keys are reported as ranges, never
+    /// silently omitted.
     pub fn page(&self, request: &PageRequest) -> Result<Page, Error> {
         self.read_page(request, None)
     }
 
-    /// As [`Db::page`], but `borrower` is shown the records, and the page has no entries. That is cheaper for whoever would copy them.
-    /// A page that is lent again soon goes through the cache; no other page does.
+    /// Like [`Db::page`], but passes each record to `borrower` by reference and returns a page without
+    /// entries. This is cheaper for callers that copy the records anyway. Only pages that are lent repeatedly
+    /// use the block cache.
     pub fn lend_page(&self, request: &PageRequest, borrower: Borrower) -> Result<Page, Error> {
         let mut page = self.read_page(request, Some(borrower))?;
-        // A page that goes backwards is gathered first.
+        // A backward page is collected first, and lent afterwards.
         page.entries
             .drain(..)
             .for_each(|(key, record)| borrower(&key, &record.head, &record.body, &record.body));
@@ -83,36 +86,36 @@ impl Db {
         reads: Option<&PageReads>,
     ) -> Result<Page, Error> {
         let range = (Bound::Included(request.from.to_vec()), Bound::Excluded(request.to.to_vec()));
-        let (mut page, mut walk) = (Page::default(), Walk::new(self.inner.clone(), range, reads));
+        let (mut page, mut walk) = (Page::default(), DbIterator::new(self.inner.clone(), range, reads));
         walk.merged.above_damage = request.above_damage;
-        let (room, heads_only) =
-            (&mut Room { records: request.records_max, bytes: request.bytes_max }, request.heads_only);
+        let (budget, heads_only) =
+            (&mut PageBudget { records: request.records_max, bytes: request.bytes_max }, request.heads_only);
         while let Some(item) =
             walk.next(|inner, key, parts| fold_for_page(key, parts, inner.fold.as_ref(), heads_only, reads))
         {
             match item {
-                // Damage alone may fill a page. The next page begins further on all the same.
-                Ok((key, _)) if room.is_used_up() && key > request.from => {
+                // Damaged ranges alone may fill a page, but the next page must still make progress.
+                Ok((key, _)) if budget.is_exhausted() && key > request.from => {
                     page.next = Some(key);
                     break;
                 }
                 Ok((key, record)) => {
-                    room.take(key.len() + record.head.len() + record.body.len());
+                    budget.consume(key.len() + record.head.len() + record.body.len());
                     match &mut borrower {
                         Some(borrower) => {
                             borrower(&key, &record.head, &record.body, &record.body);
-                            walk.merged.lend(&mut Loan { borrower: *borrower, heads_only, room })?;
+                            walk.merged.lend(&mut Loan { borrower: *borrower, heads_only, budget })?;
                         }
                         None => page.entries.push((key, record)),
                     }
                 }
-                Err(error) => match error.hidden_keys() {
-                    Some(keys) if room.records == 0 && keys.from > request.from => {
+                Err(error) => match error.unreadable_keys() {
+                    Some(keys) if budget.records == 0 && keys.from > request.from => {
                         page.next = Some(keys.from);
                         break;
                     }
                     Some(keys) => {
-                        room.take(0);
+                        budget.consume(0);
                         page.damaged.push((keys.from, keys.to));
                     }
                     None => return Err(error),

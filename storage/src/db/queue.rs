@@ -1,8 +1,6 @@
-//! Writes on their way to the log, and who is told when they are there.
+//! The write queue, which passes writes from any thread to the log thread in groups.
 //!
-//! In: writes from any thread. Out: groups for the log thread, and completions through the sink or to a
-//! waiting caller. Every write that is handed over completes exactly once. Deliberately absent: durability
-//! (`commit`).
+//! Every submitted write completes exactly once, either through the sink or by waking a blocked caller.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -16,14 +14,14 @@ use crate::metrics::Counters;
 use crate::options::Background;
 use crate::record::{Durability, Op, Write};
 
-/// Who is told about a write.
+/// The recipient of a write's result.
 #[derive(Clone)]
 pub(super) enum Waiter {
     Ticket(u64),
     Blocked(Arc<Blocked>),
 }
 
-/// A caller of `write` that waits.
+/// A caller that is blocked in `Db::write`.
 #[derive(Default)]
 pub(super) struct Blocked {
     result: Mutex<Option<Result<(), Error>>>,
@@ -36,7 +34,7 @@ pub(super) struct Queued {
     pub(super) ops: Vec<Op>,
     pub(super) durability: Durability,
     pub(super) bytes: usize,
-    /// Set for writes that are only to be refused: they complete in turn with the others.
+    /// The error of a rejected write. It is queued anyway, so that the log thread completes it.
     pub(super) refused: Option<Error>,
 }
 
@@ -44,11 +42,11 @@ pub(super) struct Queued {
 struct Waiting {
     writes: Vec<Queued>,
     bytes: usize,
-    /// Nobody takes from the queue any more.
+    /// Whether the queue has been closed.
     closed: bool,
 }
 
-/// Writes on their way to the log.
+/// The writes that are waiting to be committed.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: Mutex<Waiting>,
@@ -65,12 +63,12 @@ impl Queue {
     }
 
     pub(super) fn wake(&self) {
-        // Taking the lock makes sure that nobody is between the check and the wait.
+        // Take the lock, so that no thread is between its check and its wait.
         let _waiting = self.waiting.lock();
         self.arrived.notify_all();
     }
 
-    /// Refuses what comes from now on and gives what was left.
+    /// Closes the queue to new writes, and returns the remaining ones.
     pub(super) fn close(&self) -> Vec<Queued> {
         let mut waiting = self.waiting.lock();
         waiting.closed = true;
@@ -78,7 +76,7 @@ impl Queue {
         std::mem::take(&mut waiting.writes)
     }
 
-    /// Takes up to about `bytes_max`, at least one write.
+    /// Removes a group of at most about `bytes_max` bytes, but at least one write.
     pub(super) fn take(&self, bytes_max: usize) -> Vec<Queued> {
         let mut waiting = self.waiting.lock();
         if waiting.bytes <= bytes_max {
@@ -122,7 +120,7 @@ impl Inner {
         }
     }
 
-    /// Every write completes: through the log thread or `step`, or here when nobody will come for it.
+    /// Queues writes for the log thread or `step`. If the queue is closed, fails them immediately.
     fn enqueue(&self, writes: impl Iterator<Item = (Waiter, Vec<Op>, Durability)>) {
         let mut waiting = self.queue.waiting.lock();
         if waiting.closed {
@@ -147,10 +145,10 @@ impl Inner {
         self.queue.arrived.notify_one();
     }
 
-    /// Completes what was left in the queue when the last handle went without a close.
+    /// Fails the queued writes when the last handle is dropped without a close.
     pub(super) fn abandon_queue(&self) {
         let left = self.queue.close();
-        // A stepped database that is dropped is a simulated crash: nobody is told anything.
+        // Dropping a stepped database simulates a crash, so no write completes.
         if self.options.background != Background::Stepped {
             self.complete(left.into_iter().map(|write| write.waiter), Err(Error::NotOpen));
         }
@@ -172,7 +170,8 @@ impl Inner {
         result.take().expect("the loop waited for it")
     }
 
-    /// Tells the sink, then those who wait inside `write`: to them, all that was submitted before is told.
+    /// Notifies the sink, and then the callers blocked in `write`. When `write` returns, all earlier
+    /// submissions have therefore completed.
     pub(super) fn complete(&self, waiters: impl IntoIterator<Item = Waiter>, result: Result<(), Error>) {
         let mut tickets = Vec::new();
         let mut waiting = Vec::new();

@@ -1,8 +1,9 @@
-//! Opening: which files count, and what they make together.
+//! Opens a database: loads the manifest, opens the tables, replays the WAL (see `replay`) and deletes
+//! obsolete files.
 //!
-//! In: a directory. Out: the state before the first write, and a report. Nothing that was only read is
-//! believed to be durable. A table that cannot be read is set aside; damage in a manifest, or in a log below what
-//! was durable, stops the open. Deliberately absent: the replay of logs (`replay`), and repair.
+//! Recovered data may exist only in the page cache, so the WAL and the manifest are rewritten and synced. An
+//! unreadable table is marked as damaged, and the open continues. Corruption in the manifest, or in the
+//! durable part of a log, fails the open.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,10 +15,10 @@ use super::Inner;
 use super::background::BackgroundState;
 use super::ballast::{self, Ballast};
 use super::commit::LogState;
-use super::install::Ledger;
+use super::install::ManifestState;
 use super::queue::Queue;
+use super::read_state::ReadState;
 use super::replay::{FoundLog, Replay, find_logs, read_all};
-use super::shape::Shape;
 use crate::cache::Cache;
 use crate::error::Error;
 use crate::fs::Fs;
@@ -33,29 +34,30 @@ use crate::table::{SortedRun, Table, TableMeta};
 use crate::wal::format::HEADER_BYTES;
 use crate::wal::reader::{LogContents, frame_at};
 
-/// What an open found and did.
+/// Statistics of the recovery that [`Db::open`](crate::Db::open) performed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {
-    /// Whether the database was made by this open.
+    /// Whether this open created the database.
     pub created: bool,
-    /// Logs that were replayed.
+    /// Number of logs replayed.
     pub logs_replayed: usize,
-    /// Writes found in them.
+    /// Number of writes replayed.
     pub replayed_writes: u64,
-    /// Operations found in them.
+    /// Number of operations replayed.
     pub replayed_records: u64,
-    /// Bytes of those logs.
+    /// Bytes of logs replayed.
     pub replayed_bytes: u64,
-    /// Bytes of torn tails of log and manifest, from writes that were never acknowledged as durable.
+    /// Bytes dropped from torn tails of the log and the manifest. Those writes were never acknowledged as
+    /// durable.
     pub dropped_tail_bytes: u64,
-    /// Edits found in the manifest.
+    /// Number of edits in the manifest.
     pub manifest_edits: usize,
-    /// Tables in use.
+    /// Number of live tables.
     pub tables: usize,
-    /// Files that an unfinished flush, compaction or open had left behind.
+    /// Number of deleted files that an unfinished flush, compaction or open had left behind.
     pub orphans_removed: usize,
-    /// Whether there was no room for the ballast: no values are taken until there is.
+    /// Whether there was no space for the ballast. If so, writes with values are rejected until there is.
     pub full: bool,
 }
 
@@ -101,7 +103,7 @@ pub(super) fn open(
         recovery.tables += run.len();
         runs.extend(SortedRun::new(run.into_iter().map(open_table).collect::<Result<_, Error>>()?));
     }
-    // A table that is missing has its number all the same.
+    // Do not reuse the number of a table whose file is missing.
     let last_table = levels.tables.keys().next_back().copied().unwrap_or_default();
     let next_file = AtomicU64::new(1 + next_file.max(levels.log_floor).max(last_table));
 
@@ -113,8 +115,8 @@ pub(super) fn open(
     }
     // Up to here no file was changed.
     let files = remove_unfinished(fs.as_ref(), dir, files, &mut recovery)?;
-    // Before the new log is written: it may need the room.
-    let spare = free_room(fs.as_ref(), dir, &files, &levels, &logs, &mut recovery)?;
+    // Free space first, because the new log may need it.
+    let spare = remove_obsolete_files(fs.as_ref(), dir, &files, &levels, &logs, &mut recovery)?;
     let plan = Replay {
         fs: fs.as_ref(),
         dir,
@@ -127,22 +129,22 @@ pub(super) fn open(
     let log_number = plan.log_number;
     let replayed_logs: Vec<PathBuf> = logs.iter().map(|(log, _)| log.path.clone()).collect();
     let replayed = plan.run(logs, &mut recovery)?;
-    // The new log stands for all older ones already; the manifest follows.
+    // The new log already supersedes all older ones. Record that in the new manifest.
     levels.log_floor = log_number;
     let manifest_number = next_file.fetch_add(1, Ordering::Relaxed);
     let create_manifest = || ManifestWriter::create(fs.as_ref(), dir, manifest_number, &levels);
     let manifest = match create_manifest() {
-        Err(Error::NoSpace { .. }) if ballast::give_up(fs.as_ref(), dir)? => create_manifest(),
+        Err(Error::NoSpace { .. }) if ballast::release(fs.as_ref(), dir)? => create_manifest(),
         other => other,
     }?;
-    let mut spare_logs = clean_up(fs.as_ref(), dir, &files, replayed_logs, &options)?;
-    let ballast = Ballast::new(make_ballast(fs.as_ref(), dir, &options, &mut spare_logs));
+    let mut recycled_logs = clean_up(fs.as_ref(), dir, &files, replayed_logs, &options)?;
+    let ballast = Ballast::new(create_ballast(fs.as_ref(), dir, &options, &mut recycled_logs));
     recovery.full = options.ballast_bytes > 0 && !ballast.is_held();
 
     let (cache, counters) = (Arc::new(Cache::new(options.cache_bytes)), Arc::new(Counters::default()));
     let rereads = Arc::new(Rereads::new(cache.clone(), counters.clone(), options.cache_bytes));
-    let shape = Shape { active: Arc::new(replayed.memtable), frozen: Vec::new(), runs };
-    cache.reserve(shape.tables().map(|table| table.resident_bytes()).sum());
+    let read_state = ReadState { active: Arc::new(replayed.memtable), frozen: Vec::new(), runs };
+    cache.reserve(read_state.tables().map(|table| table.resident_bytes()).sum());
     tracing::info!(dir = %dir.display(), ?recovery, "storage opened");
     let inner = Inner {
         fs,
@@ -150,7 +152,7 @@ pub(super) fn open(
         options,
         fold,
         sink,
-        shape: RwLock::new(Arc::new(shape)),
+        read_state: RwLock::new(Arc::new(read_state)),
         queue: Queue::default(),
         log: Mutex::new(LogState {
             writer: replayed.writer,
@@ -160,8 +162,8 @@ pub(super) fn open(
             sealed: false,
         }),
         hash_seed: levels.hash_seed,
-        ledger: Mutex::new(Ledger { manifest, levels }),
-        spare_logs: Mutex::new(spare_logs),
+        manifest_state: Mutex::new(ManifestState { manifest, levels }),
+        recycled_logs: Mutex::new(recycled_logs),
         ballast,
         background: BackgroundState::default(),
         cache,
@@ -177,7 +179,7 @@ pub(super) fn open(
     Ok((inner, recovery))
 }
 
-/// The logs must begin where the tables end; without a manifest nothing may be there that one would name.
+/// Checks that the logs begin where the tables end, and that a database without a manifest holds no data.
 fn check_logs(
     dir: &Path,
     files: &[FileKind],
@@ -190,7 +192,7 @@ fn check_logs(
         let has_tables = files.iter().any(|kind| matches!(kind, FileKind::Table(_)));
         let has_frames = logs.iter().any(|log| frame_at(&log.bytes, &log.header, HEADER_BYTES).is_some());
         if has_tables || has_frames {
-            return Err(Error::corruption(&current, 0, "missing, though there is data"));
+            return Err(Error::corruption(&current, 0, "file is missing, but the database has data"));
         }
         return Ok(());
     }
@@ -198,13 +200,14 @@ fn check_logs(
         Some(first) if first.header.restart || first.header.number == levels.log_floor => Ok(()),
         _ => {
             let path = names::log(dir, levels.log_floor);
-            Err(Error::corruption(&path, 0, "missing or not started, though the manifest needs it"))
+            Err(Error::corruption(&path, 0, "log is missing or uninitialized, but the manifest needs it"))
         }
     }
 }
 
-/// Removes logs that an open did not finish: they count for nothing, whatever they hold. This comes before anything is
-/// written, so that a node that is started again and again on a full disk takes none of the room that is made for it.
+/// Deletes the temporary logs of unfinished opens, whose contents are never needed. This runs before any
+/// write, so that a node that restarts repeatedly on a full disk does not use up the space that is freed for
+/// it.
 fn remove_unfinished(
     fs: &dyn Fs,
     dir: &Path,
@@ -223,10 +226,12 @@ fn remove_unfinished(
     Ok(kept)
 }
 
-/// Removes tables that no manifest names (unless one that it names is missing: another may hold what that one held, if the
-/// manifest's own end is damaged) and logs that nobody needs, but for one, whose number this answers: writing to
-/// a file that was written before is cheaper to sync than filling a new one.
-fn free_room(
+/// Deletes obsolete logs and the tables that the manifest does not list. Keeps one obsolete log for recycling
+/// and returns its number, because overwriting a file is cheaper to sync than filling a new one.
+///
+/// If a listed table is missing, no table is deleted: the manifest's tail may be damaged, and an unlisted
+/// table may hold the data.
+fn remove_obsolete_files(
     fs: &dyn Fs,
     dir: &Path,
     files: &[FileKind],
@@ -241,16 +246,16 @@ fn free_room(
     };
     let spare = files.iter().filter_map(unneeded).max();
     if logs.first().is_some_and(|(first, _)| first.header.restart) && spare.is_some() {
-        // What stands for older logs must have its name for good before they go.
+        // The superseding log's name must be durable before the older logs are deleted.
         fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))?;
     }
-    let is_whole = levels.tables.keys().all(|number| files.contains(&FileKind::Table(*number)));
+    let has_all_tables = levels.tables.keys().all(|number| files.contains(&FileKind::Table(*number)));
     for kind in files {
         match kind {
             FileKind::Log(number) if !is_needed(*number) && Some(*number) != spare => {
                 remove(fs, &names::log(dir, *number))?;
             }
-            FileKind::Table(number) if is_whole && !levels.tables.contains_key(number) => {
+            FileKind::Table(number) if has_all_tables && !levels.tables.contains_key(number) => {
                 remove(fs, &names::table(dir, *number))?;
                 recovery.orphans_removed += 1;
             }
@@ -260,7 +265,8 @@ fn free_room(
     Ok(spare)
 }
 
-/// Removes what the new log and the new manifest stand for; some old logs are kept for reuse.
+/// Deletes the files that the new log and manifest supersede. Returns the old logs that are kept for
+/// recycling.
 fn clean_up(
     fs: &dyn Fs,
     dir: &Path,
@@ -268,33 +274,33 @@ fn clean_up(
     mut old_logs: Vec<PathBuf>,
     options: &Options,
 ) -> Result<Vec<PathBuf>, Error> {
-    let spare_logs = old_logs.split_off(old_logs.len().saturating_sub(options.log_files_recycled_max));
+    let recycled_logs = old_logs.split_off(old_logs.len().saturating_sub(options.log_files_recycled_max));
     let manifests = files.iter().filter_map(|kind| match kind {
         FileKind::Manifest(number) => Some(dir.join(names::manifest_name(*number))),
         _ => None,
     });
     old_logs.into_iter().chain(manifests).try_for_each(|path| remove(fs, &path))?;
-    Ok(spare_logs)
+    Ok(recycled_logs)
 }
 
-/// Makes the ballast, if need be of the room of spare logs. Whatever stands in the way, the database opens without: it
-/// takes no values then, and tries again.
-fn make_ballast(fs: &dyn Fs, dir: &Path, options: &Options, spare_logs: &mut Vec<PathBuf>) -> bool {
+/// Creates the ballast, deleting recycled logs if necessary. On failure the database still opens, but rejects
+/// writes with values until a later attempt succeeds.
+fn create_ballast(fs: &dyn Fs, dir: &Path, options: &Options, recycled_logs: &mut Vec<PathBuf>) -> bool {
     let make = || {
-        ballast::make(fs, dir, options.ballast_bytes).unwrap_or_else(|error| {
-            tracing::warn!(%error, "could not make the ballast");
+        ballast::create(fs, dir, options.ballast_bytes).unwrap_or_else(|error| {
+            tracing::warn!(%error, "failed to create the ballast");
             false
         })
     };
     if make() {
         return true;
     }
-    if options.ballast_bytes == 0 || spare_logs.is_empty() {
+    if options.ballast_bytes == 0 || recycled_logs.is_empty() {
         return false;
     }
-    for path in spare_logs.drain(..) {
+    for path in recycled_logs.drain(..) {
         if let Err(error) = remove(fs, &path) {
-            tracing::warn!(%error, "could not remove a spare log");
+            tracing::warn!(%error, "failed to delete a recycled WAL file");
         }
     }
     make()

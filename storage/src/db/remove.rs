@@ -1,11 +1,11 @@
-//! Whole spans of keys go, at the price of one edit of the manifest.
+//! Range deletion: removes whole key spans from the tables with one manifest edit.
 //!
 //! ```text
-//!   keys of the spans in memtables ─▶ a remove each, synced ─▶ the spans, noted for every table ─▶ merges leave them out
+//!   keys in memtables ─▶ one synced remove each ─▶ spans recorded per table ─▶ compactions drop the data
 //! ```
 //!
-//! In: spans under which nobody reads or writes meanwhile. Out: their absence, durably. A crash in between leaves each key as it was or gone, and
-//! never in an older state. Deliberately absent: when the room comes back (`compaction::pick`).
+//! The caller must not read or write the spans meanwhile. After a crash midway, each key is either unchanged
+//! or removed, and never in an older state. `compaction::pick` decides when the space is reclaimed.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -14,24 +14,24 @@ use super::Db;
 use crate::error::Error;
 use crate::key_span::KeySpan;
 use crate::levels::edit::Change;
-use crate::merge::{Found, MemtableSource, Source};
+use crate::merge::{MemtableSource, Source, SourceItem};
 use crate::record::{Durability, Op};
 use crate::table::Table;
 
-/// Removes of one write.
+/// Maximum number of removes per write.
 const OPS_MAX: usize = 4096;
 
 impl Db {
-    /// Removes every key of `spans`, durably. A read meanwhile may find a key of them in an older state. Waits for the
-    /// disk; not to be called from the sink or the fold.
+    /// Durably removes every key in `spans`. A concurrent read may see such a key in an older state. Waits
+    /// for the disk, and must not be called from the sink or the fold.
     pub fn remove_spans(&self, spans: &[KeySpan]) -> Result<(), Error> {
         let (inner, mut ops) = (&self.inner, Vec::new());
         inner.check_usable()?;
-        for memtable in inner.shape().memtables() {
+        for memtable in inner.read_state().memtables() {
             for KeySpan { from, to } in spans {
                 let (from, to) = (Bound::Included(from.to_vec()), Bound::Excluded(to.to_vec()));
                 let mut keys = MemtableSource::new(memtable.clone(), from, to);
-                while let Some(Found::Group((key, _))) = keys.next()? {
+                while let Some(SourceItem::Group((key, _))) = keys.next()? {
                     ops.push(Op::Remove { key });
                     if ops.len() >= OPS_MAX {
                         self.write(std::mem::take(&mut ops), Durability::Sync)?;
@@ -42,23 +42,23 @@ impl Db {
         if !ops.is_empty() {
             self.write(ops, Durability::Sync)?;
         }
-        // Held until memory agrees with the manifest: no table comes or goes meanwhile.
-        let mut ledger = inner.ledger.lock();
-        let shape = inner.shape();
-        let removal = Removal::of(shape.tables(), spans);
+        // Hold the lock until memory matches the manifest, so that the set of tables cannot change.
+        let mut manifest_state = inner.manifest_state.lock();
+        let read_state = inner.read_state();
+        let removal = Removal::of(read_state.tables(), spans);
         let changes: Vec<Change> = removal.changes().collect();
         if changes.is_empty() {
             return Ok(());
         }
-        inner.record(&mut ledger, &changes, &[])?;
+        inner.log_and_apply(&mut manifest_state, &changes, &[])?;
         removal.apply();
-        drop(ledger);
+        drop(manifest_state);
         inner.after_install();
         Ok(())
     }
 }
 
-/// What some tables are to lose.
+/// The spans to remove from each table.
 pub(super) struct Removal<'a>(Vec<(&'a Arc<Table>, Vec<KeySpan>)>);
 
 impl<'a> Removal<'a> {
@@ -77,7 +77,7 @@ impl<'a> Removal<'a> {
         })
     }
 
-    /// Requires: the manifest has the changes.
+    /// Applies the removal to the open tables. The changes must already be in the manifest.
     pub(super) fn apply(self) {
         self.0.into_iter().for_each(|(table, spans)| table.remove(spans));
     }

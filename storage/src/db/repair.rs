@@ -1,7 +1,6 @@
-//! Damage: looking for it, telling of it, and giving up what was repaired from elsewhere.
+//! Damage handling: verifies tables, lists the known damage, and excises damaged spans.
 //!
-//! In: a cursor and a budget; a span of keys that the caller wrote anew. Out: what is known to be damaged; an edit
-//! of the manifest. Deliberately absent: the repair itself, since only the caller knows of other copies.
+//! The caller repairs the data before it is excised, because only the caller can reach other replicas.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,21 +14,22 @@ use crate::metrics::Counters;
 use crate::table::Table;
 use crate::table::health::Damage;
 
-/// Where a pass of the verifier goes on. The default is the start of a pass.
+/// The position of a verification pass. The default value starts a new pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct VerifyCursor {
-    /// The table to go on with, or the next one there is.
+    /// The number of the current table. If that table is gone, the pass continues with the next.
     table: u64,
-    /// Its next block.
+    /// The next block of that table.
     block: usize,
-    /// Tables from this number on were made during the pass and wait for the next; 0 before the first step.
-    behind: u64,
+    /// The first file number allocated after the pass began; those tables wait for the next pass. 0 before
+    /// the first step.
+    end: u64,
 }
 
-/// What one step of the verifier did.
+/// The result of one verification step.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct VerifyProgress {
-    /// Where to go on; `None` when the pass is over.
+    /// The position to continue from, or `None` if the pass is complete.
     pub cursor: Option<VerifyCursor>,
     /// Bytes read.
     pub bytes: u64,
@@ -37,25 +37,25 @@ pub struct VerifyProgress {
     pub blocks: u64,
     /// Large values read.
     pub values: u64,
-    /// What was found in this step and not known before.
+    /// The damage that was newly found in this step.
     pub damage: Vec<Damage>,
 }
 
 impl Inner {
     pub(super) fn damaged(&self) -> Vec<Damage> {
-        let shape = self.shape();
-        let mut damage: Vec<Damage> = shape.tables().flat_map(|table| table.health().damage()).collect();
+        let read_state = self.read_state();
+        let mut damage: Vec<Damage> = read_state.tables().flat_map(|table| table.health().damage()).collect();
         damage.sort_by_key(|damage| damage.number);
         damage
     }
 
     pub(super) fn excise(&self, keys: &KeySpan, seen: u64) -> Result<usize, Error> {
         self.check_usable()?;
-        // Held until memory agrees with the manifest: no table comes or goes meanwhile.
-        let mut ledger = self.ledger.lock();
-        let shape = self.shape();
+        // Hold the lock until memory matches the manifest, so that the set of tables cannot change.
+        let mut manifest_state = self.manifest_state.lock();
+        let read_state = self.read_state();
         let pieces: Vec<(&Arc<Table>, Vec<KeySpan>)> =
-            shape.tables().map(|table| (table, table.health().excisable(keys, seen))).collect();
+            read_state.tables().map(|table| (table, table.health().excisable(keys, seen))).collect();
         let edit = |(table, spans): &(&Arc<Table>, Vec<KeySpan>)| {
             let table = table.meta().number;
             let excise = |keys: &KeySpan| Change::Excise { table, keys: keys.clone() };
@@ -65,13 +65,13 @@ impl Inner {
         if changes.is_empty() {
             return Ok(0);
         }
-        self.record(&mut ledger, &changes, &[])?;
+        self.log_and_apply(&mut manifest_state, &changes, &[])?;
         for (table, spans) in pieces.into_iter().filter(|(_, spans)| !spans.is_empty()) {
             table.health().excise(spans);
         }
-        drop(ledger);
+        drop(manifest_state);
         Counters::add(&self.counters.excised_pieces, changes.len() as u64);
-        // Tables that were set aside may be compacted again.
+        // Tables that were excluded as damaged may now be compacted again.
         self.after_install();
         Ok(changes.len())
     }
@@ -82,19 +82,19 @@ impl Inner {
         budget_bytes: u64,
     ) -> Result<VerifyProgress, Error> {
         self.check_usable()?;
-        if cursor.behind == 0 {
-            cursor.behind = self.next_file.load(Ordering::Relaxed);
+        if cursor.end == 0 {
+            cursor.end = self.next_file.load(Ordering::Relaxed);
         }
         let seen = self.damage_numbers.last();
-        let shape = self.shape();
-        let left = shape.tables().map(|table| (table.meta().number, table));
+        let read_state = self.read_state();
+        let left = read_state.tables().map(|table| (table.meta().number, table));
         let left: BTreeMap<u64, &Arc<Table>> =
-            left.filter(|(number, _)| (cursor.table..cursor.behind).contains(number)).collect();
+            left.filter(|(number, _)| (cursor.table..cursor.end).contains(number)).collect();
         let mut progress = VerifyProgress::default();
         'budget: for (number, table) in left {
             if number != cursor.table {
                 cursor = VerifyCursor { table: number, block: 0, ..cursor };
-                progress.bytes += table.verify_description();
+                progress.bytes += table.verify_meta_blocks();
             }
             while cursor.block < table.index().len() {
                 if progress.bytes >= budget_bytes && progress.blocks > 0 {

@@ -1,7 +1,7 @@
-//! The logs at the opening: which ones count, what they hold, and a fresh one to go on with.
+//! WAL replay, and the creation of new logs.
 //!
-//! In: the log files of a directory. Out: a memtable, and a new log that holds the same and is durable under
-//! its name before anything is served. Also starts every later log. Deliberately absent: tables and manifest.
+//! On open, the live logs are replayed into a memtable and copied into one new *restart log*, which
+//! supersedes them. That log and its name are durable before the database serves any request.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,28 +25,28 @@ use crate::wal::format::{HEADER_BYTES, HeaderDamage, LogHeader, VERSION, looks_l
 use crate::wal::reader::{LogContents, read_frames};
 use crate::wal::writer::LogWriter;
 
-/// What an open writes besides its log, from above.
+/// Upper bound on the bytes that an open writes in addition to its log.
 const SMALL_FILES_BYTES: u64 = 1 << 20;
 
-/// A log on disk whose header was read.
+/// A log file with a valid header.
 pub(super) struct FoundLog {
     pub(super) path: PathBuf,
     pub(super) header: LogHeader,
     pub(super) bytes: Bytes,
 }
 
-/// What the logs held.
+/// The result of a replay.
 pub(super) struct Replayed {
     pub(super) memtable: Memtable,
     pub(super) writer: LogWriter,
     pub(super) sequence_next: u64,
 }
 
-/// Reads the logs that count, oldest first: the newest that was begun by a restart, which stands for all older ones,
-/// and those after it; without one, all from `floor` on.
+/// Reads the live logs, oldest first: the newest restart log, which supersedes all older logs, and those
+/// after it. If there is no restart log, reads all logs from `floor` on.
 ///
-/// A file that was never started is no log: its rotation failed, or the power went. Each header names the log before
-/// it, so a log that is missing, or whose header was lost after it was started, shows all the same.
+/// A file without a valid header is skipped, because its rotation failed or the power was lost. Each header
+/// names the previous log, so a missing log or a lost header is still detected.
 pub(super) fn find_logs(
     fs: &dyn Fs,
     dir: &Path,
@@ -71,7 +71,7 @@ pub(super) fn find_logs(
     found.reverse();
     for pair in found.windows(2) {
         if pair[1].header.previous != pair[0].header.number {
-            let what = format!("log {} is missing before it", pair[1].header.previous);
+            let what = format!("previous log {} is missing", pair[1].header.previous);
             return Err(Error::corruption(&pair[1].path, 0, what));
         }
     }
@@ -86,7 +86,7 @@ fn read_whole(fs: &dyn Fs, path: &Path) -> Result<Bytes, Error> {
     read().map(Bytes::from).map_err(|error| Error::io("read", path, error))
 }
 
-/// The header, or `None` for a log that was being created or recycled when the power went.
+/// Returns the log's header, or `None` if the log was still being created or recycled at the crash.
 fn started_header(bytes: &Bytes, number: u64, path: &Path) -> Result<Option<LogHeader>, Error> {
     match LogHeader::decode(bytes) {
         Ok(header) if header.number == number => Ok(Some(header)),
@@ -97,14 +97,14 @@ fn started_header(bytes: &Bytes, number: u64, path: &Path) -> Result<Option<LogH
             // A header is durable before the first frame is written, so a frame proves damage.
             let frames = bytes.get(HEADER_BYTES as usize..).unwrap_or_default();
             if frames.chunks(8).any(|here| looks_like_frame(here, number)) {
-                return Err(Error::corruption(path, 0, "the log's header is damaged"));
+                return Err(Error::corruption(path, 0, "corrupt log header"));
             }
             Ok(None)
         }
     }
 }
 
-/// How logs become a memtable and a new log.
+/// The parameters of a replay.
 pub(super) struct Replay<'a> {
     pub(super) fs: &'a dyn Fs,
     pub(super) dir: &'a Path,
@@ -113,16 +113,16 @@ pub(super) struct Replay<'a> {
     pub(super) levels: &'a Levels,
     /// The new log's number.
     pub(super) log_number: u64,
-    /// The number of a log that nobody needs, to be overwritten: writing to a file that was written before
-    /// is cheaper to sync than filling a new one.
+    /// The number of an obsolete log to recycle, because overwriting a file is cheaper to sync than filling a
+    /// new one.
     pub(super) spare: Option<u64>,
 }
 
 impl Replay<'_> {
-    /// Replays logs into a memtable and copies their sound frames into a new log, which is durable before it
-    /// gets its name, and which from then on stands for all of them.
+    /// Replays the logs into a memtable, and copies their valid frames into a new log that supersedes them.
+    /// The new log is synced before it gets its final name.
     ///
-    /// A failed replay leaves the disk no fuller than it was.
+    /// A failed replay does not increase disk usage.
     pub(super) fn run(
         &self,
         contents: Vec<(FoundLog, LogContents)>,
@@ -132,18 +132,18 @@ impl Replay<'_> {
             + contents.iter().flat_map(|(_, read)| &read.frames).map(|f| f.header.frame_len()).sum::<u64>();
         let copy = |spare, recovery: &mut Recovery| {
             self.copy(&contents, durable_len, spare, recovery).inspect_err(|_| {
-                // Gone already if nothing was made, or if the new log has its name.
+                // The file does not exist if it was never created or has already been renamed.
                 let _ = self.fs.unlink(&names::log_temporary(self.dir, self.log_number));
             })
         };
         let before = recovery.clone();
         match copy(self.spare, recovery) {
-            Err(Error::NoSpace { file, .. }) if ballast::give_up(self.fs, self.dir)? => {
-                tracing::warn!(file = %file.display(), "the disk is full: the ballast is given up to open");
+            Err(Error::NoSpace { file, .. }) if ballast::release(self.fs, self.dir)? => {
+                tracing::warn!(file = %file.display(), "disk full: ballast released to open the database");
                 *recovery = before;
                 copy(None, recovery).inspect_err(|_| {
-                    // The room is as it was before this open.
-                    let _ = ballast::make(self.fs, self.dir, self.options.ballast_bytes);
+                    // Restore the reserved space to what it was before this open.
+                    let _ = ballast::create(self.fs, self.dir, self.options.ballast_bytes);
                 })
             }
             other => other,
@@ -183,7 +183,7 @@ impl Replay<'_> {
             None => self.fs.create(&temporary).map_err(|e| Error::io("create", &temporary, e))?,
         };
         match file.allocate(self.options.log_file_bytes.max(durable_len)) {
-            // A full disk may still have room for what is really needed.
+            // A full disk may still have space for the bytes that are actually written.
             Err(error) if error.kind() == std::io::ErrorKind::StorageFull => {}
             allocated => allocated.map_err(|e| Error::io("allocate", &temporary, e))?,
         }
@@ -197,7 +197,7 @@ impl Replay<'_> {
                     return Err(Error::corruption(
                         &log.path,
                         frame.offset,
-                        "a frame's sequence goes backwards",
+                        "frame sequence number goes backwards",
                     ));
                 }
                 sequence_next = sequence + u64::from(frame.header.writes);
@@ -229,7 +229,8 @@ impl Replay<'_> {
     }
 }
 
-/// Reads the frames of all logs. A log with a successor must be whole, up to the length that it was left with.
+/// Reads the frames of all logs. A log that has a successor must be intact up to the length that the
+/// successor recorded.
 pub(super) fn read_all(
     logs: Vec<FoundLog>,
     recovery: &mut Recovery,
@@ -247,16 +248,18 @@ pub(super) fn read_all(
     Ok(contents)
 }
 
-/// Tells one log's frames from those of any other, also in values that hold a copy of a log.
+/// Returns the checksum salt of a log. It distinguishes this log's frames from those of other logs, even
+/// inside values that contain a copy of a log.
 fn log_salt(number: u64, hash_seed: u64) -> u64 {
     xxh3_64_with_seed(&number.to_le_bytes(), hash_seed)
 }
 
 impl Inner {
-    /// Makes the next log: durable header, durable name, before any frame.
+    /// Creates the next log. Its header and name are durable before any frame is written.
     ///
-    /// Failing before the header is whole is harmless and reported as such. After that, a half-made log
-    /// could vouch for a length of its predecessor that is soon outdated: then the database is poisoned.
+    /// Running out of space before the header is complete is harmless and returns an ordinary error. A later
+    /// failure poisons the database, because the half-created log could record a length of its predecessor
+    /// that soon becomes outdated.
     pub(super) fn start_log(&self, previous: &LogWriter) -> Result<LogWriter, Error> {
         let number = self.new_file_number();
         let path = names::log(&self.dir, number);
@@ -270,7 +273,7 @@ impl Inner {
             durable_len: HEADER_BYTES,
         };
         let mut started = LogWriter::unsynced(file, &path, &header).map_err(|error| match error {
-            // A header that is not whole is none.
+            // An incomplete header is invalid, so recovery ignores the file.
             Error::NoSpace { .. } => {
                 self.discard(&path);
                 error
@@ -282,30 +285,30 @@ impl Inner {
         Ok(started)
     }
 
-    /// A file with room for a log: a spare one under a new name, or a new one.
+    /// Returns a file for a new log: a recycled file under a new name, or a newly preallocated one.
     fn log_file(&self, path: &Path) -> Result<Arc<dyn File>, Error> {
-        let spare = self.spare_logs.lock().pop();
+        let spare = self.recycled_logs.lock().pop();
         if let Some(spare) = spare {
-            // Opened before it is renamed: a file that cannot be opened keeps its old name, and its use as a spare.
-            // Its old header and frames carry another number, so they count for nothing.
+            // Open before renaming, so that a file that cannot be opened keeps its name and can be recycled
+            // later. Its old header and frames carry another log number, so recovery ignores them.
             let opened = self.fs.open(&spare).and_then(|file| self.fs.rename(&spare, path).map(|()| file));
             match opened {
                 Ok(file) => return Ok(file),
                 Err(error) => {
-                    tracing::warn!(file = %spare.display(), %error, "could not reuse a log file");
-                    self.spare_logs.lock().push(spare);
+                    tracing::warn!(file = %spare.display(), %error, "failed to recycle a WAL file");
+                    self.recycled_logs.lock().push(spare);
                 }
             }
         }
         let file = self.fs.create(path).map_err(|e| Error::io("create", path, e))?;
-        // On a full disk a log grows as it is written.
+        // On a full disk, skip preallocation and let the log grow as it is written.
         if self.is_full() {
             return Ok(file);
         }
         match file.allocate(self.options.log_file_bytes).map_err(|e| Error::io("allocate", path, e)) {
             Err(Error::NoSpace { .. }) if self.release_ballast() => Ok(file),
             Err(error) => {
-                // A file that stays all the same was never started: it counts for nothing, and the next open removes it.
+                // If the deletion fails, the file has no header, so the next open ignores and deletes it.
                 self.discard(path);
                 Err(error)
             }

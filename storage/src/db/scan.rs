@@ -1,9 +1,8 @@
-//! Ordered walks over a range.
+//! Range scans: iterators over folded records or heads, in key order.
 //!
-//! In: bounds. Out: an iterator of folded records, or of heads, and of errors that say which keys could not be
-//! read; what is behind those follows. Tables are pinned when the walk begins, so a
-//! flush or compaction meanwhile takes nothing away. Deliberately absent: a snapshot in time of memtables
-//! (one record per key is kept there), and which walks may use the cache (`reread`).
+//! An unreadable span yields an error that names its keys, and the scan continues after it. Tables are pinned
+//! when the scan starts, so concurrent flushes and compactions do not affect it. A scan is not a
+//! point-in-time snapshot, because memtables keep no old versions of a key.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,50 +14,53 @@ use super::{Inner, KeyRange};
 use crate::error::Error;
 use crate::fragment::Fragments;
 use crate::memtable::Group;
-use crate::merge::{Found, Merged};
+use crate::merge::{MergingIterator, SourceItem};
 use crate::record::{Fold, Record};
 use crate::reread::PageReads;
 
-/// Walks keys with their folded records. After an error with [`Error::hidden_keys`] the walk goes on behind those
-/// keys; keys among them are given too where their state is known all the same. Any other error ends the walk.
-pub struct Scan(Walk);
+/// An iterator over keys and their folded records. After an error with [`Error::unreadable_keys`], the scan
+/// continues, and still yields those keys in the span whose state does not depend on the unreadable data. Any
+/// other error ends the scan.
+pub struct Scan(DbIterator);
 
-/// Walks keys with their folded heads; on errors it does as [`Scan`].
-pub struct ScanHeads(Walk);
+/// An iterator over keys and their folded heads. It handles errors like [`Scan`].
+pub struct ScanHeads(DbIterator);
 
-pub(super) struct Walk {
+pub(super) struct DbIterator {
     inner: Arc<Inner>,
-    pub(super) merged: Merged,
-    over: bool,
+    pub(super) merged: MergingIterator,
+    done: bool,
 }
 
-impl Walk {
-    pub(super) fn new(inner: Arc<Inner>, (from, to): KeyRange, reads: Option<&PageReads>) -> Walk {
+impl DbIterator {
+    pub(super) fn new(inner: Arc<Inner>, (from, to): KeyRange, reads: Option<&PageReads>) -> DbIterator {
         let merged = if is_empty(&from, &to) {
-            Merged::new(Vec::new())
+            MergingIterator::new(Vec::new())
         } else {
-            inner.shape().walk(&from, &to, reads)
+            inner.read_state().iter_range(&from, &to, reads)
         };
-        Walk { inner, merged, over: false }
+        DbIterator { inner, merged, done: false }
     }
 
-    /// The next key for which `make` gives something.
+    /// Returns the next key for which `make` returns a value.
     pub(super) fn next<T>(
         &mut self,
         make: impl Fn(&Inner, &[u8], Fragments) -> Result<Option<T>, Error>,
     ) -> Option<Result<(Bytes, T), Error>> {
-        while !self.over {
+        while !self.done {
             let made = self.inner.check_usable().and_then(|()| match self.merged.next()? {
-                Some(Found::Group((key, fragments))) => Ok(Some((make(&self.inner, &key, fragments)?, key))),
-                Some(Found::Gap(gap)) => Err(gap.error),
+                Some(SourceItem::Group((key, fragments))) => {
+                    Ok(Some((make(&self.inner, &key, fragments)?, key)))
+                }
+                Some(SourceItem::Gap(gap)) => Err(gap.error),
                 None => Ok(None),
             });
             match made {
                 Ok(Some((Some(item), key))) => return Some(Ok((key, item))),
                 Ok(Some((None, _))) => {}
-                Ok(None) => self.over = true,
+                Ok(None) => self.done = true,
                 Err(error) => {
-                    self.over = error.hidden_keys().is_none();
+                    self.done = error.unreadable_keys().is_none();
                     return Some(Err(error));
                 }
             }
@@ -77,7 +79,7 @@ fn is_empty(from: &Bound<Vec<u8>>, to: &Bound<Vec<u8>>) -> bool {
 
 impl Scan {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> Scan {
-        Scan(Walk::new(inner, range, None))
+        Scan(DbIterator::new(inner, range, None))
     }
 }
 
@@ -91,7 +93,7 @@ impl Iterator for Scan {
 
 impl ScanHeads {
     pub(super) fn new(inner: Arc<Inner>, range: KeyRange) -> ScanHeads {
-        ScanHeads(Walk::new(inner, range, None))
+        ScanHeads(DbIterator::new(inner, range, None))
     }
 }
 
@@ -103,7 +105,7 @@ impl Iterator for ScanHeads {
     }
 }
 
-/// Loads bodies only where the heads alone do not tell.
+/// Folds a key's head, loading bodies only if the heads alone are not enough.
 fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Bytes>, Error> {
     match fold_heads_alone(key, &parts, fold) {
         Some(head) => Ok(head),
@@ -111,7 +113,7 @@ fn fold_head(key: &[u8], parts: Fragments, fold: &dyn Fold) -> Result<Option<Byt
     }
 }
 
-/// The record that a page tells of a key.
+/// Folds a key's fragments into the record that a page returns.
 pub(super) fn fold_for_page(
     key: &[u8],
     parts: Fragments,
@@ -125,13 +127,14 @@ pub(super) fn fold_for_page(
     }
 }
 
-/// The keys of a short range that are not removed, with their fragments. No body is loaded; errors are those of [`Scan`].
+/// Collects the live keys of a short range with their fragments, without loading bodies. Errors are as in
+/// [`Scan`].
 pub(super) fn unfolded(
     inner: Arc<Inner>,
     range: KeyRange,
     reads: Option<&PageReads>,
 ) -> Vec<Result<Group, Error>> {
-    let mut walk = Walk::new(inner, range, reads);
+    let mut walk = DbIterator::new(inner, range, reads);
     let is_there = |parts: &Fragments| visible(parts).next().is_some();
     std::iter::from_fn(|| walk.next(|_, _, parts| Ok(Some(parts).filter(is_there)))).collect()
 }

@@ -1,13 +1,13 @@
-//! Appends to a log that go past the page cache.
+//! Direct I/O for WAL appends, on Linux only.
 //!
-//! Bytes that are synced at once and never read gain nothing from the page cache, and writing them back costs CPU
-//! (`docs/decisions/storage.md`). Direct I/O takes whole blocks: an append repeats the bytes before it in its first block, as a
-//! write-back would, and fills its last block with zeros.
+//! Bytes that are synced immediately and never read gain nothing from the page cache, and writing them back
+//! costs CPU (`docs/decisions/storage.md`). Direct I/O writes whole blocks, so an append rewrites the earlier
+//! bytes of its first block, as a write-back would, and pads its last block with zeros.
 //!
-//! Both ways rewrite a sector that holds acknowledged records. They assume that a power loss during a write leaves the bytes
-//! intact that the write does not change. Direct I/O is used on Linux only.
+//! Both direct and buffered I/O rewrite a sector that holds acknowledged records. They assume that a power
+//! loss during a write leaves intact the bytes that the write does not change.
 //!
-//! In: appends. Out: whether an append was written; the caller writes the others through the page cache. Absent: syncs.
+//! If `Appends::write` declines an append, the caller uses buffered I/O. The caller syncs in either case.
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -15,41 +15,42 @@ use std::os::unix::fs::FileExt;
 
 /// Offsets, lengths and addresses of direct writes are multiples of this.
 pub(super) const BLOCK_BYTES: usize = 4096;
-/// A longer append goes through the page cache.
+/// Larger appends use buffered I/O.
 const APPEND_BYTES_MAX: usize = 1 << 20;
-/// So many appends must follow one another first. Each change between the two ways costs a read of the last block, so a log whose
-/// writes are synced only now and then stays with the page cache.
+/// Number of contiguous appends before direct I/O is used. Each switch between buffered and direct I/O costs
+/// a read of the last block, so a log that is synced only occasionally stays buffered.
 const STREAK_MIN: u32 = 16;
 
-/// What one file knows of its appends.
+/// The direct I/O state of one file.
 #[derive(Default)]
 pub(super) struct Appends {
     /// Where the last append ended.
     end: u64,
-    /// Appends that began where the one before had ended.
+    /// Number of consecutive contiguous appends.
     streak: u32,
-    way: Way,
+    direct: DirectState,
 }
 
 #[derive(Default)]
-enum Way {
+enum DirectState {
     #[default]
     Untried,
-    Open(Blocks),
-    /// The file system has no direct I/O, or none in blocks of this size.
-    Refused,
+    Open(DirectWriter),
+    /// The file system does not support direct I/O with this block size.
+    Unsupported,
 }
 
-/// A second descriptor of the file, and memory that is aligned for it.
-struct Blocks {
+/// A second descriptor of the file, opened for direct I/O, and an aligned buffer.
+struct DirectWriter {
     file: fs::File,
     memory: Vec<u8>,
-    /// The memory begins with the bytes of the file's block before this offset.
+    /// If set, the buffer starts with the file's partial block that ends at this offset.
     holds_up_to: Option<u64>,
 }
 
 impl Appends {
-    /// Whether the slices are written. Requires: nothing before `offset` is ever written again. On an error any part may have been written.
+    /// Appends with direct I/O if possible, and returns whether it did. The caller must never write before
+    /// `offset` again. On an error, any part may have been written.
     pub(super) fn write(&mut self, file: &fs::File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<bool> {
         let bytes: usize = slices.iter().map(|slice| slice.len()).sum();
         self.streak =
@@ -58,13 +59,14 @@ impl Appends {
         if self.streak < STREAK_MIN {
             return Ok(false);
         }
-        if matches!(self.way, Way::Untried) {
-            self.way = Blocks::open(file).map_or_else(|error| refused(&error), Way::Open);
+        if matches!(self.direct, DirectState::Untried) {
+            self.direct =
+                DirectWriter::open(file).map_or_else(|error| unsupported(&error), DirectState::Open);
         }
-        let Way::Open(blocks) = &mut self.way else { return Ok(false) };
+        let DirectState::Open(blocks) = &mut self.direct else { return Ok(false) };
         match blocks.write(file, slices, offset) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                self.way = refused(&error);
+                self.direct = unsupported(&error);
                 Ok(false)
             }
             written => written.map(|()| true),
@@ -72,16 +74,16 @@ impl Appends {
     }
 }
 
-fn refused(error: &io::Error) -> Way {
-    tracing::debug!(%error, "this log is written through the page cache");
-    Way::Refused
+fn unsupported(error: &io::Error) -> DirectState {
+    tracing::debug!(%error, "direct I/O is unavailable; using buffered I/O for this WAL");
+    DirectState::Unsupported
 }
 
 /// Opens a file a second time, for direct writes.
 #[cfg(target_os = "linux")]
 fn open_direct(file: &fs::File) -> io::Result<fs::File> {
     use std::os::{fd::AsRawFd, unix::fs::OpenOptionsExt};
-    // A log changes its name while it is open.
+    // Open by descriptor, because a log may be renamed while it is open.
     let path = format!("/proc/self/fd/{}", file.as_raw_fd());
     fs::OpenOptions::new().write(true).custom_flags(rustix::fs::OFlags::DIRECT.bits() as i32).open(path)
 }
@@ -91,10 +93,10 @@ fn open_direct(_file: &fs::File) -> io::Result<fs::File> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-impl Blocks {
-    fn open(file: &fs::File) -> io::Result<Blocks> {
+impl DirectWriter {
+    fn open(file: &fs::File) -> io::Result<DirectWriter> {
         let file = open_direct(file)?;
-        Ok(Blocks { file, memory: vec![0; APPEND_BYTES_MAX + 2 * BLOCK_BYTES], holds_up_to: None })
+        Ok(DirectWriter { file, memory: vec![0; APPEND_BYTES_MAX + 2 * BLOCK_BYTES], holds_up_to: None })
     }
 
     fn write(&mut self, cached: &fs::File, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
@@ -111,7 +113,8 @@ impl Blocks {
         }
         let padded = len.next_multiple_of(BLOCK_BYTES);
         memory[len..padded].fill(0);
-        // A write that ends short within the zeros is whole. Called refused, it could still be found after a crash.
+        // A short write that ends within the padding is complete. If it were reported as failed, recovery
+        // could still find it.
         let mut written = 0;
         while written < len {
             match self.file.write_at(&memory[written..padded], start + written as u64) {
@@ -169,11 +172,11 @@ mod tests {
     }
 
     #[test]
-    fn only_appends_that_follow_one_another_go_past_the_cache() {
+    fn only_contiguous_appends_use_direct_io() {
         let file = tempfile::NamedTempFile::new().expect("a temporary file");
         let file = file.as_file();
-        file.set_len(1 << 20).expect("room");
-        let has_direct_io = Blocks::open(file).is_ok();
+        file.set_len(1 << 20).expect("disk space");
+        let has_direct_io = DirectWriter::open(file).is_ok();
         let mut appends = Appends::default();
         let mut direct = |offsets: &mut dyn Iterator<Item = u64>| {
             offsets.filter(|at| appends.write(file, &[IoSlice::new(b"x")], *at).expect("written")).count()

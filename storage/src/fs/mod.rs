@@ -1,8 +1,7 @@
-//! The seam: everything that we ask of a file system.
+//! The file system abstraction, through which the engine does all its I/O.
 //!
-//! In: paths, offsets, bytes. Out: `io::Result`. `os` is the real one; `sim` forgets what was not synced,
-//! tears writes, flips bits and fails on request. Deliberately absent: memory maps, file positions, and any
-//! promise that a name is durable before [`Fs::sync_dir`].
+//! `os` is the real implementation. `sim` loses unsynced data, tears writes, flips bits and injects errors.
+//! There are no memory maps or file positions, and a file name is not durable before [`Fs::sync_dir`].
 
 mod direct;
 pub mod os;
@@ -17,27 +16,28 @@ pub trait Lock: Send + Sync {}
 
 /// A file system.
 pub trait Fs: Send + Sync {
-    /// Makes a directory and its parents, durably. Succeeds when it exists.
+    /// Durably creates a directory and its parents. Succeeds if it exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes an empty file for reading and writing; fails when the name exists.
+    /// Creates an empty file for reading and writing. Fails if the name exists.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
     /// Opens an existing file for reading only.
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// Gives a file a new name, replacing what has it.
+    /// Renames a file, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Gives a file a second name.
+    /// Creates a hard link.
     fn link(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Takes a name away. Open handles stay usable.
+    /// Deletes a file's name. Open handles stay usable.
     fn unlink(&self, path: &Path) -> io::Result<()>;
-    /// The names of the files in a directory, sorted.
+    /// Returns the sorted names of the files in a directory.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Makes all changes of names in a directory durable.
+    /// Makes all name changes in a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Bytes that may still be written in a directory's file system.
+    /// Returns the free space on a directory's file system.
     fn available_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// Takes an exclusive advisory lock on a file, making it if needed. `WouldBlock` when someone has it.
+    /// Takes an exclusive advisory lock on a file, creating it if needed. Fails with `WouldBlock` if the lock
+    /// is held.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 }
 
@@ -45,24 +45,25 @@ pub trait Fs: Send + Sync {
 pub trait File: Send + Sync {
     /// Reads up to `buffer.len()` bytes; fewer only at the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// As `read_at`, but answers `None` instead of waiting for the device.
+    /// Like `read_at`, but returns `None` instead of waiting for the device.
     fn try_read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>>;
     /// Writes all slices one after the other. On an error any part may have been written.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// As `write_at`, at the end of a log that is about to be synced. Nothing before `offset` is ever written again. What lies behind
-    /// the slices may become zeros, and the file may grow by them.
+    /// Like `write_at`, for an append to a log that is about to be synced. The caller must never write before
+    /// `offset` again. Bytes after the slices may be zeroed, which may extend the file.
     fn append_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
     /// Makes the file's bytes and length durable. After an error nothing may be assumed.
     fn sync_data(&self) -> io::Result<()>;
-    /// Reserves room and extends the length to at least `len`; new bytes read as zeros.
+    /// Preallocates disk space and extends the length to at least `len`. New bytes read as zeros.
     fn allocate(&self, len: u64) -> io::Result<()>;
-    /// The length in bytes.
+    /// Returns the length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// The disk space that the file takes, which is less than its length if it is sparse or compressed.
+    /// Returns the disk space that the file occupies, which is less than its length if it is sparse or
+    /// compressed.
     fn occupied_bytes(&self) -> io::Result<u64> {
         self.len()
     }
-    /// Whether there is nothing in it.
+    /// Returns whether the file is empty.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }

@@ -1,7 +1,5 @@
-//! The real file system.
-//!
-//! In: the seam's calls. Out: system calls through std and rustix. Appends to a log may go past the page cache
-//! (`direct`). Deliberately absent: memory maps, and any buffering of our own.
+//! The real file system, accessed through std and rustix without buffering of its own. WAL appends may use
+//! direct I/O (see `direct`).
 
 use std::fs;
 use std::io::{self, IoSlice};
@@ -19,13 +17,13 @@ use super::{File, Fs, Lock};
 /// Linux and macOS allow 1024 slices in one vectored write.
 const SLICES_PER_CALL_MAX: usize = 1024;
 
-/// The operating system's files.
+/// The operating system's file system.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct OsFs;
 
 struct OsFile {
     file: fs::File,
-    /// A log has one writer, so nobody waits for this lock.
+    /// A log has one writer, so this lock is uncontended.
     appends: Mutex<Appends>,
 }
 
@@ -43,7 +41,7 @@ impl Lock for OsLock {}
 
 impl Fs for OsFs {
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        let missing: Vec<&Path> = dir.ancestors().take_while(|ancestor| !is_there(ancestor)).collect();
+        let missing: Vec<&Path> = dir.ancestors().take_while(|ancestor| !dir_exists(ancestor)).collect();
         fs::create_dir_all(dir)?;
         // A new directory's name lives in its parent.
         for parent in missing.iter().filter_map(|made| made.parent()) {
@@ -110,8 +108,9 @@ impl Fs for OsFs {
     }
 }
 
-/// The empty path is what `ancestors` of a relative path ends with: the current directory.
-fn is_there(dir: &Path) -> bool {
+/// Returns whether `dir` exists. The empty path, with which the `ancestors` of a relative path end, is the
+/// current directory.
+fn dir_exists(dir: &Path) -> bool {
     dir.as_os_str().is_empty() || dir.is_dir()
 }
 
@@ -141,7 +140,8 @@ impl File for OsFile {
         let slices = &mut [io::IoSliceMut::new(buffer)];
         match rustix::io::preadv2(&self.file, slices, offset, rustix::io::ReadWriteFlags::NOWAIT) {
             Ok(n) if n == wanted => Ok(Some(n)),
-            // A short read is either the end of the file or a page that is not there: the blocking read tells.
+            // A short read means either the end of the file or an uncached page. A blocking read will find
+            // out which.
             Ok(_) | Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::INTR | Errno::NOSYS) => Ok(None),
             Err(errno) => Err(errno.into()),
         }
@@ -189,7 +189,8 @@ impl File for OsFile {
         }
         match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), 0, len) {
             Ok(()) => Ok(()),
-            // Not every file system can reserve room; a sparse file behaves the same, only later.
+            // Not every file system can preallocate. A sparse file behaves the same, but runs out of space
+            // later.
             Err(errno) if [Errno::OPNOTSUPP, Errno::NOTSUP, Errno::NOSYS].contains(&errno) => {
                 self.file.set_len(len)
             }
@@ -214,7 +215,7 @@ mod tests {
     fn more_slices_than_one_call_takes_are_written_and_read_back() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = OsFs.create(&dir.path().join("f")).expect("a new file");
-        file.allocate(1 << 16).expect("room");
+        file.allocate(1 << 16).expect("disk space");
         let parts: Vec<Vec<u8>> =
             (0..3000u32).map(|n| n.to_le_bytes()[..(n % 5).min(4) as usize].to_vec()).collect();
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
@@ -224,7 +225,8 @@ mod tests {
         let mut found = vec![0; expected.len()];
         assert_eq!(file.read_at(&mut found, 100).expect("read"), expected.len());
         assert_eq!(found, expected);
-        // What was just written is in the page cache; a file system that cannot tell says "would block".
+        // The data just written is in the page cache, but a file system without non-blocking reads returns
+        // `None`.
         found.fill(0);
         if file.try_read_at(&mut found, 100).expect("read").is_some() {
             assert_eq!(found, expected);
@@ -232,7 +234,7 @@ mod tests {
         assert_eq!(
             file.try_read_at(&mut [0; 9], (1 << 16) - 3).expect("read"),
             None,
-            "short reads are for the patient"
+            "a short read is left to the blocking path"
         );
     }
 

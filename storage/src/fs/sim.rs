@@ -1,9 +1,9 @@
-//! A simulated disk: it forgets what was not synced, tears writes, flips bits, and fails on request.
+//! A simulated file system that loses unsynced data, tears writes, flips bits and injects errors.
 //!
-//! In: the seam's calls, faults to inject, a seed for every crash. Out: the same bytes for the same seeds.
-//! Each file keeps its durable image beside the live one, with the writes between them; names pend until
-//! their directory is synced. Deliberately absent: time (a slow disk is a number that the caller reads) and
-//! directories as objects (making one is taken as durable).
+//! It is deterministic: the same operations and crash seeds give the same bytes. Each file has a durable
+//! image, a live image and a list of unsynced writes. Name changes are pending until their directory is
+//! synced. Time is not simulated (a slow disk only adds to a counter that the caller reads), and creating a
+//! directory is always durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -30,7 +30,7 @@ pub struct SimFs {
 struct SimFile {
     disk: Arc<Mutex<Disk>>,
     inode: u64,
-    /// Handles from before a crash are dead.
+    /// The crash generation in which the file was opened. Handles from before a crash are invalid.
     generation: u64,
     path: PathBuf,
 }
@@ -42,19 +42,19 @@ struct SimLock {
 }
 
 impl SimFs {
-    /// An empty disk without faults.
+    /// Creates an empty disk without faults.
     pub fn new() -> SimFs {
         SimFs::default()
     }
 
-    /// Loses power: what was not synced survives as the seed decides (nothing, a prefix, an arbitrary
-    /// subset of 4 KiB sectors, all with one torn sector, everything). Handles and locks from before are
-    /// dead, faults are cleared.
+    /// Simulates a power loss. The seed decides which unsynced data survives: none, a prefix, an arbitrary
+    /// subset of 4 KiB sectors, all except one torn sector, or all. Invalidates existing handles and locks,
+    /// and clears the faults.
     pub fn crash(&self, seed: u64) {
         self.disk.lock().crash(seed);
     }
 
-    /// What the disk would be after a crash, as a disk of its own; this one goes on.
+    /// Returns a copy of the disk as it would be after a crash, and leaves this disk unchanged.
     pub fn crash_image(&self, seed: u64) -> SimFs {
         let mut image = self.disk.lock().clone();
         image.crash(seed);
@@ -74,37 +74,37 @@ impl SimFs {
         disk.capacity_bytes = None;
     }
 
-    /// From the I/O with this index on, nothing happens any more: the process is dead. See [`SimFs::ops`].
+    /// Simulates a process kill: the I/O with this index and all later ones fail. See [`SimFs::ops`].
     pub fn kill_at(&self, op_index: u64) {
         self.disk.lock().kill_at = Some(op_index);
     }
 
-    /// I/O operations seen so far.
+    /// Returns the number of I/O operations so far.
     pub fn ops(&self) -> u64 {
         self.disk.lock().ops
     }
 
-    /// Successful data syncs so far.
+    /// Returns the number of successful data syncs so far.
     pub fn syncs(&self) -> u64 {
         self.disk.lock().syncs
     }
 
-    /// Time that injected slowness would have cost, in microseconds.
+    /// Returns the total injected latency, in microseconds.
     pub fn slow_us(&self) -> u64 {
         self.disk.lock().slow_us
     }
 
-    /// Limits the bytes of all files together; growing beyond is `StorageFull`.
+    /// Limits the total size of all files. Growing beyond it fails with `StorageFull`.
     pub fn set_capacity_bytes(&self, capacity: Option<u64>) {
         self.disk.lock().capacity_bytes = capacity;
     }
 
-    /// Whether an append fills its last block with zeros, as one that goes past the page cache does.
+    /// Sets whether an append pads its last block with zeros, as direct I/O does.
     pub fn set_padded_appends(&self, pads_appends: bool) {
         self.disk.lock().pads_appends = pads_appends;
     }
 
-    /// Every n-th read that must not wait finds its page missing; 0 means none does.
+    /// Makes one in `one_in` non-blocking reads miss the page cache. 0 disables this.
     pub fn set_cold_reads(&self, one_in: u64) {
         self.disk.lock().cold_one_in = one_in;
     }
@@ -114,13 +114,13 @@ impl SimFs {
         self.disk.lock().flip_bit(path, byte_offset, bit)
     }
 
-    /// All files with their lengths, in order of path.
+    /// Returns all files with their lengths, sorted by path.
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         let disk = self.disk.lock();
         disk.names.iter().map(|(path, inode)| (path.clone(), disk.inodes[inode].live.len)).collect()
     }
 
-    /// The live bytes of a file, for tests; not an I/O.
+    /// Returns the live contents of a file, for tests. Does not count as an I/O.
     pub fn contents(&self, path: &Path) -> Option<Vec<u8>> {
         let disk = self.disk.lock();
         let inode = &disk.inodes[disk.names.get(path)?];
@@ -129,7 +129,7 @@ impl SimFs {
         Some(bytes)
     }
 
-    /// Puts a file on the disk durably, for tests; not an I/O.
+    /// Durably creates a file, for tests. Does not count as an I/O.
     pub fn install(&self, path: &Path, bytes: &[u8]) {
         self.disk.lock().install(path, bytes);
     }
@@ -218,9 +218,9 @@ impl Fs for SimFs {
         Ok(())
     }
 
-    /// Not counted among the I/Os.
+    /// Does not count as an I/O.
     fn available_bytes(&self, _dir: &Path) -> io::Result<u64> {
-        Ok(self.disk.lock().room_left())
+        Ok(self.disk.lock().available_bytes())
     }
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
@@ -274,7 +274,7 @@ impl File for SimFile {
         slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
         let begun = self.begin(&mut disk, OpKind::Write);
         if let Err(error) = begun {
-            // A write that dies may have reached the page cache in part.
+            // A write that the kill interrupts may have partly reached the page cache.
             if disk.generation == self.generation && disk.killed_just_now() {
                 disk.write_part(self.inode, bytes, offset);
             }
@@ -298,7 +298,8 @@ impl File for SimFile {
         if disk.generation == self.generation {
             match begun {
                 Ok(()) => disk.sync(self.inode),
-                // The pages are clean now, but they never reached the device. (A killed process is no failed sync.)
+                // The pages are now clean, but never reached the device. A kill does not count as a failed
+                // sync.
                 Err(_) if !disk.killed() => disk.lose_pending(self.inode),
                 Err(_) => {}
             }
@@ -319,5 +320,5 @@ impl File for SimFile {
     }
 }
 
-/// Names by path; ordered, so that every walk over them is the same.
+/// Inode numbers by path. The map is ordered so that iteration is deterministic.
 type Names = BTreeMap<PathBuf, u64>;

@@ -1,7 +1,7 @@
-//! The state of the simulated disk and what a crash makes of it.
+//! The state of the simulated disk, and its crash model.
 //!
-//! In: writes, syncs, changes of names, a crash with a seed. Out: two images of each file, live and durable.
-//! Deliberately absent: the seam itself (`sim.rs`).
+//! Each file has a live and a durable image. A crash uses a seed to decide which unsynced writes and name
+//! changes survive. `sim.rs` implements the file system traits on top of this.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 
 use super::Names;
 
-/// What the device writes at once.
+/// The unit in which the device writes.
 const SECTOR_BYTES: u64 = 4096;
-/// What it writes even when power goes.
+/// The unit that is written atomically, even during a power loss.
 const ATOM_BYTES: u64 = 512;
 
-/// Kinds of I/O that a fault can be aimed at.
+/// The kinds of I/O that a fault can target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OpKind {
-    /// Opening, listing, asking for a length.
+    /// Opening a file, listing a directory or getting a length.
     Open,
     /// Reading bytes.
     Read,
@@ -38,33 +38,33 @@ pub enum FaultEffect {
     Io,
     /// The operation fails with ENOSPC.
     NoSpace,
-    /// The operation succeeds, late: adds to `SimFs::slow_us`.
+    /// The operation succeeds, and its delay is added to `SimFs::slow_us`.
     SlowUs(u64),
 }
 
-/// A fault: the first `skip` matching operations are spared, the next `times` are hit.
+/// An injected fault. It lets the first `skip` matching operations pass, and affects the next `times`.
 #[derive(Debug, Clone)]
 pub struct Fault {
-    /// Which kind of I/O.
+    /// The kind of I/O to affect.
     pub kind: OpKind,
-    /// Only paths that contain this; `None` means all.
+    /// Affect only paths that contain this text, or all paths if `None`.
     pub path_contains: Option<String>,
-    /// Matching operations to let pass first.
+    /// Number of matching operations to let pass first.
     pub skip: u64,
-    /// How many to hit after that.
+    /// Number of matching operations to affect after that.
     pub times: u64,
-    /// What happens to them.
+    /// The effect on those operations.
     pub effect: FaultEffect,
 }
 
 impl Fault {
-    /// A fault that hits the next operation of a kind, once.
+    /// Returns a fault that affects only the next operation of a kind.
     pub fn next(kind: OpKind, effect: FaultEffect) -> Fault {
         Fault { kind, path_contains: None, skip: 0, times: 1, effect }
     }
 }
 
-/// Bytes with a length that may exceed them: the rest reads as zeros.
+/// A file's contents. The length may exceed the stored bytes, and the rest reads as zeros.
 #[derive(Clone, Default)]
 pub(super) struct Image {
     bytes: Vec<u8>,
@@ -158,7 +158,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Counts an I/O and says whether it may go on.
+    /// Counts an I/O, and returns an error if a kill or an injected fault affects it.
     pub(super) fn begin(&mut self, kind: OpKind, path: &Path) -> io::Result<()> {
         let index = self.ops;
         self.ops += 1;
@@ -191,7 +191,7 @@ impl Disk {
         self.kill_at.is_some_and(|at| self.ops > at)
     }
 
-    /// Whether the operation that was just refused is the one that killed the process.
+    /// Returns whether the most recent operation was the one that the kill interrupted.
     pub(super) fn killed_just_now(&self) -> bool {
         self.kill_at.is_some_and(|at| self.ops == at + 1)
     }
@@ -221,7 +221,7 @@ impl Disk {
         self.pending_names = pending;
     }
 
-    pub(super) fn room_left(&self) -> u64 {
+    pub(super) fn available_bytes(&self) -> u64 {
         let Some(capacity) = self.capacity_bytes else { return u64::MAX };
         let used: u64 = self.names.values().map(|inode| self.inodes[inode].live.len).sum();
         capacity.saturating_sub(used)
@@ -230,10 +230,10 @@ impl Disk {
     pub(super) fn write(&mut self, inode: u64, mut bytes: Vec<u8>, offset: u64) -> io::Result<()> {
         let len = self.inodes[&inode].live.len;
         let growth = (offset + bytes.len() as u64).saturating_sub(len);
-        let room = self.room_left();
-        if growth > room {
-            // What fits is written, as a real disk would.
-            bytes.truncate(bytes.len().saturating_sub((growth - room) as usize));
+        let available = self.available_bytes();
+        if growth > available {
+            // Write the part that fits, as a real disk would.
+            bytes.truncate(bytes.len().saturating_sub((growth - available) as usize));
             self.apply(inode, bytes, offset);
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -241,7 +241,7 @@ impl Disk {
         Ok(())
     }
 
-    /// A write that was cut short: the first half gets into the page cache.
+    /// Simulates an interrupted write, of which only the first half reaches the page cache.
     pub(super) fn write_part(&mut self, inode: u64, mut bytes: Vec<u8>, offset: u64) {
         bytes.truncate(bytes.len() / 2);
         self.apply(inode, bytes, offset);
@@ -258,7 +258,7 @@ impl Disk {
 
     pub(super) fn allocate(&mut self, inode: u64, len: u64) -> io::Result<()> {
         let growth = len.saturating_sub(self.inodes[&inode].live.len);
-        if growth > self.room_left() {
+        if growth > self.available_bytes() {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let inode = self.inodes.get_mut(&inode).expect("an open file has an inode");
@@ -304,18 +304,18 @@ impl Disk {
     }
 
     pub(super) fn crash(&mut self, seed: u64) {
-        let mut dice = Dice(seed ^ 0x5eed_0d15_c0de);
+        let mut rng = SeededRng(seed ^ 0x5eed_0d15_c0de);
         for inode in self.inodes.values_mut() {
-            inode.crash(&mut dice);
+            inode.crash(&mut rng);
         }
         let pending = std::mem::take(&mut self.pending_names);
-        let mode = dice.below(4);
-        let kept = dice.below(pending.len() as u64 + 1) as usize;
+        let mode = rng.below(4);
+        let kept = rng.below(pending.len() as u64 + 1) as usize;
         for (index, change) in pending.iter().enumerate() {
             let keep = match mode {
                 0 => false,
                 1 => index < kept,
-                2 => dice.below(2) == 0,
+                2 => rng.below(2) == 0,
                 _ => true,
             };
             if keep {
@@ -334,53 +334,53 @@ impl Disk {
 }
 
 impl Inode {
-    fn crash(&mut self, dice: &mut Dice) {
+    fn crash(&mut self, rng: &mut SeededRng) {
         let pending = std::mem::take(&mut self.pending);
-        match dice.below(5) {
+        match rng.below(5) {
             0 => {}
-            1 => self.keep_prefix(&pending, dice),
-            2 => self.keep_sectors(&pending, dice),
-            3 => self.keep_all_but_torn(&pending, dice),
+            1 => self.keep_prefix(&pending, rng),
+            2 => self.keep_sectors(&pending, rng),
+            3 => self.keep_all_but_torn(&pending, rng),
             _ => pending.iter().for_each(|(offset, bytes)| self.durable.write(bytes, *offset)),
         }
-        if dice.below(2) == 0 {
+        if rng.below(2) == 0 {
             self.durable.len = self.durable.len.max(self.live.len);
         }
         self.live = self.durable.clone();
     }
 
-    fn keep_prefix(&mut self, pending: &[(u64, Vec<u8>)], dice: &mut Dice) {
-        let whole = dice.below(pending.len() as u64 + 1) as usize;
+    fn keep_prefix(&mut self, pending: &[(u64, Vec<u8>)], rng: &mut SeededRng) {
+        let whole = rng.below(pending.len() as u64 + 1) as usize;
         for (offset, bytes) in &pending[..whole] {
             self.durable.write(bytes, *offset);
         }
         if let Some((offset, bytes)) = pending.get(whole) {
-            let cut = dice.below(bytes.len() as u64 + 1) as usize;
-            self.durable.write(&bytes[..cut], *offset);
+            let len = rng.below(bytes.len() as u64 + 1) as usize;
+            self.durable.write(&bytes[..len], *offset);
         }
     }
 
-    fn keep_sectors(&mut self, pending: &[(u64, Vec<u8>)], dice: &mut Dice) {
+    fn keep_sectors(&mut self, pending: &[(u64, Vec<u8>)], rng: &mut SeededRng) {
         let mut kept: BTreeMap<u64, bool> = BTreeMap::new();
         for (offset, bytes) in pending {
             for (at, piece) in pieces(*offset, bytes, SECTOR_BYTES) {
-                if *kept.entry(at / SECTOR_BYTES).or_insert_with(|| dice.below(2) == 0) {
+                if *kept.entry(at / SECTOR_BYTES).or_insert_with(|| rng.below(2) == 0) {
                     self.durable.write(piece, at);
                 }
             }
         }
     }
 
-    fn keep_all_but_torn(&mut self, pending: &[(u64, Vec<u8>)], dice: &mut Dice) {
-        let torn = dice.below(pending.len().max(1) as u64) as usize;
+    fn keep_all_but_torn(&mut self, pending: &[(u64, Vec<u8>)], rng: &mut SeededRng) {
+        let torn = rng.below(pending.len().max(1) as u64) as usize;
         for (index, (offset, bytes)) in pending.iter().enumerate() {
             if index != torn {
                 self.durable.write(bytes, *offset);
                 continue;
             }
-            let sector = offset / SECTOR_BYTES + dice.below(bytes.len() as u64 / SECTOR_BYTES + 1);
+            let sector = offset / SECTOR_BYTES + rng.below(bytes.len() as u64 / SECTOR_BYTES + 1);
             for (at, piece) in pieces(*offset, bytes, ATOM_BYTES) {
-                if at / SECTOR_BYTES != sector || dice.below(2) == 0 {
+                if at / SECTOR_BYTES != sector || rng.below(2) == 0 {
                     self.durable.write(piece, at);
                 }
             }
@@ -388,7 +388,7 @@ impl Inode {
     }
 }
 
-/// Cuts a write at multiples of `unit`.
+/// Splits a write at multiples of `unit`.
 fn pieces(offset: u64, bytes: &[u8], unit: u64) -> impl Iterator<Item = (u64, &[u8])> {
     let end = offset + bytes.len() as u64;
     let mut at = offset;
@@ -403,10 +403,10 @@ fn pieces(offset: u64, bytes: &[u8], unit: u64) -> impl Iterator<Item = (u64, &[
     })
 }
 
-/// A splitmix64 generator: the same crash for the same seed, whatever versions of crates are about.
-struct Dice(u64);
+/// A splitmix64 generator, so that a seed gives the same crash regardless of dependency versions.
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;

@@ -1,8 +1,7 @@
-//! Looks into files without changing them, and goes on past damage.
+//! Read-only inspection of logs, tables and manifests, for diagnostic tools.
 //!
-//! In: a path to a log, a table or a manifest, or a directory and a key. Out: plain values to print. The
-//! database may be closed, damaged, or open elsewhere (then what is read may be a moment old). Deliberately
-//! absent: repair, and any text layout.
+//! Inspection continues past corruption and returns plain values for the caller to print. The database may be
+//! closed, damaged or open in another process, in which case the results may be slightly stale.
 
 mod report;
 
@@ -18,13 +17,13 @@ use crate::levels::edit::{self, Change};
 use crate::levels::manifest;
 use crate::names::{self, FileKind, file_kind};
 use crate::table::format::VERSION as TABLE_VERSION;
-use crate::table::reader::describe;
+use crate::table::reader::read_meta_blocks;
 use crate::table::{Table, TableMeta};
 use crate::wal::format::{HEADER_BYTES, HeaderDamage, LogHeader, VERSION as LOG_VERSION};
 use crate::wal::reader::{frame_at, later_headers};
 
 pub use report::{
-    Damage, EditReport, Entry, FileEntry, FrameReport, KeyReport, LogReport, ManifestReport, Sighting,
+    Damage, EditReport, Entry, FileEntry, FrameReport, KeyReport, LogReport, ManifestReport, Occurrence,
     TableReport,
 };
 
@@ -58,7 +57,7 @@ fn entry(key: &[u8], fragment: &Fragment) -> Entry {
     Entry { key: key.to_vec(), kind, head: fragment.head.to_vec(), body_bytes, stored_bytes, body_offset }
 }
 
-/// The files of a directory.
+/// Lists the files of a database directory.
 pub fn files(fs: &dyn Fs, dir: &Path) -> Result<Vec<FileEntry>, Error> {
     let list = fs.list(dir).map_err(|e| Error::io("list", dir, e))?;
     let describe = |name: String| {
@@ -80,7 +79,7 @@ pub fn files(fs: &dyn Fs, dir: &Path) -> Result<Vec<FileEntry>, Error> {
     list.into_iter().map(describe).collect()
 }
 
-/// Walks a log.
+/// Inspects a write-ahead log.
 pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
     let bytes = read_whole(fs, path)?;
     let mut report = LogReport::default();
@@ -90,7 +89,7 @@ pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
             return Err(Error::UnsupportedVersion { file: path.to_owned(), found, supported: LOG_VERSION });
         }
         Err(HeaderDamage::Unreadable) => {
-            // The header holds the salt of all checksums: without it nothing can be told apart.
+            // The header holds the salt of all checksums, so no frame can be verified without it.
             report.damage.push(damage(path, 0, "the header is damaged or was never written"));
             return Ok(report);
         }
@@ -121,19 +120,20 @@ pub fn log(fs: &dyn Fs, path: &Path) -> Result<LogReport, Error> {
         let next =
             later_headers(&bytes, &header, offset).find(|(at, _)| frame_at(&bytes, &header, *at).is_some());
         let Some((next, _)) = next else { return Ok(report) };
-        report.damage.push(damage(path, offset, format!("no sound frame before offset {next}")));
+        report.damage.push(damage(path, offset, format!("no valid frame before offset {next}")));
         offset = next;
     }
 }
 
-/// Walks a table; `with_entries` also lists all fragments. Bodies that lie apart are always checked.
+/// Inspects a table, and lists all its fragments if `with_entries` is set. Separately stored bodies are
+/// always verified.
 pub fn table(fs: &dyn Fs, path: &Path, with_entries: bool) -> Result<TableReport, Error> {
     let mut report = TableReport { version: TABLE_VERSION, ..TableReport::default() };
     let bytes = read_whole(fs, path)?;
     report.file_bytes = bytes.len() as u64;
     let digest = blake3::hash(&bytes);
     report.digest = digest.to_hex().to_string();
-    let opened = open_alone(fs, path, report.file_bytes, *digest.as_bytes());
+    let opened = open_standalone(fs, path, report.file_bytes, *digest.as_bytes());
     let table = match opened {
         Ok(table) => Arc::new(table),
         Err(error @ Error::UnsupportedVersion { .. }) => return Err(error),
@@ -154,27 +154,27 @@ pub fn table(fs: &dyn Fs, path: &Path, with_entries: bool) -> Result<TableReport
     report.data_blocks = properties.data_blocks;
     report.resident_bytes = table.resident_bytes();
     for at in 0..table.index().len() {
-        if let Err(error) = walk_block(&table, at, with_entries, &mut report) {
+        if let Err(error) = inspect_block(&table, at, with_entries, &mut report) {
             report.damage.push(damage_of(path, &error));
         }
     }
     Ok(report)
 }
 
-/// Opens a table by what its own file says.
-fn open_alone(fs: &dyn Fs, path: &Path, file_bytes: u64, digest: [u8; 32]) -> Result<Table, Error> {
+/// Opens a table from its own metadata, without a manifest.
+fn open_standalone(fs: &dyn Fs, path: &Path, file_bytes: u64, digest: [u8; 32]) -> Result<Table, Error> {
     let file = fs.open_read(path).map_err(|e| Error::io("open", path, e))?;
-    let properties = describe(file.as_ref(), path, file_bytes)?.properties;
+    let properties = read_meta_blocks(file.as_ref(), path, file_bytes)?.properties;
     let number = path.file_name().and_then(|name| file_kind(name.to_str()?)).map_or(0, |kind| kind.number());
     let meta = TableMeta { number, file_bytes, digest, properties };
     let table = Table::open(fs, path, meta, &Arc::default(), Vec::new())?;
-    match table.lost() {
+    match table.open_error() {
         Some(error) => Err(error.clone()),
         None => Ok(table),
     }
 }
 
-fn walk_block(
+fn inspect_block(
     table: &Arc<Table>,
     at: usize,
     with_entries: bool,
@@ -199,7 +199,7 @@ fn walk_block(
     Ok(())
 }
 
-/// Walks a manifest.
+/// Inspects a manifest.
 pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
     let bytes = read_whole(fs, path)?;
     let number = path.file_name().and_then(|name| file_kind(name.to_str()?)).map_or(0, |kind| kind.number());
@@ -213,7 +213,7 @@ pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
     let mut offset = manifest::HEADER_BYTES;
     while offset < bytes.len() as u64 {
         let Some((payload, next)) = manifest::frame_at(&bytes, number, offset) else {
-            report.damage.push(damage(path, offset, "a damaged edit, or the torn end"));
+            report.damage.push(damage(path, offset, "corrupt edit or torn tail"));
             match manifest::later_frame(&bytes, number, offset) {
                 Some(later) => offset = later,
                 None => break,
@@ -225,7 +225,9 @@ pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
                 if let Err(what) = levels.apply(&changes) {
                     report.damage.push(damage(path, offset, what));
                 }
-                report.edits.push(EditReport { offset, changes: changes.iter().map(in_words).collect() });
+                report
+                    .edits
+                    .push(EditReport { offset, changes: changes.iter().map(describe_change).collect() });
             }
             None => return Err(Error::unknown_format(path, offset, "the edit")),
         }
@@ -239,7 +241,7 @@ pub fn manifest(fs: &dyn Fs, path: &Path) -> Result<ManifestReport, Error> {
     Ok(report)
 }
 
-fn in_words(change: &Change) -> String {
+fn describe_change(change: &Change) -> String {
     match change {
         Change::HashSeed(seed) => format!("hash seed {seed:#018x}"),
         Change::AddTable(meta) => format!(
@@ -254,7 +256,7 @@ fn in_words(change: &Change) -> String {
         Change::LogFloor(number) => format!("logs from {number} on are needed"),
         Change::Excise { table, keys } => {
             let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
-            format!("keys of table {table} from {from} to {to} are given up")
+            format!("keys of table {table} from {from} to {to} are excised")
         }
         Change::RemoveKeys { table, keys } => {
             let (from, to) = (keys.from.escape_ascii(), keys.to.escape_ascii());
@@ -264,7 +266,7 @@ fn in_words(change: &Change) -> String {
     }
 }
 
-/// Looks for a key in every log and table of a directory.
+/// Searches every log and table of a directory for a key.
 pub fn key(fs: &dyn Fs, dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
     let mut report = KeyReport::default();
     for file in files(fs, dir)? {
@@ -276,7 +278,7 @@ pub fn key(fs: &dyn Fs, dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
                 for frame in log.frames {
                     for (sequence, ops) in (frame.sequence_first..).zip(frame.writes) {
                         let hits = ops.into_iter().filter(|entry| entry.key == key);
-                        report.sightings.extend(hits.map(|entry| Sighting {
+                        report.occurrences.extend(hits.map(|entry| Occurrence {
                             file: path.clone(),
                             sequence,
                             entry,
@@ -289,7 +291,11 @@ pub fn key(fs: &dyn Fs, dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
                 report.damage.extend(table.damage);
                 let sequence = table.sequence_last;
                 let hits = table.entries.into_iter().filter(|entry| entry.key == key);
-                report.sightings.extend(hits.map(|entry| Sighting { file: path.clone(), sequence, entry }));
+                report.occurrences.extend(hits.map(|entry| Occurrence {
+                    file: path.clone(),
+                    sequence,
+                    entry,
+                }));
             }
             _ => {}
         }
@@ -297,7 +303,7 @@ pub fn key(fs: &dyn Fs, dir: &Path, key: &[u8]) -> Result<KeyReport, Error> {
     Ok(report)
 }
 
-/// The manifest that a directory's pointer names; `None` for a directory that holds no database.
+/// Returns the manifest that `CURRENT` names, or `None` if the directory holds no database.
 pub fn current_manifest(fs: &dyn Fs, dir: &Path) -> Result<Option<PathBuf>, Error> {
     Ok(manifest::current(fs, dir)?.map(|number| dir.join(names::manifest_name(number))))
 }

@@ -1,34 +1,33 @@
-//! What an inspection found, as plain values.
-//!
-//! In and out: public fields only. Deliberately absent: text; who prints decides how.
+//! The results of an inspection, as plain values that the caller formats.
 
 use std::path::PathBuf;
 
-/// Something that is not as it was written.
+/// A corrupt location in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// In which file.
+    /// The corrupt file.
     pub file: PathBuf,
-    /// Where in it.
+    /// The offset in the file.
     pub offset: u64,
-    /// What is wrong.
+    /// A description of the corruption.
     pub what: String,
 }
 
 /// A file of a database directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileEntry {
-    /// Its name.
+    /// The file name.
     pub name: String,
-    /// `log`, `table`, `manifest`, `pointer`, `unfinished log`, or `other`.
+    /// The file type: `log`, `table`, `manifest`, `pointer` (the `CURRENT` file), `unfinished log` or
+    /// `other`.
     pub kind: &'static str,
-    /// Its number, 0 if it has none.
+    /// The file number, or 0 if it has none.
     pub number: u64,
-    /// Its length.
+    /// The file size.
     pub bytes: u64,
 }
 
-/// One fragment of one key, wherever it was found.
+/// One fragment of a key, in a log or a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// The key.
@@ -37,119 +36,121 @@ pub struct Entry {
     pub kind: &'static str,
     /// The head's bytes.
     pub head: Vec<u8>,
-    /// Length of the body as the caller gave it.
+    /// Uncompressed length of the body.
     pub body_bytes: u64,
-    /// Length of the body as it is stored.
+    /// Stored length of the body.
     pub stored_bytes: u64,
-    /// Where the body lies apart in the table, if it does.
+    /// The body's offset in the table, if it is stored outside the data block.
     pub body_offset: Option<u64>,
 }
 
-/// A log.
+/// The contents of a write-ahead log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogReport {
-    /// The number in its header, 0 if that is unreadable. Differs from the name in a log that waits for reuse.
+    /// The log number in the header, or 0 if the header is unreadable. It can differ from the file name in a
+    /// log that is being recycled.
     pub number: u64,
-    /// Whether it stands for all older logs.
+    /// Whether this is a restart log, which supersedes all older logs.
     pub restart: bool,
-    /// The log before it.
+    /// The number of the previous log.
     pub previous: u64,
-    /// The length of that one.
+    /// The length of the previous log.
     pub previous_len: u64,
-    /// Its sound frames.
+    /// The valid frames.
     pub frames: Vec<FrameReport>,
-    /// What is wrong. A torn tail looks like damage here: only a recovery knows what must be there.
+    /// The corruption found. A torn tail can also appear here, because only recovery knows which frames must
+    /// exist.
     pub damage: Vec<Damage>,
 }
 
 /// A frame of a log: one group commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FrameReport {
-    /// Where it begins.
+    /// The frame's offset in the log.
     pub offset: u64,
-    /// Its length, padding included.
+    /// The frame's length, including padding.
     pub bytes: u64,
-    /// The sequence of its first write.
+    /// The sequence number of the frame's first write.
     pub sequence_first: u64,
-    /// The log was durable up to here when it was written.
+    /// The offset up to which the log was durable when the frame was written.
     pub durable_below: u64,
     /// The operations of each write.
     pub writes: Vec<Vec<Entry>>,
 }
 
-/// A table.
+/// The contents of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TableReport {
-    /// Its length.
+    /// The file size.
     pub file_bytes: u64,
-    /// BLAKE3 of the file, in hex; the manifest says what it should be.
+    /// The BLAKE3 hash of the file, in hex. The manifest records the expected value.
     pub digest: String,
-    /// Its format version.
+    /// The table's format version.
     pub version: u32,
     /// The smallest key.
     pub first_key: Vec<u8>,
     /// The largest key.
     pub last_key: Vec<u8>,
-    /// Keys.
+    /// Number of keys.
     pub keys: u64,
-    /// Fragments of them.
+    /// Number of fragments.
     pub fragments: u64,
-    /// How many of those are removes.
+    /// Number of fragments that are removes.
     pub removes: u64,
-    /// The piece of history it holds.
+    /// The first sequence number that the table covers.
     pub sequence_first: u64,
-    /// See `sequence_first`.
+    /// The last sequence number that the table covers.
     pub sequence_last: u64,
-    /// Bytes of bodies that lie apart.
+    /// Total size of the bodies stored outside the data blocks.
     pub value_bytes: u64,
-    /// Data blocks.
+    /// Number of data blocks.
     pub data_blocks: u64,
-    /// Memory that its index and filter take.
+    /// Memory that the table's index and filter use.
     pub resident_bytes: u64,
-    /// All fragments, if they were asked for.
+    /// All fragments, if they were requested.
     pub entries: Vec<Entry>,
-    /// What is wrong.
+    /// The corruption found.
     pub damage: Vec<Damage>,
 }
 
-/// A manifest.
+/// The contents of a manifest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ManifestReport {
-    /// Its edits in order.
+    /// The edits, in order.
     pub edits: Vec<EditReport>,
-    /// Numbers of the tables that they leave, newest first, with the digest that each should have.
+    /// The numbers of the live tables, newest first, each with its expected digest.
     pub tables: Vec<(u64, String)>,
-    /// The oldest log that is needed.
+    /// The number of the oldest log that is still needed.
     pub log_floor: u64,
-    /// What is wrong.
+    /// The corruption found.
     pub damage: Vec<Damage>,
 }
 
-/// Changes that happened together.
+/// A manifest edit: changes that are applied atomically.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EditReport {
-    /// Where the edit begins.
+    /// The edit's offset in the manifest.
     pub offset: u64,
-    /// Its changes in words.
+    /// A description of each change.
     pub changes: Vec<String>,
 }
 
 /// A fragment of a key and the file that holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Sighting {
+pub struct Occurrence {
     /// The file.
     pub file: PathBuf,
-    /// The sequence of the write, where the file tells (tables tell only a range).
+    /// The write's sequence number in a log, or the last sequence number of a table.
     pub sequence: u64,
-    /// What was found.
+    /// The fragment.
     pub entry: Entry,
 }
 
-/// Where a key was seen.
+/// The occurrences of a key in a database directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct KeyReport {
-    /// In logs and tables, in order of file number. Files that are no longer part of the database count too.
-    pub sightings: Vec<Sighting>,
-    /// Damage met on the way: the key could be there.
+    /// The key's fragments in logs and tables, by file number. Includes obsolete files.
+    pub occurrences: Vec<Occurrence>,
+    /// The corruption found during the search, which could contain the key.
     pub damage: Vec<Damage>,
 }

@@ -1,7 +1,5 @@
-//! The bytes of one manifest edit: changes that happen together.
-//!
-//! In: changes, or bytes that may be damaged. Out: the other of the two. Deliberately absent: framing and
-//! checksums (`manifest`).
+//! The encoding of a manifest edit, which is a list of changes that are applied atomically. `manifest` adds
+//! framing and checksums.
 
 use bytes::Bytes;
 
@@ -10,7 +8,7 @@ use crate::key_span::KeySpan;
 use crate::table::TableMeta;
 use crate::table::format::Properties;
 
-/// One change. The tags are on disk: do not change them.
+/// One change in an edit. The tags are stored on disk and must not change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
     HashSeed(u64),
@@ -18,12 +16,12 @@ pub(crate) enum Change {
     RemoveTable(u64),
     LogFloor(u64),
     SequenceFlushed(u64),
-    /// What a table holds of some keys is given up, and hides what is older.
+    /// Discards a table's data in a span. The span continues to shadow older data.
     Excise {
         table: u64,
         keys: KeySpan,
     },
-    /// What a table holds of some keys counts no more, and hides nothing.
+    /// Removes a table's data in a span, without shadowing older data.
     RemoveKeys {
         table: u64,
         keys: KeySpan,
@@ -56,7 +54,8 @@ pub(crate) fn encode(changes: &[Change]) -> Vec<u8> {
     out
 }
 
-/// `None` when the bytes are not an edit. An unknown change cannot be skipped: it could remove a table.
+/// Decodes an edit, or returns `None` if it is malformed. An unknown change cannot be skipped, because it
+/// could remove a table.
 pub(crate) fn decode(bytes: &Bytes) -> Option<Vec<Change>> {
     let mut reader = Reader::new(bytes);
     let mut changes = Vec::new();

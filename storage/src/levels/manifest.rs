@@ -1,10 +1,9 @@
-//! The manifest file: checksummed edits, appended and synced one by one, and the pointer to the one in use.
-//! `docs/internals/formats.md` draws its bytes; this file alone knows them.
+//! The manifest file, a log of checksummed edits, and the `CURRENT` file that names the manifest in use.
+//! `docs/internals/formats.md` shows the layout, which only this module implements.
 //!
-//! In: edits to append; a directory to read. Out: durable edits; the levels they add up to. A bad edit that
-//! good ones follow is damage, since each edit is durable before the next is written; a bad last one is a
-//! torn tail. (If it was no torn tail but damage, the log or table that it vouched for is missing, and the
-//! open says so.) Deliberately absent: opening tables.
+//! Each edit is synced before the next is written. An invalid edit that is followed by valid ones is
+//! therefore corruption, and an invalid last edit is treated as a torn tail. If that edit was in fact
+//! corrupted, the open finds a log or table missing and reports it.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -26,12 +25,14 @@ pub(crate) const HEADER_BYTES: u64 = 24;
 const FRAME_MAGIC: u32 = 0x4d52_4745;
 const FRAME_HEADER_BYTES: usize = 16;
 const ALIGNMENT: u64 = 8;
-/// A manifest is never long before it is so many times its snapshot: each byte of snapshots is paid by edits.
+/// A manifest is not rotated until it is this many times the size of its snapshot, which amortizes the cost
+/// of snapshots.
 const LONG_FACTOR: u64 = 4;
-/// No edit is longer; the longest is the snapshot, some hundred bytes for each table.
+/// Maximum size of an edit. The largest edit is the snapshot, with a few hundred bytes per table.
 const EDIT_BYTES_MAX: usize = 1 << 30;
 
-/// The least version that holds these levels: the release before reads no later one than 3.
+/// Returns the lowest format version that can hold this state, because the previous release reads only up to
+/// version 3.
 fn version_of(levels: &Levels) -> u32 {
     if levels.removed.is_empty() { 3 } else { VERSION }
 }
@@ -53,7 +54,7 @@ fn frame(payload: &[u8], number: u64, offset: u64) -> Vec<u8> {
     out
 }
 
-/// The payload of a sound frame at an offset, and where the next one would be.
+/// Returns the payload of the valid frame at `offset`, if there is one, and the offset of the next frame.
 pub(crate) fn frame_at(bytes: &Bytes, number: u64, offset: u64) -> Option<(Bytes, u64)> {
     let here = bytes.get(offset as usize..)?;
     let (head, rest) = here.split_at_checked(FRAME_HEADER_BYTES)?;
@@ -66,14 +67,14 @@ pub(crate) fn frame_at(bytes: &Bytes, number: u64, offset: u64) -> Option<(Bytes
         return None;
     }
     let next = (offset + (FRAME_HEADER_BYTES + len) as u64).next_multiple_of(ALIGNMENT);
-    // With its padding: a frame that was cut anywhere was reported as refused.
+    // Require the padding too, because a write that was truncated anywhere was reported as failed.
     (next <= bytes.len() as u64).then(|| (bytes.slice_ref(payload), next))
 }
 
 /// Checks the header of a manifest.
 pub(crate) fn check_header(bytes: &[u8], number: u64, path: &Path) -> Result<(), Error> {
     if bytes.len() < HEADER_BYTES as usize || bytes[..8] != MAGIC || bytes[16..24] != number.to_le_bytes() {
-        return Err(Error::corruption(path, 0, "not a manifest, or another one's"));
+        return Err(Error::corruption(path, 0, "invalid manifest header or wrong manifest number"));
     }
     match u32::from_le_bytes(bytes[8..12].try_into().expect("four bytes")) {
         1..=VERSION => Ok(()),
@@ -81,7 +82,8 @@ pub(crate) fn check_header(bytes: &[u8], number: u64, path: &Path) -> Result<(),
     }
 }
 
-/// Where sound frames begin after an offset, wherever: proof that what is before them is damage.
+/// Returns the offset of the first valid frame after `after`. Such a frame proves that the invalid data
+/// before it is corruption and not a torn tail.
 pub(crate) fn later_frame(bytes: &Bytes, number: u64, after: u64) -> Option<u64> {
     let mut offsets = (after + 1..bytes.len() as u64).filter(|at| at % ALIGNMENT == 0);
     offsets.find(|at| frame_at(bytes, number, *at).is_some())
@@ -99,7 +101,7 @@ pub(crate) struct ManifestWriter {
 }
 
 impl ManifestWriter {
-    /// Writes a manifest that holds a snapshot, makes it durable under its name, and points to it.
+    /// Durably writes a new manifest that holds a snapshot, and points `CURRENT` to it.
     pub(crate) fn create(
         fs: &dyn Fs,
         dir: &Path,
@@ -108,7 +110,7 @@ impl ManifestWriter {
     ) -> Result<ManifestWriter, Error> {
         let path = dir.join(names::manifest_name(number));
         let made = ManifestWriter::write_snapshot(fs, dir, number, levels, &path);
-        made.and_then(|writer| point_to(fs, dir, number).map(|()| writer)).inspect_err(|_| {
+        made.and_then(|writer| set_current(fs, dir, number).map(|()| writer)).inspect_err(|_| {
             // A full disk must not get fuller with each attempt.
             if !matches!(current(fs, dir), Ok(Some(pointed)) if pointed == number) {
                 let _ = fs.unlink(&dir.join(names::CURRENT_TEMPORARY));
@@ -140,18 +142,19 @@ impl ManifestWriter {
         &self.path
     }
 
-    /// Whether the header promises an earlier program that it can read these levels, and it cannot.
-    pub(crate) fn understates(&self, levels: &Levels) -> bool {
+    /// Returns whether the header's format version is too low for this state, which an older program could
+    /// not read.
+    pub(crate) fn needs_newer_version(&self, levels: &Levels) -> bool {
         self.version < version_of(levels)
     }
 
-    /// Whether a snapshot in its place would be worth the writing.
+    /// Returns whether the manifest is long enough to be replaced by a snapshot.
     pub(crate) fn is_long(&self, bytes_max: u64) -> bool {
         self.written > bytes_max.max(LONG_FACTOR * self.snapshot_bytes)
     }
 
-    /// Appends an edit and makes it durable. When the disk is full nothing has changed: the next edit
-    /// overwrites what got there. After any other failure it is unknown whether the edit counts.
+    /// Appends an edit and syncs it. If the disk is full, nothing has changed, and the next edit overwrites
+    /// the partial one. After any other error, it is unknown whether the edit is durable.
     pub(crate) fn append(&mut self, changes: &[Change]) -> Result<(), Error> {
         let payload = edit::encode(changes);
         assert!(payload.len() <= EDIT_BYTES_MAX, "an edit names a bounded number of tables");
@@ -167,8 +170,8 @@ impl ManifestWriter {
     }
 }
 
-/// Points the database to a manifest, durably.
-fn point_to(fs: &dyn Fs, dir: &Path, number: u64) -> Result<(), Error> {
+/// Durably points `CURRENT` to a manifest.
+fn set_current(fs: &dyn Fs, dir: &Path, number: u64) -> Result<(), Error> {
     let (temporary, current) = (dir.join(names::CURRENT_TEMPORARY), dir.join(names::CURRENT));
     match fs.unlink(&temporary) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -184,20 +187,20 @@ fn point_to(fs: &dyn Fs, dir: &Path, number: u64) -> Result<(), Error> {
     fs.sync_dir(dir).map_err(|e| Error::failed_sync(dir, e))
 }
 
-/// The pointer's text: the manifest's name and a checksum of it.
+/// Returns the contents of `CURRENT`: the manifest's name and a checksum of that name.
 fn pointer(number: u64) -> String {
     let name = names::manifest_name(number);
     format!("{name} {:016x}\n", xxh3_64_with_seed(name.as_bytes(), 0))
 }
 
-/// What reading a manifest found.
+/// The result of loading a manifest.
 pub(crate) struct ManifestContents {
     pub(crate) levels: Levels,
     pub(crate) edits: usize,
     pub(crate) dropped_tail_bytes: u64,
 }
 
-/// Reads the pointer; `None` when there is none, as in a new directory.
+/// Returns the manifest number in `CURRENT`, or `None` if that file does not exist, as in a new directory.
 pub(crate) fn current(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, Error> {
     let path = dir.join(names::CURRENT);
     let file = match fs.open_read(&path) {
@@ -215,7 +218,7 @@ pub(crate) fn current(fs: &dyn Fs, dir: &Path) -> Result<Option<u64>, Error> {
     }
 }
 
-/// Reads a manifest and adds up its edits.
+/// Reads a manifest and applies its edits.
 pub(crate) fn load(fs: &dyn Fs, dir: &Path, number: u64) -> Result<ManifestContents, Error> {
     let path = dir.join(names::manifest_name(number));
     let read = || {
@@ -240,8 +243,8 @@ pub(crate) fn load(fs: &dyn Fs, dir: &Path, number: u64) -> Result<ManifestConte
         offset = next;
     }
     if contents.edits == 0 || later_frame(&bytes, number, offset).is_some() {
-        // The snapshot at the start was durable before anything pointed here.
-        return Err(Error::corruption(&path, offset, "a damaged edit"));
+        // An empty manifest is corrupt too, because its snapshot was durable before `CURRENT` named it.
+        return Err(Error::corruption(&path, offset, "corrupt manifest edit"));
     }
     contents.dropped_tail_bytes = bytes.len() as u64 - offset.min(bytes.len() as u64);
     Ok(contents)

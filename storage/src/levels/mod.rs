@@ -1,8 +1,8 @@
-//! Which tables and logs make up the database, and the log of changes to that.
+//! The set of live tables and logs, and the manifest that records changes to it. RocksDB calls these a
+//! Version and its VersionEdits.
 //!
-//! In: edits. Out: the state that they add up to, durably. `edit` knows the bytes of one change, `manifest`
-//! those of the file. The order is always: file synced, directory synced, edit synced, installed.
-//! Deliberately absent: open tables (`db::shape`) and the choice what to change (`compaction`).
+//! `edit` encodes one edit, and `manifest` the file. A new table always becomes live in this order: sync the
+//! file, sync the directory, sync the edit, install the table in `db::read_state`.
 
 pub(crate) mod edit;
 pub(crate) mod manifest;
@@ -15,24 +15,25 @@ use crate::key_span::{self, KeySpan};
 use crate::table::TableMeta;
 use edit::Change;
 
-/// What the manifest's edits add up to.
+/// The state that results from applying the manifest's edits.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Levels {
     pub(crate) hash_seed: u64,
-    /// By file number.
+    /// The live tables, by file number.
     pub(crate) tables: BTreeMap<u64, TableMeta>,
     /// Logs below this number are not needed.
     pub(crate) log_floor: u64,
-    /// Sequence of the last write that is in tables.
+    /// Sequence number of the last flushed write.
     pub(crate) sequence_flushed: u64,
-    /// What was given up, by table; in order and apart.
+    /// The excised spans of each table, sorted and disjoint.
     pub(crate) excised: BTreeMap<u64, Vec<KeySpan>>,
-    /// What was removed by spans, likewise. Each edit copies the levels, and shares these lists.
+    /// The removed spans of each table, sorted and disjoint. They are in an `Arc` because each edit clones
+    /// this struct.
     pub(crate) removed: BTreeMap<u64, Arc<Vec<KeySpan>>>,
 }
 
 impl Levels {
-    /// The same state as one edit.
+    /// Returns one edit that recreates this state.
     pub(crate) fn snapshot(&self) -> Vec<Change> {
         let mut changes = vec![
             Change::HashSeed(self.hash_seed),
@@ -49,7 +50,7 @@ impl Levels {
         changes
     }
 
-    /// Applies an edit. The text says what in it contradicts the state.
+    /// Applies an edit. The error describes how the edit contradicts the state.
     pub(crate) fn apply(&mut self, changes: &[Change]) -> Result<(), String> {
         for change in changes {
             match change {
@@ -74,7 +75,7 @@ impl Levels {
                 Change::Excise { table, .. } | Change::RemoveKeys { table, .. }
                     if !self.tables.contains_key(table) =>
                 {
-                    return Err(format!("keys of table {table} go, but it was never added"));
+                    return Err(format!("a span refers to table {table}, which was never added"));
                 }
                 Change::Excise { table, keys } => {
                     key_span::add(self.excised.entry(*table).or_default(), keys.clone());
@@ -87,7 +88,8 @@ impl Levels {
         Ok(())
     }
 
-    /// Runs from newest to oldest, the tables of each in order of keys; the text says which two tables overlap.
+    /// Groups the tables into sorted runs, newest first, each in key order. The error names two tables that
+    /// overlap.
     pub(crate) fn newest_first(&self) -> Result<Vec<Vec<TableMeta>>, String> {
         let mut tables: Vec<&TableMeta> = self.tables.values().collect();
         tables.sort_by_key(|meta| (Reverse(meta.properties.sequence_last), &meta.properties.first_key));
@@ -107,7 +109,10 @@ impl Levels {
             } else if newer.sequence_first > older.sequence_last {
                 runs.push(vec![meta.clone()]);
             } else {
-                return Err(format!("tables {} and {} overlap in time", before.number, meta.number));
+                return Err(format!(
+                    "tables {} and {} have overlapping sequence ranges",
+                    before.number, meta.number
+                ));
             }
         }
         Ok(runs)
@@ -121,7 +126,8 @@ mod tests {
     use super::*;
     use crate::table::format::Properties;
 
-    /// Tables as `first key-last key@first sequence-last sequence`; runs parted by `|`.
+    /// Checks the grouping into runs. Tables are written as `first key-last key@first sequence-last
+    /// sequence`, and runs are separated by `|`.
     fn check(tables: &str, expected: Option<&str>) {
         let parse = |(number, table): (u64, &str)| {
             let (keys, history) = table.split_once('@').expect("keys and history");
@@ -146,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_of_one_piece_of_history_are_a_run_if_they_are_apart_in_keys() {
+    fn tables_with_one_sequence_range_and_disjoint_keys_form_a_run() {
         for (tables, expected) in [
             ("", Some("")),
             ("a-z@1-5 a-z@6-9", Some("2 | 1")),

@@ -1,8 +1,7 @@
-//! The inside of a data block: groups of fragments by key, in order, found by binary search.
+//! The encoding of a data block: sorted groups (a key and its fragments), found by binary search.
 //!
-//! In: sorted groups; or the raw bytes of a block. Out: the other of the two. Keys are stored whole: the
-//! prefix they share is what zstd is good at, and a whole key can be compared where it lies. Deliberately
-//! absent: compression and checksums (`format`).
+//! Keys are stored without prefix compression, because zstd compresses shared prefixes well and whole keys
+//! can be compared in place. `format` adds compression and checksums.
 
 use std::sync::Arc;
 
@@ -17,13 +16,13 @@ use crate::limits::BODY_BYTES_MAX;
 use crate::loan::Loan;
 
 const ZSTD_BIT: u8 = 0x10;
-const APART_BIT: u8 = 0x20;
+const SEPARATE_BIT: u8 = 0x20;
 const KIND_BITS: u8 = 0x0f;
 
-/// A body as it goes into a block.
+/// A body to add to a block: inline, or a pointer to a separately stored value.
 pub(crate) enum BlockBody<'a> {
     Inline(&'a Body),
-    Apart(ValueFrame),
+    Separate(ValueFrame),
 }
 
 #[derive(Default)]
@@ -37,7 +36,7 @@ impl BlockBuilder {
         self.starts.is_empty()
     }
 
-    /// Raw bytes so far.
+    /// Returns the uncompressed size so far.
     pub(crate) fn len(&self) -> usize {
         self.groups.len() + self.starts.len() * 4 + 4
     }
@@ -54,11 +53,11 @@ impl BlockBuilder {
             out.push(kind as u8);
             return;
         }
-        let (zstd, apart) = match &body {
+        let (zstd, separate) = match &body {
             BlockBody::Inline(body) => (body.zstd, false),
-            BlockBody::Apart(frame) => (frame.zstd, true),
+            BlockBody::Separate(frame) => (frame.zstd, true),
         };
-        out.push(kind as u8 | if zstd { ZSTD_BIT } else { 0 } | if apart { APART_BIT } else { 0 });
+        out.push(kind as u8 | if zstd { ZSTD_BIT } else { 0 } | if separate { SEPARATE_BIT } else { 0 });
         put_slice(out, head);
         match body {
             BlockBody::Inline(body) => {
@@ -67,7 +66,7 @@ impl BlockBuilder {
                 }
                 put_slice(out, &body.stored);
             }
-            BlockBody::Apart(frame) => {
+            BlockBody::Separate(frame) => {
                 put_varint(out, frame.offset);
                 put_varint(out, u64::from(frame.len));
                 if zstd {
@@ -78,7 +77,7 @@ impl BlockBuilder {
         }
     }
 
-    /// The raw block; the builder is empty afterwards.
+    /// Returns the uncompressed block and resets the builder.
     pub(crate) fn finish(&mut self) -> Vec<u8> {
         let groups = std::mem::take(&mut self.groups);
         let raw = put_starts(groups, &self.starts);
@@ -98,20 +97,21 @@ impl Block {
         Some(Block { groups: Positions::parse(raw)? })
     }
 
-    /// The same block in memory of its own.
+    /// Returns a copy of the block in its own buffer.
     pub(crate) fn copied(mut self) -> Block {
         self.groups.bytes = Bytes::copy_from_slice(&self.groups.bytes);
         self
     }
 
-    /// Reads a few bytes of each group's key and head. A walk of a cached block then waits for memory once, and not once for each group.
-    pub(crate) fn touch(&self) {
+    /// Prefetches each group's key and head by reading a few bytes, so that the CPU cache misses of a scan
+    /// overlap.
+    pub(crate) fn prefetch(&self) {
         let groups = (0..self.count()).map(|at| self.groups.entry(at));
         let bytes = groups.flat_map(|group| [0, 64, 120].map(|at| group.get(at).copied().unwrap_or(0)));
         std::hint::black_box(bytes.fold(0, |sum, byte| sum ^ byte));
     }
 
-    /// Bytes held.
+    /// Returns the block's size in bytes.
     pub(crate) fn len(&self) -> usize {
         self.groups.bytes.len()
     }
@@ -120,7 +120,8 @@ impl Block {
         self.groups.count()
     }
 
-    /// The first group at or after a key: its place, and whether it is that key. `None` on damage.
+    /// Returns the index of the first group at or after `key`, and whether it matches exactly. Returns `None`
+    /// if the block is corrupt.
     pub(crate) fn seek(&self, key: &[u8]) -> Option<(usize, bool)> {
         let (mut low, mut high) = (0, self.count());
         while low < high {
@@ -134,12 +135,12 @@ impl Block {
         Some((low, false))
     }
 
-    /// The key of a group. `None` on damage.
+    /// Returns the key of a group, or `None` if the block is corrupt.
     pub(crate) fn key(&self, at: usize) -> Option<&[u8]> {
         self.groups.key(at)
     }
 
-    /// A group, sharing the block's bytes. `None` on damage.
+    /// Returns a group that shares the block's buffer, or `None` if the block is corrupt.
     pub(crate) fn group(&self, at: usize, table: &Arc<Table>) -> Option<(Bytes, Fragments)> {
         let mut reader = Reader::new(self.groups.entry(at));
         let key = self.share(reader.slice()?);
@@ -151,7 +152,8 @@ impl Block {
         (reader.remaining() == 0).then_some((key, fragments))
     }
 
-    /// Lends the groups from `first` on whose keys are wanted, while each is one fragment; the place of the first group that was not lent.
+    /// Lends groups from `first` on, while `is_wanted` accepts the key and the group has one fragment.
+    /// Returns the index of the first group that was not lent.
     #[inline]
     pub(crate) fn lend(&self, first: usize, is_wanted: impl Fn(&[u8]) -> bool, loan: &mut Loan) -> usize {
         for at in first..self.count() {
@@ -180,20 +182,20 @@ impl Block {
             StoredBody::Zstd { stored, raw_len } => {
                 Value::Held(Body { stored: self.share(stored), raw_len, zstd: true })
             }
-            StoredBody::Apart(frame) => Value::At(table.clone(), frame),
+            StoredBody::Separate(frame) => Value::At(table.clone(), frame),
         };
         Some(Fragment { kind, head: self.share(head), value })
     }
 }
 
-/// A body as it lies in a block.
+/// A body as it is encoded in a block.
 enum StoredBody<'a> {
     Raw(&'a [u8]),
     Zstd { stored: &'a [u8], raw_len: u32 },
-    Apart(ValueFrame),
+    Separate(ValueFrame),
 }
 
-/// Kind, head and body. `None` on damage.
+/// Decodes a fragment's kind, head and body. Returns `None` if it is corrupt.
 #[inline(always)]
 fn read_fragment<'a>(reader: &mut Reader<'a>) -> Option<(Kind, &'a [u8], StoredBody<'a>)> {
     let bits = reader.u8()?;
@@ -201,13 +203,13 @@ fn read_fragment<'a>(reader: &mut Reader<'a>) -> Option<(Kind, &'a [u8], StoredB
     if kind == Kind::Remove {
         return Some((kind, &[], StoredBody::Raw(&[])));
     }
-    let (zstd, apart) = (bits & ZSTD_BIT != 0, bits & APART_BIT != 0);
+    let (zstd, separate) = (bits & ZSTD_BIT != 0, bits & SEPARATE_BIT != 0);
     let head = reader.slice()?;
-    let body = if apart {
+    let body = if separate {
         let offset = reader.varint()?;
         let len = reader.len_up_to(BODY_BYTES_MAX)? as u32;
         let raw_len = if zstd { reader.len_up_to(BODY_BYTES_MAX)? as u32 } else { len };
-        StoredBody::Apart(ValueFrame { offset, len, raw_len, zstd, checksum: reader.u64()? })
+        StoredBody::Separate(ValueFrame { offset, len, raw_len, zstd, checksum: reader.u64()? })
     } else if zstd {
         StoredBody::Zstd { raw_len: reader.len_up_to(BODY_BYTES_MAX)? as u32, stored: reader.slice()? }
     } else {

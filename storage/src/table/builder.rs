@@ -1,9 +1,7 @@
-//! Writes a table from sorted groups.
+//! Builds a table from groups in key order, and returns the synced file's metadata for the manifest.
 //!
-//! In: groups in order of keys. Out: a synced file and what the manifest should remember of it. Value frames
-//! go to the file as they come; finished data blocks are gathered into runs, so that a scan of heads reads
-//! long stretches without values. Deliberately absent: the file's name becoming durable (the caller syncs the
-//! directory), and folding.
+//! Large values are written as they arrive. Data blocks are buffered and written in batches, so that a scan
+//! of heads can read many blocks without values in between. The caller must sync the directory.
 
 use std::io::IoSlice;
 use std::path::PathBuf;
@@ -25,20 +23,20 @@ use crate::fs::{File, Fs};
 use crate::key_span::{KeySpan, successor};
 use crate::record::{Expiry, Fold};
 
-/// Data blocks are gathered to about this size before they go to the file.
-const RUN_BYTES: usize = 256 << 10;
-/// Bytes gathered before a write call.
+/// Approximate size of a batch of data blocks.
+const BATCH_BYTES: usize = 256 << 10;
+/// Size of the write buffer.
 const WRITE_BYTES: usize = 256 << 10;
-/// Separators of a table take at most about so much: they stay in memory as long as the table is open.
+/// Approximate maximum size of a table's index, which stays in memory while the table is open.
 const INDEX_BYTES_MAX: usize = 32 << 20;
-/// What the index takes for a block beside its separator, from above.
+/// Upper bound on the size of an index entry, excluding its separator.
 const INDEX_ENTRY_BYTES: usize = 32;
-/// After so many blocks in a row that did not compress, only one in so many is tried.
+/// After this many consecutive incompressible blocks, compression is tried on only one block in this many.
 const RAW_BLOCKS_TRIED: u64 = 16;
-/// Smaller bodies take little more than their heads, and are not asked whether they expire.
+/// Smaller bodies are not checked for expiry, because dropping them would save little.
 const EXPIRING_BYTES_MIN: u64 = 128;
 
-/// How a table is written.
+/// Options for building a table.
 #[derive(Clone, Copy)]
 pub(crate) struct TableOptions {
     pub(crate) block_bytes: usize,
@@ -46,10 +44,10 @@ pub(crate) struct TableOptions {
     pub(crate) zstd_level: i32,
     pub(crate) bloom_bits: usize,
     pub(crate) hash_seed: u64,
-    /// Whoever has more keys, or more bytes, begins another table.
+    /// A table is full when it reaches `keys_max` keys or `bytes_max` bytes.
     pub(crate) keys_max: u64,
     pub(crate) bytes_max: u64,
-    /// Bytes after which what was written is synced.
+    /// Bytes between syncs.
     pub(crate) sync_bytes: u64,
 }
 
@@ -61,12 +59,12 @@ pub(crate) struct TableBuilder {
     block: BlockBuilder,
     /// Separator of the block being filled.
     separator: Vec<u8>,
-    run: Vec<(Vec<u8>, EncodedBlock)>,
-    run_bytes: usize,
-    /// Data blocks in a row that stayed raw.
+    batch: Vec<(Vec<u8>, EncodedBlock)>,
+    batch_bytes: usize,
+    /// Number of consecutive data blocks that were stored uncompressed.
     raw_blocks: u64,
     index: IndexBuilder,
-    /// What the index will take, blocks of the run included.
+    /// Estimated size of the index, including the blocks of the current batch.
     index_bytes: usize,
     hashes: Vec<u64>,
     properties: Properties,
@@ -91,8 +89,8 @@ impl TableBuilder {
             salt: xxh3_64_with_seed(&number.to_le_bytes(), !options.hash_seed),
             block: BlockBuilder::default(),
             separator: Vec::new(),
-            run: Vec::new(),
-            run_bytes: 0,
+            batch: Vec::new(),
+            batch_bytes: 0,
             raw_blocks: 0,
             index: IndexBuilder::default(),
             index_bytes: 0,
@@ -101,15 +99,15 @@ impl TableBuilder {
         })
     }
 
-    /// Adds a key. Requires: keys in strictly increasing order, at least one fragment, newest first.
+    /// Adds a key with at least one fragment, newest first. Keys must be added in strictly increasing order.
     pub(crate) fn add(&mut self, key: &Bytes, fragments: &[Fragment]) -> Result<(), Error> {
         assert!(!fragments.is_empty(), "a key without fragments does not exist");
         assert!(self.properties.keys == 0 || self.properties.last_key < key, "keys come in order");
-        // Frames first: a block is closed only between keys.
+        // Write the large values first. A block is closed only between keys.
         let frames =
             fragments.iter().map(|part| self.put_large(key, part)).collect::<Result<Vec<_>, Error>>()?;
         if self.block.is_empty() {
-            // The first block begins below everything.
+            // The first block's separator sorts before every key.
             self.separator = match self.properties.keys {
                 0 => Vec::new(),
                 _ => shortest_between(&self.properties.last_key, key),
@@ -121,9 +119,11 @@ impl TableBuilder {
         self.block.begin_group(key, fragments.len());
         for (part, frame) in fragments.iter().zip(frames) {
             let body = match (frame, &part.value) {
-                (Some(frame), _) => BlockBody::Apart(frame),
+                (Some(frame), _) => BlockBody::Separate(frame),
                 (None, Value::Held(body)) => BlockBody::Inline(body),
-                (None, Value::At(..)) => unreachable!("what lies apart is copied apart"),
+                (None, Value::At(..)) => {
+                    unreachable!("a separately stored body is always copied to a value frame")
+                }
             };
             self.block.push(part.kind, &part.head, body);
             self.properties.removes += u64::from(part.kind == Kind::Remove);
@@ -137,8 +137,8 @@ impl TableBuilder {
         if self.block.len() >= self.options.block_bytes { self.close_block() } else { Ok(()) }
     }
 
-    /// Puts a large body into the file, as it was stored before; `None` for a small one. An empty body has no
-    /// place of its own, whatever the threshold.
+    /// Writes a large body to the file in its stored form. Returns `None` for a small body. An empty body is
+    /// always inline, whatever the threshold.
     fn put_large(&mut self, key: &[u8], part: &Fragment) -> Result<Option<ValueFrame>, Error> {
         let (stored, frame) = match &part.value {
             Value::Held(body) if body.raw_len as usize >= self.options.large_value_bytes.max(1) => {
@@ -165,29 +165,30 @@ impl TableBuilder {
         let is_tried = self.raw_blocks < RAW_BLOCKS_TRIED || self.raw_blocks.is_multiple_of(RAW_BLOCKS_TRIED);
         let encoded = EncodedBlock::new(raw, BlockKind::Data, is_tried.then_some(self.options.zstd_level));
         self.raw_blocks = if encoded.is_compressed() { 0 } else { self.raw_blocks + 1 };
-        self.run_bytes += encoded.len();
+        self.batch_bytes += encoded.len();
         self.index_bytes += self.separator.len() + INDEX_ENTRY_BYTES;
-        self.run.push((std::mem::take(&mut self.separator), encoded));
+        self.batch.push((std::mem::take(&mut self.separator), encoded));
         self.properties.data_blocks += 1;
-        if self.run_bytes >= RUN_BYTES { self.put_run() } else { Ok(()) }
+        if self.batch_bytes >= BATCH_BYTES { self.put_batch() } else { Ok(()) }
     }
 
-    fn put_run(&mut self) -> Result<(), Error> {
-        for (separator, block) in std::mem::take(&mut self.run) {
+    fn put_batch(&mut self) -> Result<(), Error> {
+        for (separator, block) in std::mem::take(&mut self.batch) {
             let handle = self.out.put_block(&block, self.salt)?;
             self.index.push(&separator, handle);
         }
-        self.run_bytes = 0;
+        self.batch_bytes = 0;
         Ok(())
     }
 
-    /// Counts bytes of older tables that what was added hides.
-    pub(crate) fn hides(&mut self, bytes: u64) {
+    /// Adds to the estimate of bytes that this table shadows in older tables.
+    pub(crate) fn add_shadowed_bytes(&mut self, bytes: u64) {
         self.properties.hidden_bytes += bytes;
     }
 
-    /// Drops a fragment's body if it has expired by `now_ms`; if it will, the table is to know when.
-    pub(crate) fn note_expiry(&mut self, fold: &dyn Fold, key: &[u8], part: &mut Fragment, now_ms: u64) {
+    /// Drops a fragment's body if it has expired by `now_ms`, or records its future expiry in the table's
+    /// properties.
+    pub(crate) fn apply_expiry(&mut self, fold: &dyn Fold, key: &[u8], part: &mut Fragment, now_ms: u64) {
         let bytes = match &part.value {
             Value::Held(body) => body.stored.len() as u64,
             Value::At(_, frame) => u64::from(frame.len),
@@ -204,19 +205,19 @@ impl TableBuilder {
         }
     }
 
-    /// The key that was added last.
+    /// Returns the last key added.
     pub(crate) fn last_key(&self) -> Option<&Bytes> {
         (!self.is_empty()).then_some(&self.properties.last_key)
     }
 
-    /// The keys that the table spans so far.
+    /// Returns the span of the keys added so far.
     pub(crate) fn keys(&self) -> Option<KeySpan> {
         Some(KeySpan { from: self.properties.first_key.clone(), to: successor(self.last_key()?) })
     }
 
-    /// Puts the bodies and the finished blocks on the device.
+    /// Writes and syncs the large values and the finished blocks.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        self.put_run()?;
+        self.put_batch()?;
         self.out.flush()?;
         self.out.sync()
     }
@@ -225,21 +226,21 @@ impl TableBuilder {
         self.properties.keys == 0
     }
 
-    /// Whether the next key belongs into another table. So filter, index and what is remembered of each key until
-    /// the end stay within bounds, whatever is merged.
+    /// Returns whether the next key should start a new table. This bounds the filter, the index and the
+    /// builder's per-key memory, regardless of the compaction's size.
     pub(crate) fn is_full(&self) -> bool {
         self.properties.keys >= self.options.keys_max
-            || self.out.position() + self.run_bytes as u64 >= self.options.bytes_max
+            || self.out.position() + self.batch_bytes as u64 >= self.options.bytes_max
             || self.index_bytes >= INDEX_BYTES_MAX
     }
 
-    /// Completes and syncs the file. Requires: at least one key.
+    /// Completes and syncs the file. At least one key must have been added.
     pub(crate) fn finish(mut self, sequences: (u64, u64)) -> Result<(PathBuf, TableMeta), Error> {
         assert!(!self.is_empty(), "a table holds at least one key");
         if !self.block.is_empty() {
             self.close_block()?;
         }
-        self.put_run()?;
+        self.put_batch()?;
         (self.properties.sequence_first, self.properties.sequence_last) = sequences;
         let mut filter_handle = Handle::default();
         if self.options.bloom_bits > 0 {
@@ -259,24 +260,24 @@ impl TableBuilder {
             salt: self.salt,
         };
         self.out.put(&footer.encode())?;
-        // The key was a slice of something large until here.
+        // Copy the key, so that it does not keep a large buffer alive.
         self.properties.last_key = Bytes::copy_from_slice(&self.properties.last_key);
         let (path, file_bytes, digest) = self.out.finish()?;
         Ok((path, TableMeta { number: self.number, file_bytes, digest, properties: self.properties }))
     }
 }
 
-/// The shortest key that is above `low` and at or below `high`. Requires: `low < high`.
+/// Returns the shortest key in `(low, high]`. `low` must be less than `high`.
 fn shortest_between(low: &[u8], high: &[u8]) -> Vec<u8> {
     let shared = low.iter().zip(high).take_while(|(a, b)| a == b).count();
-    // `high` is longer than what both share, because it is the larger one.
+    // `high` is longer than the shared prefix, because it is the larger key.
     let separator = high[..=shared].to_vec();
     debug_assert!(low < separator.as_slice() && separator.as_slice() <= high);
     separator
 }
 
-/// A file that is only appended to, in large writes, and synced in pieces: one sync of a whole table would keep the disk from
-/// the log for as long as that takes.
+/// A buffered, append-only file that is synced incrementally. Syncing a whole table at once would stall WAL
+/// syncs until it finished.
 struct Output {
     file: Arc<dyn File>,
     path: PathBuf,

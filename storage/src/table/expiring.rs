@@ -1,14 +1,14 @@
-//! When how many bytes of a table expire: what the choice of merges wants to know.
+//! A small histogram of when a table's bytes expire, for the compaction picker.
 //!
-//! In: a time and a number of bytes for each body that expires. Out: a few steps that say the same, never too early: times
-//! that are near one another become the later one. Deliberately absent: clocks.
+//! When there are too many steps, the two closest in time are merged into the later one, so the histogram
+//! never reports an expiry too early.
 
 use crate::encoding::{Reader, put_varint};
 
-/// Steps that a table remembers.
+/// Maximum number of steps per table.
 const STEPS_MAX: usize = 16;
 
-/// Times and the bytes that expire by then and after the step before, in order.
+/// Sorted steps, each a time and the bytes that expire after the previous step and by that time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Expiring(Vec<(u64, u64)>);
 
@@ -26,7 +26,7 @@ impl Expiring {
         }
     }
 
-    /// Bytes that have expired for sure.
+    /// Returns a lower bound on the bytes that have expired by `now_ms`.
     pub(crate) fn expired_bytes(&self, now_ms: u64) -> u64 {
         self.0.iter().take_while(|(at_ms, _)| *at_ms <= now_ms).map(|(_, bytes)| bytes).sum()
     }
@@ -40,7 +40,7 @@ impl Expiring {
         out
     }
 
-    /// `None` when the bytes are no steps in order.
+    /// Decodes the steps, or returns `None` if they are malformed or out of order.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Expiring> {
         let mut reader = Reader::new(bytes);
         let mut steps: Vec<(u64, u64)> = Vec::new();

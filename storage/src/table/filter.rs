@@ -1,7 +1,7 @@
-//! A blocked Bloom filter: says "surely not here" for most keys that a table does not hold.
+//! A blocked Bloom filter, which rules out most keys that a table does not hold.
 //!
-//! In: hashes of keys (xxh3 with the database's seed; computed once per lookup for all tables). Out: bits in
-//! lines of 64 bytes, so that a probe touches one cache line. Deliberately absent: hashing.
+//! All bits of a key are in one 64-byte line, so a lookup touches one CPU cache line. Callers pass the key's
+//! hash (xxh3 with the database's seed), which a lookup computes once for all tables.
 
 use bytes::Bytes;
 
@@ -12,7 +12,7 @@ const KIND_BLOCKED_BLOOM: u8 = 1;
 const LINE_BYTES: usize = 64;
 const LINE_BITS: u32 = (LINE_BYTES * 8) as u32;
 const HEADER_BYTES: usize = 16;
-/// As many as a block holds; with more keys more of them are let through.
+/// The number of lines that fit in a block. With more keys, the false positive rate rises.
 const LINES_MAX: usize = (BLOCK_RAW_BYTES_MAX - HEADER_BYTES) / LINE_BYTES;
 /// Each probe takes nine bits of a 64-bit number.
 const PROBES_MAX: usize = 7;
@@ -20,7 +20,8 @@ const PROBES_MAX: usize = 7;
 /// Builds a filter's raw bytes.
 pub(crate) fn build(hashes: &[u64], bits_per_key: usize, seed: u64) -> Vec<u8> {
     let lines = (hashes.len() * bits_per_key).div_ceil(LINE_BITS as usize).clamp(1, LINES_MAX);
-    // In lines the optimum lies below that of one large filter (0.69): crowded lines err more.
+    // The optimal factor is below the 0.69 of an unblocked filter, because crowded lines have more false
+    // positives.
     let probes = ((bits_per_key as f64 * 0.6).round() as usize).clamp(1, PROBES_MAX);
     let mut out = Vec::with_capacity(HEADER_BYTES + lines * LINE_BYTES);
     out.extend_from_slice(&[KIND_BLOCKED_BLOOM, probes as u8, 0, 0]);
@@ -40,7 +41,8 @@ fn line_of(hash: u64, lines: u32) -> usize {
     (((hash >> 32) * u64::from(lines)) >> 32) as usize
 }
 
-/// Bits within the line, from a mix of the whole hash, as its upper half has chosen the line.
+/// Returns the bit positions within the line. The hash is remixed, because its upper half has already chosen
+/// the line.
 fn bits_of(hash: u64, probes: usize) -> impl Iterator<Item = usize> {
     let mixed = (hash ^ (hash >> 29)).wrapping_mul(0xff51_afd7_ed55_8ccd);
     let mixed = mixed ^ (mixed >> 32);

@@ -1,8 +1,7 @@
-//! The bytes of a table file around its data: header, block trailers, index, properties, footer.
-//! `docs/internals/formats.md` draws them; this file alone knows them.
+//! The table file format: header, block trailers, properties and footer. `docs/internals/formats.md` shows
+//! the layout, which only this module implements.
 //!
-//! In: fields, or bytes that may be damaged. Out: the other of the two. Deliberately absent: files, and the
-//! inside of data blocks and filters.
+//! Decoders must handle corrupt input. `block`, `index` and `filter` encode the contents of the blocks.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -16,7 +15,7 @@ pub(crate) const VERSION: u32 = 1;
 pub(crate) const HEADER_BYTES: usize = 16;
 pub(crate) const FOOTER_BYTES: usize = 88;
 pub(crate) const TRAILER_BYTES: usize = 16;
-/// No block is larger once decompressed: index and filter of a very large table are the largest.
+/// Maximum uncompressed size of a block. The largest blocks are the index and filter of a very large table.
 pub(crate) const BLOCK_RAW_BYTES_MAX: usize = 1 << 30;
 
 pub(crate) fn encode_header() -> [u8; HEADER_BYTES] {
@@ -26,25 +25,26 @@ pub(crate) fn encode_header() -> [u8; HEADER_BYTES] {
     out
 }
 
-/// Where a block lies, trailer included.
+/// A block handle: the block's offset and length, including its trailer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Handle {
     pub(crate) offset: u64,
     pub(crate) len: u64,
 }
 
-/// Where a large body lies: stored bytes without any framing; what checks them is kept with the key.
+/// A pointer to a separately stored large body. The body has no framing; this pointer and its checksum are
+/// stored with the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ValueFrame {
     pub(crate) offset: u64,
     pub(crate) len: u32,
     pub(crate) raw_len: u32,
     pub(crate) zstd: bool,
-    /// Of the stored bytes; goes unchanged from flush through every compaction.
+    /// Checksum of the stored bytes, carried unchanged from the flush through every compaction.
     pub(crate) checksum: u64,
 }
 
-/// What a block is for; part of what its checksum covers.
+/// The type of a block, which its checksum covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum BlockKind {
@@ -57,7 +57,7 @@ pub(crate) enum BlockKind {
 const ENCODING_RAW: u8 = 0;
 const ENCODING_ZSTD: u8 = 1;
 
-/// A block's payload, compressed if that pays, before it has a place in the file.
+/// A block's payload, compressed if that saves space, before it is written to the file.
 pub(crate) struct EncodedBlock {
     payload: Vec<u8>,
     kind: BlockKind,
@@ -66,7 +66,7 @@ pub(crate) struct EncodedBlock {
 }
 
 impl EncodedBlock {
-    /// `level` of `None` leaves the block raw.
+    /// Encodes a block. A `level` of `None` disables compression.
     pub(crate) fn new(raw: Vec<u8>, kind: BlockKind, level: Option<i32>) -> EncodedBlock {
         assert!(raw.len() <= BLOCK_RAW_BYTES_MAX, "the builder bounds its blocks");
         let raw_len = raw.len() as u32;
@@ -84,7 +84,7 @@ impl EncodedBlock {
         self.payload.len() + TRAILER_BYTES
     }
 
-    /// Appends the block as it lies at `offset` of a table with this salt.
+    /// Appends the block and its trailer, with the checksum for `offset` in a table with this salt.
     pub(crate) fn put(&self, out: &mut Vec<u8>, salt: u64, offset: u64) {
         let (begin, mut trailer) = (out.len(), [0; 8]);
         trailer[0] = self.encoding;
@@ -96,37 +96,37 @@ impl EncodedBlock {
     }
 }
 
-/// Of all that stands before the checksum in a block.
+/// Returns the checksum of `checked`, which is all of a block before its checksum field.
 fn block_checksum(checked: &[u8], salt: u64, offset: u64) -> [u8; 8] {
     xxh3_64_with_seed(checked, salt ^ offset).to_le_bytes()
 }
 
-/// The raw payload of a block read from `offset`; the text says what is wrong with it.
+/// Verifies and decompresses a block that was read from `offset`. The error describes the corruption.
 pub(crate) fn decode_block(
     stored: Bytes,
     kind: BlockKind,
     salt: u64,
     offset: u64,
 ) -> Result<Bytes, &'static str> {
-    let payload_len = stored.len().checked_sub(TRAILER_BYTES).ok_or("a block shorter than its trailer")?;
+    let payload_len = stored.len().checked_sub(TRAILER_BYTES).ok_or("block is shorter than its trailer")?;
     let (payload, trailer) = (stored.slice(..payload_len), &stored[payload_len..]);
     if block_checksum(&stored[..payload_len + 8], salt, offset) != trailer[8..] {
-        return Err("a block with a bad checksum");
+        return Err("block checksum mismatch");
     }
     if trailer[1] != kind as u8 {
-        return Err("a block of another kind");
+        return Err("unexpected block type");
     }
     let raw_len = u32::from_le_bytes(trailer[4..8].try_into().expect("four bytes")) as usize;
     match trailer[0] {
         ENCODING_RAW if raw_len == payload.len() => Ok(payload),
         ENCODING_ZSTD if raw_len <= BLOCK_RAW_BYTES_MAX => {
-            compress::decompress(&payload, raw_len).map(Bytes::from).ok_or("a block that does not decompress")
+            compress::decompress(&payload, raw_len).map(Bytes::from).ok_or("failed to decompress block")
         }
-        _ => Err("a block of unknown encoding"),
+        _ => Err("unknown block encoding"),
     }
 }
 
-/// The last bytes of a table.
+/// The footer at the end of a table file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Footer {
     /// Length 0 when the table has no filter.
@@ -176,14 +176,14 @@ impl Footer {
         let version_and_flags = u64s();
         match (version_and_flags as u32, version_and_flags >> 32) {
             (VERSION, 0) => Ok(Footer { filter, index, properties, salt }),
-            // Whoever gives a flag a meaning raises the version too.
+            // Defining a new flag requires a new format version.
             (VERSION, _) => Err(FooterDamage::Unreadable),
             (other, _) => Err(FooterDamage::Version(other)),
         }
     }
 }
 
-/// Facts about a table that its file tells about itself.
+/// The properties that a table file stores about itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Properties {
     pub(crate) first_key: Bytes,
@@ -193,12 +193,12 @@ pub(crate) struct Properties {
     pub(crate) removes: u64,
     pub(crate) sequence_first: u64,
     pub(crate) sequence_last: u64,
-    /// Bytes of value frames.
+    /// Total size of the separately stored values.
     pub(crate) value_bytes: u64,
     pub(crate) data_blocks: u64,
-    /// Bytes of older tables that this one hides, estimated when it was written.
+    /// Bytes in older tables that this table shadows, estimated when it was written.
     pub(crate) hidden_bytes: u64,
-    /// Bytes of bodies that their keys can do without from some time on.
+    /// When the table's bodies expire.
     pub(crate) expiring: Expiring,
 }
 
@@ -230,7 +230,7 @@ impl Properties {
         out
     }
 
-    /// Properties that a newer program added are skipped.
+    /// Decodes the properties, skipping any that a newer program added.
     pub(crate) fn decode(bytes: &Bytes) -> Option<Properties> {
         let mut properties = Properties::default();
         let mut reader = Reader::new(bytes);
@@ -257,7 +257,7 @@ impl Properties {
     }
 }
 
-/// What the manifest remembers of a table.
+/// A table's metadata in the manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TableMeta {
     pub(crate) number: u64,
@@ -268,7 +268,7 @@ pub(crate) struct TableMeta {
 }
 
 impl TableMeta {
-    /// What a key takes, on average.
+    /// Returns the average size of a key and its data.
     pub(crate) fn bytes_per_key(&self) -> u64 {
         self.file_bytes / self.properties.keys.max(1)
     }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn footer_and_properties_come_back() {
+    fn footer_and_properties_round_trip() {
         let handle = |offset| Handle { offset, len: 9 };
         let footer = Footer { filter: handle(1), index: handle(2), properties: handle(3), salt: 4 };
         let bytes = footer.encode();

@@ -1,8 +1,8 @@
-//! What is known to be wrong with a table, and what of it was given up or removed.
+//! Tracks a table's known damage, and its excised and removed spans.
 //!
-//! In: damage, as reads, walks, compactions and the verifier meet it; spans that `Db::excise` gives up. Out: the
-//! damage that is left, numbered in the order in which it was first seen, and whether a key was given up.
-//! Deliberately absent: durability. Excised spans are the manifest's; damage is found again after a restart.
+//! Reads, scans, compactions and the verifier report the damage that they find. It is numbered in the order
+//! of discovery, and is kept only in memory, so it has to be found again after a restart. Excised and removed
+//! spans are durable in the manifest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,27 +12,28 @@ use parking_lot::RwLock;
 
 use crate::key_span::{self, KeySpan};
 
-/// Something in a table that cannot be read as it was written.
+/// A corrupt or unreadable part of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// Counts what was found since the database was opened; `Db::excise` gives up only what was found by then.
+    /// The damage's number, in order of discovery since the open. `Db::excise` excises only damage up to a
+    /// given number.
     pub number: u64,
-    /// The table's number, which is in its file's name.
+    /// The table's file number.
     pub table: u64,
-    /// Where in the file.
+    /// The offset in the file.
     pub offset: u64,
-    /// The keys whose state it hides.
+    /// The keys that are unreadable as a result.
     pub keys: KeySpan,
-    /// What is wrong.
+    /// A description of the damage.
     pub what: String,
 }
 
-/// Numbers damage in the order in which it is found, over all tables of a database.
+/// Numbers damage in order of discovery, across all tables of a database.
 #[derive(Debug, Default)]
 pub(crate) struct DamageNumbers(AtomicU64);
 
 impl DamageNumbers {
-    /// The number of the last one found.
+    /// Returns the number of the most recently found damage.
     pub(crate) fn last(&self) -> u64 {
         self.0.load(Ordering::SeqCst)
     }
@@ -44,25 +45,25 @@ impl DamageNumbers {
 
 #[derive(Default)]
 struct State {
-    /// By offset.
+    /// The known damage, by offset.
     damage: BTreeMap<u64, Damage>,
-    /// In order and apart.
+    /// The excised spans, sorted and disjoint.
     excised: Arc<Vec<KeySpan>>,
-    /// Likewise.
+    /// The removed spans, sorted and disjoint.
     removed: Arc<Vec<KeySpan>>,
-    /// Both together: nobody reads those keys, so damage among them is none.
+    /// The union of `excised` and `removed`. These keys are never read, so damage among them is ignored.
     skipped: Arc<Vec<KeySpan>>,
     removed_bytes: u64,
 }
 
-/// The flags save the common read a lock.
+/// The health of one table. The atomic flags let most reads avoid the lock.
 pub(crate) struct Health {
     table: u64,
     numbers: Arc<DamageNumbers>,
     damaged: AtomicBool,
     excised: AtomicBool,
     removed: AtomicBool,
-    frail: AtomicBool,
+    needs_rewrite: AtomicBool,
     state: RwLock<State>,
 }
 
@@ -75,13 +76,13 @@ impl Health {
             damaged: AtomicBool::new(false),
             excised: AtomicBool::new(!excised.is_empty()),
             removed: AtomicBool::new(false),
-            frail: AtomicBool::new(false),
+            needs_rewrite: AtomicBool::new(false),
             state: RwLock::new(State { skipped: excised.clone(), excised, ..State::default() }),
         }
     }
 
-    /// Remembers damage. What was given up is none, and what is known keeps its number.
-    pub(crate) fn note(&self, offset: u64, keys: &KeySpan, what: &str) {
+    /// Records damage. Damage in skipped spans is ignored, and known damage keeps its number.
+    pub(crate) fn record_damage(&self, offset: u64, keys: &KeySpan, what: &str) {
         let mut state = self.state.write();
         let Some(keys) = hull(&keys.without(&state.skipped)) else { return };
         let (table, what) = (self.table, what.to_owned());
@@ -92,7 +93,7 @@ impl Health {
         self.damaged.store(true, Ordering::SeqCst);
     }
 
-    /// What lies at an offset was read soundly: what was noted there has passed.
+    /// Clears the damage at `offset`, after a successful read there.
     pub(crate) fn clear(&self, offset: u64) {
         if self.is_damaged() {
             let mut state = self.state.write();
@@ -101,12 +102,13 @@ impl Health {
         }
     }
 
-    /// Whether there is damage that was not given up.
+    /// Returns whether the table has damage that has not been excised.
     pub(crate) fn is_damaged(&self) -> bool {
         self.damaged.load(Ordering::SeqCst)
     }
 
-    /// In pieces, where keys in the middle were given up: told of those again, a node would repair them again and again.
+    /// Returns the damage, split around skipped spans. If those were reported again, the node would repair
+    /// them repeatedly.
     pub(crate) fn damage(&self) -> Vec<Damage> {
         let state = self.state.read();
         let pieces = state.damage.values().flat_map(|damage| {
@@ -115,14 +117,14 @@ impl Health {
         pieces.collect()
     }
 
-    /// The parts of known damage up to a number that lie inside a span.
+    /// Returns the parts of `keys` that have damage numbered `seen` or lower.
     pub(crate) fn excisable(&self, keys: &KeySpan, seen: u64) -> Vec<KeySpan> {
         let state = self.state.read();
         let known = state.damage.values().filter(|damage| damage.number <= seen);
         known.filter_map(|damage| damage.keys.intersection(keys)).collect()
     }
 
-    /// Gives spans up. Damage that lies inside is none any more.
+    /// Marks spans as excised, and clears the damage within them.
     pub(crate) fn excise(&self, spans: Vec<KeySpan>) {
         let mut state = self.state.write();
         add_all(&mut state.excised, &spans);
@@ -130,7 +132,7 @@ impl Health {
         self.skip(&mut state, &spans);
     }
 
-    /// Removes spans. `bytes_of`: what the table holds of all that is removed then.
+    /// Marks spans as removed. `bytes_of` estimates the table's bytes in all of its removed spans.
     pub(super) fn remove(&self, spans: Vec<KeySpan>, bytes_of: impl FnOnce(&[KeySpan]) -> u64) {
         let mut state = self.state.write();
         add_all(&mut state.removed, &spans);
@@ -165,8 +167,8 @@ impl Health {
         self.removed.load(Ordering::SeqCst) && key_span::any_contains(&self.state.read().removed, key)
     }
 
-    /// What was given up, and that together with what was removed, at one moment.
-    pub(crate) fn unread(&self) -> (Arc<Vec<KeySpan>>, Arc<Vec<KeySpan>>) {
+    /// Returns a consistent snapshot of the excised spans and of the skipped (excised or removed) spans.
+    pub(crate) fn excised_and_skipped(&self) -> (Arc<Vec<KeySpan>>, Arc<Vec<KeySpan>>) {
         let state = self.state.read();
         (state.excised.clone(), state.skipped.clone())
     }
@@ -179,15 +181,20 @@ impl Health {
         self.has_excised() && key_span::any_contains(&self.state.read().excised, key)
     }
 
-    /// What describes the table is damaged on disk, but not in memory: it should be written anew.
-    pub(crate) fn note_frail(&self, what: &str) {
-        if !self.frail.swap(true, Ordering::SeqCst) {
-            tracing::warn!(table = self.table, what, "a table is to be written anew");
+    /// Marks the table for a rewrite, because metadata is corrupt on disk although the table is still
+    /// readable.
+    pub(crate) fn mark_for_rewrite(&self, what: &str) {
+        if !self.needs_rewrite.swap(true, Ordering::SeqCst) {
+            tracing::warn!(
+                table = self.table,
+                what,
+                "table metadata is corrupt on disk; the table will be rewritten"
+            );
         }
     }
 
-    pub(crate) fn is_frail(&self) -> bool {
-        self.frail.load(Ordering::SeqCst)
+    pub(crate) fn needs_rewrite(&self) -> bool {
+        self.needs_rewrite.load(Ordering::SeqCst)
     }
 }
 
@@ -195,7 +202,7 @@ fn add_all(held: &mut Arc<Vec<KeySpan>>, spans: &[KeySpan]) {
     spans.iter().for_each(|span| key_span::add(Arc::make_mut(held), span.clone()));
 }
 
-/// The smallest span that holds all of some, which are in order.
+/// Returns the smallest span that contains all of the sorted `spans`.
 fn hull(spans: &[KeySpan]) -> Option<KeySpan> {
     let (first, last) = (spans.first()?, spans.last()?);
     Some(KeySpan { from: first.from.clone(), to: last.to.clone() })
@@ -212,22 +219,22 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_in_the_middle_of_damage_is_not_told_again() {
+    fn an_excised_span_inside_damage_is_not_reported_again() {
         let health = Health::new(7, Arc::default(), Vec::new());
-        health.note(100, &span("c", "k"), "rot");
+        health.record_damage(100, &span("c", "k"), "rot");
         health.excise(vec![span("e", "g")]);
-        let told: Vec<KeySpan> = health.damage().into_iter().map(|damage| damage.keys).collect();
-        assert_eq!(told, [span("c", "e"), span("g", "k")]);
+        let reported: Vec<KeySpan> = health.damage().into_iter().map(|damage| damage.keys).collect();
+        assert_eq!(reported, [span("c", "e"), span("g", "k")]);
     }
 
     #[test]
-    fn damage_is_given_up_piece_by_piece_and_only_what_was_seen() {
+    fn damage_is_excised_in_parts_and_only_up_to_the_given_number() {
         let numbers = Arc::new(DamageNumbers::default());
         let health = Health::new(7, numbers.clone(), Vec::new());
-        health.note(100, &span("c", "g"), "rot");
-        health.note(100, &span("c", "g"), "rot, again");
+        health.record_damage(100, &span("c", "g"), "rot");
+        health.record_damage(100, &span("c", "g"), "rot, again");
         let seen = numbers.last();
-        health.note(200, &span("g", "k"), "later");
+        health.record_damage(200, &span("g", "k"), "later");
         assert_eq!((seen, numbers.last()), (1, 2));
         let first = health.excisable(&span("a", "e"), seen);
         assert_eq!(first, [span("c", "e")]);
@@ -235,11 +242,11 @@ mod tests {
         assert!(health.is_excised(b"d") && !health.is_excised(b"e") && health.is_damaged());
         assert_eq!(health.damage()[0].keys, span("e", "g"));
         let rest = health.excisable(&span("a", "z"), seen);
-        assert_eq!(rest, [span("e", "g")], "what was found later is not given up");
+        assert_eq!(rest, [span("e", "g")], "damage that was found later is not excised");
         health.excise(rest);
         assert_eq!(health.damage().iter().map(|damage| damage.number).collect::<Vec<_>>(), [2]);
-        // Met again, what was given up is nothing new.
-        health.note(100, &span("c", "g"), "rot");
+        // Damage that is found again in an excised span is ignored.
+        health.record_damage(100, &span("c", "g"), "rot");
         assert_eq!(health.damage().len(), 1);
         health.clear(200);
         assert!(!health.is_damaged() && health.has_excised());

@@ -1,14 +1,14 @@
-//! Sorted entries with their positions, and the index block that is made of them.
+//! The index block, and the layout that it shares with data blocks: sorted entries followed by their offsets.
 //!
-//! In: separators and handles; or the raw bytes of a block. Out: the other of the two. Everything is checked
-//! when it is parsed, so that a lookup cannot leave the bytes. Deliberately absent: compression and checksums.
+//! Offsets are validated when a block is parsed, so that lookups cannot go out of bounds.
 
 use bytes::Bytes;
 
 use super::format::Handle;
 use crate::encoding::{Reader, put_slice, put_varint};
 
-/// Where each block begins: the shortest key that is above all keys before it.
+/// Builds an index. Each entry is a block's handle and its separator, the shortest key above all keys of
+/// earlier blocks.
 #[derive(Default)]
 pub(crate) struct IndexBuilder {
     entries: Vec<u8>,
@@ -28,7 +28,7 @@ impl IndexBuilder {
     }
 }
 
-/// Appends the positions of entries and their count.
+/// Appends the offsets of the entries and their count.
 pub(crate) fn put_starts(mut entries: Vec<u8>, starts: &[u32]) -> Vec<u8> {
     for start in starts {
         entries.extend_from_slice(&start.to_le_bytes());
@@ -37,12 +37,12 @@ pub(crate) fn put_starts(mut entries: Vec<u8>, starts: &[u32]) -> Vec<u8> {
     entries
 }
 
-/// Entries followed by their positions, checked once so that later access cannot leave the bytes.
+/// Entries followed by their offsets, validated once so that later accesses stay in bounds.
 #[derive(Debug, Clone)]
 pub(crate) struct Positions {
     pub(crate) bytes: Bytes,
     count: usize,
-    /// Where the entries end and the positions begin.
+    /// The end of the entries and the start of the offset array.
     end: usize,
 }
 
@@ -73,14 +73,14 @@ impl Positions {
         u32::from_le_bytes(self.bytes[slot..slot + 4].try_into().expect("four bytes")) as usize
     }
 
-    /// The bytes of one entry.
+    /// Returns the bytes of one entry.
     #[inline]
     pub(crate) fn entry(&self, at: usize) -> &[u8] {
         let end = if at + 1 < self.count { self.start(at + 1) } else { self.end };
         &self.bytes[self.start(at)..end]
     }
 
-    /// Every entry begins with its key.
+    /// Returns the key with which an entry begins.
     pub(crate) fn key(&self, at: usize) -> Option<&[u8]> {
         Reader::new(self.entry(at)).slice()
     }
@@ -126,19 +126,19 @@ impl Index {
         self.decode(at).expect("checked when parsed")
     }
 
-    /// The key at or above which a block's keys are; empty for the first block.
+    /// Returns a block's separator, a lower bound on its keys. It is empty for the first block.
     pub(crate) fn separator(&self, at: usize) -> &[u8] {
         self.entries.key(at).expect("checked when parsed")
     }
 
-    /// An index of nothing, for a table that cannot be read.
+    /// Returns an empty index, for an unreadable table.
     pub(crate) fn empty() -> Index {
         let entries = put_starts(Vec::new(), &[]);
-        Index { entries: Positions::parse(entries.into()).expect("no entries are in order") }
+        Index { entries: Positions::parse(entries.into()).expect("an empty index is valid") }
     }
 
-    /// For each block, about how many bytes of the file belong to the blocks before it. The large values of neighbouring blocks lie
-    /// before those blocks, and count for each of them alike.
+    /// Estimates, for each block, how many bytes of the file belong to earlier blocks. The large values of a
+    /// batch of blocks precede the batch, and are divided evenly among its blocks.
     pub(crate) fn bytes_before_blocks(&self) -> Vec<u64> {
         let handles: Vec<Handle> = (0..self.len()).map(|at| self.handle(at)).collect();
         let (mut before, mut begin) = (Vec::with_capacity(handles.len()), 0);
@@ -151,7 +151,7 @@ impl Index {
         before
     }
 
-    /// The only block that can hold a key; `None` when all keys are above it.
+    /// Returns the only block that can hold `key`, or `None` if all keys are greater.
     pub(crate) fn block_for(&self, key: &[u8]) -> Option<usize> {
         let (mut low, mut high) = (0, self.len());
         while low < high {

@@ -1,13 +1,12 @@
-//! Sorted tables: immutable files of keys in order.
+//! Sorted tables (SSTables): immutable files of keys in order.
 //!
 //! ```text
-//!   header │ value frames and runs of data blocks, as they came │ filter │ index │ properties │ footer
+//!   header │ large values, interleaved with batches of data blocks │ filter │ index │ properties │ footer
 //! ```
 //!
-//! In: sorted groups (`builder`). Out: groups of a key or of a range (`reader`, `source`; `sorted_run` over tables that were
-//! written together). `format` knows the
-//! bytes of the file, `index` and `block` those inside an index and a data block, `filter` those of a filter, `health` what is wrong with it. Deliberately absent:
-//! which tables exist (`levels`) and what fragments mean (`fragment`).
+//! A *group* is a key with its fragments. `builder` writes sorted groups, `reader` looks up one key, `source`
+//! iterates over a range, and `sorted_run` combines tables that were written together. `format`, `block`,
+//! `index` and `filter` implement the encodings, and `health` tracks damage.
 
 pub(crate) mod block;
 pub(crate) mod builder;
@@ -22,5 +21,5 @@ pub(crate) mod source;
 pub(crate) mod verify;
 
 pub(crate) use format::{TableMeta, ValueFrame};
-pub(crate) use reader::{Patience, Table};
+pub(crate) use reader::{ReadMode, Table};
 pub(crate) use sorted_run::SortedRun;

@@ -1,30 +1,32 @@
-//! A sorted run: the tables that one flush or merge wrote, apart in keys.
+//! A sorted run: tables with the same sequence range and disjoint key ranges, as one flush or compaction
+//! writes them.
 //!
-//! A merge of any size writes tables of bounded size, so that what describes a table, and what a merge holds in memory,
-//! is bounded too. In: tables of one piece of history. Out: the one that may hold a key; a walk over all of them.
-//! Deliberately absent: the order of runs in time (`db::shape`).
+//! A compaction of any size writes tables of bounded size, which also bounds each table's metadata and the
+//! compaction's memory. `db::read_state` orders the runs by age.
 
 use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::error::Error;
 use crate::loan::Loan;
-use crate::merge::{Found, Source, is_after, is_before};
+use crate::merge::{Source, SourceItem, is_after, is_before};
 use crate::reread::PageReads;
 use crate::table::Table;
 use crate::table::source::TableSource;
 
-/// At least one table; in order of keys. Clones share them.
+/// One or more tables in key order. Clones share the tables.
 #[derive(Clone)]
 pub(crate) struct SortedRun(Arc<[Arc<Table>]>);
 
 impl SortedRun {
-    /// `None` of no tables. Requires: they are of one piece of history, in order of keys and apart.
+    /// Creates a run, or returns `None` if `tables` is empty. The tables must be sorted, disjoint and have
+    /// the same sequence range.
     pub(crate) fn new(tables: Vec<Arc<Table>>) -> Option<SortedRun> {
         (!tables.is_empty()).then(|| SortedRun(tables.into()))
     }
 
-    /// The same run with one more table. Requires: the table is of this piece of history, and apart from the others.
+    /// Returns this run with one more table, which must have the same sequence range and overlap no other
+    /// table.
     pub(crate) fn with(&self, table: Arc<Table>) -> SortedRun {
         let mut tables = self.0.to_vec();
         let first_key = &table.meta().properties.first_key;
@@ -40,7 +42,7 @@ impl SortedRun {
         self.0.iter().map(|table| table.meta().file_bytes).sum()
     }
 
-    /// The only table that can hold a key, if one can.
+    /// Returns the only table that can hold `key`, if any.
     pub(crate) fn table_for(&self, key: &[u8]) -> Option<&Arc<Table>> {
         match &*self.0 {
             [alone] => Some(alone),
@@ -48,7 +50,7 @@ impl SortedRun {
         }
     }
 
-    /// The first and last sequence of the history that it holds.
+    /// Returns the first and last sequence number that the run covers.
     pub(crate) fn sequences(&self) -> (u64, u64) {
         let properties = &self.0[0].meta().properties;
         (properties.sequence_first, properties.sequence_last)
@@ -59,13 +61,14 @@ impl SortedRun {
     }
 }
 
-/// Walks the tables of a run one after the other.
+/// Iterates over the tables of a run in order.
 pub(crate) struct RunSource {
-    /// Made all at once: what was given up counts as of the beginning.
+    /// One source per table, all created up front so that they use the excised spans as of the start of the
+    /// scan.
     tables: Vec<(Arc<Table>, TableSource)>,
     at: usize,
-    /// Nothing of these tables was given up, as nearly always.
-    is_whole: bool,
+    /// Whether no table has an excised span, which is the usual case.
+    is_intact: bool,
 }
 
 impl RunSource {
@@ -83,7 +86,7 @@ impl RunSource {
             (table.clone(), TableSource::new(table.clone(), from.clone(), to.clone(), reads.cloned()))
         };
         let tables: Vec<_> = run.tables().iter().filter(is_inside).map(walk).collect();
-        RunSource { is_whole: tables.iter().all(|(_, source)| source.is_whole()), tables, at: 0 }
+        RunSource { is_intact: tables.iter().all(|(_, source)| source.is_intact()), tables, at: 0 }
     }
 
     fn source_for(&self, key: &[u8]) -> Option<&TableSource> {
@@ -93,7 +96,7 @@ impl RunSource {
 }
 
 impl Source for RunSource {
-    fn next(&mut self) -> Result<Option<Found>, Error> {
+    fn next(&mut self) -> Result<Option<SourceItem>, Error> {
         while let Some((_, source)) = self.tables.get_mut(self.at) {
             if let Some(found) = source.next()? {
                 return Ok(Some(found));
@@ -107,12 +110,12 @@ impl Source for RunSource {
         self.tables.get_mut(self.at).map_or(Ok(()), |(_, source)| source.lend(limit, loan))
     }
 
-    fn is_whole(&self) -> bool {
-        self.is_whole
+    fn is_intact(&self) -> bool {
+        self.is_intact
     }
 
-    fn gave_up(&self, key: &[u8]) -> bool {
-        !self.is_whole && self.source_for(key).is_some_and(|source| source.gave_up(key))
+    fn is_excised(&self, key: &[u8]) -> bool {
+        !self.is_intact && self.source_for(key).is_some_and(|source| source.is_excised(key))
     }
 
     fn may_hold(&self, key: &[u8]) -> bool {

@@ -1,8 +1,8 @@
-//! Walks a table in order of keys.
+//! An iterator over a table, in key order.
 //!
-//! In: bounds. Out: groups, and the gaps where a block could not be read. Neighbouring blocks are read together,
-//! more of them the longer the walk lasts; values that lie apart are not touched. What was given up or removed is passed
-//! over. Deliberately absent: which walks may use the cache (`reread`).
+//! It yields groups, and gaps where a block is unreadable, and skips excised and removed spans. Adjacent
+//! blocks are read together, with a readahead that grows during the scan. Separately stored values are not
+//! read.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -15,31 +15,31 @@ use super::reader::Table;
 use crate::error::Error;
 use crate::key_span::{KeySpan, any_contains, successor};
 use crate::loan::{Loan, precedes};
-use crate::merge::{Found, Gap, Source, is_after, is_before};
+use crate::merge::{Gap, Source, SourceItem, is_after, is_before};
 use crate::reread::PageReads;
 
-/// A long walk reads at most this much at once.
+/// Maximum readahead size.
 const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;
-/// The first read of a walk takes about this much.
+/// Initial readahead size.
 const READ_AHEAD_BYTES_MIN: u64 = 16 << 10;
 
 pub(crate) struct TableSource {
     table: Arc<Table>,
     from: Bound<Vec<u8>>,
     to: Bound<Vec<u8>>,
-    /// What was given up when the walk began.
+    /// The excised spans as of the start of the scan.
     excised: Arc<Vec<KeySpan>>,
-    /// That, and what was removed.
+    /// The excised and removed spans as of the start of the scan.
     skipped: Arc<Vec<KeySpan>>,
-    /// What could not be read and is yet to be told.
+    /// Unreadable spans that have not been yielded yet.
     gaps: VecDeque<Gap>,
     next_block: usize,
     ahead: ReadAhead,
-    /// `None`: the walk is of no client.
+    /// The cache policy of a client's scan, or `None` to bypass the cache.
     reads: Option<PageReads>,
     block: Option<Block>,
     next_group: usize,
-    /// The walk may end within this block, so its keys are held against `to`.
+    /// Whether the scan may end within this block, so that its keys must be compared with `to`.
     is_last_block: bool,
 }
 
@@ -54,7 +54,7 @@ impl TableSource {
             Bound::Included(key) | Bound::Excluded(key) => table.index().block_for(key).unwrap_or(0),
             Bound::Unbounded => 0,
         };
-        let (excised, skipped) = table.health().unread();
+        let (excised, skipped) = table.health().excised_and_skipped();
         let mut source = TableSource {
             excised,
             skipped,
@@ -69,21 +69,21 @@ impl TableSource {
             next_group: 0,
             is_last_block: false,
         };
-        if let Some(lost) = source.table.lost().cloned() {
-            source.leave_out(source.table.keys(), &lost);
+        if let Some(lost) = source.table.open_error().cloned() {
+            source.push_gaps(source.table.keys(), &lost);
         }
         source
     }
 
-    /// Tells of what cannot be read, as far as the walk comes there and it was not given up.
-    fn leave_out(&mut self, keys: KeySpan, error: &Error) {
+    /// Queues gaps for the parts of `keys` that are within the bounds and not skipped.
+    fn push_gaps(&mut self, keys: KeySpan, error: &Error) {
         let left = keys.without(&self.skipped);
         let inside = left.into_iter().filter_map(|keys| keys.within(&self.from, &self.to));
-        self.gaps.extend(inside.map(|keys| Gap { error: error.clone().hiding(keys.clone()), keys }));
+        self.gaps.extend(inside.map(|keys| Gap { error: error.clone().with_keys(keys.clone()), keys }));
     }
 
-    /// Moves to the next block that is needed; `false` at the end of the walk.
-    fn turn(&mut self) -> Result<bool, Error> {
+    /// Moves to the next block. Returns false at the end of the scan.
+    fn advance_block(&mut self) -> Result<bool, Error> {
         let at = self.next_block;
         if at >= self.table.index().len() {
             self.end();
@@ -102,8 +102,8 @@ impl TableSource {
         }
         let block = match self.read(at) {
             Ok(block) => block,
-            Err(error) if error.hidden_keys().is_some() => {
-                self.leave_out(self.table.block_keys(at), &error);
+            Err(error) if error.unreadable_keys().is_some() => {
+                self.push_gaps(self.table.block_keys(at), &error);
                 return Ok(true);
             }
             Err(error) => return Err(error),
@@ -116,12 +116,12 @@ impl TableSource {
         };
         match first {
             Some(first) => (self.next_group, self.block) = (first, Some(block)),
-            None => self.leave_out(self.table.block_keys(at), &self.table.undecodable(at)),
+            None => self.push_gaps(self.table.block_keys(at), &self.table.undecodable(at)),
         }
         Ok(true)
     }
 
-    /// Nothing follows; what was read ahead is let go of, as the walk over the next table may be long.
+    /// Ends the scan and frees the readahead buffer, because the scan of the next table may take long.
     fn end(&mut self) {
         self.next_block = self.table.index().len();
         (self.ahead, self.block) = (ReadAhead::new(), None);
@@ -135,20 +135,20 @@ impl TableSource {
         }
     }
 
-    /// What a block holds from a group on cannot be told.
-    fn leave_out_rest(&mut self, group: usize) {
+    /// Queues a gap for the rest of the current block, starting at the malformed `group`.
+    fn skip_rest_of_block(&mut self, group: usize) {
         let (at, block) = (self.next_block - 1, self.block.take());
         let mut keys = self.table.block_keys(at);
         if let Some(previous) = group.checked_sub(1).and_then(|previous| block.as_ref()?.key(previous)) {
             keys.from = successor(previous);
         }
-        self.leave_out(keys, &self.table.undecodable(at));
+        self.push_gaps(keys, &self.table.undecodable(at));
     }
 }
 
-/// Reads neighbouring blocks together.
+/// Reads adjacent blocks together.
 struct ReadAhead {
-    /// Stored bytes of neighbouring blocks and where they begin.
+    /// The offset and the stored bytes of the buffered blocks.
     chunk: (u64, Bytes),
     next_bytes: u64,
 }
@@ -164,7 +164,7 @@ impl ReadAhead {
         if handle.offset < start || handle.offset + handle.len > start + held {
             match table.read_ahead(handle.offset, self.neighbours_len(table, at)) {
                 Ok(chunk) => self.chunk = (handle.offset, chunk),
-                // It may be a neighbour's place on the disk that refuses.
+                // The error may be in an adjacent block, so read this block alone.
                 Err(_) => return table.read_block(at),
             }
             self.next_bytes = (self.next_bytes * 2).min(READ_AHEAD_BYTES_MAX);
@@ -174,7 +174,7 @@ impl ReadAhead {
         table.decode(at, stored)
     }
 
-    /// Bytes of a block and of those that follow it without a gap.
+    /// Returns the length of a block and the contiguous blocks after it, up to the readahead size.
     fn neighbours_len(&self, table: &Table, at: usize) -> u64 {
         let index = table.index();
         let first = index.handle(at);
@@ -191,33 +191,33 @@ impl ReadAhead {
 }
 
 impl Source for TableSource {
-    fn next(&mut self) -> Result<Option<Found>, Error> {
+    fn next(&mut self) -> Result<Option<SourceItem>, Error> {
         loop {
             if let Some(gap) = self.gaps.pop_front() {
-                return Ok(Some(Found::Gap(gap)));
+                return Ok(Some(SourceItem::Gap(gap)));
             }
             let group = self.next_group;
             let Some(block) = self.block.as_ref().filter(|block| group < block.count()) else {
                 self.block = None;
-                if self.turn()? {
+                if self.advance_block()? {
                     continue;
                 }
-                return Ok(self.gaps.pop_front().map(Found::Gap));
+                return Ok(self.gaps.pop_front().map(SourceItem::Gap));
             };
             let Some((key, fragments)) = block.group(group, &self.table) else {
-                self.leave_out_rest(group);
+                self.skip_rest_of_block(group);
                 continue;
             };
             self.next_group += 1;
             if self.is_last_block && is_after(&key, &self.to) {
-                // Nothing later can be inside.
+                // All later keys are out of range too.
                 self.end();
                 return Ok(None);
             }
             if any_contains(&self.skipped, &key) {
                 continue;
             }
-            return Ok(Some(Found::Group((key, fragments))));
+            return Ok(Some(SourceItem::Group((key, fragments))));
         }
     }
 
@@ -235,16 +235,16 @@ impl Source for TableSource {
                 break;
             }
             self.block = None;
-            self.turn()?;
+            self.advance_block()?;
         }
         Ok(())
     }
 
-    fn is_whole(&self) -> bool {
+    fn is_intact(&self) -> bool {
         self.excised.is_empty()
     }
 
-    fn gave_up(&self, key: &[u8]) -> bool {
+    fn is_excised(&self, key: &[u8]) -> bool {
         any_contains(&self.excised, key) && self.may_hold(key)
     }
 

@@ -1,8 +1,7 @@
-//! Reads a table piece by piece, only to see whether it is as it was written.
+//! Table verification, one block at a time.
 //!
-//! In: an open table and which block. Out: the bytes that were read; what is wrong is noted in the table's
-//! health. Past the block cache (the system's page cache may still answer). Deliberately absent: pace and
-//! order, which are the caller's.
+//! Damage is recorded in the table's `Health`. Reads bypass the block cache, but may still be served by the
+//! operating system's page cache. The caller chooses the pace and order.
 
 use std::sync::Arc;
 
@@ -13,46 +12,46 @@ use crate::fragment::Value;
 use crate::key_span::any_contains;
 
 impl Table {
-    /// Reads footer, properties, index and filter again. What is wrong there hides nothing as long as memory
-    /// has it: the table is to be written anew.
-    pub(crate) fn verify_description(&self) -> u64 {
-        if self.lost().is_some() {
+    /// Rereads the footer, properties, index and filter, and returns the bytes read. Corruption there loses
+    /// no data while they are in memory, so the table is only marked for a rewrite.
+    pub(crate) fn verify_meta_blocks(&self) -> u64 {
+        if self.open_error().is_some() {
             return 0;
         }
-        let described = self.describe().or_else(|_| self.describe());
+        let described = self.read_meta_blocks().or_else(|_| self.read_meta_blocks());
         match described {
             Ok(described) => {
                 if let Err(error) = &described.filter {
-                    self.health().note_frail(&error.to_string());
+                    self.health().mark_for_rewrite(&error.to_string());
                 }
                 let footer = described.footer;
                 footer.filter.len + footer.index.len + footer.properties.len + FOOTER_BYTES as u64
             }
             Err(error) => {
-                self.health().note_frail(&error.to_string());
+                self.health().mark_for_rewrite(&error.to_string());
                 FOOTER_BYTES as u64
             }
         }
     }
 
-    /// Reads a block and the bodies that lie apart from it. Says how many bytes and bodies that were; fails only
-    /// where reading is no use at all.
+    /// Verifies a block and its separately stored bodies. Returns the number of bytes and of bodies read.
+    /// Damage is recorded, and only other errors are returned.
     pub(crate) fn verify_block(self: &Arc<Self>, at: usize) -> Result<(u64, u64), Error> {
         let keys = self.block_keys(at);
-        let (_, skipped) = self.health().unread();
+        let (_, skipped) = self.health().excised_and_skipped();
         if keys.without(&skipped).is_empty() {
             return Ok((0, 0));
         }
         let handle = self.index().handle(at);
         let block = match self.read_block(at) {
             Ok(block) => block,
-            Err(error) if error.hidden_keys().is_some() => return Ok((handle.len, 0)),
+            Err(error) if error.unreadable_keys().is_some() => return Ok((handle.len, 0)),
             Err(error) => return Err(error),
         };
         let (mut bytes, mut values) = (handle.len, 0);
         for group in 0..block.count() {
             let Some((key, fragments)) = block.group(group, self) else {
-                // Noted, and all that this block can say.
+                // Record the damage. The rest of this block cannot be verified.
                 let _ = self.undecodable(at);
                 return Ok((bytes, values));
             };
@@ -65,7 +64,7 @@ impl Table {
                 values += 1;
                 match self.read_value(&key, frame) {
                     Ok(_) => self.health().clear(frame.offset),
-                    Err(error) if error.hidden_keys().is_some() => {}
+                    Err(error) if error.unreadable_keys().is_some() => {}
                     Err(error) => return Err(error),
                 }
             }

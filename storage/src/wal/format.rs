@@ -1,12 +1,11 @@
-//! The bytes of a log file. `docs/internals/formats.md` draws them; this file alone knows them.
+//! The WAL file format. `docs/internals/formats.md` shows the layout, which only this module implements.
 //!
-//! In: header fields, staged operations, or bytes that may be damaged. Out: the other of the two.
-//! Deliberately absent: files.
+//! Two properties distinguish a torn tail from corruption:
 //!
-//! Two facts make torn tails and damage distinguishable. Every frame says up to which offset the log was
-//! durable when it was written, so a bad frame below that offset is damage, not a torn tail. And every
-//! checksum is seeded with the log's salt and the offset, so that neither a recycled file's old frames nor a
-//! value that contains a log can pass for a frame.
+//! - Every frame records the offset up to which the log was durable when it was written. An invalid frame
+//!   below that offset is corruption.
+//! - Checksums are seeded with the log's salt, and those of frame headers also with their offset. Neither a
+//!   recycled file's old frames nor a value that contains a log can pass for a frame.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
@@ -23,26 +22,26 @@ pub(crate) const FRAME_MAGIC: u32 = 0x4d52_4746;
 pub(crate) const FRAME_HEADER_BYTES: usize = 48;
 /// Frames start at multiples of this.
 pub(crate) const ALIGNMENT: u64 = 8;
-/// No payload is longer; larger writes are refused before they get here.
+/// Maximum size of a frame's payload. Larger writes are rejected on submission.
 pub(crate) const PAYLOAD_BYTES_MAX: usize = 512 << 20;
 
 const FLAG_RESTART: u32 = 1;
 const ZSTD_BIT: u8 = 0x10;
 
-/// What the first sector of a log says.
+/// The header in the first sector of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LogHeader {
-    /// The log's number; differs from the file's name while a recycled file has not been started.
+    /// The log number. It differs from the file name until a recycled file gets its new header.
     pub(crate) number: u64,
     /// Seeds all checksums of the frames.
     pub(crate) salt: u64,
-    /// Set on the log that an open starts with: all older logs are contained in it.
+    /// Whether this is a restart log, which an open creates and which contains all older logs.
     pub(crate) restart: bool,
-    /// The log before this one, 0 if none.
+    /// The number of the previous log, or 0 if there is none.
     pub(crate) previous: u64,
-    /// How long that one is; everything below was durable before this log began.
+    /// The length of the previous log, all of which was durable before this log began.
     pub(crate) previous_len: u64,
-    /// Bytes of this log that were durable before it got its name.
+    /// Bytes of this log that were durable before it got its final name.
     pub(crate) durable_len: u64,
 }
 
@@ -86,7 +85,7 @@ impl LogHeader {
             return Err(HeaderDamage::Version(version));
         }
         if flags & !FLAG_RESTART != 0 {
-            // Whoever gives a flag a meaning raises the version too.
+            // Defining a new flag requires a new format version.
             return Err(HeaderDamage::Unreadable);
         }
         Ok(LogHeader {
@@ -100,14 +99,14 @@ impl LogHeader {
     }
 }
 
-/// What precedes each frame's payload.
+/// The header that precedes each frame's payload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) payload_len: u32,
     pub(crate) writes: u32,
-    /// Sequence of the first write in it; the others follow one by one.
+    /// Sequence number of the frame's first write. The other writes follow consecutively.
     pub(crate) sequence_first: u64,
-    /// The log was durable up to here when this frame was written.
+    /// The offset up to which the log was durable when this frame was written.
     pub(crate) durable_below: u64,
     pub(crate) payload_checksum: u64,
 }
@@ -127,7 +126,7 @@ impl FrameHeader {
         out
     }
 
-    /// `None` when there is no sound frame header of this log at this offset.
+    /// Decodes a frame header, or returns `None` unless it is valid for this log and offset.
     pub(crate) fn decode(bytes: &[u8], log_number: u64, salt: u64, offset: u64) -> Option<FrameHeader> {
         if !looks_like_frame(bytes, log_number) {
             return None;
@@ -146,13 +145,13 @@ impl FrameHeader {
         })
     }
 
-    /// Bytes from this frame's start to the next one's.
+    /// Returns the frame's length, including its header and padding.
     pub(crate) fn frame_len(&self) -> u64 {
         (FRAME_HEADER_BYTES as u64 + u64::from(self.payload_len)).next_multiple_of(ALIGNMENT)
     }
 }
 
-/// The cheap test before a checksum: magic and log number.
+/// Checks the magic and the log number, which is cheaper than verifying the checksum.
 pub(crate) fn looks_like_frame(bytes: &[u8], log_number: u64) -> bool {
     bytes.len() >= 8
         && bytes[..4] == FRAME_MAGIC.to_le_bytes()
@@ -165,11 +164,12 @@ pub(crate) fn payload_checksum<'a>(salt: u64, parts: impl Iterator<Item = &'a [u
     hasher.digest()
 }
 
-/// Writes on their way into a frame: small bytes are copied into one buffer, large bodies are referred to.
+/// A frame's payload under construction. Small fields are copied into one buffer, and large bodies are
+/// referenced.
 #[derive(Default)]
-pub(crate) struct Staged {
+pub(crate) struct FrameBuilder {
     buffer: Vec<u8>,
-    /// Large bodies and where in the buffer they belong, in order.
+    /// Large bodies, in order, each with its position in `buffer`.
     large: Vec<(usize, Bytes)>,
     ops: Vec<StagedOp>,
     pub(crate) writes: u32,
@@ -187,9 +187,9 @@ enum StagedBody {
     Large(Body),
 }
 
-impl Staged {
-    pub(crate) fn with_capacity(bytes: usize) -> Staged {
-        Staged { buffer: Vec::with_capacity(bytes), ..Staged::default() }
+impl FrameBuilder {
+    pub(crate) fn with_capacity(bytes: usize) -> FrameBuilder {
+        FrameBuilder { buffer: Vec::with_capacity(bytes), ..FrameBuilder::default() }
     }
 
     pub(crate) fn begin_write(&mut self, ops: usize) {
@@ -208,7 +208,7 @@ impl Staged {
         self.ops.push(StagedOp { kind: Kind::Remove, key, head: (0, 0), body: StagedBody::Copied(0, 0) });
     }
 
-    /// A small body is copied; a large one keeps its own buffer.
+    /// Adds a put or merge. A small body is copied, and a large one keeps its own buffer.
     pub(crate) fn push(&mut self, kind: Kind, key: &[u8], head: &[u8], body: Body, large: bool) {
         self.buffer.push(kind as u8 | if body.zstd { ZSTD_BIT } else { 0 });
         let key = self.copy(key);
@@ -227,7 +227,7 @@ impl Staged {
         self.ops.push(StagedOp { kind, key, head, body });
     }
 
-    /// The payload as it will lie on disk.
+    /// Returns the slices of the payload, in disk order.
     pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let mut at = 0;
         let pairs = self.large.iter().flat_map(move |(position, body)| {
@@ -243,21 +243,21 @@ impl Staged {
         self.buffer.len() + self.large.iter().map(|(_, body)| body.len()).sum::<usize>()
     }
 
-    /// The operations, sharing this buffer, for the memtable.
+    /// Returns the operations for the memtable. They share this frame's buffer.
     pub(crate) fn into_ops(self) -> impl ExactSizeIterator<Item = (Bytes, Fragment)> {
         let arena = Bytes::from(self.buffer);
         self.ops.into_iter().map(move |op| {
-            let cut = |(start, end): (usize, usize)| arena.slice(start..end);
+            let slice = |(start, end): (usize, usize)| arena.slice(start..end);
             let body = match op.body {
-                StagedBody::Copied(start, end) => Body::raw(cut((start, end))),
+                StagedBody::Copied(start, end) => Body::raw(slice((start, end))),
                 StagedBody::Large(body) => body,
             };
-            (cut(op.key), Fragment { kind: op.kind, head: cut(op.head), value: Value::Held(body) })
+            (slice(op.key), Fragment { kind: op.kind, head: slice(op.head), value: Value::Held(body) })
         })
     }
 }
 
-/// Decodes a frame's payload; the operations share its bytes. `None` when it is not one.
+/// Decodes a frame's payload into operations that share its bytes. Returns `None` if it is malformed.
 pub(crate) fn decode_payload(payload: &Bytes, writes: u32) -> Option<Vec<Vec<(Bytes, Fragment)>>> {
     let mut reader = Reader::new(payload);
     let mut out = Vec::new();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_comes_back_and_no_bit_of_it_may_flip() {
+    fn a_header_round_trips_and_detects_bit_flips() {
         let bytes = header().encode();
         assert_eq!(LogHeader::decode(&bytes), Ok(header()));
         for at in 0..HEADER_USED_BYTES {
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn staged_operations_decode_to_what_they_were() {
-        let mut staged = Staged::default();
+        let mut staged = FrameBuilder::default();
         staged.begin_write(3);
         staged.push(Kind::Put, b"a", b"head", Body::raw(Bytes::from("small")), false);
         staged.push(
@@ -350,8 +350,8 @@ mod tests {
             decoded[0].iter().map(show).collect::<Vec<_>>(),
             staged_ops.iter().map(show).collect::<Vec<_>>()
         );
-        for cut in 0..payload.len() {
-            assert!(decode_payload(&payload.slice(..cut), 2).is_none(), "cut at {cut}");
+        for len in 0..payload.len() {
+            assert!(decode_payload(&payload.slice(..len), 2).is_none(), "truncated at {len}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The write-ahead log: what makes an acknowledged write durable before any table holds it.
+//! The write-ahead log (WAL), which makes a write durable before it is flushed to a table.
 //!
-//! In: groups of writes. Out: checksummed frames in pre-allocated, recycled files, and the same writes again
-//! after a crash. `format` knows the bytes, `writer` appends, `reader` replays. Deliberately absent: group
-//! commit (`db::commit`) and the decision which logs are needed (`db::recovery`).
+//! Each group commit is one checksummed frame in a preallocated, recycled file. `format` defines the
+//! encoding, `writer` appends frames and `reader` reads them back. `db::commit` forms the groups, and
+//! `db::recovery` decides which logs are needed.
 
 pub(crate) mod format;
 pub(crate) mod reader;

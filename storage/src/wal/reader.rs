@@ -1,7 +1,4 @@
-//! Reads a log back and tells a torn tail from damage.
-//!
-//! In: the whole bytes of a log file. Out: its sound frames in order, and how it ends. Deliberately absent:
-//! the choice of logs to replay, and any repair.
+//! Reads a log's valid frames in order, and distinguishes a torn tail from corruption.
 
 use std::path::Path;
 
@@ -14,7 +11,7 @@ use super::format::{
 use crate::error::Error;
 use crate::fragment::Fragment;
 
-/// One sound frame.
+/// A valid frame.
 pub(crate) struct Frame {
     pub(crate) offset: u64,
     pub(crate) header: FrameHeader,
@@ -22,24 +19,25 @@ pub(crate) struct Frame {
 }
 
 impl Frame {
-    /// The writes in it. The checksum held, so bytes that do not decode are of another format.
+    /// Decodes the frame's writes. The checksum matched, so a decoding failure means an unknown format.
     pub(crate) fn writes(&self, path: &Path) -> Result<Vec<Vec<(Bytes, Fragment)>>, Error> {
         decode_payload(&self.payload, self.header.writes)
             .ok_or_else(|| Error::unknown_format(path, self.offset, "the frame"))
     }
 }
 
-/// A log as far as it is sound.
+/// The valid part of a log.
 pub(crate) struct LogContents {
     pub(crate) frames: Vec<Frame>,
-    /// Where the sound frames end.
+    /// The offset at which the valid frames end.
     pub(crate) end: u64,
-    /// Bytes after that which belonged to writes that were never durable.
+    /// Bytes after `end` that belong to writes that were never durable.
     pub(crate) dropped_tail_bytes: u64,
 }
 
-/// Reads all frames. `sealed_len` is the log's length as its successor knows it: below that, everything must
-/// be sound; without it, below what frames and header claim to be durable.
+/// Reads all frames. `sealed_len` is the log's length as recorded by its successor, and everything below it
+/// must be valid. Without it, the log must be valid up to the durable offset that its header and frames
+/// record.
 pub(crate) fn read_frames(
     bytes: &Bytes,
     header: &LogHeader,
@@ -64,7 +62,7 @@ pub(crate) fn read_frames(
         }
     }
     if offset < durable {
-        let what = format!("a damaged log frame, though the log was durable up to {durable}");
+        let what = format!("corrupt log frame below the durable offset {durable}");
         return Err(Error::corruption(path, offset, what));
     }
     let dropped_tail_bytes =
@@ -72,12 +70,12 @@ pub(crate) fn read_frames(
     Ok(LogContents { frames, end: offset, dropped_tail_bytes })
 }
 
-/// The frame at an offset, if header and payload are sound.
+/// Returns the frame at `offset` if its header and payload are valid.
 pub(crate) fn frame_at(bytes: &Bytes, header: &LogHeader, offset: u64) -> Option<Frame> {
     let here = bytes.get(offset as usize..)?;
     let frame = FrameHeader::decode(here, header.number, header.salt, offset)?;
     let len = frame.payload_len as usize;
-    // With its padding: a frame that was cut anywhere was reported as refused.
+    // Require the padding too, because a write that was truncated anywhere was reported as failed.
     if len > PAYLOAD_BYTES_MAX || (here.len() as u64) < frame.frame_len() {
         return None;
     }
@@ -89,7 +87,8 @@ pub(crate) fn frame_at(bytes: &Bytes, header: &LogHeader, offset: u64) -> Option
     Some(Frame { offset, header: frame, payload })
 }
 
-/// Sound frame headers after an offset, wherever they are: evidence of what was durable, never data.
+/// Returns all valid frame headers after an offset. They are used only as evidence of what was durable, never
+/// as data.
 pub(crate) fn later_headers<'a>(
     bytes: &'a Bytes,
     header: &'a LogHeader,
@@ -102,7 +101,8 @@ pub(crate) fn later_headers<'a>(
     })
 }
 
-/// How far an unsound frame at this offset claims to reach, if it looks like one of ours at all.
+/// Returns the end offset that an invalid frame claims, or `offset` if the bytes do not look like a frame of
+/// this log.
 fn tail_claim(bytes: &Bytes, header: &LogHeader, offset: u64) -> u64 {
     let Some(here) = bytes.get(offset as usize..) else { return offset };
     if !looks_like_frame(here, header.number) {

@@ -1,14 +1,13 @@
-//! Appends frames to one log file.
+//! Appends frames to one log file, and tracks its written and durable offsets.
 //!
-//! In: staged writes. Out: bytes at increasing offsets, and two positions: written and durable. Deliberately
-//! absent: any retry. A failed sync is reported once and the caller poisons the database.
+//! Nothing is retried. A failed sync is reported once, and the caller poisons the database.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::format::{
-    ALIGNMENT, FRAME_HEADER_BYTES, FrameHeader, HEADER_BYTES, LogHeader, Staged, payload_checksum,
+    ALIGNMENT, FRAME_HEADER_BYTES, FrameBuilder, FrameHeader, HEADER_BYTES, LogHeader, payload_checksum,
 };
 use crate::error::Error;
 use crate::fs::File;
@@ -18,14 +17,14 @@ pub(crate) struct LogWriter {
     path: PathBuf,
     number: u64,
     salt: u64,
-    /// Where the next frame goes.
+    /// The offset of the next frame.
     written: u64,
-    /// Everything below is durable.
+    /// The offset up to which the log is durable.
     durable: u64,
 }
 
 impl LogWriter {
-    /// Writes a header. Its sync is the caller's affair, as its name is.
+    /// Starts a log by writing its header. The caller must sync the file and its directory.
     pub(crate) fn unsynced(file: Arc<dyn File>, path: &Path, header: &LogHeader) -> Result<LogWriter, Error> {
         file.write_at(&[IoSlice::new(&header.encode())], 0).map_err(|e| Error::io("write", path, e))?;
         Ok(LogWriter {
@@ -42,7 +41,7 @@ impl LogWriter {
         self.number
     }
 
-    /// The log's length: where the next frame would go.
+    /// Returns the log's length, which is the offset of the next frame.
     pub(crate) fn written(&self) -> u64 {
         self.written
     }
@@ -51,16 +50,16 @@ impl LogWriter {
         self.durable < self.written
     }
 
-    /// Writes one frame in one vectored write. On an error the position does not move, so that the next
-    /// frame overwrites whatever part got there. `will_sync`: a sync follows at once.
+    /// Writes one frame with one vectored write. On an error the offset does not advance, so the next frame
+    /// overwrites any partial write. Set `will_sync` if a sync follows immediately.
     pub(crate) fn append(
         &mut self,
-        staged: &Staged,
+        staged: &FrameBuilder,
         sequence_first: u64,
         will_sync: bool,
     ) -> Result<u64, Error> {
         let payload_len = staged.payload_len();
-        assert!(payload_len <= super::format::PAYLOAD_BYTES_MAX, "writes are bounded at the door");
+        assert!(payload_len <= super::format::PAYLOAD_BYTES_MAX, "write sizes are checked on submission");
         let checksum = payload_checksum(self.salt, staged.parts());
         self.write_frame(staged.parts(), payload_len, staged.writes, sequence_first, checksum, will_sync)
     }
@@ -100,7 +99,7 @@ impl LogWriter {
         }
         slices.push(IoSlice::new(&[0; ALIGNMENT as usize][..padding]));
         let write = if will_sync { File::append_at } else { File::write_at };
-        write(self.file.as_ref(), &slices, self.written).map_err(|error| self.refused("write", error))?;
+        write(self.file.as_ref(), &slices, self.written).map_err(|error| self.io_error("write", error))?;
         self.written += header.frame_len();
         assert_eq!(self.written % ALIGNMENT, 0);
         Ok(header.frame_len())
@@ -108,12 +107,12 @@ impl LogWriter {
 
     /// Makes everything written durable.
     pub(crate) fn sync(&mut self) -> Result<(), Error> {
-        self.file.sync_data().map_err(|error| self.refused("sync", error))?;
+        self.file.sync_data().map_err(|error| self.io_error("sync", error))?;
         self.durable = self.written;
         Ok(())
     }
 
-    fn refused(&self, op: &'static str, error: io::Error) -> Error {
+    fn io_error(&self, op: &'static str, error: io::Error) -> Error {
         Error::io(op, &self.path, error)
     }
 }

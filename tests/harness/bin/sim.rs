@@ -1,8 +1,7 @@
-//! `sim`: many seeds, one seed with its trace, the known bugs, replays.
+//! The `sim` command: runs many seeds, one seed with its trace, the mutants, or a determinism check.
 //!
-//! In: arguments (see `--help`). Out: what ran, how fast, what was covered, and for a violation all
-//! that is needed to see it again. Exit code 1 if anything did not hold. Absent: judgement, which
-//! is the properties'.
+//! It prints what ran, how fast, what was covered, and the command that reproduces each violation. The exit
+//! code is 1 if any check failed. See `--help` for the arguments.
 
 use anyhow::{Context, bail};
 use merganser_tests::anti_entropy_cost;
@@ -18,32 +17,31 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Instant;
 
-const HELP: &str = "\
-sim: the cluster in one thread, from one seed
+const HELP: &str = "sim: deterministic simulation of a cluster in one thread
 
-  --seeds N        run seeds 1..=N (default 3000), kept ones first
+  --seeds N        run seeds 1..=N (default 3000), after the regression seeds
   --from S         begin at seed S instead of 1
-  --ops N          client requests of each run (default 200)
-  --profile NAME   with --seeds or --seed: only runs of one sort: windows (stand-ins coordinate many operations of shipped types),
-                   pipelines (clients send several requests at a time), repeats (of what was acknowledged),
-                   crashes (again and again, of replicas of lattices), operators (many changes amid long faults),
-                   moves (members come, go and change their weights), scopes (a collection asks only some members),
+  --ops N          client requests per run (default 200)
+  --profile NAME   with --seeds or --seed: use one workload profile: windows (fallback replicas coordinate many operations on built-in types),
+                   pipelines (clients send several requests at a time), repeats (clients resend acknowledged requests),
+                   crashes (lattice replicas crash repeatedly), operators (many metadata changes during long faults),
+                   moves (members join, leave and change weight), scopes (tombstone GC involves only some members),
                    stubs (clients without `until` or request ids, and long pauses),
                    calm (members change, and nothing fails)
-  --seed S         run this seed alone
-  --options LINE   run this line of expanded options alone
+  --seed S         run only this seed
+  --options LINE   run only this line of expanded options
   --trace          with --seed or --options: print its expanded options and every step
-  --mutants        run the known bugs instead: each must be noticed within --budget seeds (default 500)
-  --bug NAME       with --seed: run with this bug; with --mutants: only this one
-  --scenarios      the bugs of others as stories: each must hold, and fail with its known bug; with
-                   --trace, those that are not noticed are shown
-  --all            seeds, scenarios, small model, and all known bugs over the whole budget, as tables
-  --model BOUNDS   the small model: puts,deletes,crashes,losses,late (4,1,0,0,0), its whole space
-  --anti-entropy-cost N  what repair costs over N keys (10000000 is the figure of docs/reference/performance.md)
+  --mutants        run the mutants (injected bugs): each must be detected within --budget seeds (default 500)
+  --bug NAME       with --seed: run with this mutant; with --mutants: only this one
+  --scenarios      run the scenario tests: each must pass, and fail with its mutant; with
+                   --trace, print the traces of undetected mutants
+  --all            seeds, scenarios, small model, and all mutants over the whole budget, as tables
+  --model BOUNDS   search the small model exhaustively: puts,deletes,crashes,losses,late (4,1,0,0,0)
+  --anti-entropy-cost N  measure repair over N keys (docs/reference/performance.md uses 10000000)
   --replay N       run the first N seeds twice, once more in another process, compare their traces
-  --hash           with --seed: print the hash of the trace and nothing else
+  --hash           with --seed: print only the hash of the trace
   --threads N      default: one for each processor
-  --failures N     stop after so many violations (default 1)
+  --failures N     stop after N violations (default 1)
 ";
 
 #[derive(Default)]
@@ -93,7 +91,7 @@ fn arguments() -> anyhow::Result<Option<Arguments>> {
             "--threads" => parsed.threads = Some(value()?.parse()?),
             "--failures" => parsed.failures = Some(value()?.parse()?),
             "--help" | "-h" => return Ok(None),
-            _ => bail!("there is no argument {word:?}\n{HELP}"),
+            _ => bail!("unknown argument {word:?}\n{HELP}"),
         }
     }
     Ok(Some(parsed))
@@ -109,9 +107,9 @@ fn main() -> anyhow::Result<ExitCode> {
         arguments.threads.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
     let good = if arguments.all {
         let seeds = many(&arguments, ops, threads)?;
-        let stories = scenarios(false);
+        let scenarios_passed = scenarios(false);
         let spaces = small_model::SPACES.into_iter().map(model).fold(true, |good, one| good & one);
-        seeds & stories & spaces & table(&arguments, ops, threads)
+        seeds & scenarios_passed & spaces & table(&arguments, ops, threads)
     } else if let Some(count) = arguments.anti_entropy_cost {
         cost(count)?
     } else if arguments.scenarios {
@@ -130,7 +128,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// What repair costs, as a table.
+/// Prints the cost of repair as a table.
 fn cost(count: u32) -> anyhow::Result<bool> {
     let row = |what: &str, cells: [String; 6]| {
         println!("{what:<60} {}", cells.map(|c| format!("{c:>12}")).concat())
@@ -179,16 +177,16 @@ fn one(options: Options, trace: bool, hash_only: bool) -> bool {
         report.virtual_us / 1000,
         report.trace_hash
     );
-    tell(&report);
+    print_violation(&report);
     report.violation.is_none()
 }
 
-/// A violation, and how to see it again.
-fn tell(report: &Report) {
+/// Prints the violation, if any, and the command that reproduces it.
+fn print_violation(report: &Report) {
     if let Some(violation) = &report.violation {
-        println!("\n{} is broken by seed {}: {}", violation.property, report.options.seed, violation.text);
+        println!("\n{} violated by seed {}: {}", violation.property, report.options.seed, violation.text);
         println!(
-            "  see it again: cargo run -p merganser-tests --bin sim -- --trace --options '{}'",
+            "  to reproduce: cargo run -p merganser-tests --bin sim -- --trace --options '{}'",
             report.options
         );
     }
@@ -196,29 +194,29 @@ fn tell(report: &Report) {
 
 fn many(arguments: &Arguments, ops: u64, threads: usize) -> anyhow::Result<bool> {
     let failures = arguments.failures.unwrap_or(1);
-    let kept = seeds::kept()?;
+    let kept = seeds::regressions()?;
     let begun = Instant::now();
     let old =
         seeds::sweep(kept.len() as u64, threads, failures, |index| kept[index as usize].clone(), |_, _| {});
-    println!("{} kept runs, {} violations", old.runs, old.failed.len());
-    old.failed.iter().for_each(tell);
+    println!("{} regression runs, {} violations", old.runs, old.failed.len());
+    old.failed.iter().for_each(print_violation);
     let (from, count) = (arguments.from.unwrap_or(1), arguments.seeds.unwrap_or(3_000));
     let show = |runs: u64, report: &Report| {
-        tell(report);
+        print_violation(report);
         if runs.is_multiple_of(100) {
             print!("\r{runs} of {count} seeds");
-            // Progress is no reason to fail.
+            // A failure to print progress must not fail the run.
             let _flushed = std::io::stdout().flush();
         }
     };
     let make = |index| Options { bug: arguments.bug, ..draw(arguments, from + index, ops) };
     let new = seeds::sweep(count, threads, failures, make, show);
     println!();
-    tell_summary(&new, begun, ops, threads);
+    print_summary(&new, begun, ops, threads);
     Ok(old.failed.is_empty() && new.failed.is_empty())
 }
 
-fn tell_summary(sum: &Summary, begun: Instant, ops: u64, threads: usize) {
+fn print_summary(sum: &Summary, begun: Instant, ops: u64, threads: usize) {
     for (what, times) in &sum.coverage {
         println!("{times:>10}  {what}");
     }
@@ -245,12 +243,12 @@ fn mutants(arguments: &Arguments, ops: u64, threads: usize) -> bool {
                 let seconds = begun.elapsed().as_secs_f64();
                 let name = format!("{bug:?}");
                 println!(
-                    "{name:<24} noticed by {violation:<5} in seed {:>4}  ({seconds:.1} s)",
+                    "{name:<24} detected by {violation:<5} in seed {:>4}  ({seconds:.1} s)",
                     report.options.seed
                 );
             }
             None => {
-                println!("{:<24} NOT NOTICED in {budget} seeds", format!("{bug:?}"));
+                println!("{:<24} NOT DETECTED in {budget} seeds", format!("{bug:?}"));
                 good = false;
             }
         }
@@ -263,7 +261,10 @@ fn bounds(text: &str) -> anyhow::Result<Bounds> {
     let [puts, deletes, crashes, losses, late] = numbers[..] else {
         bail!("{text:?} is not five numbers");
     };
-    anyhow::ensure!(puts + deletes <= 5 && crashes + losses <= 2, "the small model is smaller than {text:?}");
+    anyhow::ensure!(
+        puts + deletes <= 5 && crashes + losses <= 2,
+        "bounds {text:?} are too large for the small model"
+    );
     Ok(Bounds { puts, deletes, crashes, losses, late })
 }
 
@@ -285,11 +286,11 @@ fn model(bounds: Bounds) -> bool {
     found.violation.is_none()
 }
 
-/// Every known bug over the whole budget: in how many seeds it is noticed, and by what.
+/// Runs every mutant over the whole budget, and prints which properties detected it in how many seeds.
 fn table(arguments: &Arguments, ops: u64, threads: usize) -> bool {
     let budget = arguments.budget.unwrap_or(500);
     let mut good = true;
-    println!("\n| bug | first seed | noticed by, of {budget} seeds |\n|---|---|---|");
+    println!("\n| bug | first seed | detected by, of {budget} seeds |\n|---|---|---|");
     for bug in Bug::all() {
         let make = |index| Options { bug: Some(bug), ..Options::from_seed(1 + index, ops) };
         let found = seeds::sweep(budget, threads, usize::MAX, make, |_, _| {}).failed;
@@ -309,12 +310,12 @@ fn table(arguments: &Arguments, ops: u64, threads: usize) -> bool {
 
 fn scenarios(show_trace: bool) -> bool {
     let mut good = true;
-    println!("\n| report | what was seen there | here | with |\n|---|---|---|---|");
+    println!("\n| report | reported symptom | result | with mutant |\n|---|---|---|---|");
     for scenario in &SCENARIOS {
-        let ((holds, trace), (bites, with_bug)) = (scenario.tell(None), scenario.tell(Some(scenario.bug)));
+        let ((holds, trace), (bites, with_bug)) = (scenario.run(None), scenario.run(Some(scenario.bug)));
         let here = if holds.is_ok() { "holds" } else { "BROKEN" };
         let with =
-            bites.as_ref().err().map_or("NOT NOTICED".into(), |violation| violation.property.to_string());
+            bites.as_ref().err().map_or("NOT DETECTED".into(), |violation| violation.property.to_string());
         println!("| {} | {} | {here} | `{:?}`: {with} |", scenario.report, scenario.seen, scenario.bug);
         if let Err(violation) = &holds {
             println!("{trace}\n{}: {}", violation.property, violation.text);
@@ -328,7 +329,7 @@ fn scenarios(show_trace: bool) -> bool {
 }
 
 fn replay(count: u64, ops: u64) -> anyhow::Result<bool> {
-    let own = std::env::current_exe().context("where is this program?")?;
+    let own = std::env::current_exe().context("find the path of this program")?;
     let mut good = true;
     for seed in 1..=count {
         let here = [0; 2].map(|_| run(Options::from_seed(seed, ops), false).trace_hash);

@@ -1,19 +1,18 @@
-//! C10, the lww winner is the maximum: of all versions that were ever stored anywhere and
-//! acknowledged, the highest (stamp, dot) wins, and a put made after a read beats what was read.
+//! C10: the `lww` winner is the maximum. Among all acknowledged versions the highest (timestamp, dot) wins,
+//! and a put that follows a read beats what was read.
 //!
-//! In: acknowledged dots with the stamps that states showed, contexts of clients. An
-//! unacknowledged version may win too, if it is higher (R15).
+//! An unacknowledged version may also win if it is higher (R15).
 
-use super::{Check, Final, broken};
+use super::{Check, Final, violated};
 use crate::history::{History, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::KeyState;
 
-/// An OK to a put or delete in an lww keyspace.
+/// Checks that an acknowledged `lww` put or delete has a higher timestamp than its client had seen.
 pub fn on_ack(history: &History, op: OpIndex, dot: Dot) -> Check {
     let (Some(fact), seen) = (history.dots.get(&dot), history.ops[op].seen.stamp) else { return Ok(()) };
     if fact.stamp <= seen {
-        return broken("C10", format!("op {op} had seen {seen:?} and its write has {:?}", fact.stamp));
+        return violated("C10", format!("op {op} had seen {seen:?} and its write has {:?}", fact.stamp));
     }
     Ok(())
 }
@@ -23,7 +22,9 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     let of_key = history.dots.iter().filter(|(_, fact)| fact.key == end.key);
     let known = of_key.map(|(dot, fact)| (fact.stamp, *dot)).collect::<std::collections::BTreeSet<_>>();
     match register.order() {
-        Some(order) if !known.contains(&order) => broken("C10", format!("nobody wrote the winner {order:?}")),
+        Some(order) if !known.contains(&order) => {
+            violated("C10", format!("nobody wrote the winner {order:?}"))
+        }
         winner => {
             let acknowledged =
                 history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == end.key);
@@ -35,7 +36,10 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
             let binding = acknowledged.filter(|ack| !history.is_excused(ack) && !gone(&ack.dot));
             let highest = binding.filter_map(|ack| stamp(&ack.dot)).max();
             if highest > winner {
-                return broken("C10", format!("the winner {winner:?} is below the acknowledged {highest:?}"));
+                return violated(
+                    "C10",
+                    format!("the winner {winner:?} is below the acknowledged {highest:?}"),
+                );
             }
             Ok(())
         }

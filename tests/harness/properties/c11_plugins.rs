@@ -1,14 +1,15 @@
-//! C11, plugins: they are asked canonically, answer the same however often and in whatever order
-//! they are asked, and no failure ever changes what is stored.
+//! C11: plugins get canonical input and are deterministic, and a plugin failure never changes stored data.
 //!
-//! *on_call* siblings come in dot order, equal bytes once with all their dots (R1); the answer
-//! is the same again and for permuted input. *on_state* a stored resolution is exactly the answer
-//! for what its receipt names (R3), and a lattice fragment holds every write it claims and
-//! nothing that was never put (R5): so no failed call was ever replaced by a made-up result (R7).
+//! `on_call` checks that siblings are in dot order, that equal values appear once with all their dots (R1),
+//! and that repeated or permuted input gives the same answer. `on_state` checks that a stored resolution is
+//! exactly the answer for the inputs in its receipt (R3), and that a lattice fragment contains every write
+//! that it claims and none that was never put (R5). No failed call can therefore have been replaced by an
+//! invented result (R7).
 
 use super::{
-    Check, broken,
+    Check,
     c1_no_lost_ack::{ids_of, written},
+    violated,
 };
 use crate::history::{History, KeyIndex};
 use crate::sim::plugins::Plugin;
@@ -16,7 +17,7 @@ use merganser_core::catalog::DeleteSemantics;
 use merganser_core::plugin::{PluginAnswer, PluginCall};
 use merganser_core::version::KeyState;
 
-/// A question, and the plugin's answer to it.
+/// Checks a plugin call and its answer.
 pub fn on_call(plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Check {
     let mut permuted = call.clone();
     match &mut permuted {
@@ -27,7 +28,7 @@ pub fn on_call(plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Chec
                 siblings[..index].iter().all(|earlier| earlier.content != sibling.content)
             };
             if !ordered || !within || !siblings.iter().enumerate().all(distinct) {
-                return broken("C11", format!("siblings are shown in no canonical form: {siblings:?}"));
+                return violated("C11", format!("siblings are not in canonical form: {siblings:?}"));
             }
             siblings.reverse();
         }
@@ -38,7 +39,7 @@ pub fn on_call(plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Chec
         _ => {}
     }
     if plugin.answer(&permuted) != *answer || plugin.answer(call) != *answer {
-        return broken("C11", format!("{plugin:?} answers {call:?} in two ways"));
+        return violated("C11", format!("{plugin:?} gives different answers to {call:?}"));
     }
     Ok(())
 }
@@ -60,13 +61,13 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
                     _ => None,
                 };
                 let stored = Some(version.content.value().cloned());
-                // Of one that has expired, the bytes may be gone.
-                let let_go = version.expires_at.is_some() && stored == Some(None);
-                if let_go {
+                // The bytes of an expired resolution may have been dropped.
+                let value_dropped = version.expires_at.is_some() && stored == Some(None);
+                if value_dropped {
                     continue;
                 }
                 if facts.len() != from.len() || expected != stored {
-                    return broken(
+                    return violated(
                         "C11",
                         format!("{dot} stores {stored:?}, {from:?} resolve to {expected:?}"),
                     );
@@ -77,22 +78,24 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
         KeyState::Lattice(fragments) => {
             for fragment in fragments.iter() {
                 let Some(held) = ids_of(history, key, &fragment.value) else {
-                    return broken(
+                    return violated(
                         "C9",
-                        format!("a fragment of key {key} is no value: {:?}", fragment.value),
+                        format!("a fragment of key {key} is not a valid value: {:?}", fragment.value),
                     );
                 };
-                // A span of a later dot of the same actor reaches over what was collected in between.
+                // The span of a later dot of the same actor also covers dots that were collected in between.
                 let collected = history.collected.get(&key).map(|collected| collected.state.seen());
                 let was_collected = |dot| collected.as_ref().is_some_and(|seen| seen.contains(dot));
                 let claims = |dot| fragment.claim.contains(dot) && !was_collected(dot);
-                for (dot, op) in
-                    history.told.iter().filter(|(dot, op)| history.ops[**op].key == key && claims(**dot))
+                for (dot, op) in history
+                    .replied_dots
+                    .iter()
+                    .filter(|(dot, op)| history.ops[**op].key == key && claims(**dot))
                 {
                     let lost = written(&history.ops[*op], *op).into_iter().find(|id| !held.contains(id));
                     if let Some(id) = lost {
                         let text = format!("a fragment claims {dot} and does not hold its write {id}");
-                        return broken("C11", format!("{text}, only {held:?}"));
+                        return violated("C11", format!("{text}, only {held:?}"));
                     }
                 }
             }

@@ -1,10 +1,10 @@
-//! C12, disks: one that was written opens again, and holds what was done on it.
+//! C12: a disk can be reopened and contains every write that storage reported as synced.
 //!
-//! In: what a node handed to its storage to be synced, what storage said was done, and the disk as it is after
-//! any death of its process or machine. Storage against a plain map over every crash point is tested in
-//! storage's own room; here it meets whole histories of nodes. Absent: what was only written, not synced.
+//! The checker tracks the writes that a node submits for syncing and their completions, and compares them
+//! with the disk after any process or machine crash. Unsynced writes are not checked. The storage crate tests
+//! every crash point against a plain map; this property tests storage under whole node histories.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use bytes::Bytes;
 use merganser_core::event::{Record, WriteOp};
 use merganser_core::membership::RejoinReason;
@@ -12,43 +12,46 @@ use merganser_core::version::{KeyState, codec};
 use merganser_core::{fold, storage_key};
 use std::collections::BTreeMap;
 
-/// Fragments of a key beyond which they are folded.
+/// The number of fragments per key above which the checker folds them.
 const FRAGMENTS_MAX: usize = 8;
 
-/// A node gives its disk up, for a reason that holds or not.
-pub fn on_given_up(name: &str, reason: RejoinReason, is_right: bool) -> Check {
+/// Checks that a node abandons its disk only for a valid reason.
+pub fn on_disk_abandoned(name: &str, reason: RejoinReason, is_right: bool) -> Check {
     match is_right {
         true => Ok(()),
-        false => broken("C12", format!("{name} gives up a disk that is whole: {reason:?}")),
+        false => violated("C12", format!("{name} abandons an intact disk: {reason:?}")),
     }
 }
 
-/// A decree gives a disk up. `beside_another`: a member still runs on a disk that an earlier decree gave up.
-pub fn on_lost(beside_another: bool) -> Check {
-    match beside_another {
-        true => broken("C12", "two disks count as lost at once".to_owned()),
+/// Checks a decree that declares a disk lost. `another_is_lost` means that a member still runs on a disk that
+/// an earlier decree declared lost.
+pub fn on_lost(another_is_lost: bool) -> Check {
+    match another_is_lost {
+        true => violated("C12", "two disks count as lost at once".to_owned()),
         false => Ok(()),
     }
 }
 
-/// What one disk has promised to hold.
+/// The writes that one disk must retain.
 #[derive(Debug, Default)]
-pub struct Promises {
-    /// Submitted, in order of their tickets.
+pub struct DurableWrites {
+    /// Submitted writes that have not completed, by ticket.
     pending: BTreeMap<u64, Vec<WriteOp>>,
     /// Objects, as fragments, newest first.
     held: BTreeMap<Bytes, Vec<Record>>,
-    /// What may be there instead: it was under way when a process died, and has less of a context that was being retired.
-    instead: BTreeMap<Bytes, Vec<KeyState>>,
+    /// Acceptable alternative states: writes that were in flight at a crash, and whose context is smaller
+    /// because actors were being retired.
+    alternatives: BTreeMap<Bytes, Vec<KeyState>>,
 }
 
-impl Promises {
-    /// Writes were handed over, to be synced.
+impl DurableWrites {
+    /// Records writes that were submitted for syncing.
     pub fn submitted(&mut self, ticket: u64, ops: &[WriteOp]) {
         self.pending.insert(ticket, ops.to_vec());
     }
 
-    /// Writes were handed over that nobody syncs: of what they replace (a refill syncs it, say) the disk may hold either.
+    /// Records unsynced writes. The disk may hold either these or the synced records that they replace, such
+    /// as those of a rebuild.
     pub fn replaced_unsynced(&mut self, ops: &[WriteOp]) {
         for op in ops {
             if let WriteOp::Put { key, .. } | WriteOp::Remove { key } = op {
@@ -58,12 +61,12 @@ impl Promises {
         }
     }
 
-    /// Storage has said what became of them: they are synced, or were not written. Of a sync that failed neither is known:
-    /// what was to be synced stays under way, until the process dies of it.
+    /// Records that writes were synced (`done`) or not written at all. After a failed sync the outcome is
+    /// unknown, so the writes stay pending until the process exits.
     pub fn done(&mut self, ticket: u64, done: bool) {
         let Some(ops) = self.pending.remove(&ticket).filter(|_| done) else { return };
         for op in ops {
-            self.instead.remove(key_of(&op));
+            self.alternatives.remove(key_of(&op));
             match op {
                 WriteOp::Put { key, record } if is_object(&key) => {
                     self.held.insert(key, vec![record]);
@@ -85,21 +88,25 @@ impl Promises {
         }
     }
 
-    /// A damaged range was given up: what is there now is what other replicas had. It may be less where the fence has
-    /// retired or collected what this copy, which could not be read, still held.
-    pub fn given_up(&mut self, is_within: impl Fn(&Bytes) -> bool, read: impl Fn(&Bytes) -> Option<Record>) {
+    /// Records that a corrupted range was discarded and restored from other replicas. It may now hold less,
+    /// if tombstone GC has retired or collected what the unreadable copy still held.
+    pub fn range_discarded(
+        &mut self,
+        is_within: impl Fn(&Bytes) -> bool,
+        read: impl Fn(&Bytes) -> Option<Record>,
+    ) {
         let within: Vec<Bytes> = self.held.keys().filter(|key| is_within(key)).cloned().collect();
         for key in within {
             match read(&key) {
                 Some(record) => drop(self.held.insert(key.clone(), vec![record])),
                 None => drop(self.held.remove(&key)),
             }
-            self.instead.remove(&key);
+            self.alternatives.remove(&key);
         }
     }
 
-    /// The process has died: what was under way may be there or not. So of a key that was being removed nothing is promised any
-    /// more, and of one whose context was being retired (R14) either is.
+    /// Records a crash, after which pending writes may or may not be on disk. A key that was being removed is
+    /// no longer checked, and a key whose context was being retired (R14) may have either state.
     pub fn process_died(&mut self) {
         for op in std::mem::take(&mut self.pending).into_values().flatten() {
             match op {
@@ -109,7 +116,7 @@ impl Promises {
                         && let (Some(promised), Ok(put)) = (folded(&key, fragments), codec::state(&record))
                         && !covers(&put, &promised)
                     {
-                        self.instead.entry(key).or_default().push(put);
+                        self.alternatives.entry(key).or_default().push(put);
                     }
                 }
                 WriteOp::Merge { .. } => {}
@@ -117,19 +124,19 @@ impl Promises {
         }
     }
 
-    /// How many keys it has to hold.
+    /// Returns the number of keys that the disk must retain.
     pub fn len(&self) -> usize {
         self.held.len()
     }
 
-    /// It has to hold nothing.
+    /// Returns whether the disk need not retain any key.
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 
-    /// What is read from the disk again covers what was promised.
-    /// Where bits have rotted, an error is honest.
-    pub fn kept(
+    /// Checks that the reopened disk covers every synced write. Read errors are acceptable if the disk is
+    /// corrupted.
+    pub fn verify(
         &self,
         name: &str,
         is_rotten: bool,
@@ -140,19 +147,16 @@ impl Promises {
             let found = match read(key) {
                 Ok(found) => found,
                 Err(_) if is_rotten => continue,
-                Err(error) => return broken("C12", format!("{name} cannot read {key:?} again: {error}")),
+                Err(error) => return violated("C12", format!("{name} cannot read {key:?} again: {error}")),
             };
             let state = match found.map(|record| codec::state(&record)) {
                 Some(Ok(state)) => state,
-                Some(Err(error)) => return broken("C12", format!("{name} has {key:?} as {error}")),
+                Some(Err(error)) => return violated("C12", format!("{name} cannot decode {key:?}: {error}")),
                 None => KeyState::empty(promised.kind()),
             };
-            let mut all = self.instead.get(key).into_iter().flatten().chain([&promised]);
+            let mut all = self.alternatives.get(key).into_iter().flatten().chain([&promised]);
             if !all.any(|promised| covers(&state, promised)) {
-                return broken(
-                    "C12",
-                    format!("{name} was told that {promised:?} is synced, and has {state:?}"),
-                );
+                return violated("C12", format!("{name} synced {promised:?}, but its disk has {state:?}"));
             }
         }
         Ok(())

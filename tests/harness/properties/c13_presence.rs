@@ -1,75 +1,79 @@
-//! C13, who is there: a node that has booted says nothing of keys before a member has judged its disk;
-//! nobody is called down who can be heard; once all is well, all know all, as they are.
+//! C13, failure detection: a node that has booted sends no data messages until a member has verified its
+//! disk, and no reachable member is marked down. Once the cluster is healthy, every node has an accurate view
+//! of every member.
 //!
-//! In: what a node sends, whom it calls down, views of the members at the end. Out: a violation.
-//! Absent: what makes a node hard to hear, which the world knows.
+//! The simulator decides whether a node was reachable.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use merganser_core::event::{Effect, Effects};
 use merganser_core::id::NodeId;
 use merganser_core::membership::{MemberState, MemberView, StandDown};
 use merganser_core::message::Message;
 
-/// A message leaves a node that has joined, or not yet.
+/// Checks that a node sends data messages only after it has joined.
 pub fn on_send(from: &str, joined: bool, message: &Message) -> Check {
-    match joined || !is_of_keys(message) {
+    match joined || !is_data_message(message) {
         true => Ok(()),
-        false => broken("C13", format!("{from} has not joined yet and sends {message:?}")),
+        false => violated("C13", format!("{from} has not joined yet and sends {message:?}")),
     }
 }
 
-/// Whether a message is about keys, and not about the cluster.
-pub fn is_of_keys(message: &Message) -> bool {
+/// Returns whether a message concerns keys rather than cluster management.
+pub fn is_data_message(message: &Message) -> bool {
     !matches!(
         message,
         Message::Gossip(_)
-            | Message::Agreement(_)
+            | Message::Consensus(_)
             | Message::PluginFetch { .. }
             | Message::PluginChunk { .. }
     )
 }
 
-/// What followed at once from a word of keys of a boot that its receiver does not know.
-pub fn on_unjudged(node: &str, peer: NodeId, effects: &Effects) -> Check {
+/// Checks that a node ignores a data message from a peer whose boot it has not verified.
+pub fn on_unverified(node: &str, peer: NodeId, effects: &Effects) -> Check {
     let counts = |effect: &&Effect| match effect {
-        Effect::Send { to, message } => *to == peer && is_of_keys(message),
+        Effect::Send { to, message } => *to == peer && is_data_message(message),
         Effect::Read { .. } => true,
         _ => false,
     };
     match effects.iter().find(counts) {
-        Some(effect) => broken(
+        Some(effect) => violated(
             "C13",
-            format!("{node} takes the word of {peer:?}, whose boot it does not know: {effect:?}"),
+            format!("{node} acts on a message from {peer:?}, whose boot it has not verified: {effect:?}"),
         ),
         None => Ok(()),
     }
 }
 
-/// A second process of a name is linked by a node that has had no reason not to hear the first.
-pub fn on_second_let_in(node: &str, second: &str, heard_us: u64) -> Check {
+/// Reports that a node accepted a second process with a member's name while the first was reachable.
+pub fn on_duplicate_accepted(node: &str, second: &str, heard_us: u64) -> Check {
     let text = format!(
-        "{node} lets {second} in, and could hear the first of that name for the last {} ms",
+        "{node} accepts {second}, although the first process with that name was reachable for the \
+             last {} ms",
         heard_us / 1000
     );
-    broken("C13", text)
+    violated("C13", text)
 }
 
-/// A process ends for another of its name.
+/// Checks that, of two processes with the same name, only the later one shuts down.
 pub fn on_stand_down(name: &str, is_second: bool, why: &StandDown) -> Check {
     match is_second {
         true => Ok(()),
-        false => broken("C13", format!("{name} ends for another of its name, which came later: {why:?}")),
+        false => {
+            violated("C13", format!("{name} shuts down in favour of a later process with its name: {why:?}"))
+        }
     }
 }
 
-/// A node calls a member down, which it has had no reason not to hear.
+/// Reports that a node marked a reachable member down.
 pub fn on_down(node: &str, member: &str, silent_us: u64) -> Check {
     let text =
-        format!("{node} calls {member} down, which it could hear for the last {} ms", silent_us / 1000);
-    broken("C13", text)
+        format!("{node} marks {member} down, although it was reachable for the last {} ms", silent_us / 1000);
+    violated("C13", text)
 }
 
-/// What each node makes of the members at the end: its name and its view, which has itself in it.
+/// Checks the final membership views. Each entry is a node's name and its view, which includes the node
+/// itself.
 pub fn at_end(views: &[(String, Vec<MemberView>)]) -> Check {
     for (name, view) in views {
         for member in view {
@@ -78,9 +82,9 @@ pub fn at_end(views: &[(String, Vec<MemberView>)]) -> Check {
             let is_known =
                 (member.disk, member.boots, member.actor) == (itself.disk, itself.boots, itself.actor);
             if member.state != MemberState::Up || !is_known {
-                return broken(
+                return violated(
                     "C13",
-                    format!("all is well, and {name} sees {member:?}, which is {itself:?}"),
+                    format!("the cluster is healthy, but {name} sees {member:?} instead of {itself:?}"),
                 );
             }
         }

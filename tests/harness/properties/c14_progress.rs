@@ -1,40 +1,42 @@
-//! C14, progress: a healthy cluster answers, every request is answered once, nothing runs in circles.
+//! C14, progress: a healthy cluster answers, every request is answered once, and there is no livelock.
 //!
-//! In: what nodes can reach, and outcomes of requests that were asked, once all were up and connected for a while; the
-//! run's own counts. A bound is generous: it is for what never ends, not for what is slow.
+//! Reachability and request outcomes are checked once all nodes have been up and connected for a while. The
+//! bounds are generous, because they detect runs that never end rather than slow ones.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use merganser_core::request::Problem;
 
-/// Events beyond which a run is taken to be running in circles. The longest run known to end has 441,640 (seed 600055803).
+/// The number of events above which a run counts as livelocked. The longest run known to end has 441,640
+/// (seed 600055803).
 const EVENTS_MAX: u64 = 600_000;
-/// Events under way beyond which the nodes are taken to feed one another.
+/// The number of queued events above which the nodes count as being in a feedback loop.
 const QUEUE_MAX: usize = 20_000;
-/// Virtual time beyond which clients are taken to be stuck.
+/// The virtual time after which clients count as stuck.
 const CLIENTS_US_MAX: u64 = 300_000_000;
 
-/// While the run goes on.
+/// Checks for livelock after each step.
 pub fn on_step(events: u64, under_way: usize) -> Check {
     if events > EVENTS_MAX || under_way > QUEUE_MAX {
-        return broken("C14", format!("the run goes in circles: {events} events, {under_way} under way"));
+        return violated("C14", format!("livelock: {events} events, {under_way} queued"));
     }
     Ok(())
 }
 
-/// While clients are still asking.
+/// Checks that clients finish their requests in time.
 pub fn on_clients(now_us: u64) -> Check {
-    if now_us > CLIENTS_US_MAX { broken("C14", "clients are stuck".into()) } else { Ok(()) }
+    if now_us > CLIENTS_US_MAX { violated("C14", "clients are stuck".into()) } else { Ok(()) }
 }
 
-/// Every node runs and every link has been up for a while, and yet this one cannot reach that one, or does not serve.
+/// Reports that a node cannot reach a member, or does not serve, although all nodes and links have been up
+/// for a while.
 pub fn on_unreached_in_health(node: &str, member: &str) -> Check {
-    broken("C14", format!("nothing has failed for a while, and {node} cannot reach {member}"))
+    violated("C14", format!("nothing has failed for a while, and {node} cannot reach {member}"))
 }
 
-/// A client of a healthy cluster was told of a problem.
+/// Checks an error that a healthy cluster returned to a client.
 pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Check {
     match problem {
-        // Rot is found and repaired in its own time.
+        // Corruption is detected and repaired in the background.
         Problem::Storage { .. } | Problem::Uncertain { .. } if is_rotten => Ok(()),
         Problem::NotEnoughReplicas { .. }
         | Problem::Uncertain { .. }
@@ -44,13 +46,13 @@ pub fn on_problem_in_health(op: usize, problem: &Problem, is_rotten: bool) -> Ch
         | Problem::UnknownSeal
         | Problem::ClockSkew { .. }
         | Problem::Storage { .. } => {
-            broken("C14", format!("op {op} asked a healthy cluster and was told: {problem}"))
+            violated("C14", format!("op {op} failed in a healthy cluster: {problem}"))
         }
         _ => Ok(()),
     }
 }
 
-/// A client of a healthy cluster got no answer.
+/// Reports that a healthy cluster did not answer a client.
 pub fn on_silence_in_health(op: usize) -> Check {
-    broken("C14", format!("op {op} asked a healthy cluster and heard nothing"))
+    violated("C14", format!("op {op} got no reply from a healthy cluster"))
 }

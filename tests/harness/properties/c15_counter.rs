@@ -1,8 +1,8 @@
-//! C15 of `pn-counter`: the sum of all operations that a state holds, each request once.
+//! C15 for `pn-counter`: the value is the sum of all operations in the state, counting each request once.
 //!
-//! In: what a state holds, and its reading. Amounts of the workload are far apart, so that no few make up for others.
+//! The workload's amounts are far apart, so that a few errors cannot cancel out.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::models::{Held, Models};
 
 pub(super) fn on_reading(models: &Models, held: &Held, reading: &str) -> Check {
@@ -12,7 +12,7 @@ pub(super) fn on_reading(models: &Models, held: &Held, reading: &str) -> Check {
         _ => {
             let ops = held.iter().map(|index| models.application(index).op);
             let ops = ops.collect::<std::collections::BTreeSet<_>>().len();
-            broken("C15", format!("{ops} operations add up to {expected}, and the counter says {reading}"))
+            violated("C15", format!("{ops} operations add up to {expected}, but the counter reads {reading}"))
         }
     }
 }

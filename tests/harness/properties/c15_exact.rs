@@ -1,11 +1,11 @@
-//! C15, exact types: every acknowledged operation of a shipped type counts exactly once.
+//! C15, exact types: every acknowledged operation on a built-in type counts exactly once.
 //!
-//! Each answer of a plugin is read through the plugin itself and compared with what the model says that it holds, at
-//! the instant of the answer: an operation that is swallowed, counted twice or undone shows in the first state that lacks
-//! it. That what was acknowledged is held at the end is C1's; that nothing else is, C9's. In: calls and answers. Absent:
-//! what each type's reading is, one file each.
+//! Each state that a plugin returns is immediately queried through the plugin and compared with the model, so
+//! an operation that is dropped, counted twice or undone is detected in the first wrong state. Each type has
+//! its own checker file. C1 checks that acknowledged operations survive to the end, and C9 that no others
+//! appear.
 
-use super::{Check, broken, c1_no_lost_ack::ids_of, c15_counter, c15_map, c15_set};
+use super::{Check, c1_no_lost_ack::ids_of, c15_counter, c15_map, c15_set, violated};
 use crate::history::{History, KeyIndex, What};
 use crate::models::Held;
 use crate::sim::plugins::Plugin;
@@ -14,7 +14,7 @@ use merganser_core::id::RequestId;
 use merganser_core::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, World};
 use std::rc::Rc;
 
-/// A question, and the plugin's answer to it.
+/// Records a plugin call in the model and checks its answer.
 pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Check {
     if let (PluginCall::Resolve { key, siblings }, PluginAnswer::Keep { value, .. }) = (call, answer) {
         return resolved(history, key, siblings.iter().filter_map(|sibling| sibling.content.as_ref()), value);
@@ -28,10 +28,13 @@ pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer:
             let PluginOperation { body: op, op_id, dot, .. } = operation;
             let id = op_id[..].try_into().ok().and_then(|id| history.op_of(RequestId(id)));
             let Some(index) = id else {
-                return broken("C9", format!("an operation of nobody's request is applied: {op:?}"));
+                return violated("C9", format!("an operation that no client requested is applied: {op:?}"));
             };
             let What::Apply(what) = history.ops[index].what.clone() else {
-                return broken("C9", format!("op {index} is no operation, and {op:?} is applied"));
+                return violated(
+                    "C9",
+                    format!("op {index} is not a type operation, but {op:?} is applied for it"),
+                );
             };
             let (before, seen) = (state.as_ref(), operation.seen.as_ref());
             history.models.applied(before, (index, *dot, what), seen, after).map(|held| (held, after))
@@ -46,23 +49,20 @@ pub fn on_call(history: &mut History, plugin: Plugin, call: &PluginCall, answer:
             history.models.queried(result);
             return match history.models.held(state) {
                 Some(_) => Ok(()),
-                None => broken("C9", format!("a state of nobody's making is queried: {state:?}")),
+                None => violated("C9", format!("a state of unknown origin is queried: {state:?}")),
             };
         }
         _ => {
-            return broken(
-                "C15",
-                format!("{plugin:?} refuses what clients and itself have made: {answer:?}"),
-            );
+            return violated("C15", format!("{plugin:?} rejects valid input: {answer:?}"));
         }
     };
     match held {
         Some((held, after)) => on_answer(history, plugin, call, &held, after),
-        None => broken("C9", format!("{plugin:?} is asked of a state of nobody's making: {call:?}")),
+        None => violated("C9", format!("{plugin:?} is called with a state of unknown origin: {call:?}")),
     }
 }
 
-/// A state that the plugin has made of others, which hold this.
+/// Checks that `after`, a state that the plugin produced, reads as the applications in `held`.
 fn on_answer(history: &History, plugin: Plugin, call: &PluginCall, held: &Rc<Held>, after: &Bytes) -> Check {
     let (PluginCall::Apply { key, .. } | PluginCall::Merge { key, .. } | PluginCall::Retire { key, .. }) =
         call
@@ -71,17 +71,17 @@ fn on_answer(history: &History, plugin: Plugin, call: &PluginCall, held: &Rc<Hel
     };
     let query = PluginCall::Query { key: key.clone(), state: after.clone(), path: Bytes::new() };
     let PluginAnswer::Value(reading) = plugin.answer(&query) else {
-        return broken("C15", format!("{plugin:?} cannot read what it has made itself: {after:?}"));
+        return violated("C15", format!("{plugin:?} cannot read a state that it produced: {after:?}"));
     };
     let Ok(reading) = std::str::from_utf8(&reading) else {
-        return broken("C15", format!("{plugin:?} answers {reading:?}"));
+        return violated("C15", format!("{plugin:?} answers {reading:?}"));
     };
-    let judged = match plugin {
+    let checked = match plugin {
         Plugin::OrSet => c15_set::on_reading(&history.models, held, reading),
         Plugin::Map => c15_map::on_reading(&history.models, held, reading),
         _ => c15_counter::on_reading(&history.models, held, reading),
     };
-    judged.map_err(|mut violation| {
+    checked.map_err(|mut violation| {
         let what = match call {
             PluginCall::Apply { operation, .. } => format!("after the operation {}", operation.dot),
             PluginCall::Merge { states, .. } => format!("after a merge of {} states", states.len()),
@@ -93,7 +93,7 @@ fn on_answer(history: &History, plugin: Plugin, call: &PluginCall, held: &Rc<Hel
     })
 }
 
-/// What a resolver makes of values holds the writes that those hold.
+/// Records that a resolver's answer contains all writes of its inputs.
 fn resolved<'a>(
     history: &mut History,
     of: &KeyInfo,
@@ -102,12 +102,12 @@ fn resolved<'a>(
 ) -> Check {
     let is_it = |key: &crate::history::Key| key.keyspace == of.keyspace && key.key == of.key;
     let Some(key): Option<KeyIndex> = history.keys.iter().position(is_it) else {
-        return broken("C9", format!("a plugin is asked of a key that nobody used: {of:?}"));
+        return violated("C9", format!("a plugin is called for a key that no client used: {of:?}"));
     };
     let mut all = Vec::new();
     for content in contents {
         let Some(ids) = ids_of(history, key, content) else {
-            return broken("C9", format!("a plugin is shown a value of nobody's making: {content:?}"));
+            return violated("C9", format!("a plugin is given a value of unknown origin: {content:?}"));
         };
         all.extend(ids);
     }

@@ -1,9 +1,8 @@
-//! C15 of `lww-map`: a field shows a held write of it that no other held write of it had seen.
+//! C15 for `lww-map`: each field shows a write in the state that no other write to that field had seen.
 //!
-//! In: what a state holds, and its reading. Which of several concurrent writes wins is the type's own; that all replicas
-//! agree is C6's.
+//! The type decides which of several concurrent writes wins. C6 checks that all replicas agree.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::models::{Held, Models, TypeOp, place_name};
 use crate::sim::PLACES;
 
@@ -18,14 +17,14 @@ pub(super) fn on_reading(models: &Models, held: &Held, reading: &str) -> Check {
         };
         let holds = if candidates.is_empty() { shown.is_none() } else { candidates.iter().any(fits) };
         if !holds {
-            let text = format!("{name} should show one of {candidates:?}, and the map says {reading}");
-            return broken("C15", text);
+            let text = format!("{name} should show one of {candidates:?}, but the map reads {reading}");
+            return violated("C15", text);
         }
     }
     Ok(())
 }
 
-/// The number behind a field's name in `{"e0":1,"e1":2}`.
+/// Returns the number that follows a field's name in `{"e0":1,"e1":2}`.
 fn value_of(reading: &str, name: &str) -> Option<u64> {
     let (_, rest) = reading.split_once(&format!("\"{name}\":"))?;
     let end = rest.find([',', '}'])?;

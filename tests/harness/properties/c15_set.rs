@@ -1,9 +1,9 @@
-//! C15 of `or-set`: an element is there if an addition of it is held that no held removal had seen.
+//! C15 for `or-set`: an element is present if the state contains an addition of it that no removal had seen.
 //!
-//! In: what a state holds, and its reading. Of an addition that was applied twice, at two coordinators, a removal may
-//! have seen one copy only: there either reading is right.
+//! If an addition was applied at two coordinators and a removal saw only one of them, either result is
+//! correct.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::models::{Held, Models, place_name};
 use crate::sim::PLACES;
 
@@ -13,12 +13,12 @@ pub(super) fn on_reading(models: &Models, held: &Held, reading: &str) -> Check {
         let name = place_name(place);
         let is_there = reading.contains(&format!("\"{name}\""));
         if is_there && !may.contains(&place) {
-            let text = format!("every addition of {name} was seen by a removal, and the set says {reading}");
-            return broken("C15", text);
+            let text = format!("every addition of {name} was seen by a removal, but the set reads {reading}");
+            return violated("C15", text);
         }
         if !is_there && must.contains(&place) {
-            let text = format!("an addition of {name} was seen by no removal, and the set says {reading}");
-            return broken("C15", text);
+            let text = format!("no removal saw an addition of {name}, but the set reads {reading}");
+            return violated("C15", text);
         }
     }
     Ok(())

@@ -1,12 +1,13 @@
-//! C16, no second effect (R19): a request that is sent again after it took effect does not take effect once more.
+//! C16, no second effect (R19): a request that is retried after it took effect does not take effect again.
 //!
-//! *causal* a write that had seen a request's value was acknowledged, and after that the same request got another dot
-//! that is live. *lww* a write was begun and acknowledged after a request was, and after that the same request got another
-//! dot that wins. In: dots with the times at which they were issued, acknowledgements. Only quorums without stand-ins are
-//! held to that, with W + R > N and nothing lost: elsewhere nobody who is asked need have heard of the first time.
-//! Operations of shipped types are C15's.
+//! In a causal keyspace, a violation is a request that gets another live dot after a write that had seen its
+//! value was acknowledged. In an `lww` keyspace, it is a request that gets another, winning dot after a later
+//! write began and was acknowledged.
+//!
+//! Only quorums without fallback replicas are checked, with W + R > N and no data loss. Otherwise the retry
+//! may reach no replica that knows the first attempt. C15 covers operations on built-in types.
 
-use super::{Check, Final, broken};
+use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, History, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::KeyState;
@@ -36,7 +37,7 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
     let of_op =
         |wanted: OpIndex| history.acknowledgements.iter().filter(move |ack| ack.op == wanted).filter(strict);
     for first in of_op(op).filter(|ack| ack.dot != dot && ack.at_us < issued_us) {
-        let came_over = |ack: &&Acknowledgement| {
+        let supersedes = |ack: &&Acknowledgement| {
             let later = &history.ops[ack.op];
             let knew = later.seen.dots.contains(&first.dot);
             let is_register = matches!(end.joined, KeyState::Lww(_));
@@ -45,11 +46,11 @@ fn on_live(history: &History, end: &Final, dot: Dot) -> Check {
                 && ack.at_us < issued_us
                 && (knew || is_register && later.begun_us > first.at_us)
         };
-        if let Some(ack) = history.acknowledgements.iter().filter(strict).find(came_over) {
-            let text = format!("op {op} was acknowledged as {}, then {} came over it", first.dot, ack.dot);
-            return broken(
+        if let Some(ack) = history.acknowledgements.iter().filter(strict).find(supersedes) {
+            let text = format!("op {op} was acknowledged as {}, then {} superseded it", first.dot, ack.dot);
+            return violated(
                 "C16",
-                format!("{text} and was acknowledged, then op {op} was done again as {dot}"),
+                format!("{text} and was acknowledged, then op {op} was applied again as {dot}"),
             );
         }
     }

@@ -1,30 +1,29 @@
-//! C17, small contexts: once faults have stopped, dead actors leave contexts and claims (R14).
+//! C17, small contexts: after faults stop, dead actors are removed from contexts and claims (R14).
 //!
-//! In: what every replica of a key holds, and who is known to be dead. Two dead actors make a retirement worth its round, so
-//! that fewer than two may stay; so may those that hold a sibling that lives, and those of a lattice's operands that are not
-//! joined. Absent: when; the world waits a bounded time (`sim/settle.rs`).
+//! Retirement needs at least two dead actors to start, so one may remain. Actors of live siblings and of
+//! unmerged lattice operands may remain too. The simulator waits a bounded time for this (`sim/settle.rs`).
 
-use super::{Check, Final, broken};
+use super::{Check, Final, violated};
 use merganser_core::id::ActorId;
 
-/// Dead actors that may stay in a context.
+/// The number of dead actors that may remain in a context.
 const DEAD_MAX: usize = 1;
-/// Contexts of so few actors are short, whoever they are.
+/// A context with at most this many actors is always small enough.
 const ACTORS_MAX: usize = 2;
 
-/// Whether no replica's context names dead actors that could leave it.
+/// Returns whether no replica's context has too many dead actors that could be retired.
 pub fn is_small(end: &Final, is_dead: impl Fn(ActorId) -> bool) -> bool {
     end.replicas
         .iter()
         .all(|(_, state)| state.seen().actors() <= ACTORS_MAX || state.retirable(&is_dead).len() <= DEAD_MAX)
 }
 
-/// The bounded time is over.
+/// Checks the contexts when the time to settle has run out.
 pub fn at_end(end: &Final, is_dead: impl Fn(ActorId) -> bool) -> Check {
     if is_small(end, is_dead) {
         return Ok(());
     }
     let shown: Vec<String> =
         end.replicas.iter().map(|(name, state)| format!("\n  {name}: {:?}", state.outline())).collect();
-    broken("C17", format!("dead actors stay in the context of key {}:{}", end.key, shown.concat()))
+    violated("C17", format!("dead actors stay in the context of key {}:{}", end.key, shown.concat()))
 }

@@ -1,33 +1,34 @@
-//! C18, what operators were told holds (R18): of two creations of one name one is done, and a change that is done is undone by nothing
-//! that was done before; what was dropped stays away until somebody creates it again.
+//! C18, metadata changes match their replies (R18). At most one of two creations of a name succeeds, a
+//! successful change is never undone by an earlier one, and a dropped keyspace stays dropped until it is
+//! created again.
 //!
-//! Each change sets a figure that no other one sets, so that the catalog says whose it is. In: what operators asked and were
-//! told, the catalog that all nodes came to. Absent: the order of changes that were under way at the same time; any will do.
+//! Each change sets a unique value, so the final catalog shows which change won. Concurrent changes may take
+//! effect in any order.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use merganser_core::catalog::{Catalog, KeyspaceEntry};
 
-/// What an operator asked.
+/// A change that an operator requested, and its outcome.
 #[derive(Clone, Debug)]
-pub struct Asked {
-    /// Of which keyspace.
+pub struct RequestedChange {
+    /// The name of the keyspace.
     pub name: &'static str,
-    /// What.
-    pub wish: Wish,
-    /// When.
+    /// The requested change.
+    pub kind: ChangeKind,
+    /// When the change was requested.
     pub at_us: u64,
-    /// What became of it, as he was told.
+    /// The outcome that the operator received.
     pub outcome: Outcome,
 }
 
-/// A change, with a figure of its own: its place in the list, from 1.
+/// The kind of a change. Each change has a unique value: its position in the list, starting at 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wish {
-    /// A new keyspace; both settings are the figure.
+pub enum ChangeKind {
+    /// Creates a keyspace with both settings equal to the change's value.
     Create,
-    /// One setting becomes the figure.
+    /// Sets one setting to the change's value.
     Set(Setting),
-    /// The keyspace goes.
+    /// Drops the keyspace.
     Drop,
 }
 
@@ -49,102 +50,119 @@ impl Setting {
     }
 }
 
-/// What an operator was told.
+/// The outcome of a change, as reported to the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Nothing, or that it may hold or not.
+    /// There was no reply, or the reply was inconclusive.
     Unknown,
-    /// Nothing was done.
+    /// The change was not applied.
     NotDone,
-    /// It is done.
+    /// The change was applied.
     Done {
-        /// Told then.
+        /// When the reply arrived.
         at_us: u64,
     },
 }
 
-/// All nodes hold this catalog.
-pub fn at_end(asked: &[Asked], catalog: &Catalog) -> Check {
-    let figures = || (1..).zip(asked);
-    let mut names: Vec<&str> = asked.iter().map(|change| change.name).collect();
+/// Checks the catalog that all nodes converged on against the requested changes.
+pub fn at_end(requests: &[RequestedChange], catalog: &Catalog) -> Check {
+    let numbered = || (1..).zip(requests);
+    let mut names: Vec<&str> = requests.iter().map(|change| change.name).collect();
     names.sort_unstable();
     names.dedup();
     for name in names {
-        if asked.iter().any(|change| change.name == name && change.wish == Wish::Drop) {
-            created_and_dropped(asked, name, catalog)?;
+        if requests.iter().any(|change| change.name == name && change.kind == ChangeKind::Drop) {
+            created_and_dropped(requests, name, catalog)?;
             continue;
         }
-        let done = || figures().filter(|(_, a)| a.name == name && matches!(a.outcome, Outcome::Done { .. }));
+        let done = || numbered().filter(|(_, a)| a.name == name && matches!(a.outcome, Outcome::Done { .. }));
         let created: Vec<u32> =
-            done().filter(|(_, a)| a.wish == Wish::Create).map(|(figure, _)| figure).collect();
+            done().filter(|(_, a)| a.kind == ChangeKind::Create).map(|(number, _)| number).collect();
         if created.len() > 1 {
-            return broken("C18", format!("{name} was created by each of {created:?}, as they were told"));
+            return violated("C18", format!("creations {created:?} of {name} all succeeded"));
         }
         let Some(entry) = catalog.keyspaces.get(name) else {
-            let lost: Vec<u32> = done().map(|(figure, _)| figure).collect();
+            let lost: Vec<u32> = done().map(|(number, _)| number).collect();
             if lost.is_empty() {
                 continue;
             }
-            return broken("C18", format!("{name} is in no catalog, and {lost:?} were told that it is"));
+            return violated(
+                "C18",
+                format!("{name} is not in the catalog, but changes {lost:?} to it succeeded"),
+            );
         };
         for setting in [Setting::SiblingsMax, Setting::KeyRateMax] {
-            let figure = setting.of(entry);
-            let Some((_, whose)) = figures().find(|(known, _)| *known == figure) else {
-                return broken("C18", format!("{setting:?} of {name} is {figure}, which nobody asked for"));
+            let number = setting.of(entry);
+            let Some((_, whose)) = numbered().find(|(known, _)| *known == number) else {
+                return violated(
+                    "C18",
+                    format!("{setting:?} of {name} is {number}, which no change requested"),
+                );
             };
             if whose.outcome == Outcome::NotDone {
-                return broken("C18", format!("{setting:?} of {name} is {figure}, which was told not done"));
+                return violated(
+                    "C18",
+                    format!("{setting:?} of {name} is {number}, but that change was rejected"),
+                );
             }
             let Outcome::Done { at_us: whose_us } = whose.outcome else { continue };
-            let sets = |wish: Wish| wish == Wish::Create || wish == Wish::Set(setting);
-            if let Some((later, _)) = done().find(|(_, a)| sets(a.wish) && a.at_us > whose_us) {
+            let sets = |kind: ChangeKind| kind == ChangeKind::Create || kind == ChangeKind::Set(setting);
+            if let Some((later, _)) = done().find(|(_, a)| sets(a.kind) && a.at_us > whose_us) {
                 let text = format!(
-                    "{setting:?} of {name} is {figure} once more: {later} was asked after that was done, and done"
+                    "{setting:?} of {name} is back at {number}, although change {later} began after \
+                         that one and succeeded"
                 );
-                return broken("C18", text);
+                return violated("C18", text);
             }
         }
     }
     Ok(())
 }
 
-/// Of a keyspace that is only created and dropped.
-fn created_and_dropped(asked: &[Asked], name: &str, catalog: &Catalog) -> Check {
-    let of_name = || (1..).zip(asked).filter(|(_, change)| change.name == name);
+/// Checks a keyspace that is only created and dropped.
+fn created_and_dropped(requests: &[RequestedChange], name: &str, catalog: &Catalog) -> Check {
+    let of_name = || (1..).zip(requests).filter(|(_, change)| change.name == name);
     let Some(entry) = catalog.keyspaces.get(name) else {
         let is_gone = |created_us| {
-            let may_drop = |change: &Asked| change.wish == Wish::Drop && change.outcome != Outcome::NotDone;
-            // Told later than it was asked: the drop may have come after the creation.
-            of_name().any(|(_, change)| may_drop(change) && told_us(change) >= created_us)
+            let may_drop = |change: &RequestedChange| {
+                change.kind == ChangeKind::Drop && change.outcome != Outcome::NotDone
+            };
+            // A drop may have followed the creation if its reply arrived after the creation was requested.
+            of_name().any(|(_, change)| may_drop(change) && confirmed_us(change) >= created_us)
         };
-        let created = of_name().filter(|(_, change)| change.wish == Wish::Create);
+        let created = of_name().filter(|(_, change)| change.kind == ChangeKind::Create);
         let lost = created.filter(|(_, change)| matches!(change.outcome, Outcome::Done { .. }));
         return match lost.into_iter().find(|(_, change)| !is_gone(change.at_us)) {
-            Some((figure, _)) => {
-                broken("C18", format!("{name} was created by {figure}, and nobody dropped it"))
-            }
+            Some((number, _)) => violated(
+                "C18",
+                format!("{name} was created by change {number} and never dropped, but is missing"),
+            ),
             None => Ok(()),
         };
     };
-    let figure = entry.settings.siblings_max;
-    let Some((_, whose)) = of_name().find(|(known, change)| *known == figure && change.wish == Wish::Create)
+    let number = entry.settings.siblings_max;
+    let Some((_, whose)) =
+        of_name().find(|(known, change)| *known == number && change.kind == ChangeKind::Create)
     else {
-        return broken("C18", format!("{name} is there with {figure}, by which nobody created it"));
+        return violated("C18", format!("{name} exists with value {number}, which matches no creation"));
     };
     let Outcome::Done { at_us: created_us } = whose.outcome else { return Ok(()) };
-    let is_later = |change: &Asked| {
-        change.wish == Wish::Drop
+    let is_later = |change: &RequestedChange| {
+        change.kind == ChangeKind::Drop
             && change.at_us > created_us
             && matches!(change.outcome, Outcome::Done { .. })
     };
     match of_name().find(|(_, change)| is_later(change)) {
-        Some((drop, _)) => broken("C18", format!("{name} of {figure} came back after {drop} had dropped it")),
+        Some((drop, _)) => violated(
+            "C18",
+            format!("{name}, created by change {number}, came back after change {drop} dropped it"),
+        ),
         None => Ok(()),
     }
 }
 
-/// When an operator was told of his change; for ever, if he was not.
-fn told_us(change: &Asked) -> u64 {
+/// Returns when a change was confirmed, or `u64::MAX` if it never was.
+fn confirmed_us(change: &RequestedChange) -> u64 {
     match change.outcome {
         Outcome::Done { at_us } => at_us,
         Outcome::Unknown | Outcome::NotDone => u64::MAX,
@@ -176,10 +194,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_told_is_held_against_the_catalog() {
+    fn outcomes_are_checked_against_the_catalog() {
         use Outcome::{Done, NotDone, Unknown};
-        let create = |at_us, outcome| Asked { name: "k", wish: Wish::Create, at_us, outcome };
-        let set = |at_us, outcome| Asked { name: "k", wish: Wish::Set(Setting::SiblingsMax), at_us, outcome };
+        let create = |at_us, outcome| RequestedChange { name: "k", kind: ChangeKind::Create, at_us, outcome };
+        let set = |at_us, outcome| RequestedChange {
+            name: "k",
+            kind: ChangeKind::Set(Setting::SiblingsMax),
+            at_us,
+            outcome,
+        };
         let done = |at_us| Done { at_us };
         let rows = [
             ("created and changed", vec![create(1, done(2)), set(3, done(4))], (2, 1), true),
@@ -193,12 +216,15 @@ mod tests {
                 (2, 1),
                 true,
             ),
-            ("nobody asked for it", vec![create(1, done(2))], (7, 1), false),
+            ("a value that no change requested", vec![create(1, done(2))], (7, 1), false),
         ];
-        for (what, asked, (siblings_max, key_rate_max), holds) in rows {
-            assert_eq!(at_end(&asked, &catalog(siblings_max, key_rate_max)).is_ok(), holds, "{what}");
+        for (what, requests, (siblings_max, key_rate_max), holds) in rows {
+            assert_eq!(at_end(&requests, &catalog(siblings_max, key_rate_max)).is_ok(), holds, "{what}");
         }
-        assert!(at_end(&[create(1, done(2))], &Catalog::default()).is_err(), "it is in no catalog");
+        assert!(
+            at_end(&[create(1, done(2))], &Catalog::default()).is_err(),
+            "the keyspace is missing from the catalog"
+        );
         assert!(at_end(&[create(1, Unknown)], &Catalog::default()).is_ok());
     }
 }

@@ -1,12 +1,16 @@
-//! C1, no lost acknowledgement: what was acknowledged is in the merged final state, or
-//! reachable from it over "had seen".
+//! C1, no lost acknowledgement: every acknowledged write is in the merged final state, or was seen by a write
+//! that is.
 //!
-//! *causal* every acknowledged dot is reached from live versions and effective deletes over what
-//! their writers had been shown. *lww* it, or a version with a higher (stamp, dot), is the winner.
-//! *lattice* the joined value holds the write, unless a delete saw it (or, where deletes win, may
-//! have been concurrent with it). What all its machines lost (`losses.rs`) is excused. A write whose outcome is unknown may be in or out.
+//! - Causal: every acknowledged dot is reachable from the live versions and effective deletes, through what
+//!   their writers had seen.
+//! - `lww`: the winner is the write itself or a version with a higher (timestamp, dot).
+//! - Lattice: the merged value contains the write, unless a delete saw it or, where deletes win, may have
+//!   been concurrent with it.
+//!
+//! A write may be lost if all machines that held it lost data (`losses.rs`). A write with an unknown outcome
+//! may be present or absent.
 
-use super::{Check, Final, broken};
+use super::{Check, Final, violated};
 use crate::history::{END, History, KeyIndex, Op, What};
 use crate::sim::plugins;
 use merganser_core::catalog::DeleteSemantics;
@@ -33,7 +37,7 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
                 if !reached.contains(&ack.dot) && !was_collected {
                     let live: Vec<String> = siblings.iter().map(|(dot, _)| history.name(*dot)).collect();
                     let text = format!("{} was acknowledged to op {}; ", history.name(ack.dot), ack.op);
-                    return broken("C1", text + &format!("only {live:?} are left, and none has seen it"));
+                    return violated("C1", text + &format!("only {live:?} are left, and none has seen it"));
                 }
             }
         }
@@ -44,7 +48,7 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
                     |stamp| register.covers(ack.dot, stamp) || history.was_collected(end.key, ack.dot, stamp);
                 if stamp.is_none_or(|stamp| !held(stamp)) {
                     let winner = register.order();
-                    return broken(
+                    return violated(
                         "C1",
                         format!("{} {stamp:?} is not below {winner:?}", history.name(ack.dot)),
                     );
@@ -59,7 +63,7 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
             for ack in acknowledged.filter(binding) {
                 let missing = written(&history.ops[ack.op], ack.op).into_iter().find(|id| !held.contains(id));
                 if let Some(id) = missing.filter(|id| !deleted(history, end.key, *id)) {
-                    return broken(
+                    return violated(
                         "C1",
                         format!("write {id} ({} of op {}) is in no fragment of {held:?}", ack.dot, ack.op),
                     );
@@ -70,9 +74,11 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     Ok(())
 }
 
-/// A delete, or what has expired, that one member collected, while others had taken in something newer beside it, leaves
-/// no trace but the context; and that goes, too, once its actor is dead. It took effect all the same: all had agreed on
-/// a state that had seen it. What it had seen must not live.
+/// Returns whether `dot` is a delete or an expired value that took effect and was then retired.
+///
+/// If one member collects such a version while others have received a newer sibling, it survives only in the
+/// context, and disappears from there once its actor is dead. It still took effect, because all replicas had
+/// agreed on a state that had seen it. Nothing that it had seen may be live.
 fn is_retired_delete(history: &History, end: &Final, dot: Dot) -> bool {
     let is_gone = history.dots.get(&dot).is_some_and(|fact| fact.is_gone(END));
     let is_retired = history.retired.get(&end.key).is_some_and(|retired| retired.contains(dot));
@@ -80,7 +86,8 @@ fn is_retired_delete(history: &History, end: &Final, dot: Dot) -> bool {
     is_gone && is_retired && history.reach([dot].into_iter()).iter().all(|seen| !live.contains(seen))
 }
 
-/// The writes in a value that a plugin made or a client put; of a shipped type, the operations. None if it is neither.
+/// Returns the ids of the writes in a value, or of the operations for a built-in type. Returns `None` if
+/// neither a plugin nor a client produced the value.
 pub(crate) fn ids_of(history: &History, key: KeyIndex, value: &bytes::Bytes) -> Option<Vec<u64>> {
     match plugins::Plugin::of_key(history, key) {
         Some(plugin) if plugin.world() == World::ReplicatedType => {
@@ -94,7 +101,7 @@ pub(crate) fn ids_of(history: &History, key: KeyIndex, value: &bytes::Bytes) -> 
     }
 }
 
-/// The writes that an op joins in.
+/// Returns the ids of the writes that an op adds to a lattice.
 pub(super) fn written(op: &Op, index: usize) -> Vec<u64> {
     match &op.what {
         What::Put(_, ids) => ids.clone(),

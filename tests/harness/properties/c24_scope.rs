@@ -1,20 +1,21 @@
-//! C24, scope: while no members change, nobody outside of a key's scope stores, keeps or sends a state of the key.
+//! C24, scope: outside membership changes, only nodes in a key's scope store, keep or send its state.
 //!
-//! A collection asks only the scope, so what it proves is worth as much as this property. In: a node's own document and ring, whenever
-//! it writes or sends a state; its disk, whenever it learns that a change has ended. Out: a violation. Absent: resurrection itself (C4).
+//! Tombstone GC queries only the scope, so its safety depends on this property. A node is checked against its
+//! own metadata and ring whenever it writes or sends a state, and its disk is checked whenever it learns that
+//! a change has ended. C4 checks for resurrection itself.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use merganser_core::Node;
 use merganser_core::id::NodeId;
 use merganser_core::ring::token;
 
-/// A node has a state of a key in its hands.
+/// Checks that a node that holds a state of `key` is in the key's scope.
 pub fn on_state(history: &History, (name, id): (&str, NodeId), node: &Node, key: KeyIndex) -> Check {
     let facts = &history.keys[key];
     let is_in_scope = || node.ring().is_in_scope(id, token(facts.keyspace_id, &facts.key), facts.n);
-    if node.document().layout.moving.is_some() || is_in_scope() {
+    if node.metadata().layout.moving.is_some() || is_in_scope() {
         return Ok(());
     }
-    broken("C24", format!("{name} has a state of key {key}, and is outside of its scope"))
+    violated("C24", format!("{name} has a state of key {key}, but is outside the key's scope"))
 }

@@ -1,20 +1,21 @@
-//! C27, two releases in one cluster: until all nodes run the later one, and an operator has said that they stay so, nobody is told
-//! to keep what the earlier release does not read.
+//! C27, mixed releases: until all nodes run the newer release and an operator has finalized the upgrade, no
+//! node is sent anything to store that the older release cannot read.
 //!
-//! In: messages as they leave and as they arrive, and what their receiver speaks. Out: a violation. Absent: disks, which an earlier release
-//! refuses to start on once they hold such a thing (C12).
+//! Messages are checked against the receiver's protocol version when they are sent and when they arrive. An
+//! older release refuses to start on a disk with such data, which C12 detects.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use merganser_core::anti_entropy::Exchange;
 use merganser_core::catalog::{Catalog, Protocol};
-use merganser_core::message::{Agreement, Message};
+use merganser_core::message::{ConsensusMessage, Message};
 
-/// Whether the receiver's release does not know what this asks: it is as if nobody had asked.
+/// Returns whether a receiver with protocol `speaks` does not know this message, and so ignores it.
 pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {
     speaks < Protocol::V4 && is_new(message)
 }
 
-/// Whether only the latest release knows it, and a sender sees to that.
+/// Returns whether only the latest release knows this message, so that senders must check the receiver's
+/// version.
 fn is_new(message: &Message) -> bool {
     match message {
         Message::Pages(..) | Message::Count(..) | Message::Counted(..) => true,
@@ -24,31 +25,33 @@ fn is_new(message: &Message) -> bool {
     }
 }
 
-/// A node sends a message to a process that it was told of, and of what that speaks. It may be another by the time it arrives.
+/// Checks a message against the protocol version that the sender knows for the receiver. The receiver may
+/// have restarted with another version by the time it arrives.
 pub fn on_sent(to: &str, speaks: Protocol, message: &Message) -> Check {
     if speaks < Protocol::V4 && is_new(message) {
-        let text = format!("{to} speaks protocol {speaks}, and is asked what its release does not know");
-        return broken("C27", format!("{text}: {message:?}"));
+        let text =
+            format!("{to} speaks protocol {speaks}, but is sent a message that its release does not know");
+        return violated("C27", format!("{text}: {message:?}"));
     }
     Ok(())
 }
 
-/// A node gets a message.
-pub fn on_told(to: &str, speaks: Protocol, message: &Message) -> Check {
-    match kept(message).map(Catalog::protocol) {
-        Some(protocol) if protocol > speaks => broken(
+/// Checks a message that a node receives.
+pub fn on_received(to: &str, speaks: Protocol, message: &Message) -> Check {
+    match catalog_to_store(message).map(Catalog::protocol) {
+        Some(protocol) if protocol > speaks => violated(
             "C27",
-            format!("{to} speaks protocol {speaks}, and is told to keep what is of protocol {protocol}"),
+            format!("{to} speaks protocol {speaks}, but is asked to store a catalog of protocol {protocol}"),
         ),
         _ => Ok(()),
     }
 }
 
-/// What the receiver is to write down.
-fn kept(message: &Message) -> Option<&Catalog> {
+/// Returns the catalog that the receiver of `message` must store.
+fn catalog_to_store(message: &Message) -> Option<&Catalog> {
     match message {
-        Message::Agreement(Agreement::Document(document)) => Some(&document.catalog),
-        Message::Agreement(Agreement::Chosen(decrees)) => {
+        Message::Consensus(ConsensusMessage::Metadata(metadata)) => Some(&metadata.catalog),
+        Message::Consensus(ConsensusMessage::Chosen(decrees)) => {
             decrees.iter().map(|decree| &decree.entries).max_by_key(|entries| entries.protocol())
         }
         _ => None,

@@ -1,9 +1,10 @@
-//! C28, scans: a page names each key once, in order, and none that nobody wrote; with R + W > N, it names every key whose write was
-//! acknowledged before the page was asked for. Once replicas are equal it names the keys that hold something, and no others.
+//! C28, scans: a page lists each key once, in order, and lists no key that was never written. With R + W > N,
+//! it lists every key whose write was acknowledged before the page was requested. Once the replicas are
+//! equal, it lists exactly the keys that have a value.
 //!
-//! In: pages, the history. Out: a violation. A key that somebody deletes, or lets expire, at about that time may be in or out.
+//! A key that is deleted or expires at about the time of the scan may be present or absent.
 
-use super::{Check, Final, broken};
+use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, END, History, Key, KeyIndex, What};
 use bytes::Bytes;
 use merganser_core::catalog::{DeleteSemantics, Policy};
@@ -11,26 +12,26 @@ use merganser_core::id::{KeyspaceId, Millis};
 use merganser_core::key::{self, SortRange};
 use merganser_core::storage_key;
 
-/// What a client was told of the keys between two places.
+/// One page of a listing, as returned to a client.
 #[derive(Debug)]
 pub struct Page<'a> {
-    /// Of which keyspace.
+    /// The keyspace that was listed.
     pub keyspace: KeyspaceId,
-    /// Below all keys that it might name,
+    /// The inclusive lower bound of the page, as a storage key.
     pub from: Bytes,
-    /// and above them.
+    /// The exclusive upper bound of the page, as a storage key.
     pub to: Bytes,
-    /// The keys.
+    /// The keys that were returned.
     pub keys: &'a [Bytes],
-    /// The last one first.
+    /// Whether the keys are in descending order.
     pub backwards: bool,
-    /// R.
+    /// The read quorum R.
     pub needed: u32,
-    /// When somebody asked.
+    /// When the page was requested.
     pub begun_us: u64,
 }
 
-/// A page is there.
+/// Checks a page that a client received.
 pub fn on_page(history: &History, page: &Page) -> Check {
     let places: Vec<Bytes> = page.keys.iter().map(|key| storage_key::object(page.keyspace, key)).collect();
     let is_within = places.iter().all(|place| *place >= page.from && *place < page.to);
@@ -38,13 +39,13 @@ pub fn on_page(history: &History, page: &Page) -> Check {
         || !places.is_sorted_by(|one, next| if page.backwards { one > next } else { one < next })
         || page.to <= page.from && !page.keys.is_empty()
     {
-        return broken("C28", format!("a key is out of its place in {page:?}"));
+        return violated("C28", format!("a key is out of order or out of range in {page:?}"));
     }
     for place in &places {
         let key = history.keys.iter().position(|key| key.storage_key == *place);
-        let is_written = |key| history.ops.iter().any(|op| op.key == key && fills(&op.what));
+        let is_written = |key| history.ops.iter().any(|op| op.key == key && writes_value(&op.what));
         if !key.is_some_and(is_written) {
-            return broken("C28", format!("nobody wrote a key of {page:?}"));
+            return violated("C28", format!("{page:?} lists a key that was never written"));
         }
     }
     for (index, key) in history.keys.iter().enumerate() {
@@ -60,26 +61,27 @@ pub fn on_page(history: &History, page: &Page) -> Check {
                 ack.needed,
                 key.key
             );
-            return broken("C28", text + &format!(" {page:?}"));
+            return violated("C28", text + &format!(" {page:?}"));
         }
     }
     Ok(())
 }
 
-/// A page of a partition says which sort keys it stands for: those between its places, and no others.
-pub fn on_sort_keys(history: &History, page: &Page, partition: &[u8], said: &SortRange) -> Check {
+/// Checks that the sort key range reported for a page of a partition matches the page's bounds.
+pub fn on_sort_keys(history: &History, page: &Page, partition: &[u8], reported: &SortRange) -> Check {
     let is_wrong = |known: &&Key| {
         let (of, sort) = key::parts(&known.key);
         let is_within = (&page.from..&page.to).contains(&&known.storage_key);
-        known.keyspace_id == page.keyspace && of == partition && said.holds(sort) != is_within
+        known.keyspace_id == page.keyspace && of == partition && reported.holds(sort) != is_within
     };
     match history.keys.iter().find(is_wrong) {
-        Some(known) => broken("C28", format!("{said:?} is wrong about {:?} of {page:?}", known.key)),
+        Some(known) => violated("C28", format!("{reported:?} is wrong about {:?} of {page:?}", known.key)),
         None => Ok(()),
     }
 }
 
-/// An acknowledged write for which whoever looks at `needed` replicas, from `begun_us` on, must find a value in a key.
+/// Returns an acknowledged write that guarantees a value to any read of `needed` replicas that starts at
+/// `begun_us` or later.
 pub(super) fn must_hold(
     history: &History,
     index: KeyIndex,
@@ -90,18 +92,18 @@ pub(super) fn must_hold(
     history.acknowledgements.iter().find(|ack| {
         let op = &history.ops[ack.op];
         op.key == index
-            && fills(&op.what)
+            && writes_value(&op.what)
             && ack.at_us < begun_us
             && !ack.sloppy
             && ack.needed + needed > key.n as u32
             && !history.is_excused(ack)
-            && !history.losses.blur(key, op.begun_us, begun_us)
+            && !history.losses.may_read_stale(key, op.begun_us, begun_us)
             && !may_be_gone(history, key, index, ack)
     })
 }
 
-/// Whether a delete, or a value that expires, may have come after a write: they were under way at the same time, or later, or win over
-/// what had not seen them.
+/// Returns whether a delete or an expiring value may have superseded a write, because it was concurrent or
+/// later, or because deletes win over concurrent values.
 fn may_be_gone(history: &History, key: &Key, index: KeyIndex, ack: &Acknowledgement) -> bool {
     let begun_us = history.ops[ack.op].begun_us;
     let is_late = |op: usize| history.ops[op].awaited_until_us >= begun_us;
@@ -119,12 +121,13 @@ fn may_be_gone(history: &History, key: &Key, index: KeyIndex, ack: &Acknowledgem
     deleted || expired
 }
 
-/// Whether the key holds something after it.
-fn fills(what: &What) -> bool {
+/// Returns whether a request leaves the key with a value.
+fn writes_value(what: &What) -> bool {
     matches!(what, What::Put(..) | What::Apply(_))
 }
 
-/// All replicas are equal, and this is what a whole listing names that began at `now`. What expires after that may be in or out.
+/// Checks a complete listing that began at `now`, when all replicas are equal. A key that expires after `now`
+/// may be present or absent.
 pub fn at_end<'a>(
     history: &History,
     ends: impl Iterator<Item = &'a Final>,
@@ -137,7 +140,7 @@ pub fn at_end<'a>(
         let (holds, is_listed) = (end.joined.is_live(END), listed.contains(key));
         if holds != is_listed && !(is_listed && end.joined.is_live(now)) {
             let said = if is_listed { "listed" } else { "not listed" };
-            return broken("C28", format!("{key:?} is {said}, and all replicas hold {:?}", end.joined));
+            return violated("C28", format!("{key:?} is {said}, and all replicas hold {:?}", end.joined));
         }
     }
     Ok(())

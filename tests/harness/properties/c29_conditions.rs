@@ -1,51 +1,55 @@
-//! C29, conditions: a write that was carried out because nothing had come since its context covers every write that was acknowledged
-//! before somebody asked for it, with R + W > N; one that was carried out because there was no value found none of those. And it covers
-//! what its own coordinator had acknowledged before it, whatever R and W are: of two that meet there one is refused. Of two that both succeed
-//! without having seen each other, at least one is told that it has a sibling.
+//! C29, conditional writes.
 //!
-//! In: acknowledged writes that had a condition. Out: a violation. Only where stand-ins were counted for neither.
+//! - With R + W > N, an if-unchanged write covers every write that was acknowledged before it was requested,
+//!   and an if-absent write succeeds only if none of those left a value.
+//! - For any R and W, an if-unchanged write covers the writes that its own coordinator acknowledged earlier,
+//!   so one of two racing writes at one coordinator is rejected.
+//! - If two conditional writes succeed without seeing each other, at least one reply reports a sibling.
+//!
+//! Writes whose quorums included fallback replicas are not checked.
 
-use super::{Check, broken, c8_freshness, c28_listings};
+use super::{Check, c8_freshness, c28_listings, violated};
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::{Context, DotSet};
 
-/// A write is acknowledged that replaced what `context` covers, and was to be refused if there was anything else. R is `needed`.
+/// Checks an acknowledged write whose condition was that the key had nothing beyond `context`. `needed` is R.
 pub fn on_unchanged(history: &History, op: OpIndex, needed: u32, context: &Context) -> Check {
     let begun_us = history.ops[op].begun_us;
-    c8_freshness::on_read_but(history, op, begun_us, needed, context, |dot| {
+    c8_freshness::on_read_except(history, op, begun_us, needed, context, |dot| {
         is_replaced(history, op, dot, context)
     })
     .map_err(|missed| super::Violation {
         property: "C29",
-        text: format!("a condition held, though: {}", missed.text),
+        text: format!("a condition was wrongly met: {}", missed.text),
     })
 }
 
-/// Whether another write has taken the place of this one. Of a put that found no value nobody is told which deletes it replaced: a context may cover
-/// the put and not them.
+/// Returns whether another write has replaced `dot`. The reply to an if-absent put does not report which
+/// deletes it replaced, so a context may cover the put but not those deletes.
 fn is_replaced(history: &History, op: OpIndex, dot: Dot, context: &Context) -> bool {
     let Some(fact) = history.dots.get(&dot) else { return false };
     let covered = history.writes_within(history.ops[op].key, &context.seen);
     let begun_us = |fact: &DotFact| fact.op.map(|op| history.ops[op].begun_us);
-    // Clocks differ: either will do.
+    // Clocks differ, so accept either order.
     let is_later = |later: &DotFact| later.stamp > fact.stamp || begun_us(later) > begun_us(fact);
     let is_later = |later: &Dot| history.dots.get(later).is_some_and(is_later);
     history.superseders.contains_key(&dot) || fact.is_gone(END) && covered.iter().any(is_later)
 }
 
-/// A write is acknowledged that was to be refused if the key had a value.
+/// Checks an acknowledged write whose condition was that the key had no value.
 pub fn on_absent(history: &History, op: OpIndex, needed: u32) -> Check {
     let facts = &history.ops[op];
     match c28_listings::must_hold(history, facts.key, needed, facts.begun_us).filter(|ack| ack.op != op) {
         Some(ack) => {
-            broken("C29", format!("op {op} found no value, and {} was acknowledged", history.name(ack.dot)))
+            violated("C29", format!("op {op} found no value, and {} was acknowledged", history.name(ack.dot)))
         }
         None => Ok(()),
     }
 }
 
-/// The same as [`on_unchanged`], of a keyspace that keeps siblings, where no copy is ever lost: what has this dot.
+/// Checks that a conditional write with this dot had seen the earlier writes of its own coordinator. Applies
+/// to keyspaces that keep siblings, in runs that lose no copy.
 pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Context) -> Check {
     let key = history.ops[op].key;
     let earlier = history.acknowledgements.iter().filter(|ack| {
@@ -59,13 +63,17 @@ pub fn on_one_coordinator(history: &History, op: OpIndex, dot: Dot, context: &Co
         let is_missed = !context.seen.contains(ack.dot) && !history.was_collected(key, ack.dot, stamp);
         if is_missed && !is_replaced(history, op, ack.dot, context) {
             let earlier = history.name(ack.dot);
-            return broken("C29", format!("op {op} has {dot} on a condition and had not seen {earlier}"));
+            return violated(
+                "C29",
+                format!("conditional op {op} was stored as {dot} without having seen {earlier}"),
+            );
         }
     }
     Ok(())
 }
 
-/// The last acknowledgement, if it told a conditional write that it has no sibling: no concurrent one was told the same. R is `needed`.
+/// Checks the latest acknowledgement: if it reported no sibling to a conditional write, no concurrent
+/// conditional write got the same report. `needed` is R.
 pub fn on_sole_winner(history: &History, needed: u32) -> Check {
     let Some((last, earlier)) = history.acknowledgements.split_last() else { return Ok(()) };
     let Some(seen_by_last) = &last.sole_winner else { return Ok(()) };
@@ -73,21 +81,22 @@ pub fn on_sole_winner(history: &History, needed: u32) -> Check {
     // Every later read at R finds such a write.
     let is_visible = |ack: &Acknowledgement| {
         let Some(fact) = history.dots.get(&ack.dot) else { return false };
-        let is_blurred = history.losses.blur(&history.keys[key], history.ops[ack.op].begun_us, last.at_us);
+        let may_be_stale =
+            history.losses.may_read_stale(&history.keys[key], history.ops[ack.op].begun_us, last.at_us);
         let is_live = !fact.is_gone(END) && !history.superseders.contains_key(&ack.dot);
         is_live
             && !ack.sloppy
             && ack.asked + needed > history.keys[key].n as u32
-            && !is_blurred
+            && !may_be_stale
             && !history.is_excused(ack)
     };
     for ack in earlier.iter().filter(|ack| ack.op != last.op && history.ops[ack.op].key == key) {
         let is_concurrent = |seen: &DotSet| !seen.contains(last.dot) && !seen_by_last.contains(ack.dot);
         if ack.sole_winner.as_ref().is_some_and(is_concurrent) && is_visible(ack) && is_visible(last) {
             let (one, other) = (history.name(ack.dot), history.name(last.dot));
-            return broken(
+            return violated(
                 "C29",
-                format!("{one} and {other} both met their conditions, and neither was told of the other"),
+                format!("{one} and {other} both met their conditions, and neither reply reported the other"),
             );
         }
     }

@@ -1,16 +1,16 @@
-//! C2, durable at the acknowledgement (white-box): at the instant of OK, at least W distinct nodes
-//! hold the write durably.
+//! C2, durable at acknowledgement (white-box): when a write is acknowledged, at least W distinct nodes hold
+//! it durably.
 //!
-//! Black-box histories find an acknowledgement before the sync almost never (0 of 1,000 seeds),
-//! this check nearly always: mandatory. In: the dot, W, what each node's disk holds. Storage makes
-//! a write visible only once it is synced, so a read of a live node is its durable image; the
-//! world also reopens images of a power loss for a sample. Absent: how a disk is read.
+//! Black-box histories almost never reveal an acknowledgement that precedes the sync (0 of 1,000 seeds),
+//! while this check nearly always does. Storage makes a write visible only after it is synced, so reading a
+//! live node shows its durable state. For a sample of writes, the simulator also reopens the disk images that
+//! a power loss would leave.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use merganser_core::id::Dot;
 use merganser_core::version::{KeyState, Stamp};
 
-/// `holders`: each node's name and durable state of the key.
+/// Checks that `needed` nodes hold the write. `holders` has each node's name and durable state of the key.
 pub fn on_ack(
     dot: Dot,
     stamp: Stamp,
@@ -23,7 +23,7 @@ pub fn on_ack(
     if count < needed as usize {
         let names: Vec<&str> =
             holders.iter().filter(|(_, state)| holds(state)).map(|(name, _)| name.as_str()).collect();
-        return broken(
+        return violated(
             "C2",
             format!("{dot} was acknowledged at W={needed}, durable ({how}) only on {names:?}"),
         );

@@ -1,29 +1,29 @@
-//! C30, sessions: a read that names contexts shows at least what they cover, whoever answers it and however few.
+//! C30, read-your-writes sessions: a read that passes contexts returns at least what they cover, regardless
+//! of which or how many replicas answer.
 //!
-//! In: reads that named a context, and the context that they came back with. Out: a violation. What was collected, or left contexts with dead
-//! actors, nobody is shown any more.
+//! Writes that were garbage-collected, or retired with their dead actors, are exempt.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, OpIndex};
 use merganser_core::version::Context;
 
-/// A read that was to cover `asked` shows what `shown` covers.
-pub fn on_read(history: &History, op: OpIndex, asked: &Context, shown: &Context) -> Check {
+/// Checks that the returned context `shown` covers the context `required` that the read passed.
+pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Context) -> Check {
     let key = history.ops[op].key;
     let collected = history.collected.get(&key).map(|collected| &collected.state);
-    if let Some(stamp) = asked.stamp {
+    if let Some(stamp) = required.stamp {
         let is_shown = shown.stamp >= Some(stamp) || collected.is_some_and(|state| state.stamp() >= stamp);
         return match is_shown {
             true => Ok(()),
             false => {
-                broken("C30", format!("op {op} was to see {stamp:?} at least, and saw {:?}", shown.stamp))
+                violated("C30", format!("op {op} required at least {stamp:?}, but saw {:?}", shown.stamp))
             }
         };
     }
     let gone = [history.retired.get(&key).cloned(), collected.map(|state| state.seen())];
-    let missing = gone.iter().flatten().fold(asked.seen.minus(&shown.seen), |left, gone| left.minus(gone));
+    let missing = gone.iter().flatten().fold(required.seen.minus(&shown.seen), |left, gone| left.minus(gone));
     match missing.is_empty() {
         true => Ok(()),
-        false => broken("C30", format!("op {op} does not see {missing:?}, which its session had seen")),
+        false => violated("C30", format!("op {op} does not see {missing:?}, which its session had seen")),
     }
 }

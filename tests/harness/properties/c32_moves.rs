@@ -1,12 +1,18 @@
-//! C32, members change: no message or chunk counts across plans, nobody ends a joint phase on its own, no write has fewer copies after Switch,
-//! no holder reads the old set of a moved arc, nobody drops what a primary lacks, no actor writes a key again that its node has dropped,
-//! no put hides a chunk, nobody leaves with anything, and every change ends (C16 to C19 of the design).
+//! C32, membership changes are safe and terminate:
 //!
-//! In: what follows from a message of an earlier plan; states and documents of holders when a phase is chosen; removals; disks of nodes
-//! that leave; the layout once faults have stopped. Out: a violation.
-//! Absent: that reads stay fresh and writes stay (C8, C1), which hold through every phase as they do without.
+//! - No message or chunk is accepted under a different plan.
+//! - No node ends a joint phase on its own.
+//! - No write has fewer copies after the `Switch` phase.
+//! - No holder reads a moved arc from its old primaries.
+//! - No node drops data that a primary lacks.
+//! - No actor writes a key again after its node has dropped the key.
+//! - No put hides an imported chunk.
+//! - No node leaves with data on its disk.
+//! - Every change ends once faults have stopped.
+//!
+//! C8 and C1 check freshness and durability in every phase, as they do without a change.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use bytes::Bytes;
 use merganser_core::event::{Effect, Effects};
@@ -16,7 +22,7 @@ use merganser_core::ring::{PlanVersion, Ring};
 use merganser_core::storage_key;
 use merganser_core::version::{DotSet, KeyState, Stamp};
 
-/// Whether a state covers a dot of a key, or nobody has to any more.
+/// Returns whether a state covers a dot, or the dot has been retired or collected.
 fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) -> bool {
     let stamp = history.dots.get(&dot).map_or(Stamp::default(), |fact| fact.stamp);
     state.is_some_and(|state| state.covers(dot, stamp))
@@ -24,39 +30,43 @@ fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) 
         || history.was_collected(key, dot, stamp)
 }
 
-/// A node was asked to read or to store a key under an earlier plan than its own.
+/// Checks that a node ignores a read or write that was sent under an earlier plan than its own.
 pub fn on_outdated(name: &str, effects: &Effects) -> Check {
     match effects.iter().find(|effect| matches!(effect, Effect::Read { .. })) {
-        Some(effect) => broken("C32", format!("{name} acts on a message of an earlier plan: {effect:?}")),
+        Some(effect) => violated("C32", format!("{name} acts on a message of an earlier plan: {effect:?}")),
         None => Ok(()),
     }
 }
 
-/// A node has ended a turn with this layout in its document, and routes by `ring`.
+/// Checks after a step that a node's `ring` routes writes to both sets of primaries wherever its `layout` is
+/// in a joint phase.
 pub fn on_routing(name: &str, layout: &Layout, ring: &Ring) -> Check {
     let joint = layout.moving.as_ref().and_then(|moving| moving.joint());
     match joint.filter(|arc| ring.second_primaries(arc.first().first_token(), 1).is_none()) {
         Some(arc) => {
-            broken("C32", format!("{name} writes {arc:?} to one set of primaries in {:?}", layout.phase()))
+            violated("C32", format!("{name} writes {arc:?} to one set of primaries in {:?}", layout.phase()))
         }
         None => Ok(()),
     }
 }
 
-/// A node imports a chunk that was sent for the placement `sent`, in a turn that began and ended with the placements `own`.
+/// Checks that an imported chunk was sent for the node's placement. `own` holds the placements at the start
+/// and the end of the step.
 pub fn on_imported(name: &str, sent: PlanVersion, own: [PlanVersion; 2]) -> Check {
     match !own.contains(&sent) {
-        true => broken("C32", format!("{name} is placed by {own:?}, and imports a chunk of {sent:?}")),
+        true => violated("C32", format!("{name} is at placement {own:?}, but imports a chunk for {sent:?}")),
         false => Ok(()),
     }
 }
 
-/// A node's first put of a key after a chunk lacks dots that its disk holds, in a run that retires none and has no rot.
+/// Reports that a node's first put of a key after an import lacks dots that its disk holds. Applies to runs
+/// without retirement or corruption.
 pub fn on_chunk_hidden(name: &str, key: KeyIndex, hidden: &DotSet) -> Check {
-    broken("C32", format!("{name} puts a state of key {key} over a chunk, and hides {hidden:?}"))
+    violated("C32", format!("{name} puts a state of key {key} over a chunk, and hides {hidden:?}"))
 }
 
-/// An arc is read from other primaries from now on. `before`: the states of a key's former ones when Join began. `after`: of all new ones.
+/// Checks that no write has fewer copies when reads of an arc switch to the new primaries. `before` has the
+/// old primaries' states at the start of `Join`, and `after` the states of all new primaries.
 pub fn on_switched(
     history: &History,
     key: KeyIndex,
@@ -68,7 +78,7 @@ pub fn on_switched(
         let have = after.iter().filter(|state| covers(history, key, state.as_ref(), dot)).count();
         if have < had.min(after.len()) {
             let dot = history.name(dot);
-            return broken(
+            return violated(
                 "C32",
                 format!("{had} old primaries had {dot} of key {key}, and {have} new ones have it"),
             );
@@ -77,17 +87,23 @@ pub fn on_switched(
     Ok(())
 }
 
-/// Writes of an arc need the new primaries alone from now on. One of its holders is at the plan `known`.
+/// Checks that a holder at plan `known` has switched its reads by the time that writes of an arc need only
+/// the new primaries.
 pub fn on_arrived(name: &str, known: PlanVersion, switched: PlanVersion) -> Check {
     match known < switched {
-        true => {
-            broken("C32", format!("{name} is at {known:?}, and may still read what was left at {switched:?}"))
-        }
+        true => violated(
+            "C32",
+            format!(
+                "{name} is at {known:?}, and may still read from the primaries that were replaced at \
+                 {switched:?}"
+            ),
+        ),
         false => Ok(()),
     }
 }
 
-/// A node removes `dropped` since it is no primary of the key. `primaries`: each one's name and durable state.
+/// Checks that all primaries have a state that a former primary removes. `primaries` has each one's name and
+/// durable state.
 pub fn on_dropped(
     history: &History,
     name: &str,
@@ -99,7 +115,7 @@ pub fn on_dropped(
         if let Some((primary, _)) =
             primaries.iter().find(|(_, held)| !covers(history, key, held.as_ref(), dot))
         {
-            return broken(
+            return violated(
                 "C32",
                 format!("{name} drops {} of key {key}, which {primary} lacks", history.name(dot)),
             );
@@ -108,27 +124,28 @@ pub fn on_dropped(
     Ok(())
 }
 
-/// A state of a key is written or sent. `ended`: the last dot of each actor that had written the key when its node removed the key.
+/// Checks that no actor writes a key again after its node removed the key. `ended` has the last dot of each
+/// such actor at the removal.
 pub fn on_state(history: &History, key: KeyIndex, state: &KeyState, ended: &[Dot]) -> Check {
     let is_later = |dot: &Dot| ended.iter().any(|last| last.actor == dot.actor && last.counter < dot.counter);
     match state.live_dots().into_iter().find(is_later) {
-        Some(dot) => broken(
+        Some(dot) => violated(
             "C32",
-            format!("{} follows dots of key {key} that its node has given away", history.name(dot)),
+            format!("{} follows dots of key {key} that its node has dropped", history.name(dot)),
         ),
         None => Ok(()),
     }
 }
 
-/// A node that was not lost has left, with these storage keys on its disk.
+/// Checks that a node that left gracefully has no objects or hints among its storage `keys`.
 pub fn on_left(name: &str, keys: &[Bytes]) -> Check {
     match keys.iter().find(|key| storage_key::is_hint(key) || storage_key::parse_object(key).is_some()) {
-        Some(key) => broken("C32", format!("{name} has left, and still keeps {key:?}")),
+        Some(key) => violated("C32", format!("{name} has left, and still keeps {key:?}")),
         None => Ok(()),
     }
 }
 
-/// Faults have stopped long ago, and the operator's last change has not ended.
+/// Reports that the last membership change has not ended long after faults stopped.
 pub fn on_stall(layout: &Layout, nodes: &str) -> Check {
-    broken("C32", format!("the members do not come to rest: {layout:?}\n{nodes}"))
+    violated("C32", format!("the membership change does not finish: {layout:?}\n{nodes}"))
 }

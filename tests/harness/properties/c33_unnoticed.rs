@@ -1,18 +1,19 @@
-//! C33, a change of members leaves no trace for clients: without faults no request fails or is sloppy because of a change, and after an
-//! abort every key has the primaries that it had (C21 and C26 of the design).
+//! C33, membership changes are invisible to clients: without faults, no request fails or uses a sloppy quorum
+//! because of a change, and after an abort every key has its previous primaries.
 //!
-//! In: outcomes in runs without faults; rings before a change and after its abort. Out: a violation. Absent: how long a request takes
-//! (the nemesis), and what a dead joiner costs (a story in `core`).
+//! The nemesis measures request latency during changes, and a scenario test in `core` covers a joining node
+//! that dies.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, OpIndex};
 use merganser_core::request::{Acks, Problem};
 use merganser_core::ring::{Ring, token};
 
-/// A member that stays has refused a request, in a run without faults. `collects`: the fence is at work in that run.
+/// Checks an error from a member that is not leaving, in a run without faults. `collects` means that
+/// tombstone GC is enabled.
 pub fn on_problem(op: OpIndex, problem: &Problem, collects: bool) -> Check {
     match problem {
-        // The request itself, or what its key holds.
+        // Caused by the request itself or by the key's contents.
         Problem::SiblingLimit { .. }
         | Problem::OperandLimit { .. }
         | Problem::Changed { .. }
@@ -23,27 +24,29 @@ pub fn on_problem(op: OpIndex, problem: &Problem, collects: bool) -> Check {
         | Problem::RequestIdReused => Ok(()),
         // A context may name dots that were collected or retired since, whether or not members change (R14).
         Problem::Stale { .. } if collects => Ok(()),
-        _ => broken("C33", format!("nothing has failed, and op {op} is told: {problem}")),
+        _ => violated("C33", format!("op {op} failed in a run without faults: {problem}")),
     }
 }
 
-/// A member that stays has carried a request out, in a run without faults.
+/// Checks a successful reply from a member that is not leaving, in a run without faults.
 pub fn on_acks(op: OpIndex, acks: &Acks) -> Check {
-    // A read in a session may ask stand-ins besides its quorum.
-    match acks.is_sloppy() && acks.replicas.len() < acks.needed as usize + acks.stand_ins.len() {
-        true => broken("C33", format!("nothing has failed, and op {op} counts stand-ins: {acks:?}")),
+    // A read in a session may query fallback replicas in addition to its quorum.
+    match acks.is_sloppy() && acks.replicas.len() < acks.needed as usize + acks.fallbacks.len() {
+        true => {
+            violated("C33", format!("op {op} counts fallback replicas in a run without faults: {acks:?}"))
+        }
         false => Ok(()),
     }
 }
 
-/// An aborted change has ended. `before`: the ring before the change began.
+/// Checks that every key has the same primaries `before` a change and `after` its abort.
 pub fn on_aborted(history: &History, before: &Ring, after: &Ring) -> Check {
     for (index, key) in history.keys.iter().enumerate() {
         let [had, has] = [before, after].map(|ring| ring.primaries(token(key.keyspace_id, &key.key), key.n));
         if had != has {
-            return broken(
+            return violated(
                 "C33",
-                format!("key {index} was with {had:?}, and is with {has:?} after an abort"),
+                format!("key {index} had the primaries {had:?}, but has {has:?} after an abort"),
             );
         }
     }

@@ -1,10 +1,10 @@
-//! C3, dot uniqueness (white-box): a dot names one write of one key, for ever.
+//! C3, dot uniqueness (white-box): a dot always identifies the same write of the same key.
 //!
-//! In: every state that is written or sent. Out: a violation where a dot shows another key,
-//! content, stamp or request than before (riak_kv#679, #1865). States of lattices show no single
-//! writes; there the dots of replies are compared.
+//! In every state that is written or sent, a dot must have the same key, content, timestamp and request as
+//! before (riak_kv#679, #1865). Lattice states do not show individual writes, so for them the dots in replies
+//! are compared.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::{KeyState, Version};
@@ -38,10 +38,10 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
     };
     match history.dots.get(&dot) {
         Some(known) if known.is_same_write(&fact) => Ok(()),
-        Some(known) => broken("C3", format!("{dot} was {known:?} and is {fact:?}")),
+        Some(known) => violated("C3", format!("{dot} was {known:?} and is {fact:?}")),
         None => {
             if fact.op.is_none() && version.receipt.is_none() {
-                return broken("C9", format!("{dot} is of no client's request and no resolution"));
+                return violated("C9", format!("{dot} belongs to neither a client request nor a resolution"));
             }
             history.learn(dot, fact);
             Ok(())
@@ -49,15 +49,15 @@ fn on_version(history: &mut History, key: KeyIndex, dot: Dot, version: &Version)
     }
 }
 
-/// A dot that a client was told.
-pub fn on_told(history: &mut History, dot: Dot, op: OpIndex) -> Check {
-    let known = history.told.insert(dot, op);
+/// Checks a dot that was returned to a client.
+pub fn on_dot_returned(history: &mut History, dot: Dot, op: OpIndex) -> Check {
+    let known = history.replied_dots.insert(dot, op);
     if known.is_some_and(|known| known != op) {
-        return broken("C3", format!("{dot} was told to op {known:?} and to op {op}"));
+        return violated("C3", format!("{dot} was returned to op {known:?} and to op {op}"));
     }
     match history.dots.get(&dot) {
         Some(fact) if fact.op != Some(op) => {
-            broken("C3", format!("op {op} was told {dot}, which is of op {:?}", fact.op))
+            violated("C3", format!("op {op} received {dot}, which belongs to op {:?}", fact.op))
         }
         _ => Ok(()),
     }

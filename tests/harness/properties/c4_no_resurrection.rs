@@ -1,12 +1,11 @@
-//! C4, no resurrection: once a write that had seen X is known somewhere, X is not live there.
+//! C4, no resurrection: wherever a write that had seen X is known, X is not live.
 //!
-//! In: every state that is written or sent, and the final ones. A state knows what its context
-//! covers; "had seen" is what the writer's client was shown. In lattices a delete takes what it
-//! saw as a whole, and values survive whole if one unseen write is in them (R8): so nothing may be
-//! left once an acknowledged delete saw every write that is left. What was collected is not written
-//! again by anybody.
+//! A state knows the writes that its context covers, and a write has seen the versions returned to its
+//! client. In a lattice, a value survives a delete whole if it contains one unseen write (R8), so nothing may
+//! remain once an acknowledged delete has seen every remaining write. A garbage-collected value is never
+//! written again.
 
-use super::{Check, Final, broken, c1_no_lost_ack::ids_of};
+use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{History, KeyIndex, What};
 use merganser_core::id::{Dot, Millis};
 use merganser_core::version::{DotSet, KeyState, Stamp};
@@ -17,39 +16,42 @@ pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Ch
     for (dot, _) in siblings.iter() {
         let seen_by = history.superseders.get(dot).map_or(&[][..], Vec::as_slice);
         let is_known = |later: &&Dot| {
-            siblings.seen().contains(**later) && !by_hearsay(history, key, siblings.seen(), **later)
+            siblings.seen().contains(**later) && !is_known_indirectly(history, key, siblings.seen(), **later)
         };
         if let Some(later) = seen_by.iter().find(is_known) {
             let live = siblings.iter().any(|(other, _)| other == later);
             let property = if live { "C5" } else { "C4" };
             let (old, new) = (history.name(*dot), history.name(*later));
-            return broken(property, format!("{old} is live where {new}, which had seen it, is known"));
+            return violated(property, format!("{old} is live where {new}, which had seen it, is known"));
         }
     }
     Ok(())
 }
 
-/// Whether a context may name a write whose own context its holder never met: contexts that clients are told name what is
-/// dead where they are told (`version::fill`). Then something that came after the write is not known here yet, or something that the
-/// write had seen; and what the write had seen goes once a replica that met it is heard.
-fn by_hearsay(history: &History, key: KeyIndex, seen: &DotSet, dot: Dot) -> bool {
+/// Returns whether the holder of `seen` may know `dot` only from a client's context, without having received
+/// the write's own context.
+///
+/// Contexts returned to clients also cover writes that are superseded at the replying node (`version::fill`).
+/// In that case the holder lacks either a successor of the write or something that the write had seen. The
+/// versions that the write had seen are dropped after a sync with a replica that did receive it.
+fn is_known_indirectly(history: &History, key: KeyIndex, seen: &DotSet, dot: Dot) -> bool {
     let is_retired = |dot: Dot| history.retired.get(&key).is_some_and(|retired| retired.contains(dot));
     let is_missing = |earlier: &Dot| !seen.contains(*earlier) && !is_retired(*earlier);
     history.came_after(dot).iter().any(|later| !seen.contains(*later))
         || history.seen_by(dot).iter().any(is_missing)
 }
 
-/// A node lets go of what it holds of a key: nothing of it may be live by then.
+/// Checks that a state that a node garbage-collects has no live value, and records it.
 pub fn on_collected(history: &mut History, key: KeyIndex, state: &KeyState, now: Millis) -> Check {
     if !state.is_empty() && !state.is_gone(now) {
-        return broken("C4", format!("key {key} is collected, and lives: {state:?}"));
+        return violated("C4", format!("key {key} is collected while it is live: {state:?}"));
     }
     history.collect(key, state);
     Ok(())
 }
 
-/// A state is written: what was collected stays away, whatever arrives late. What has expired is a delete by `now`,
-/// and deletes may come back (and are collected once more).
+/// Checks that a written state does not bring back a collected value. Values expired by `now` count as
+/// deletes, and deletes may come back and be collected again.
 pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Millis) -> Check {
     let Some(collected) = history.collected.get(&key) else { return Ok(()) };
     let is_old =
@@ -74,15 +76,15 @@ pub fn on_written(history: &History, key: KeyIndex, state: &KeyState, now: Milli
     if back.is_empty() {
         return Ok(());
     }
-    broken("C4", format!("{} of key {key} comes back after it was collected", back.join(", ")))
+    violated("C4", format!("{} of key {key} comes back after it was collected", back.join(", ")))
 }
 
-/// A node writes a state that has seen less than the one before it on this disk: its context was retired. All that
-/// it has not seen any more is dead, and none of it was live.
+/// Checks a state whose context is smaller than the previous one on this disk because actors were retired. No
+/// retired dot may be live.
 pub fn on_retired(history: &mut History, key: KeyIndex, before: &DotSet, state: &KeyState) -> Check {
     let live = state.live_dots();
     if let Some(dot) = live.iter().find(|dot| !state.seen().contains(**dot)) {
-        return broken("C4", format!("{dot} of key {key} lives, and its context was retired"));
+        return violated("C4", format!("{dot} of key {key} is live, but was retired from the context"));
     }
     history.retired.entry(key).or_default().join(before);
     Ok(())
@@ -102,10 +104,12 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     };
     for ack in &history.acknowledgements {
         let (index, op) = (ack.op, &history.ops[ack.op]);
-        let deletes =
-            op.key == end.key && op.what == What::Delete && !history.is_excused(ack) && !ack.is_behind_seal;
+        let deletes = op.key == end.key
+            && op.what == What::Delete
+            && !history.is_excused(ack)
+            && !ack.is_behind_checkpoint;
         if deletes && !held.is_empty() && held.iter().all(|id| once(id) && op.seen.ids.contains(id)) {
-            return broken("C4", format!("op {index} deleted what it saw, and {held:?} is back"));
+            return violated("C4", format!("op {index} deleted what it saw, and {held:?} is back"));
         }
     }
     Ok(())

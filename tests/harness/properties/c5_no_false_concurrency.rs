@@ -1,11 +1,11 @@
-//! C5, no false concurrency: siblings are pairwise concurrent (with [`super::c4_no_resurrection`],
-//! which tells the two apart), one request is not two siblings of one actor, and a context covers
-//! what it came with.
+//! C5, no false concurrency: siblings are pairwise concurrent (checked in [`super::c4_no_resurrection`],
+//! which distinguishes C4 from C5), one actor never stores a request as two siblings, and a reply's context
+//! covers the versions in the reply.
 //!
-//! In: states, replies. A client that alone reads and writes a key, each time with the context
-//! of its last answer and never in doubt about an outcome, sees one value.
+//! A key's only client must see a single value if it always passes the context of its last reply and no
+//! outcome was uncertain.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::{DotSet, KeyState};
@@ -21,25 +21,28 @@ pub(super) fn on_state(_history: &History, state: &KeyState) -> Check {
             other.actor == dot.actor && version.request.is_some() && earlier.request == version.request
         });
         if let Some((other, _)) = twin {
-            return broken("C5", format!("{other} and {dot} are one request, and one actor issued both"));
+            return violated("C5", format!("{other} and {dot} are one request, and one actor issued both"));
         }
     }
     Ok(())
 }
 
-/// What a reply shows or tells must be covered by its context: else the next write with it is a
-/// sibling of what its client saw.
+/// Checks that a reply's context covers the dots in the reply. Otherwise the client's next write would be a
+/// sibling of what it saw.
 pub fn on_context(op: OpIndex, shown: &[Dot], context: &DotSet) -> Check {
     match shown.iter().find(|dot| !context.contains(**dot)) {
-        Some(dot) => broken("C5", format!("op {op} was told of {dot}, and its context does not cover it")),
+        Some(dot) => violated("C5", format!("op {op} received {dot} with a context that does not cover it")),
         None => Ok(()),
     }
 }
 
-/// A read by the only client of a key, all of whose writes were acknowledged to it.
+/// Checks a read by the only client of a key, all of whose writes were acknowledged.
 pub fn on_solo_read(op: OpIndex, values: usize) -> Check {
     if values > 1 {
-        return broken("C5", format!("op {op} is of the only client of its key and sees {values} siblings"));
+        return violated(
+            "C5",
+            format!("op {op} comes from the only client of its key, but sees {values} siblings"),
+        );
     }
     Ok(())
 }

@@ -1,16 +1,15 @@
-//! C6, convergence: once faults stop and every key was read at every replica, all replicas hold
-//! the same.
+//! C6, convergence: once faults stop and every key was read at every replica, all replicas are equal.
 //!
-//! In: the states of all replicas. Causal and register states are equal in every byte; lattice
-//! states are equal in causality, and in the join of their fragments (merged here and unmerged
-//! there is equal, R10). Absent: anti-entropy; reads do the repair.
+//! Causal and `lww` states must be byte-equal. Lattice states must have equal causality and an equal join of
+//! their fragments, however much each replica has merged (R10). The check relies on read repair, not on
+//! anti-entropy.
 
-use super::{Check, Final, broken, c1_no_lost_ack::ids_of};
+use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{END, History, KeyIndex};
 use merganser_core::version::{DoneSet, KeyState, codec};
 use std::collections::BTreeSet;
 
-/// Whether all replicas of a key hold the same.
+/// Returns whether all replicas of a key are equal.
 pub fn agree(history: &History, end: &Final) -> bool {
     let Some((_, first)) = end.replicas.first() else { return true };
     end.replicas.iter().all(|(_, state)| same(history, end.key, first, state))
@@ -28,7 +27,8 @@ fn same(history: &History, key: KeyIndex, left: &KeyState, right: &KeyState) -> 
     }
 }
 
-/// Each replica lets go of expired bytes, and of requests that nobody retries any more, in its own time; neither is causality (R10).
+/// Strips expired bytes and remembered request ids. Each replica drops them at its own pace, and neither is
+/// part of causality (R10).
 fn comparable(state: &KeyState) -> KeyState {
     let mut state = state.clone();
     state.drop_expired(END);
@@ -44,5 +44,5 @@ pub(super) fn at_end(history: &History, end: &Final) -> Check {
     }
     let shown: Vec<String> =
         end.replicas.iter().map(|(name, state)| format!("\n  {name}: {state:?}")).collect();
-    broken("C6", format!("replicas of key {} still differ:{}", end.key, shown.concat()))
+    violated("C6", format!("replicas of key {} still differ:{}", end.key, shown.concat()))
 }

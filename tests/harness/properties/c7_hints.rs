@@ -1,14 +1,12 @@
-//! C7, hints drain: once faults have stopped, no node keeps anything for another, and none holds a key that
-//! is not its own.
-//!
-//! In: the storage keys of a node's disk, and who owns which. Absent: how they went home.
+//! C7, hints drain: after faults stop, no node has hints left, and no node holds a key for which it is not a
+//! primary.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use bytes::Bytes;
 use merganser_core::id::{KeyspaceId, NodeId};
 use merganser_core::storage_key;
 
-/// All keys of a disk.
+/// Checks all storage keys on a node's disk.
 pub fn at_end(
     name: &str,
     node: NodeId,
@@ -17,12 +15,12 @@ pub fn at_end(
 ) -> Check {
     for key in keys {
         if let Some((target, object)) = storage_key::parse_hint(&key) {
-            return broken("C7", format!("{name} still keeps {object:?} for {target:?}"));
+            return violated("C7", format!("{name} still has a hint of {object:?} for {target:?}"));
         }
         if let Some((keyspace, object)) = storage_key::parse_object(&key)
             && !primaries(keyspace, &object).contains(&node)
         {
-            return broken("C7", format!("{name} holds {object:?}, which is not its own"));
+            return violated("C7", format!("{name} holds {object:?}, for which it is not a primary"));
         }
     }
     Ok(())

@@ -1,23 +1,24 @@
-//! C8, freshness: with R + W > N, a read that began after an acknowledged write sees it, or what
-//! saw or beat it.
+//! C8, freshness: with R + W > N, a read that begins after a write was acknowledged sees that write or one
+//! that supersedes it.
 //!
-//! In: OKs, and what a read's context covers. Only where no stand-in was counted on either side. A replica whose disk was
-//! replaced does not vote before it was refilled (R17), so that the loss of a disk is no excuse; an old copy
-//! of a disk is, from within a boot (docs/decisions/disk-identity.md), and so is rot. So is a read that only
-//! members answered which were given up behind a cut, and whose keys have moved since.
+//! Only reads and writes without fallback replicas are checked. A replaced disk does not count for reads
+//! until it is rebuilt (R17), so losing a disk does not permit a stale read. Three things do: a disk restored
+//! from a copy taken within the same boot (docs/decisions/disk-identity.md), disk corruption, and a read
+//! answered only by members that were declared lost during a network partition and whose keys have since
+//! moved.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::{History, OpIndex};
 use merganser_core::id::Dot;
 use merganser_core::version::{Context, Stamp};
 
-/// A read at `needed` replicas that began at `begun_us` and came back with `context`.
+/// Checks a read of `needed` replicas that began at `begun_us` and returned `context`.
 pub fn on_read(history: &History, op: OpIndex, begun_us: u64, needed: u32, context: &Context) -> Check {
-    on_read_but(history, op, begun_us, needed, context, |_| false)
+    on_read_except(history, op, begun_us, needed, context, |_| false)
 }
 
-/// The same, where some writes need not be covered.
-pub(super) fn on_read_but(
+/// Like [`on_read`], but writes for which `is_excused` holds need not be covered.
+pub(super) fn on_read_except(
     history: &History,
     op: OpIndex,
     begun_us: u64,
@@ -29,9 +30,9 @@ pub(super) fn on_read_but(
     let n = history.keys[key].n as u32;
     for ack in history.acknowledgements.iter().filter(|ack| history.ops[ack.op].key == key) {
         let written_us = history.ops[ack.op].begun_us;
-        let blurred =
-            history.is_excused(ack) || history.losses.blur(&history.keys[key], written_us, begun_us);
-        if ack.sloppy || ack.at_us >= begun_us || ack.asked + needed <= n || blurred {
+        let may_be_stale = history.is_excused(ack)
+            || history.losses.may_read_stale(&history.keys[key], written_us, begun_us);
+        if ack.sloppy || ack.at_us >= begun_us || ack.asked + needed <= n || may_be_stale {
             continue;
         }
         let fact = history.dots.get(&ack.dot);
@@ -43,7 +44,7 @@ pub(super) fn on_read_but(
         if !covered && !history.was_collected(key, ack.dot, stamp) && !is_excused(ack.dot) {
             let text =
                 format!("op {op} read at R={needed} and did not see {} {stamp:?}", history.name(ack.dot));
-            return broken("C8", text + &format!(", acknowledged at W={} before it began", ack.needed));
+            return violated("C8", text + &format!(", acknowledged at W={} before it began", ack.needed));
         }
     }
     Ok(())

@@ -1,15 +1,16 @@
-//! C9, nothing late: no write has an effect that was given up before it had a dot.
+//! C9, nothing late: a write has no effect if its client stopped waiting before it got a dot.
 //!
-//! In: every state that is written or sent, when dots were issued, and until when clients waited. A client that has
-//! given a write up repeats it elsewhere, and others build on that: what is carried out afterwards is a second effect (semantics
-//! §7). States of lattices show no single writes.
+//! A client that times out retries elsewhere, and later writes build on the retry, so applying the first
+//! attempt afterwards would be a second effect. Lattice states are not checked, because they do not show
+//! individual writes.
 
-use super::{Check, broken};
+use super::{Check, violated};
 use crate::history::History;
 use merganser_core::id::Dot;
 use merganser_core::version::KeyState;
 
-/// Own time is told in whole milliseconds, and may be told twice on the way: by a client, and by who forwards.
+/// Slack for rounding. Uptime is sent in whole milliseconds, up to twice per request: by the client and by a
+/// forwarding node.
 const ROUNDING_US: u64 = 3_000;
 
 pub(super) fn on_state(history: &History, state: &KeyState) -> Check {
@@ -28,5 +29,5 @@ fn on_dot(history: &History, dot: Dot) -> Check {
         return Ok(());
     }
     let late_ms = (issued_us - awaited_us) / 1_000;
-    broken("C9", format!("{} was carried out {late_ms} ms after all had given it up", history.name(dot)))
+    violated("C9", format!("{} was applied {late_ms} ms after its client stopped waiting", history.name(dot)))
 }

@@ -1,21 +1,20 @@
-//! What must hold, one file each, apart from whatever makes it hold.
+//! The properties that the simulator checks, one per file, independent of the code under test.
 //!
 //! ```text
-//!   on_state   every state that a node writes or sends, once each     c3 c4 c5 c9 c11 c19 c24
-//!   on_reply   the instant at which a client is told OK               c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
-//!   on_call    every question to a plugin                             c11 c15
-//!   on_told    every message that arrives                             c27
-//!   on_page    every page of a listing                                c28
-//!   on_stored  a node stores a resolution of its own                  c21
-//!   on_document, on_vote   a node obeys a document, or says a vote    c12 c25 c31
-//!   on_dropped, on_left    members change                             c32 c33
-//!   on_boot    a disk is opened again                                 c12
-//!   healthy    faults have stopped                                    c14
-//!   at_end     the cluster has come together                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28
+//!   on_state     every state that a node writes or sends, once      c3 c4 c5 c9 c11 c19 c24
+//!   on_reply     every successful reply to a client                 c2 c5 c8 c9 c10 c13 c20 c29 c30 c33
+//!   on_call      every plugin call                                  c11 c15
+//!   on_received  every message that arrives                         c27
+//!   on_page      every page of a listing                            c28
+//!   on_stored    a node stores its own resolution                   c21
+//!   on_metadata, on_vote   a node applies metadata, or votes        c12 c25 c31
+//!   on_dropped, on_left    membership changes                       c32 c33
+//!   on_boot      a disk is reopened                                 c12
+//!   healthy      faults have stopped                                c14
+//!   at_end       the cluster has converged                          c1 c4 c6 c7 c9 c10 c12 c16 c17 c18 c19 c28
 //! ```
 //!
-//! In: the history, states, replies. Out: [`Violation`]s. Absent: the world that produces them,
-//! and any repair.
+//! The simulator calls these checkers with the history, states and replies, and they return [`Violation`]s.
 
 pub mod c10_lww_maximum;
 pub mod c11_plugins;
@@ -41,7 +40,7 @@ pub mod c28_listings;
 pub mod c29_conditions;
 pub mod c2_durable_at_ack;
 pub mod c30_sessions;
-pub mod c31_one_chain;
+pub mod c31_one_metadata_log;
 pub mod c32_moves;
 pub mod c33_unnoticed;
 pub mod c3_dot_uniqueness;
@@ -56,24 +55,24 @@ pub mod c9_nothing_late;
 use crate::history::{History, KeyIndex};
 use merganser_core::version::KeyState;
 
-/// A property that did not hold.
+/// A failed property check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// `C1` to `C32`, or what the run died of.
+    /// The property's label, such as `C1`, or the cause that aborted the run.
     pub property: &'static str,
-    /// What was seen, with names that the trace uses.
+    /// What was observed, using the same names as the trace.
     pub text: String,
 }
 
-/// Holds, or not.
+/// The result of a property check.
 pub type Check = Result<(), Violation>;
 
-/// A violation.
-pub fn broken(property: &'static str, text: String) -> Check {
+/// Returns a failed check.
+pub fn violated(property: &'static str, text: String) -> Check {
     Err(Violation { property, text })
 }
 
-/// All that must hold of any state of a key, wherever it was written or sent.
+/// Checks the properties of any state of a key that a node writes or sends.
 pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     c3_dot_uniqueness::on_state(history, key, state)?;
     c4_no_resurrection::on_state(history, key, state)?;
@@ -84,18 +83,18 @@ pub fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check
     c19_checked::on_state(history, key, state)
 }
 
-/// A key once the cluster has healed: the states of all replicas, and their join.
+/// A key after the cluster has healed: the states of all replicas, and their join.
 #[derive(Debug)]
 pub struct Final {
-    /// Which.
+    /// The key.
     pub key: KeyIndex,
-    /// Name of a node, what it holds.
+    /// The node name and state of each replica.
     pub replicas: Vec<(String, KeyState)>,
-    /// All of them.
+    /// The join of all replicas' states.
     pub joined: KeyState,
 }
 
-/// All that must hold at the end.
+/// Checks the properties of a key at the end of a run.
 pub fn at_end(history: &History, end: &Final) -> Check {
     c1_no_lost_ack::at_end(history, end)?;
     c4_no_resurrection::at_end(history, end)?;

@@ -1,7 +1,8 @@
-//! What clients are told: checked at that instant, written down, remembered.
+//! Handles the replies that nodes give to clients: checks them, records them in the history and lets the
+//! client proceed.
 //!
-//! In: outcomes that nodes give. Out: the history, violations, clients that go on. An OK
-//! counts from the moment a node gives it, whether or not the client still waits. Absent: what clients ask (`clients`).
+//! A successful reply counts from the instant that the node gives it, whether or not the client is still
+//! waiting. Requests are sent in `clients`.
 
 use super::clients::Attempt;
 use super::listers;
@@ -11,9 +12,9 @@ use super::workload::Memory;
 use super::world::World;
 use crate::history::{Acknowledgement, History, KeyIndex, OpIndex, Seen, What};
 use crate::properties::{
-    Check, broken, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
+    Check, c1_no_lost_ack::ids_of, c2_durable_at_ack, c3_dot_uniqueness, c5_no_false_concurrency,
     c8_freshness, c9_no_phantom, c10_lww_maximum, c13_members, c14_progress, c20_clocks, c29_conditions,
-    c30_sessions, c33_unnoticed,
+    c30_sessions, c33_unnoticed, violated,
 };
 use bytes::Bytes;
 use merganser_core::catalog::Policy;
@@ -25,16 +26,16 @@ use merganser_core::request::{
 use merganser_core::version::{Context, Stamp};
 
 impl World {
-    /// A node gives an outcome.
+    /// Handles a node's reply to a request.
     pub(super) fn reply(&mut self, node: usize, ticket: ClientTicket, outcome: Outcome) -> Check {
-        if listers::is_theirs(ticket) {
-            return self.page_told(ticket, outcome);
+        if listers::is_scan_ticket(ticket) {
+            return self.on_page_reply(ticket, outcome);
         }
         let Some(attempt) = self.attempts.get_mut(ticket.0 as usize) else {
-            return broken("C14", format!("a reply to nobody: {outcome:?}"));
+            return violated("C14", format!("a reply to an unknown request: {outcome:?}"));
         };
         if attempt.answered {
-            return broken("C14", format!("op {} is answered twice: {outcome:?}", attempt.op));
+            return violated("C14", format!("op {} is answered twice: {outcome:?}", attempt.op));
         }
         attempt.answered = true;
         let (op, begun_us, client) = (attempt.op, attempt.begun_us, attempt.client);
@@ -55,7 +56,7 @@ impl World {
             Outcome::Queried(reply) => Some(&reply.acks),
             Outcome::Scanned(_) | Outcome::LookedUp(_) | Outcome::Failed(_) => None,
         };
-        // A level that is a number may be more than a small cluster has (E35).
+        // A numeric consistency level may exceed the size of a small cluster.
         let is_number = matches!(self.attempts[ticket.0 as usize].request.level, Level::Count(_));
         if self.is_calm_at(node, begun_us) && !is_number {
             self.count(if self.moves.layout.moving.is_some() {
@@ -75,56 +76,57 @@ impl World {
                 self.primaries(key).into_iter().chain(self.moves.holders[key].iter().copied()).collect();
             c13_members::on_reply(op, acks, &holders, &members)?;
         }
-        let told = client.is_none().then(|| outcome.clone());
+        let audit_outcome = client.is_none().then(|| outcome.clone());
         let remember = match outcome {
             Outcome::Wrote(reply) => {
                 let mut remember = self.on_wrote(op, begun_us, &reply)?;
-                self.judge_condition(ticket.0 as usize, &reply, &mut remember)?;
+                self.check_condition(ticket.0 as usize, &reply, &mut remember)?;
                 self.may_repeat(ticket.0);
                 remember
             }
             Outcome::Got(reply) => {
-                self.judge_session(ticket.0 as usize, &reply.context)?;
+                self.check_session(ticket.0 as usize, &reply.context)?;
                 self.on_got(op, begun_us, &reply)?
             }
             Outcome::Queried(reply) => {
-                self.judge_session(ticket.0 as usize, &reply.context)?;
+                self.check_session(ticket.0 as usize, &reply.context)?;
                 self.on_queried(op, begun_us, &reply)?
             }
             Outcome::Scanned(_) | Outcome::LookedUp(_) => {
-                return broken("C14", format!("op {op} is told what it did not ask"));
+                return violated("C14", format!("op {op} gets a reply of the wrong type"));
             }
             Outcome::Failed(problem) => {
                 if self.attempts[ticket.0 as usize].begun_in_health {
                     let is_rotten = self.coverage.contains_key("fault BitRot");
                     c14_progress::on_problem_in_health(op, &problem, is_rotten)?;
                 }
-                self.attempts[ticket.0 as usize].told = told.map(|outcome| (outcome, None));
+                self.attempts[ticket.0 as usize].outcome = audit_outcome.map(|outcome| (outcome, None));
                 let unknown = self.on_failed(op, &problem)?;
                 self.proceed(ticket.0, unknown);
                 return Ok(());
             }
         };
-        if let Some(outcome) = told {
-            self.attempts[ticket.0 as usize].told = Some((outcome, Some(remember.clone())));
+        if let Some(outcome) = audit_outcome {
+            self.attempts[ticket.0 as usize].outcome = Some((outcome, Some(remember.clone())));
         }
         let key = self.history.ops[op].key;
-        // Some clients go on with what they knew before: contexts may be old.
+        // Some clients keep their previous context, so that stale contexts are tested.
         if let Some(client) = client {
             let waits = self.clients[client].waits_for == Some(ticket.0);
             let solo = self.history.keys[key].solo.is_some();
-            if waits && (solo || self.client_dice.chance(850)) {
+            if waits && (solo || self.client_rng.chance(850)) {
                 self.clients[client].remembers[key] = Some(remember);
             } else if !waits {
-                self.doubt(op);
+                self.mark_uncertain(op);
             }
         }
         self.proceed(ticket.0, false);
         Ok(())
     }
 
-    /// How many of N replicas the level of a request means. A small cluster needs fewer, and promises the same (E35).
-    fn asked_of_all(&self, op: OpIndex, is_write: bool) -> u32 {
+    /// Returns how many of N replicas the request's level stands for. A cluster with fewer than N nodes needs
+    /// fewer replies, but gives the same guarantee.
+    fn nominal_quorum(&self, op: OpIndex, is_write: bool) -> u32 {
         let n = self.history.keys[self.history.ops[op].key].n as u32;
         match self.attempts.iter().rfind(|attempt| attempt.op == op).map(|attempt| attempt.request.level) {
             Some(Level::Keyspace) if is_write => self.options.write_quorum as u32,
@@ -136,12 +138,12 @@ impl World {
         }
     }
 
-    fn open(&self, key: KeyIndex, token: &Bytes) -> Result<Context, crate::properties::Violation> {
+    fn decode_context(&self, key: KeyIndex, token: &Bytes) -> Result<Context, crate::properties::Violation> {
         let facts = &self.history.keys[key];
-        self.sealer.open(facts.keyspace_id, &facts.key, token).map_err(|problem| {
+        self.signer.open(facts.keyspace_id, &facts.key, token).map_err(|problem| {
             crate::properties::Violation {
                 property: "C5",
-                text: format!("a context that a node gave does not open: {problem}"),
+                text: format!("a node issued an invalid context token: {problem}"),
             }
         })
     }
@@ -153,8 +155,8 @@ impl World {
         reply: &WriteReply,
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
-        c3_dot_uniqueness::on_told(&mut self.history, reply.dot, op)?;
-        let context = self.open(key, &reply.context)?;
+        c3_dot_uniqueness::on_dot_returned(&mut self.history, reply.dot, op)?;
+        let context = self.decode_context(key, &reply.context)?;
         let stamp = self.history.dots.get(&reply.dot).map_or(Stamp::default(), |fact| fact.stamp);
         let policy = self.history.keys[key].policy.clone();
         if policy == Policy::Lww {
@@ -163,11 +165,11 @@ impl World {
                 c20_clocks::on_ack_in_health(&self.history, op, reply.dot)?;
             }
             if context.stamp != Some(stamp) {
-                broken("C10", format!("op {op} has {stamp:?} and its context says {:?}", context.stamp))?;
+                violated("C10", format!("op {op} has {stamp:?} and its context has {:?}", context.stamp))?;
             }
         }
         self.check_durable(key, self.history.ops[op].begun_us, reply, stamp)?;
-        self.history.told_after_write(key, &context.seen);
+        self.history.record_write_reply(key, &context.seen);
         let facts = &mut self.history.ops[op];
         let leaves_value = facts.what == What::Delete && reply.siblings > 0;
         facts.acknowledged = true;
@@ -200,11 +202,14 @@ impl World {
             dot: reply.dot,
             at_us: self.now_us,
             needed: reply.acks.needed,
-            asked: self.asked_of_all(op, true),
+            asked: self.nominal_quorum(op, true),
             sloppy: reply.acks.is_sloppy(),
             alone,
-            is_given_up: self.machines.iter().any(|it| Some(it.id) == alone && self.is_given_up(it)),
-            is_behind_seal: leaves_value && self.names_forgotten_dot(key, &context.seen),
+            is_disk_abandoned: self
+                .machines
+                .iter()
+                .any(|it| Some(it.id) == alone && self.is_declared_lost(it)),
+            is_behind_checkpoint: leaves_value && self.names_forgotten_dot(key, &context.seen),
             sole_winner: is_sole_winner.then(|| context.seen.clone()),
         });
         c29_conditions::on_sole_winner(&self.history, self.options.read_quorum as u32)?;
@@ -214,8 +219,8 @@ impl World {
         Ok(Memory { token: reply.context.clone(), seen })
     }
 
-    /// C30, of a read that was to show what its client remembered.
-    fn judge_session(&mut self, attempt: usize, shown: &Bytes) -> Check {
+    /// Checks C30 for a read that had to cover its client's earlier context.
+    fn check_session(&mut self, attempt: usize, shown: &Bytes) -> Check {
         let Attempt { op, request, .. } = &self.attempts[attempt];
         let op = *op;
         let (Operation::Get { at_least, .. } | Operation::Query { at_least, .. }) = &request.operation else {
@@ -223,13 +228,13 @@ impl World {
         };
         let Some(asked) = at_least.first() else { return Ok(()) };
         let key = self.history.ops[op].key;
-        let (asked, shown) = (self.open(key, asked)?, self.open(key, shown)?);
+        let (asked, shown) = (self.decode_context(key, asked)?, self.decode_context(key, shown)?);
         self.count("read in a session");
         c30_sessions::on_read(&self.history, op, &asked, &shown)
     }
 
-    /// C29, of a write that had a condition.
-    fn judge_condition(&mut self, attempt: usize, reply: &WriteReply, memory: &mut Memory) -> Check {
+    /// Checks C29 for a conditional write.
+    fn check_condition(&mut self, attempt: usize, reply: &WriteReply, memory: &mut Memory) -> Check {
         let Attempt { op, request, .. } = &self.attempts[attempt];
         let (op, needed) = (*op, self.options.read_quorum as u32);
         let (Operation::Put { basis, .. } | Operation::Delete { basis, .. }) = &request.operation else {
@@ -238,7 +243,7 @@ impl World {
         let key = self.history.ops[op].key;
         match basis {
             Basis::Unchanged(token) => {
-                let context = self.open(key, token)?;
+                let context = self.decode_context(key, token)?;
                 self.count("condition held: unchanged");
                 c29_conditions::on_unchanged(&self.history, op, needed, &context)?;
                 let keeps_copies = self.options.no_room_permille == 0 && self.history.losses.disks() == 0;
@@ -249,8 +254,8 @@ impl World {
             Basis::Absent => {
                 self.count("condition held: absent");
                 c29_conditions::on_absent(&self.history, op, needed)?;
-                // It took the place of deletes that nobody was shown.
-                let context = self.open(key, &reply.context)?;
+                // The write replaced deletes, which are never returned to clients.
+                let context = self.decode_context(key, &reply.context)?;
                 memory.seen.dots.extend(self.history.deletes_within(key, &context.seen, self.latest_clock));
             }
             Basis::Context(_) | Basis::Blind | Basis::Unsaid => {}
@@ -258,11 +263,11 @@ impl World {
         Ok(())
     }
 
-    /// C2, at the instant of OK.
+    /// Checks C2 at the instant of a successful reply.
     fn check_durable(&mut self, key: KeyIndex, begun_us: u64, reply: &WriteReply, stamp: Stamp) -> Check {
         let losses = &self.history.losses;
         let unsynced = self.history.keys[key].durability != Durability::Sync;
-        // A copy that was counted may have been on the disk that is gone, or in the process.
+        // A copy that was counted may have been on a lost disk, or only in a stopped process.
         if losses.is_short_of_a_copy() || (unsynced && losses.any_stop_since(begun_us)) {
             return Ok(());
         }
@@ -288,8 +293,8 @@ impl World {
             self.count("acknowledged before a sync");
             return Ok(());
         }
-        if self.options.image_one_in > 0 && self.dice.below(self.options.image_one_in) == 0 {
-            let seed = self.dice.next();
+        if self.options.image_one_in > 0 && self.rng.below(self.options.image_one_in) == 0 {
+            let seed = self.rng.next();
             let images: Vec<_> = self
                 .machines
                 .all()
@@ -308,9 +313,9 @@ impl World {
         reply: &GetReply,
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
-        let context = self.open(key, &reply.context)?;
-        if !reply.acks.is_sloppy() && !self.are_given_up_unawares(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
+        let context = self.decode_context(key, &reply.context)?;
+        if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
+            c8_freshness::on_read(&self.history, op, begun_us, self.nominal_quorum(op, false), &context)?;
         }
         let policy = self.history.keys[key].policy.clone();
         let mut seen = Seen { stamp: context.stamp.unwrap_or_default(), ..Seen::default() };
@@ -331,7 +336,10 @@ impl World {
         let older =
             seen.dots.iter().find(|dot| superseded(dot).iter().any(|later| seen.dots.contains(later)));
         if let Some(dot) = older {
-            broken("C4", format!("op {op} is shown {} beside what had seen it", self.history.name(*dot)))?;
+            violated(
+                "C4",
+                format!("op {op} returns {} together with a write that had seen it", self.history.name(*dot)),
+            )?;
         }
         match &reply.resolution {
             Resolution::Resolved { .. } => self.count("view resolved"),
@@ -341,7 +349,7 @@ impl World {
         }
         if let (Some(owner), true) = (self.history.keys[key].solo, self.clients[0].certain) {
             let values = reply.siblings.iter().filter(|sibling| sibling.content.is_some()).count();
-            // What is lost with a disk, or with a page cache, takes with it copies that a quorum counted on.
+            // Losing a disk or a page cache loses copies that a quorum counted.
             let losses = &self.history.losses;
             let unsynced = self.history.keys[key].durability != Durability::Sync;
             let lost = losses.disks() > 0 || (unsynced && losses.any_power_loss_since(0));
@@ -349,16 +357,19 @@ impl World {
                 c5_no_false_concurrency::on_solo_read(op, values)?;
             }
         }
-        // A plugin that let a delete win shows nothing, and has seen all.
+        // If a plugin let a delete win, the reply is empty but covers all writes.
         let plugin_deleted =
             matches!(reply.resolution, Resolution::Resolved { .. }) && reply.siblings.is_empty();
-        // What a read leaves out has been superseded, or was gone by the clock of some coordinator.
+        // A version that a read omits must be superseded, or expired by some coordinator's clock.
         let now = self.latest_clock;
-        let by_hearsay = reply.acks.stand_ins.len() == reply.acks.replicas.len();
-        let hidden = self.history.unexpired_within(key, &context.seen, now, by_hearsay);
+        let only_fallbacks = reply.acks.fallbacks.len() == reply.acks.replicas.len();
+        let hidden = self.history.unexpired_within(key, &context.seen, now, only_fallbacks);
         let hidden = hidden.iter().find(|dot| !seen.dots.contains(dot));
         if let Some(dot) = hidden.filter(|_| !plugin_deleted && policy != Policy::Lww) {
-            broken("C4", format!("op {op} is not shown {}, which has not expired", self.history.name(*dot)))?;
+            violated(
+                "C4",
+                format!("op {op} does not return {}, which has not expired", self.history.name(*dot)),
+            )?;
         }
         let unshown = match plugin_deleted {
             true => self.history.writes_within(key, &context.seen),
@@ -372,7 +383,7 @@ impl World {
         Ok(Memory { token: reply.context.clone(), seen })
     }
 
-    /// Presence and siblings say the same.
+    /// Checks that a reply's presence matches its siblings.
     fn check_presence(&self, op: OpIndex, reply: &GetReply) -> Check {
         let any = reply.siblings.iter().any(|sibling| sibling.content.is_some());
         let unresolved = matches!(reply.resolution, Resolution::Unresolved { .. });
@@ -381,7 +392,11 @@ impl World {
             Presence::NotFound => reply.siblings.is_empty(),
             Presence::Deleted => !any,
         };
-        if fits || unresolved { Ok(()) } else { broken("C9", format!("op {op} is told {reply:?}")) }
+        if fits || unresolved {
+            Ok(())
+        } else {
+            violated("C9", format!("op {op} gets an inconsistent reply: {reply:?}"))
+        }
     }
 
     fn on_queried(
@@ -391,42 +406,43 @@ impl World {
         reply: &QueryReply,
     ) -> Result<Memory, crate::properties::Violation> {
         let key = self.history.ops[op].key;
-        let context = self.open(key, &reply.context)?;
-        if !reply.acks.is_sloppy() && !self.are_given_up_unawares(&reply.acks.replicas) {
-            c8_freshness::on_read(&self.history, op, begun_us, self.asked_of_all(op, false), &context)?;
+        let context = self.decode_context(key, &reply.context)?;
+        if !reply.acks.is_sloppy() && !self.are_unknowingly_lost(&reply.acks.replicas) {
+            c8_freshness::on_read(&self.history, op, begun_us, self.nominal_quorum(op, false), &context)?;
         }
         if reply.presence == Presence::Found && !self.history.models.was_answered(&reply.result) {
-            broken("C9", format!("op {op} is told {:?}, which no plugin has answered", reply.result))?;
+            violated("C9", format!("op {op} returns {:?}, which no plugin produced", reply.result))?;
         }
         Ok(Memory { token: reply.context.clone(), seen: Seen::default() })
     }
 
-    /// Whether the outcome is unknown.
+    /// Records a failed request. Returns whether the client may retry, because the outcome is unknown or the
+    /// error is transient.
     fn on_failed(&mut self, op: OpIndex, problem: &Problem) -> Result<bool, crate::properties::Violation> {
         let unknown = match problem {
             Problem::Uncertain { dot, .. } => {
                 if let Some(dot) = dot {
-                    c3_dot_uniqueness::on_told(&mut self.history, *dot, op)?;
+                    c3_dot_uniqueness::on_dot_returned(&mut self.history, *dot, op)?;
                     self.history.ops[op].dots.push(*dot);
                 }
                 true
             }
-            // A second process may have said, in the name of the first, that it knows a new key.
+            // A duplicate process may have claimed, under the original's name, to know a new signing key.
             Problem::UnknownSeal if self.machines.iter().any(|machine| machine.displaced) => false,
             Problem::InvalidContext { .. } | Problem::UnknownSeal | Problem::UnknownKeyspace { .. }
                 if self.history.losses.disks() == 0 =>
             {
-                broken("C14", format!("op {op} is refused: {problem}"))?;
+                violated("C14", format!("op {op} is refused: {problem}"))?;
                 false
             }
             _ => false,
         };
         if unknown {
-            self.doubt(op);
+            self.mark_uncertain(op);
         } else {
             self.history.ops[op].refused += 1;
         }
-        // Where there was no room or nobody to ask, the client comes back.
+        // The client also retries after transient errors, such as overload or too few replicas.
         let later = matches!(
             problem,
             Problem::NotEnoughReplicas { .. }

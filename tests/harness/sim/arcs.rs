@@ -1,6 +1,7 @@
-//! The holders of an arc are looked at whenever its next phase is chosen.
+//! Checks the holders of an arc whenever its next phase is chosen, before the simulator adopts the new
+//! metadata.
 //!
-//! In: the newest document, before the world follows it. Out: violations. Absent: what must hold (`properties::c32_moves`).
+//! The conditions are in `properties::c32_moves`.
 
 use super::world::World;
 use crate::history::KeyIndex;
@@ -11,7 +12,8 @@ use merganser_core::ring::{Primaries, Ring, token};
 use merganser_core::version::{KeyState, codec};
 
 impl World {
-    /// The keys whose writes need two different sets of primaries by a ring: the set that is read, and the other one.
+    /// Returns the keys whose writes need two different sets of primaries in `ring`, each with the set that
+    /// is read and the other set.
     fn joint_keys(&self, ring: &Ring) -> Vec<(KeyIndex, Primaries, Primaries)> {
         let sets = self.history.keys.iter().enumerate().filter_map(|(index, key)| {
             let token = token(key.keyspace_id, &key.key);
@@ -23,15 +25,16 @@ impl World {
         .collect()
     }
 
-    /// None: the node does not run, or cannot read the key.
+    /// Returns a node's state of a key. The outer `None` means that the node is not running or cannot read
+    /// the key.
     fn state_at(&self, node: NodeId, key: KeyIndex) -> Option<Option<KeyState>> {
         let node = self.node_of(node).filter(|node| self.machines[*node].process.is_some())?;
         let record = self.read_now(node, &self.history.keys[key].storage_key).ok()?;
         Some(record.and_then(|record| codec::state(&record).ok()))
     }
 
-    /// `next` follows the layout that the world knows.
-    pub(super) fn judge_phase(&mut self, next: &Layout, ring: &Ring) -> Check {
+    /// Checks the phase change from the simulator's current layout to `next`.
+    pub(super) fn check_phase(&mut self, next: &Layout, ring: &Ring) -> Check {
         let losses = &self.history.losses;
         let Some(moving) = self.moves.layout.moving.as_ref().filter(|_| next.plan != self.moves.layout.plan)
         else {

@@ -1,38 +1,39 @@
-//! Known bugs that a simulation must notice: those of core, and those of the shell around it.
+//! Mutants: injected bugs that the simulator must detect, in `core` or in the simulated server around it.
 //!
-//! In: nothing. Out: one switch for a run. Absent: the bugs themselves: core's stand in core
-//! behind its feature `mutants`, the shell's where a node boots (`machine.rs`).
+//! A run enables at most one. The mutants of `core` are compiled in by its `mutants` feature. Those of the
+//! server are implemented in this simulator, mostly in `machine.rs`.
 
 use merganser_core::mutant::Mutant;
 
-/// A bug that somebody has shipped.
+/// A mutant: a deliberately injected bug.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Bug {
-    /// In core.
+    /// A mutant in `core`.
     Core(Mutant),
-    /// The shell serves before the removal of the clean marker is synced, so that after a crash the
-    /// marker is back and its counter is issued again.
+    /// The server starts serving before the removal of the clean-shutdown marker is synced. After a crash the
+    /// marker is back, and counters are issued again.
     MarkerNotSynced,
-    /// The shell starts on a disk whose identity names another node.
+    /// The server starts on a disk whose identity names another node.
     AnothersDiskStarts,
-    /// The shell tells core that a write is done when it is in the log but not synced.
+    /// The server reports a write as done when it is in the log but not yet synced.
     WriteDoneBeforeSync,
-    /// The shell counts the timeout of a write without `until` from when it reads the write, even after a pause.
+    /// The server starts the timeout of a write without `until` when it reads the request, even after a
+    /// pause.
     PauseUnnoticed,
 }
 
 impl Bug {
-    /// All of them.
+    /// Returns all mutants.
     pub fn all() -> Vec<Bug> {
-        let shell =
+        let server =
             [Bug::MarkerNotSynced, Bug::WriteDoneBeforeSync, Bug::AnothersDiskStarts, Bug::PauseUnnoticed];
-        Mutant::ALL.into_iter().map(Bug::Core).chain(shell).collect()
+        Mutant::ALL.into_iter().map(Bug::Core).chain(server).collect()
     }
 
-    /// The bug that prints as `name`.
+    /// Returns the mutant that prints as `name`.
     pub fn of_name(name: &str) -> anyhow::Result<Bug> {
         let found = Bug::all().into_iter().find(|bug| format!("{bug:?}") == name);
-        found.ok_or_else(|| anyhow::anyhow!("there is no bug {name:?}; there are {:?}", Bug::all()))
+        found.ok_or_else(|| anyhow::anyhow!("unknown mutant {name:?}; expected one of {:?}", Bug::all()))
     }
 }
 

@@ -1,13 +1,13 @@
-//! Chunks between simulated nodes, and removals by spans: the engine's own export, ingest and removal, each at a time of its own.
+//! Simulates chunk transfers and span removals, using the storage engine's real export, ingest and removal,
+//! each as a separate event.
 //!
-//! A chunk may be lost, repeated, or so late that the change has been aborted meanwhile. In: effects of core. Out: staged tables, events.
-//! Absent: connections, and what must hold (`properties`).
+//! A chunk may be lost, duplicated, or delayed until after its membership change was aborted.
 
 use super::machine::to_failure;
 use super::network::Fate;
 use super::world::{Due, World};
 use crate::history::KeyIndex;
-use crate::properties::{Check, broken, c32_moves};
+use crate::properties::{Check, c32_moves, violated};
 use bytes::Bytes;
 use merganser_core::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
 use merganser_core::event::{Event, Record, WriteOp};
@@ -16,30 +16,30 @@ use merganser_core::ring::PlanVersion;
 use merganser_core::version::codec;
 use merganser_storage::{Error, Exported, KeySpan, StagedTable};
 
-/// Chunks that take many periods of gossip.
+/// The share of chunks that are delayed by many gossip periods.
 const LATE_PERMILLE: u64 = 150;
 const LATE_PERIODS_MAX: u64 = 12;
 
-/// A chunk on its way.
+/// A chunk in transit.
 #[derive(Clone)]
 pub(super) struct Chunk {
-    /// Machine, boot and ticket.
+    /// The sender's machine, boot number and ticket.
     donor: (usize, u64, Ticket),
     placed: PlanVersion,
     pieces: Vec<Bytes>,
-    /// The same, for the judges.
+    /// The chunk's contents as records, for the checkers.
     records: Vec<(KeyIndex, Record)>,
     sent: ChunkSent,
 }
 
-/// What a node's disk does past its log.
+/// A disk operation that bypasses the write-ahead log.
 pub(super) enum Unlogged {
     Stage(Chunk),
     Ingest(ChunkId, Ticket),
     Remove(Vec<KeySpan>, Ticket),
 }
 
-/// A chunk that waits for its verdict.
+/// A staged chunk that `core` has not accepted or rejected yet.
 pub(super) struct Staged(Chunk, StagedTable);
 
 fn key_spans(spans: Vec<(Bytes, Bytes)>) -> Vec<KeySpan> {
@@ -47,22 +47,22 @@ fn key_spans(spans: Vec<(Bytes, Bytes)>) -> Vec<KeySpan> {
 }
 
 impl World {
-    /// What a node can read of the keys of clients in some spans.
+    /// Returns the readable records of client keys that a node has within `spans`.
     fn records_within(&self, node: usize, spans: &[KeySpan]) -> Vec<(KeyIndex, Record)> {
         let keys = self.history.keys.iter().map(|key| &key.storage_key).enumerate();
         let inside = keys.filter(|(_, key)| spans.iter().any(|span| span.contains(key)));
         inside.filter_map(|(index, key)| Some((index, self.read_now(node, key).ok()??))).collect()
     }
 
-    fn later(&mut self, node: usize, after_us: u64, work: Unlogged) {
+    fn schedule_unlogged(&mut self, node: usize, after_us: u64, work: Unlogged) {
         self.schedule(after_us, Due::Unlogged { node, boot: self.boot_of(node), work: Box::new(work) });
     }
 
     fn disk_us(&mut self, node: usize) -> u64 {
-        self.dice.between(10, 4 * self.options.disk_us_max) * self.machines[node].disk_slowness
+        self.rng.between(10, 4 * self.options.disk_us_max) * self.machines[node].disk_slowness
     }
 
-    fn tell_donor(
+    fn notify_donor(
         &mut self,
         (node, boot, ticket): (usize, u64, Ticket),
         after_us: u64,
@@ -70,7 +70,7 @@ impl World {
     ) {
         self.schedule(
             after_us,
-            Due::Tell { node, boot, event: Box::new(Event::Exported { ticket, result }) },
+            Due::NodeEvent { node, boot, event: Box::new(Event::Exported { ticket, result }) },
         );
     }
 
@@ -78,7 +78,7 @@ impl World {
         let (Some(process), spans) = (&self.machines[node].process, key_spans(order.spans)) else {
             return Ok(());
         };
-        let (donor, keys_max) = ((node, process.boot, ticket), self.dice.between(1, 12));
+        let (donor, keys_max) = ((node, process.boot, ticket), self.rng.between(1, 12));
         let mut export = process.db.export(spans.clone(), keys_max, order.bytes_max);
         let pieces: Result<Vec<Bytes>, Error> =
             std::iter::from_fn(|| export.next_piece().transpose()).collect();
@@ -87,7 +87,7 @@ impl World {
         let pieces = match pieces {
             Ok(pieces) if !pieces.is_empty() => pieces,
             ended => {
-                self.tell_donor(
+                self.notify_donor(
                     donor,
                     10,
                     ended.map(|_| sent).map_err(|error| ChunkFailure::Failed(error.to_string())),
@@ -99,20 +99,22 @@ impl World {
         records.retain(|(key, _)| {
             sent.next.as_ref().is_none_or(|next| self.history.keys[*key].storage_key < next)
         });
-        records.iter().try_for_each(|(key, record)| self.judge(node, *key, record))?;
+        records.iter().try_for_each(|(key, record)| self.check_state(node, *key, record))?;
         let period_us = self.options.gossip_period_ms * 1_000;
-        self.tell_donor(
+        self.notify_donor(
             donor,
             4 * period_us + 4 * self.options.delay_us_max,
             Err(ChunkFailure::Failed("silence".into())),
         );
-        let Some(peer) = self.node_of(order.to).and_then(|peer| self.way(node, peer)) else { return Ok(()) };
+        let Some(peer) = self.node_of(order.to).and_then(|peer| self.route(node, peer)) else {
+            return Ok(());
+        };
         let Fate::Arrives(after, again) = self.network.send(&self.options, node, peer) else { return Ok(()) };
         let chunk = Chunk { donor, placed: order.placed, pieces, records, sent };
         for after in [after].into_iter().chain(again) {
-            let is_late = self.trouble && self.dice.chance(LATE_PERMILLE);
-            let late_us = if is_late { self.dice.below(LATE_PERIODS_MAX * period_us) } else { 0 };
-            self.later(peer, after + late_us, Unlogged::Stage(chunk.clone()));
+            let is_late = self.faults_enabled && self.rng.chance(LATE_PERMILLE);
+            let late_us = if is_late { self.rng.below(LATE_PERIODS_MAX * period_us) } else { 0 };
+            self.schedule_unlogged(peer, after + late_us, Unlogged::Stage(chunk.clone()));
         }
         Ok(())
     }
@@ -132,11 +134,11 @@ impl World {
                     c32_moves::on_imported(
                         &machine.name,
                         chunk.placed,
-                        [self.moves.placed_before, process.node.document().layout.placed],
+                        [self.moves.placed_before, process.node.metadata().layout.placed],
                     )?;
                 }
                 let after_us = self.disk_us(node);
-                self.later(node, after_us, Unlogged::Ingest(chunk, ticket));
+                self.schedule_unlogged(node, after_us, Unlogged::Ingest(chunk, ticket));
             }
             Err(failure) => {
                 self.count("chunk refused");
@@ -144,22 +146,22 @@ impl World {
                     self.machines[node].process.as_mut().and_then(|process| process.staged.remove(&chunk));
                 staged
                     .into_iter()
-                    .for_each(|Staged(chunk, _)| self.tell_donor(chunk.donor, 10, Err(failure.clone())));
+                    .for_each(|Staged(chunk, _)| self.notify_donor(chunk.donor, 10, Err(failure.clone())));
             }
         }
         Ok(())
     }
 
-    /// What goes is judged when core decides that.
+    /// Schedules the removal of spans. The removed keys are checked now, when `core` decides to remove them.
     pub(super) fn remove_spans(&mut self, node: usize, ticket: Ticket, spans: Vec<(Bytes, Bytes)>) -> Check {
         let (spans, after_us) = (key_spans(spans), self.disk_us(node));
         for (key, record) in self.records_within(node, &spans) {
             let (Ok(state), primaries) = (codec::state(&record), self.primaries_at(node, key)) else {
                 continue;
             };
-            self.judge_drop(node, key, &state, &primaries)?;
+            self.check_drop(node, key, &state, &primaries)?;
         }
-        self.later(node, after_us, Unlogged::Remove(spans, ticket));
+        self.schedule_unlogged(node, after_us, Unlogged::Remove(spans, ticket));
         Ok(())
     }
 
@@ -169,23 +171,23 @@ impl World {
             Unlogged::Stage(chunk) => return self.stage(node, chunk),
             Unlogged::Ingest(id, ticket) => {
                 let Some(Staged(chunk, table)) = process.staged.remove(&id) else {
-                    return broken("C13", format!("{id:?} has two verdicts"));
+                    return violated("C13", format!("{id:?} was accepted or rejected twice"));
                 };
-                chunk.records.iter().try_for_each(|(key, record)| self.judge_ingested(node, *key, record))?;
+                chunk.records.iter().try_for_each(|(key, record)| self.check_ingested(node, *key, record))?;
                 let result = table.ingest();
                 self.count(if result.is_ok() { "chunk ingested" } else { "ingest failed" });
                 let told = result
                     .as_ref()
                     .map(|()| chunk.sent)
                     .map_err(|error| ChunkFailure::Failed(error.to_string()));
-                self.tell_donor(chunk.donor, 10, told);
+                self.notify_donor(chunk.donor, 10, told);
                 (ticket, result)
             }
             Unlogged::Remove(spans, ticket) => {
                 let result = process.db.remove_spans(&spans);
                 for (index, key) in self.history.keys.iter().map(|key| key.storage_key.clone()).enumerate() {
                     if spans.iter().any(|span| span.contains(&key)) {
-                        self.machines[node].promises.replaced_unsynced(&[WriteOp::Remove { key }]);
+                        self.machines[node].durable_writes.replaced_unsynced(&[WriteOp::Remove { key }]);
                         self.last_seen.remove(&(node, index));
                     }
                 }
@@ -201,17 +203,20 @@ impl World {
         if self.boot_of(node) != boot {
             return Ok(());
         }
-        self.disk_is_due(node);
+        self.schedule_disk_step(node);
         self.feed(
             node,
             Event::WritesDone { tickets: vec![ticket], result: result.map_err(|error| to_failure(&error)) },
         )
     }
 
-    /// The shell hands core a chunk only of the process with which the node is linked.
+    /// Stages a chunk. Like the server, it passes a chunk to `core` only if the sending process is still
+    /// linked.
     fn stage(&mut self, node: usize, chunk: Chunk) -> Check {
         let (donor, boot, _) = chunk.donor;
-        if self.boot_of(donor) != boot || self.network.is_cut(donor, node) || !self.is_connected(donor, node)
+        if self.boot_of(donor) != boot
+            || self.network.is_blocked(donor, node)
+            || !self.is_connected(donor, node)
         {
             return Ok(());
         }

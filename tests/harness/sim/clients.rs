@@ -1,8 +1,8 @@
-//! Clients: each sends one request at a time, remembers what it was shown, and repeats what it
-//! does not know the outcome of, with the same id, through any node. Plain gRPC stubs send no id, so whatever
-//! they send next is a new request.
+//! Simulated clients. Each sends one request at a time and remembers what was returned. If an outcome is
+//! unknown, it retries with the same request id through any node. Plain gRPC stubs send no id, so each of
+//! their requests is new.
 //!
-//! In: replies of nodes, or none. Out: requests, the history. Absent: what to ask (`workload.rs`), what a reply means (`answers.rs`).
+//! `workload.rs` chooses the requests, and `answers.rs` checks the replies.
 
 use super::machine::Machine;
 use super::workload::{self, Memory};
@@ -13,25 +13,26 @@ use bytes::Bytes;
 use merganser_core::catalog::Protocol;
 use merganser_core::event::Event;
 use merganser_core::id::ClientTicket;
-use merganser_core::moment::Moment;
 use merganser_core::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
+use merganser_core::uptime::Uptime;
 
-/// How often a request is sent at most.
+/// The maximum number of times that a request is sent.
 const ATTEMPTS_MAX: u32 = 6;
-/// How much later a client repeats what was acknowledged.
+/// The maximum delay before a client resends an acknowledged request.
 const REPEAT_US_MAX: u64 = 500_000;
-/// How much longer than its node a client waits.
-const PATIENCE_US: u64 = 200_000;
+/// How much longer than the request's timeout a client waits.
+const TIMEOUT_US: u64 = 200_000;
 
 /// A client.
 pub(super) struct Client {
-    /// What it was last told of each key.
+    /// The last context that the client received for each key.
     pub(super) remembers: Vec<Option<Memory>>,
-    /// The attempt that it waits for.
+    /// The ticket of the attempt that the client is waiting for.
     pub(super) waits_for: Option<u64>,
-    /// What it will send again.
+    /// The request that the client will retry.
     again: Option<(OpIndex, Request)>,
-    /// The keys that it alone writes hold one value, as far as it knows.
+    /// Whether no write to the client's private keys had an unknown outcome, so that each must have one
+    /// value.
     pub(super) certain: bool,
     pub(super) finished: bool,
 }
@@ -42,31 +43,31 @@ impl Client {
     }
 }
 
-/// Whether a client waits for what it sends.
+/// Whether a client waits for the reply to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Wait {
-    Until,
-    /// It waits for something else, or goes on.
-    Beside,
+    ForReply,
+    /// The client waits for another request, or proceeds.
+    No,
 }
 
-/// A request on its way; its ticket is its index.
+/// One attempt of a request. Its ticket is its index.
 pub(super) struct Attempt {
     pub(super) op: OpIndex,
-    /// None: a final read of the world itself.
+    /// The client, or `None` for a final read by the simulator itself.
     pub(super) client: Option<usize>,
     pub(super) begun_us: u64,
     pub(super) answered: bool,
-    /// The answer, where nobody remembers it.
-    pub(super) told: Option<(Outcome, Option<Memory>)>,
-    /// See C14.
+    /// The outcome, for attempts without a client.
+    pub(super) outcome: Option<(Outcome, Option<Memory>)>,
+    /// Whether the cluster was healthy when the attempt began, so that it must succeed (C14).
     pub(super) begun_in_health: bool,
     pub(super) request: Request,
 }
 
 impl World {
-    /// Clients go on for so many requests.
-    pub(super) fn clients_go_on(&mut self, ops: u64) {
+    /// Starts the clients with a budget of `ops` requests.
+    pub(super) fn start_clients(&mut self, ops: u64) {
         self.ops_left = ops;
         for client in 0..self.clients.len() {
             self.clients[client].finished = false;
@@ -74,7 +75,8 @@ impl World {
         }
     }
 
-    /// Whether a client is a plain gRPC stub. The id in its requests stands for the one that a node assigns.
+    /// Returns whether a client is a plain gRPC stub. The id in its requests represents the one that a node
+    /// would assign.
     pub(super) fn is_stub(&self, client: Option<usize>) -> bool {
         client.is_some_and(|client| (client as u64) < self.options.stubs)
     }
@@ -83,8 +85,8 @@ impl World {
         self.clients.iter().all(|client| client.finished)
     }
 
-    /// A client sends its next request, or the last one again.
-    pub(super) fn client_goes_on(&mut self, client: usize) -> Check {
+    /// Sends a client's next request, or retries its last one.
+    pub(super) fn step_client(&mut self, client: usize) -> Check {
         if let Some((op, request)) = self.clients[client].again.take() {
             self.count("retry");
             return self.attempt(Some(client), op, request);
@@ -98,31 +100,32 @@ impl World {
         self.pipeline(client, op)
     }
 
-    /// What a client asks beside what it waits for: more of the same key, at once, through any nodes.
+    /// Sends more requests for the same key through any nodes, without waiting for the first reply.
     fn pipeline(&mut self, client: usize, first: OpIndex) -> Check {
         let key = self.history.ops[first].key;
-        let may = self.trouble && self.history.keys[key].solo.is_none();
+        let may = self.faults_enabled && self.history.keys[key].solo.is_none();
         while may
             && self.options.pipeline_permille > 0
             && self.ops_left > 0
-            && self.client_dice.chance(self.options.pipeline_permille)
+            && self.client_rng.chance(self.options.pipeline_permille)
         {
             self.count("request beside another");
             let (op, request) = self.next_request(client, Some(key));
-            self.attempt_beside(client, op, request)?;
+            self.attempt_async(client, op, request)?;
         }
         Ok(())
     }
 
-    /// A client's next request, of one key or any.
+    /// Creates a client's next request, for `key` or for a random key.
     fn next_request(&mut self, client: usize, key: Option<KeyIndex>) -> (OpIndex, Request) {
         self.ops_left -= 1;
         let remembers = &self.clients[client].remembers;
         let mut plan =
-            workload::plan(&self.options, &mut self.client_dice, &self.history, (client, key), remembers);
+            workload::plan(&self.options, &mut self.client_rng, &self.history, (client, key), remembers);
         let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
         if self.healthy && self.machines.iter().any(is_older) {
-            // Whoever meets a node of the earlier release is told that too few know what this is.
+            // A node of the older release would reject these features, so avoid them while requests must
+            // succeed.
             plan.at_least.clear();
             plan.basis = match plan.basis {
                 Basis::Unchanged(token) => Basis::Context(token),
@@ -162,13 +165,13 @@ impl World {
             What::Apply(op) => Operation::Apply { op: op.bytes(), context: None, request_id },
             What::Query => Operation::Query { path: Bytes::new(), at_least: plan.at_least },
         };
-        let timeout_ms = if self.healthy { 5_000 } else { self.client_dice.between(20, 800) };
+        let timeout_ms = if self.healthy { 5_000 } else { self.client_rng.between(20, 800) };
         let mut request = self.request(plan.key, plan.level, timeout_ms, operation);
         request.sloppiness = plan.sloppiness;
         (op, request)
     }
 
-    /// A strict request; a client's may be another.
+    /// Builds a request with a strict quorum. Clients may change it to a sloppy one.
     pub(super) fn request(
         &self,
         key: KeyIndex,
@@ -191,40 +194,41 @@ impl World {
 
     /// Sends a request to any node.
     fn attempt(&mut self, client: Option<usize>, op: OpIndex, request: Request) -> Check {
-        let node = self.client_dice.below(self.machines.len() as u64) as usize;
-        // Nobody turns to a machine that is no member.
+        let node = self.client_rng.below(self.machines.len() as u64) as usize;
+        // Clients do not contact machines that are not members.
         let mut from_there = (node..node + self.machines.len()).map(|node| node % self.machines.len());
-        let node = self.door_of(from_there.find(|node| !self.machines[*node].is_outside).unwrap_or(node));
+        let node =
+            self.client_target(from_there.find(|node| !self.machines[*node].is_outside).unwrap_or(node));
         self.attempt_at(node, client, op, request)
     }
 
-    /// Sends a request to any node for a client that goes on meanwhile.
-    fn attempt_beside(&mut self, client: usize, op: OpIndex, request: Request) -> Check {
-        let node = self.client_dice.below(self.machines.len() as u64) as usize;
-        self.send_to(node, Some(client), Wait::Beside, op, request)
+    /// Sends a request to any node without making the client wait for it.
+    fn attempt_async(&mut self, client: usize, op: OpIndex, request: Request) -> Check {
+        let node = self.client_rng.below(self.machines.len() as u64) as usize;
+        self.send_to(node, Some(client), Wait::No, op, request)
     }
 
-    /// A client that was told OK may not have heard it: it sends the same again later.
+    /// May schedule a resend of an acknowledged request, as if the client had missed the reply.
     pub(super) fn may_repeat(&mut self, ticket: u64) {
         let Attempt { op, client: Some(client), .. } = self.attempts[ticket as usize] else { return };
         let (permille, solo) =
             (self.options.repeat_permille, self.history.keys[self.history.ops[op].key].solo);
-        let may = self.trouble && solo.is_none() && !self.is_stub(Some(client));
-        if permille > 0 && may && self.client_dice.chance(permille) {
-            let after = self.client_dice.below(REPEAT_US_MAX);
+        let may = self.faults_enabled && solo.is_none() && !self.is_stub(Some(client));
+        if permille > 0 && may && self.client_rng.chance(permille) {
+            let after = self.client_rng.below(REPEAT_US_MAX);
             self.schedule(after, Due::Repeat { client, ticket });
         }
     }
 
-    /// A write that was acknowledged comes once more.
+    /// Resends an acknowledged write.
     pub(super) fn repeat(&mut self, client: usize, ticket: u64) -> Check {
-        if !self.trouble {
+        if !self.faults_enabled {
             return Ok(());
         }
         self.count("repeat of what was acknowledged");
         let Attempt { op, request, .. } = &self.attempts[ticket as usize];
         let (op, request) = (*op, request.clone());
-        self.attempt_beside(client, op, request)
+        self.attempt_async(client, op, request)
     }
 
     pub(super) fn attempt_at(
@@ -234,7 +238,7 @@ impl World {
         op: OpIndex,
         request: Request,
     ) -> Check {
-        self.send_to(node, client, Wait::Until, op, request)
+        self.send_to(node, client, Wait::ForReply, op, request)
     }
 
     fn send_to(
@@ -246,8 +250,8 @@ impl World {
         mut request: Request,
     ) -> Check {
         let ticket = self.attempts.len() as u64;
-        let patience_us = request.timeout_ms.unwrap_or(1_000) * 1000 + PATIENCE_US;
-        let until_us = self.now_us + patience_us;
+        let timeout_us = request.timeout_ms.unwrap_or(1_000) * 1000 + TIMEOUT_US;
+        let until_us = self.now_us + timeout_us;
         let facts = &mut self.history.ops[op];
         facts.attempts += 1;
         facts.awaited_until_us = facts.awaited_until_us.max(until_us);
@@ -261,37 +265,37 @@ impl World {
             client,
             begun_us: self.now_us,
             answered: false,
-            told: None,
+            outcome: None,
             begun_in_health: self.healthy,
             request: request.clone(),
         });
-        if let (Some(client), Wait::Until) = (client, wait) {
+        if let (Some(client), Wait::ForReply) = (client, wait) {
             self.clients[client].waits_for = Some(ticket);
-            self.schedule(patience_us, Due::GiveUp { client, ticket });
+            self.schedule(timeout_us, Due::GiveUp { client, ticket });
         }
         match &self.machines[node].process {
             Some(process) => {
                 let boot = process.boot;
-                let session = process.node.moment().session;
+                let target_boot_id = process.node.uptime().boot_id;
                 let running_ms = (until_us - process.begun_us) / 1000;
                 let is_stub = self.is_stub(client);
-                request.until = (!is_stub).then_some(Moment { session, running_ms });
+                request.until = (!is_stub).then_some(Uptime { boot_id: target_boot_id, running_ms });
                 // Only `until` protects against a delay in the network.
-                let late = self.trouble
+                let late = self.faults_enabled
                     && !is_stub
                     && self.options.late_request_permille > 0
-                    && self.client_dice.chance(self.options.late_request_permille);
+                    && self.client_rng.chance(self.options.late_request_permille);
                 let mut after_us = 1;
                 if late {
-                    // It lies somewhere: twice as long as anybody waits, at most.
-                    after_us = self.client_dice.below(2 * patience_us);
+                    // Delay the request in the network by up to twice the client's timeout.
+                    after_us = self.client_rng.below(2 * timeout_us);
                     self.count("request late");
                 }
                 let event = Event::Client { ticket: ClientTicket(ticket), request };
-                self.schedule(after_us, Due::Tell { node, boot, event: Box::new(event) });
+                self.schedule(after_us, Due::NodeEvent { node, boot, event: Box::new(event) });
                 Ok(())
             }
-            // Nobody listens: that is known at once, and nothing was stored.
+            // The connection is refused immediately, so nothing was stored.
             None => {
                 self.count("connection refused");
                 self.attempts[ticket as usize].answered = true;
@@ -302,7 +306,7 @@ impl World {
         }
     }
 
-    /// A client does not know what became of its request.
+    /// Handles a client's timeout, which leaves the outcome of its request unknown.
     pub(super) fn client_gives_up(&mut self, client: usize, ticket: u64) -> Check {
         if self.clients[client].waits_for != Some(ticket) {
             return Ok(());
@@ -313,13 +317,14 @@ impl World {
         if self.healthy && self.attempts[ticket as usize].begun_in_health {
             c14_progress::on_silence_in_health(op)?;
         }
-        self.doubt(op);
+        self.mark_uncertain(op);
         self.proceed(ticket, true);
         Ok(())
     }
 
-    /// The outcome of a write of a key's only client is unknown: what it sees next may be two.
-    pub(super) fn doubt(&mut self, op: OpIndex) {
+    /// Records that a write by a key's only client has an unknown outcome, so that the key may now have
+    /// siblings.
+    pub(super) fn mark_uncertain(&mut self, op: OpIndex) {
         let Op { client, key, .. } = self.history.ops[op];
         if self.history.keys[key].solo == Some(client) && self.is_write(op) {
             self.clients[client].certain = false;
@@ -330,7 +335,7 @@ impl World {
         !matches!(self.history.ops[op].what, What::Get | What::Query)
     }
 
-    /// The client of an attempt that is over goes on: with the same request, or with another.
+    /// Schedules the client of a finished attempt to retry or to send its next request.
     pub(super) fn proceed(&mut self, ticket: u64, try_again: bool) {
         let attempt = &self.attempts[ticket as usize];
         let (op, Some(client)) = (attempt.op, attempt.client) else { return };
@@ -340,12 +345,12 @@ impl World {
         self.clients[client].waits_for = None;
         let tries = self.history.ops[op].attempts;
         let may = try_again && tries < ATTEMPTS_MAX && !self.is_stub(Some(client));
-        let again = may && self.client_dice.chance(self.options.retry_permille);
+        let again = may && self.client_rng.chance(self.options.retry_permille);
         if again {
             let request = self.attempts[ticket as usize].request.clone();
             self.clients[client].again = Some((op, request));
         }
-        let think = self.client_dice.below(self.options.think_us_max);
+        let think = self.client_rng.below(self.options.think_us_max);
         self.schedule(think, Due::Client { client });
     }
 }

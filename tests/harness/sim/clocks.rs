@@ -1,7 +1,6 @@
-//! What each node can know of the others' clocks, from the messages that reached it.
+//! Tracks what each node can know about the other nodes' clocks from the gossip replies that it received.
 //!
-//! In: answers of gossip on their way, clocks as they are set. Out: for C20, what a node knows for sure. A node that has not heard every other
-//! since that was last set is not judged. Absent: what it makes of that, which is the product's.
+//! C20 checks a node only if it has a sample of every other clock since that clock was last changed.
 
 use super::machine::EPOCH_MS;
 use super::world::World;
@@ -13,80 +12,81 @@ use merganser_core::request::{Outcome, Problem};
 use merganser_core::version::KeyState;
 use std::collections::BTreeMap;
 
-/// Milliseconds are counted in whole ones.
+/// Slack for rounding to whole milliseconds.
 const ROUNDING_MS: u64 = 5;
-/// A node must allow for a clock that has drifted by one part in so many since the node heard of it.
+/// A node must allow for a drift of one part in this many since it sampled a clock.
 const DRIFT_ONE_IN: u64 = 1_000;
 
-/// By who heard, and of whom.
+/// The latest clock samples, by (observer, observed node).
 #[derive(Default)]
-pub(super) struct ClockWords(BTreeMap<(usize, usize), Word>);
+pub(super) struct ClockSamples(BTreeMap<(usize, usize), ClockSample>);
 
-/// The latest word of a clock.
-struct Word {
-    /// The process that heard it.
+/// One node's latest sample of another node's clock.
+struct ClockSample {
+    /// The boot number of the process that took the sample.
     boot: u64,
     asked_ms: u64,
-    /// How long the answer took.
+    /// The round-trip time.
     took_ms: u64,
-    /// By how much the clock was ahead; None: it was set while the answer was on its way, or the node may not have listened.
+    /// How far the clock was ahead. `None` if it changed while the reply was in transit, or if the node may
+    /// have ignored the reply.
     ahead_ms: Option<i64>,
 }
 
 impl World {
-    /// A message arrives, which may say what a clock says.
-    pub(super) fn clock_heard(&mut self, from: usize, to: usize, message: &Message) {
+    /// Records the clock sample in an arriving message, if it has one.
+    pub(super) fn record_clock_sample(&mut self, from: usize, to: usize, message: &Message) {
         let Message::Gossip(Gossip::Answer { wall, asked: Some(asked), beats, .. }) = message else { return };
-        // A node holds one word of each member, whichever process of that name has said it.
+        // A node keeps one sample per member, whichever process with that name sent it.
         if let Some(namesake) = self.namesake(from) {
-            self.clock_words.0.remove(&(to, namesake));
+            self.clock_samples.0.remove(&(to, namesake));
         }
         let (Some(process), id) = (&self.machines[to].process, self.machines[from].id) else { return };
-        // Of a member that has booted nothing counts while the process before it is thought to be there.
-        let known = process.node.life_of(id).map(|life| life.session);
-        let is_known = beats.iter().any(|beat| beat.node == id && Some(beat.session) == known);
+        // Samples from a restarted member are ignored while its previous process is still believed to run.
+        let known = process.node.boot_info_of(id).map(|boot_info| boot_info.boot_id);
+        let is_known = beats.iter().any(|beat| beat.node == id && Some(beat.boot_id) == known);
         let running_ms = (self.now_us - process.begun_us) / 1000;
         let (boot, asked_ms) = (process.boot, asked.running_ms);
-        let known = self.clock_words.0.get(&(to, from)).filter(|word| word.boot == boot);
-        if asked.session != process.node.moment().session
-            || known.is_some_and(|word| word.asked_ms > asked_ms)
+        let known = self.clock_samples.0.get(&(to, from)).filter(|sample| sample.boot == boot);
+        if asked.boot_id != process.node.uptime().boot_id
+            || known.is_some_and(|sample| sample.asked_ms > asked_ms)
         {
             return;
         }
         let took_ms = running_ms.saturating_sub(asked_ms);
-        let (machine, says) = (&self.machines[from], wall.0);
+        let (machine, reported) = (&self.machines[from], wall.0);
         let latest = machine.wall(self.now_us).0;
-        let is_as_now = says <= latest && latest - says <= took_ms + 1;
+        let is_as_now = reported <= latest && latest - reported <= took_ms + 1;
         let ahead_ms = (is_known && is_as_now).then(|| machine.ahead_ms());
-        self.clock_words.0.insert((to, from), Word { boot, asked_ms, took_ms, ahead_ms });
+        self.clock_samples.0.insert((to, from), ClockSample { boot, asked_ms, took_ms, ahead_ms });
     }
 
-    /// A node has another document: with a member that has left, it forgets that member's clock.
+    /// Drops a node's samples of members that have left, as the node does when it applies new metadata.
     pub(super) fn forget_clocks_of_leavers(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
-        let (layout, machines) = (&process.node.document().layout, &self.machines);
-        self.clock_words.0.retain(|(to, from), _| *to != node || layout.has(machines[*from].id));
+        let (layout, machines) = (&process.node.metadata().layout, &self.machines);
+        self.clock_samples.0.retain(|(to, from), _| *to != node || layout.has(machines[*from].id));
     }
 
-    /// By how much all other clocks are ahead, if a node knows all of them as they are now, and how exactly.
+    /// Returns the offsets of all other clocks and the error bound, if the node has a current sample of each.
     fn clocks_known_to(&self, node: usize) -> Option<(Vec<i64>, u64)> {
         let process = self.machines[node].process.as_ref()?;
-        let (boot, layout) = (process.boot, &process.node.document().layout);
+        let (boot, layout) = (process.boot, &process.node.metadata().layout);
         let is_member = |id| layout.has(id) && !layout.is_invited(id);
         let (running_ms, mut error_ms) = ((self.now_us - process.begun_us) / 1000, 0);
         let others = (0..self.machines.len())
             .filter(|other| *other != node && is_member(self.machines[*other].id))
             .map(|other| {
-                let word = self.clock_words.0.get(&(node, other)).filter(|word| word.boot == boot)?;
-                error_ms = error_ms.max(word.took_ms + (running_ms - word.asked_ms) / DRIFT_ONE_IN);
-                word.ahead_ms.filter(|ahead_ms| *ahead_ms == self.machines[other].ahead_ms())
+                let sample = self.clock_samples.0.get(&(node, other)).filter(|sample| sample.boot == boot)?;
+                error_ms = error_ms.max(sample.took_ms + (running_ms - sample.asked_ms) / DRIFT_ONE_IN);
+                sample.ahead_ms.filter(|ahead_ms| *ahead_ms == self.machines[other].ahead_ms())
             });
         let others = others.collect::<Option<Vec<i64>>>()?;
         (!others.is_empty()).then_some((others, error_ms + ROUNDING_MS))
     }
 
-    /// A state shows itself: if its write is a new one, of a register, is its stamp fair?
-    pub(super) fn judge_stamp(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
+    /// Checks the timestamp of an `lww` write that appears for the first time.
+    pub(super) fn check_stamp(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
         let KeyState::Lww(register) = state else { return Ok(()) };
         let Some((dot, version)) = &register.winner else { return Ok(()) };
         let stamp = version.stamp;
@@ -94,7 +94,7 @@ impl World {
             let op = version.request.and_then(|mark| self.history.op_marked(mark));
             op.is_some_and(|op| self.history.ops[op].attempts > 1)
         };
-        // Who has seen a stamp from far ahead writes above it.
+        // A node that has seen a timestamp from the future must write above it.
         let follows = || {
             let of_key = self.history.dots.values().filter(|fact| fact.key == key);
             of_key.into_iter().any(|fact| fact.stamp < stamp && fact.stamp.millis + 1 >= stamp.millis)
@@ -109,8 +109,8 @@ impl World {
         c20_clocks::on_stamp(&self.machines[node].name, ahead_ms, others, error_ms as i64)
     }
 
-    /// A client is answered: if the node says that its own clock is off, is it?
-    pub(super) fn judge_refusal(&mut self, node: usize, outcome: &Outcome) -> Check {
+    /// Checks that a node that replies with a clock skew error about itself really is skewed.
+    pub(super) fn check_skew_refusal(&mut self, node: usize, outcome: &Outcome) -> Check {
         let machine = &self.machines[node];
         match outcome {
             Outcome::Failed(Problem::ClockSkew { node: whose, .. }) if *whose == machine.name => {}

@@ -1,8 +1,7 @@
-//! The shell of a simulated node: what comes in by core's door, what goes out of it.
+//! The simulated driver of a node: it passes events to `core` and performs the resulting effects.
 //!
-//! As the server's driver does it: all effects of a turn are applied once, writes as one push to
-//! the log, sends while the log is still being synced. In: an event for a node. Out: messages under
-//! way, writes submitted, replies. Each message takes the way over its bytes. Absent: decisions.
+//! Like the server's driver, it applies all effects of a step at once, submits the writes as one batch, and
+//! sends messages while the log is still being synced. Every message is encoded and decoded on its way.
 
 use super::bug::Bug;
 use super::faults::Undo;
@@ -12,7 +11,7 @@ use super::plugins::Plugin;
 use super::trace::hash_bytes;
 use super::world::{Due, World};
 use crate::properties::{
-    self, Check, broken, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves,
+    self, Check, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves, violated,
 };
 use bytes::Bytes;
 use merganser_core::event::{
@@ -26,13 +25,13 @@ use merganser_core::version::{KeyState, Kind, codec};
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind};
 use merganser_storage::{Error, KeySpan, PageRequest, Step, Write};
 
-/// Longest turn of the slowest disk: shorter than what is waited for once faults have ended.
-const DISK_TURN_US_MAX: u64 = 2_000_000;
-/// Commits and plugin calls that take up to ten times as long.
+/// The longest step of the slowest disk. It is shorter than the time allowed for settling after faults end.
+const DISK_STEP_US_MAX: u64 = 2_000_000;
+/// The share of commits and plugin calls that take up to ten times as long.
 const STRAGGLERS_PERMILLE: u64 = 80;
 
 impl World {
-    /// One event for a node, and all that follows from it at once.
+    /// Passes one event to a node and applies its effects.
     pub(super) fn feed(&mut self, node: usize, event: Event) -> Check {
         let now = self.machines[node].now(self.now_us);
         let wall = self.machines[node].wall(self.now_us);
@@ -48,15 +47,15 @@ impl World {
             {
                 is_outdated = *plan < process.node.ring().version();
             }
-            self.moves.placed_before = process.node.document().layout.placed;
-            process.node.time_is((self.now_us - process.begun_us) / 1000, wall);
+            self.moves.placed_before = process.node.metadata().layout.placed;
+            process.node.set_time((self.now_us - process.begun_us) / 1000, wall);
             process.node.handle(now, event, &mut effects);
             self.history.issued(process.node.last_dot(), self.now_us);
-            c32_moves::on_routing(&machine.name, &process.node.document().layout, process.node.ring())?;
+            c32_moves::on_routing(&machine.name, &process.node.metadata().layout, process.node.ring())?;
         }
-        let counted = self.unjudged.take().map_or(Ok(()), |peer| {
+        let counted = self.unverified.take().map_or(Ok(()), |peer| {
             self.count("word of keys that was not judged");
-            c13_presence::on_unjudged(&self.machines[node].name, peer, &effects)
+            c13_presence::on_unverified(&self.machines[node].name, peer, &effects)
         });
         let counted = if is_outdated {
             c32_moves::on_outdated(&self.machines[node].name, &effects).and(counted)
@@ -69,18 +68,18 @@ impl World {
         applied
     }
 
-    /// Applies a turn's effects, then sets the node's timer.
+    /// Applies the effects of a step, then sets the node's timer.
     pub(super) fn apply(&mut self, node: usize, effects: &mut Effects) -> Check {
         let mut writes: Vec<Write> = Vec::new();
         for effect in effects.drain(..) {
             match effect {
                 Effect::Write { ticket, ops, durability } => {
-                    self.judge_ops(node, &ops)?;
+                    self.check_ops(node, &ops)?;
                     self.note_votes(node, &ops);
                     if durability == Durability::Sync {
-                        self.machines[node].promises.submitted(ticket.0, &ops);
+                        self.machines[node].durable_writes.submitted(ticket.0, &ops);
                     } else {
-                        self.machines[node].promises.replaced_unsynced(&ops);
+                        self.machines[node].durable_writes.replaced_unsynced(&ops);
                     }
                     let mut durability = to_durability(durability);
                     if self.options.bug == Some(Bug::WriteDoneBeforeSync) {
@@ -97,11 +96,11 @@ impl World {
                     });
                 }
                 Effect::Send { to, message } => {
-                    self.judge_vote(node, &message)?;
+                    self.check_vote(node, &message)?;
                     self.send(node, to, &message)?;
                 }
                 Effect::Reply { ticket, outcome } => {
-                    self.judge_refusal(node, &outcome)?;
+                    self.check_skew_refusal(node, &outcome)?;
                     self.reply(node, ticket, outcome)?;
                 }
                 Effect::Read { ticket, key } => self.begin_read(node, ticket, key),
@@ -119,17 +118,17 @@ impl World {
                     } = page;
                     let is_short = self.options.page_keys_max > 0 && storage_key::keyspace_of(&from).0 != 0;
                     let records_max = match is_short {
-                        true => records_max.min(self.dice.between(1, self.options.page_keys_max) as usize),
+                        true => records_max.min(self.rng.between(1, self.options.page_keys_max) as usize),
                         false => records_max,
                     };
                     let request =
                         PageRequest { from, to, records_max, bytes_max, heads_only, backwards, above_damage };
                     let result = self.page_now(node, &request, as_rows);
-                    let us = self.dice.between(1, 5_000) * self.machines[node].disk_slowness;
+                    let us = self.rng.between(1, 5_000) * self.machines[node].disk_slowness;
                     let boot = self.machines[node].process.as_ref().map_or(0, |process| process.boot);
                     self.schedule(
                         us,
-                        Due::Tell { node, boot, event: Box::new(Event::ScanDone { ticket, result }) },
+                        Due::NodeEvent { node, boot, event: Box::new(Event::ScanDone { ticket, result }) },
                     );
                 }
                 Effect::RemoveSpans { ticket, spans } => self.remove_spans(node, ticket, spans)?,
@@ -142,21 +141,21 @@ impl World {
                         None => PluginAnswer::Failed("there is no such module".into()),
                     };
                     let us_max = self.with_stragglers(self.options.plugin_us_max);
-                    self.tell_later(node, us_max, Event::PluginDone { ticket, answer });
+                    self.schedule_event(node, us_max, Event::PluginDone { ticket, answer });
                 }
                 Effect::LoadPlugin { hash, .. } => {
                     let result = Err::<PluginFacts, _>("the simulation has built-in plugins only".into());
-                    self.tell_later(node, 1_000, Event::PluginLoaded { hash, result });
+                    self.schedule_event(node, 1_000, Event::PluginLoaded { hash, result });
                 }
-                // Those of the simulation are built in.
+                // The simulator's plugins are built in, so there is nothing to keep.
                 Effect::KeepPlugins { .. } => {}
                 Effect::Notice(Notice::LeafCorrected { slot, .. }) => {
                     let name = &self.machines[node].name;
-                    return broken("C6", format!("the tree of {name} was wrong about {slot:?}"));
+                    return violated("C6", format!("the Merkle tree of {name} was wrong for {slot:?}"));
                 }
-                // One disk at a time is damaged: the others have all that it held.
+                // Only one disk is corrupted at a time, so the other replicas have all its data.
                 Effect::Notice(lost @ Notice::RangeLost { .. }) => {
-                    return broken("C12", format!("{} gave up: {lost:?}", self.machines[node].name));
+                    return violated("C12", format!("{} lost a range: {lost:?}", self.machines[node].name));
                 }
                 Effect::Notice(notice) => {
                     let name = &self.machines[node].name;
@@ -166,9 +165,9 @@ impl World {
                         format!("{name} {text}")
                     });
                     self.count(&format!("notice {kind}"));
-                    self.judge_notice(node, &notice)?;
+                    self.check_notice(node, &notice)?;
                 }
-                Effect::AdminReply { ticket, reply } => self.operator_told(ticket, &reply),
+                Effect::AdminReply { ticket, reply } => self.on_admin_reply(ticket, &reply),
                 Effect::StandDown(why) => {
                     c13_presence::on_stand_down(
                         &self.machines[node].name,
@@ -190,13 +189,13 @@ impl World {
             if let Some(process) = &self.machines[node].process {
                 process.db.submit(writes);
             }
-            self.disk_is_due(node);
+            self.schedule_disk_step(node);
         }
-        self.arm(node);
+        self.arm_timer(node);
         Ok(())
     }
 
-    fn arm(&mut self, node: usize) {
+    fn arm_timer(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let Some(process) = &mut machine.process else { return };
         let deadline = process.node.next_deadline();
@@ -214,7 +213,7 @@ impl World {
 
     pub(super) fn timer(&mut self, node: usize, number: u64) -> Check {
         let now = self.machines[node].now(self.now_us);
-        // A later one was set since: only that one fires, or each would set another, for ever.
+        // Only the most recent timer fires. Otherwise each stale timer would set another, forever.
         let latest = |process: &&mut super::machine::Process| process.timer == number;
         let Some(process) = self.machines[node].process.as_mut().filter(latest) else { return Ok(()) };
         match process.node.next_deadline() {
@@ -222,27 +221,28 @@ impl World {
                 process.armed = None;
                 self.feed(node, Event::TimerFired)
             }
-            // Set for a deadline that was cleared, or by a clock that has been put back since.
+            // The deadline was cleared, or the clock has been set back since the timer was set.
             _ => {
                 process.armed = None;
-                self.arm(node);
+                self.arm_timer(node);
                 Ok(())
             }
         }
     }
 
-    pub(super) fn tell_later(&mut self, node: usize, us_max: u64, event: Event) {
+    pub(super) fn schedule_event(&mut self, node: usize, us_max: u64, event: Event) {
         let Some(process) = &self.machines[node].process else { return };
-        let (boot, after) = (process.boot, self.dice.between(1, us_max.max(1)));
-        self.schedule(after, Due::Tell { node, boot, event: Box::new(event) });
+        let (boot, after) = (process.boot, self.rng.between(1, us_max.max(1)));
+        self.schedule(after, Due::NodeEvent { node, boot, event: Box::new(event) });
     }
 
     fn call(&mut self, plugin: Plugin, call: &PluginCall) -> Result<PluginAnswer, properties::Violation> {
         let answer = plugin.answer(call);
         c11_plugins::on_call(plugin, call, &answer)?;
         c15_exact::on_call(&mut self.history, plugin, call, &answer)?;
-        let fails = self.plugins_out || self.dice.chance(self.options.plugin_failure_permille);
-        let answer = if self.trouble && fails { PluginAnswer::Failed("out of fuel".into()) } else { answer };
+        let fails = self.plugins_out || self.rng.chance(self.options.plugin_failure_permille);
+        let answer =
+            if self.faults_enabled && fails { PluginAnswer::Failed("out of fuel".into()) } else { answer };
         let kind = match &answer {
             PluginAnswer::Valid => "plugin valid",
             PluginAnswer::Value(_) | PluginAnswer::Keep { .. } => "plugin value",
@@ -260,9 +260,9 @@ impl World {
         Ok(answer)
     }
 
-    /// Now and then a thing takes far longer than it mostly does.
+    /// Returns `us_max`, or occasionally ten times that.
     fn with_stragglers(&mut self, us_max: u64) -> u64 {
-        if self.dice.chance(STRAGGLERS_PERMILLE) { us_max * 10 } else { us_max }
+        if self.rng.chance(STRAGGLERS_PERMILLE) { us_max * 10 } else { us_max }
     }
 
     // ---- storage
@@ -270,16 +270,16 @@ impl World {
     fn begin_read(&mut self, node: usize, ticket: Ticket, key: Bytes) {
         let Some(process) = &self.machines[node].process else { return };
         let boot = process.boot;
-        if self.dice.chance(self.options.slow_read_permille) {
+        if self.rng.chance(self.options.slow_read_permille) {
             // The engine is asked early or late within the read's time; both are legal.
-            let us = self.dice.between(1, 5_000) * self.machines[node].disk_slowness;
-            if self.dice.chance(500) {
+            let us = self.rng.between(1, 5_000) * self.machines[node].disk_slowness;
+            if self.rng.chance(500) {
                 self.schedule(us, Due::Read { node, boot, ticket, key });
             } else {
                 let result = self.read_now(node, &key);
                 self.schedule(
                     us,
-                    Due::Tell { node, boot, event: Box::new(Event::ReadDone { ticket, result }) },
+                    Due::NodeEvent { node, boot, event: Box::new(Event::ReadDone { ticket, result }) },
                 );
             }
         } else {
@@ -302,8 +302,8 @@ impl World {
         let Some(process) = &self.machines[node].process else { return };
         let excised = process.db.excise(&keys, seen);
         match excised {
-            Err(Error::Poisoned { .. }) => self.die_of_storage(node),
-            Ok(pieces) if pieces > 0 => self.machines[node].range_given_up(&keys),
+            Err(Error::Poisoned { .. }) => self.kill_poisoned(node),
+            Ok(pieces) if pieces > 0 => self.machines[node].on_range_discarded(&keys),
             _ => {}
         }
     }
@@ -342,36 +342,36 @@ impl World {
         let poisoned = matches!(result, Err(StorageFailure::Failed(_)));
         self.feed(node, Event::ReadDone { ticket, result })?;
         if poisoned {
-            self.die_of_storage(node);
+            self.kill_poisoned(node);
         }
         Ok(())
     }
 
-    /// A turn of the disk some time from now, unless one is due.
-    pub(super) fn disk_is_due(&mut self, node: usize) {
+    /// Schedules a disk step after a random delay, unless one is already scheduled.
+    pub(super) fn schedule_disk_step(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let Some(process) = machine.process.as_mut().filter(|process| !process.disk_due) else { return };
         process.disk_due = true;
         let boot = process.boot;
         let us_max = self.options.disk_us_max;
-        let us_max = if self.dice.chance(STRAGGLERS_PERMILLE) { us_max * 10 } else { us_max };
-        let after = (self.dice.between(10, us_max) * machine.disk_slowness).min(DISK_TURN_US_MAX);
+        let us_max = if self.rng.chance(STRAGGLERS_PERMILLE) { us_max * 10 } else { us_max };
+        let after = (self.rng.between(10, us_max) * machine.disk_slowness).min(DISK_STEP_US_MAX);
         self.schedule(after, Due::Disk { node, boot });
     }
 
-    pub(super) fn disk_turn(&mut self, node: usize) -> Check {
+    pub(super) fn disk_step(&mut self, node: usize) -> Check {
         let Some(process) = &mut self.machines[node].process else { return Ok(()) };
         process.disk_due = false;
-        let no_room = self.trouble
+        let no_space = self.faults_enabled
             && process.db.pending_commit() > 0
-            && self.dice.chance(self.options.no_room_permille);
-        if no_room {
+            && self.rng.chance(self.options.no_room_permille);
+        if no_space {
             self.machines[node].fs.inject(Fault::next(OpKind::Write, FaultEffect::NoSpace));
         }
         let Some(process) = &self.machines[node].process else { return Ok(()) };
         let step = process.db.step();
         if step != Step::Idle {
-            self.disk_is_due(node);
+            self.schedule_disk_step(node);
         }
         match step {
             Step::Flushed => self.count("storage flushed"),
@@ -382,7 +382,7 @@ impl World {
         self.take_completions(node)
     }
 
-    /// Hands completions of storage to the node; a process whose storage is poisoned dies of it.
+    /// Passes storage completions to the node, and kills the process if its storage is poisoned.
     pub(super) fn take_completions(&mut self, node: usize) -> Check {
         let Some(process) = &self.machines[node].process else { return Ok(()) };
         // A sync that nobody waits for may have failed, too.
@@ -401,11 +401,11 @@ impl World {
             if let Err(error) = &result {
                 let kind = format!("write failed: {}", if poisoned { "poisoned" } else { error_kind(error) });
                 self.count(&kind);
-                // What it wrote is not what it holds.
+                // The disk does not hold what the node last wrote.
                 self.last_seen.retain(|(whose, _), _| *whose != node);
             }
             if !matches!(result, Err(Error::Poisoned { .. } | Error::Io { .. })) {
-                let promises = &mut self.machines[node].promises;
+                let promises = &mut self.machines[node].durable_writes;
                 tickets.iter().for_each(|ticket| promises.done(*ticket, result.is_ok()));
             }
             let tickets = tickets.into_iter().map(Ticket).collect();
@@ -413,7 +413,7 @@ impl World {
             self.feed(node, Event::WritesDone { tickets, result })?;
         }
         if poisoned {
-            self.die_of_storage(node);
+            self.kill_poisoned(node);
         }
         Ok(())
     }
@@ -425,7 +425,7 @@ impl World {
         c13_members::on_send(&self.machines[node].name, peer, message)?;
         let joined = self.machines[node].process.as_ref().is_some_and(|process| process.joined);
         c13_presence::on_send(&self.machines[node].name, joined, message)?;
-        let Some(peer) = peer.and_then(|peer| self.way(node, peer)) else {
+        let Some(peer) = peer.and_then(|peer| self.route(node, peer)) else {
             self.count("message without a connection");
             return Ok(());
         };
@@ -435,10 +435,10 @@ impl World {
         if self.knows_boot(node, peer) {
             c27_releases::on_sent(&self.machines[peer].name, self.machines[peer].protocol(), message)?;
         }
-        self.judge_message(node, peer, message)?;
+        self.check_message(node, peer, message)?;
         if matches!(message, Message::Replicate { .. } | Message::Hint { .. }) {
             self.state_sent(node);
-            if self.trouble && self.fault_dice.chance(self.options.refused_permille) {
+            if self.faults_enabled && self.fault_rng.chance(self.options.refused_permille) {
                 self.send_broken(node, peer, message);
             }
         }
@@ -450,7 +450,7 @@ impl World {
             format!("{from}→{name} {fate:?} {message:?}")
         });
         let boot = self.machines[peer].process.as_ref().map(|process| process.boot);
-        let session = self.session(node);
+        let boot_id = self.boot_id_of(node);
         match (fate, boot) {
             (Fate::Lost, _) => self.count("message lost"),
             (Fate::Cut, _) => self.count("message cut"),
@@ -459,20 +459,27 @@ impl World {
                 if let Some(again) = again {
                     self.count("message repeated");
                     let bytes = bytes.clone();
-                    self.schedule(again, Due::Deliver { from: node, session, to: peer, boot, bytes });
+                    self.schedule(
+                        again,
+                        Due::Deliver { from: node, sender_boot_id: boot_id, to: peer, boot, bytes },
+                    );
                 }
-                self.schedule(after, Due::Deliver { from: node, session, to: peer, boot, bytes });
+                self.schedule(
+                    after,
+                    Due::Deliver { from: node, sender_boot_id: boot_id, to: peer, boot, bytes },
+                );
             }
         }
         Ok(())
     }
 
-    /// Sends a state once more, as nobody may take it: cut short, or of another kind than its keyspace's.
+    /// Sends an invalid copy of a state, either truncated or of the wrong kind for its keyspace. The receiver
+    /// must reject it.
     fn send_broken(&mut self, node: usize, peer: usize, message: &Message) {
         let Message::Replicate { plan, keyspace, key, record, .. } = message else { return };
         let Some(boot) = self.machines[peer].process.as_ref().map(|process| process.boot) else { return };
         let mut record = record.clone();
-        match self.fault_dice.below(2) {
+        match self.fault_rng.below(2) {
             0 => record.head.truncate(record.head.len() - 1),
             _ => {
                 let kind = codec::state(&record).map_or(Kind::Causal, |state| state.kind());
@@ -490,8 +497,8 @@ impl World {
         self.schedule(self.options.delay_us_min, Due::Refused { from: node, to: peer, boot, message });
     }
 
-    /// A record that is refused costs its receiver nothing.
-    pub(super) fn refused(&mut self, from: usize, to: usize, message: Message) -> Check {
+    /// Delivers an invalid record, and checks that the receiver keeps its actor.
+    pub(super) fn deliver_invalid(&mut self, from: usize, to: usize, message: Message) -> Check {
         let actor = |world: &World| world.machines[to].process.as_ref().map(|at| at.node.last_dot().actor);
         let (before, peer) = (actor(self), self.machines[from].id);
         self.count("record refused");
@@ -499,16 +506,16 @@ impl World {
         if actor(self) == before {
             return Ok(());
         }
-        broken("C13", format!("a record that {} refuses costs it its actor", self.machines[to].name))
+        violated("C13", format!("{} changed its actor after rejecting a record", self.machines[to].name))
     }
 
-    /// Which boot runs on a machine.
-    pub(super) fn session(&self, node: usize) -> u64 {
-        self.machines[node].process.as_ref().map_or(0, |process| process.node.moment().session)
+    /// Returns the boot id of the process on a machine, or 0 if there is none.
+    pub(super) fn boot_id_of(&self, node: usize) -> u64 {
+        self.machines[node].process.as_ref().map_or(0, |process| process.node.uptime().boot_id)
     }
 
-    pub(super) fn deliver(&mut self, from: usize, session: u64, to: usize, bytes: Bytes) -> Check {
-        if self.network.is_cut(from, to) || !self.is_connected(from, to) || self.is_heard_unlinked(from, to) {
+    pub(super) fn deliver(&mut self, from: usize, boot_id: u64, to: usize, bytes: Bytes) -> Check {
+        if self.network.is_blocked(from, to) || !self.is_connected(from, to) || self.is_unlinked(from, to) {
             return Ok(());
         }
         let (sender, name) = (&self.machines[from].name, &self.machines[to].name);
@@ -522,12 +529,12 @@ impl World {
                 Ok(())
             }
             Ok(message) => {
-                c27_releases::on_told(&self.machines[to].name, self.machines[to].protocol(), &message)?;
-                self.clock_heard(from, to, &message);
-                self.unjudged = self.is_unjudged(to, peer, session, &message).then_some(peer);
+                c27_releases::on_received(&self.machines[to].name, self.machines[to].protocol(), &message)?;
+                self.record_clock_sample(from, to, &message);
+                self.unverified = self.is_unverified(to, peer, boot_id, &message).then_some(peer);
                 self.feed(to, Event::Message { from: peer, message })
             }
-            Err(error) => broken("C9", format!("a message of {sender} does not decode: {error}")),
+            Err(error) => violated("C9", format!("a message of {sender} does not decode: {error}")),
         }
     }
 }

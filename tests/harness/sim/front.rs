@@ -1,15 +1,15 @@
-//! What the server does with a client's request before core sees it: it refuses clients with failover while the node is drained,
-//! and gives an `until` to writes of plain gRPC stubs, which send none.
+//! The server's handling of a client request before `core` sees it. A drained node rejects clients that can
+//! fail over, and writes from plain gRPC stubs get the `until` deadline that they do not send.
 
 use super::bug::Bug;
 use super::world::World;
 use crate::properties::Check;
 use merganser_core::event::Event;
 use merganser_core::id::ClientTicket;
-use merganser_core::moment::{HEARTBEAT_MS, Moment, Pauses};
 use merganser_core::request::{Outcome, Problem, Request};
+use merganser_core::uptime::{HEARTBEAT_MS, Pauses, Uptime};
 
-/// The server's heartbeat task. Its beats are made up for when they are needed, so they cost no events.
+/// The server's heartbeat task. Past beats are replayed on demand, so that they need no events.
 #[derive(Default)]
 pub(super) struct Heartbeat {
     pauses: Pauses,
@@ -17,7 +17,7 @@ pub(super) struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// As [`Pauses::observe`].
+    /// Replays the beats that are due, then calls [`Pauses::observe`].
     fn observe(&mut self, running_ms: u64) -> u64 {
         while self.next_ms <= running_ms {
             self.pauses.observe(self.next_ms);
@@ -28,7 +28,7 @@ impl Heartbeat {
 }
 
 impl World {
-    /// A node's heartbeat stops for so long.
+    /// Stops a node's heartbeat for `lasts_us`.
     pub(super) fn pause_heartbeat(&mut self, node: usize, lasts_us: u64) {
         let Some(process) = &mut self.machines[node].process else { return };
         let running_us = self.now_us - process.begun_us;
@@ -36,7 +36,7 @@ impl World {
         process.heartbeat.next_ms = (running_us + lasts_us) / 1000;
     }
 
-    /// A node reads a request from its socket.
+    /// Handles a request that a node reads from its socket.
     pub(super) fn read_request(&mut self, node: usize, ticket: ClientTicket, mut request: Request) -> Check {
         let attempt = self.attempts.get(ticket.0 as usize);
         let is_stub = attempt.is_some_and(|attempt| self.is_stub(attempt.client));
@@ -53,7 +53,7 @@ impl World {
                 Some(Bug::PauseUnnoticed) => 0,
                 _ => process.heartbeat.observe(running_ms),
             };
-            let now = Moment { running_ms, ..process.node.moment() };
+            let now = Uptime { running_ms, ..process.node.uptime() };
             request.until = Some(now.implied_until(waited_ms, timeout_ms));
             if waited_ms > timeout_ms {
                 self.count("write of a stub outlasted by a pause");

@@ -1,16 +1,15 @@
-//! Clients that scan: they go through whole keyspaces, or partitions either way, a page at a time, while faults happen, and once
-//! more when all is well.
+//! Simulated clients that scan. They list whole keyspaces, or partitions in either direction, page by page
+//! during faults, and once more when the cluster is healthy.
 //!
-//! In: options (how often), dice. Out: requests by core's door, and each page for C28. Absent: what must hold of a page
-//! (`properties/c28_listings.rs`).
+//! Each page is checked by `properties/c28_listings.rs`.
 
-use super::dice::Dice;
 use super::machine::Machine;
+use super::rng::SeededRng;
 use super::workload::PARTITION;
 use super::world::{Due, World};
 use crate::history::{END, Key, KeyIndex, Op, Seen, What};
 use crate::properties::c28_listings::{self, Page};
-use crate::properties::{Check, Final, broken};
+use crate::properties::{Check, Final, violated};
 use bytes::Bytes;
 use merganser_core::catalog::Protocol;
 use merganser_core::event::Event;
@@ -19,175 +18,185 @@ use merganser_core::request::{Acks, GetReply, Item, Level, Operation, Outcome, S
 use merganser_core::storage_key;
 use std::collections::BTreeSet;
 
-/// Their tickets, apart from those of clients that want values.
-const TICKETS: u64 = 1 << 61;
-/// Keys of a page: few, for there are few.
+/// The bit that distinguishes the tickets of scans from those of other clients.
+const SCAN_TICKET_BIT: u64 = 1 << 61;
+/// The maximum number of keys per page. It is small, because a run has few keys.
 const LIMIT_MAX: u64 = 3;
-/// Pages of a keyspace: far more than there are keys.
+/// The maximum number of pages per keyspace, far above the number of keys.
 const PAGES_MAX: usize = 100;
 
-/// All pages that were asked for.
+/// All page requests of a run.
 pub(super) struct Listers {
-    asked: Vec<Asked>,
-    dice: Dice,
+    requests: Vec<PageFetch>,
+    rng: SeededRng,
 }
 
-/// A page that somebody wants.
-struct Asked {
-    wanted: Wanted,
+/// A request for one page, and its outcome.
+struct PageFetch {
+    cursor: ScanCursor,
     needed: u32,
     begun_us: u64,
-    told: Option<Outcome>,
+    outcome: Option<Outcome>,
 }
 
-/// What somebody goes through.
+/// The position of a scan in progress.
 #[derive(Clone)]
-struct Wanted {
-    /// Any key of the keyspace: what holds of all of them is known by it.
+struct ScanCursor {
+    /// Any key of the keyspace, used to look up the keyspace's settings.
     of: KeyIndex,
-    /// Empty: all of it.
+    /// The partition to scan; empty for the whole keyspace.
     partition: Bytes,
     scan: Scan,
-    /// What is left of it, as storage keys.
+    /// The remaining range, as storage keys.
     left: (Bytes, Bytes),
 }
 
-impl Wanted {
-    /// The page after the one that ended so.
-    fn after(self, next: &Bytes) -> Wanted {
+impl ScanCursor {
+    /// Returns the cursor for the page that the page token `next` points to.
+    fn after(self, next: &Bytes) -> ScanCursor {
         let (from, to) = self.left;
-        let left = if self.scan.backwards { (from, place_of(next)) } else { (place_of(next), to) };
-        Wanted { scan: Scan { page: Some(next.clone()), ..self.scan }, left, ..self }
+        let left =
+            if self.scan.backwards { (from, storage_key_of(next)) } else { (storage_key_of(next), to) };
+        ScanCursor { scan: Scan { page: Some(next.clone()), ..self.scan }, left, ..self }
     }
 }
 
-/// The place that a page token names: between the number of its key and its seal.
-fn place_of(token: &Bytes) -> Bytes {
+/// Returns the storage key in a page token, which lies between the id of the signing key and the signature.
+fn storage_key_of(token: &Bytes) -> Bytes {
     let number = token.iter().take_while(|byte| **byte >= 0x80).count() + 1;
     token.slice(number..token.len() - 16)
 }
 
 impl Listers {
-    pub(super) fn new(dice: Dice) -> Listers {
-        Listers { asked: Vec::new(), dice }
+    pub(super) fn new(rng: SeededRng) -> Listers {
+        Listers { requests: Vec::new(), rng }
     }
 }
 
-/// Whether somebody who lists is told this.
-pub(super) fn is_theirs(ticket: ClientTicket) -> bool {
-    ticket.0 & TICKETS != 0
+/// Returns whether a ticket belongs to a scan.
+pub(super) fn is_scan_ticket(ticket: ClientTicket) -> bool {
+    ticket.0 & SCAN_TICKET_BIT != 0
 }
 
 impl World {
-    /// Somebody begins to go through a keyspace.
+    /// Starts a random scan, and schedules the next one.
     pub(super) fn begin_listing(&mut self) -> Check {
-        if !self.trouble {
+        if !self.faults_enabled {
             return Ok(());
         }
-        let after = self.listers.dice.between(1, 2 * self.options.list_period_us);
+        let after = self.listers.rng.between(1, 2 * self.options.list_period_us);
         self.schedule(after, Due::Lister);
-        let of = self.listers.dice.below(self.history.keys.len() as u64) as usize;
-        let mut wanted = self.all_of(of);
-        if self.listers.dice.chance(500) {
-            wanted.scan.show = Show::Values { bytes_max: self.listers.dice.between(1, 4_000) as u32 };
+        let of = self.listers.rng.below(self.history.keys.len() as u64) as usize;
+        let mut cursor = self.all_of(of);
+        if self.listers.rng.chance(500) {
+            cursor.scan.show = Show::Values { bytes_max: self.listers.rng.between(1, 4_000) as u32 };
         }
-        if self.options.sorted != 0 && self.listers.dice.chance(700) {
-            wanted.partition = Bytes::from_static(PARTITION);
-            wanted.scan.backwards = self.listers.dice.chance(500);
-            if self.listers.dice.chance(300) {
-                wanted.scan.sort.from = Bytes::from_static(b"k1");
+        if self.options.sorted != 0 && self.listers.rng.chance(700) {
+            cursor.partition = Bytes::from_static(PARTITION);
+            cursor.scan.backwards = self.listers.rng.chance(500);
+            if self.listers.rng.chance(300) {
+                cursor.scan.sort.from = Bytes::from_static(b"k1");
             }
             let alone = storage_key::object(self.history.keys[of].keyspace_id, PARTITION);
-            wanted.left = wanted.scan.sort.storage_keys(&alone);
+            cursor.left = cursor.scan.sort.storage_keys(&alone);
         }
-        if !wanted.scan.backwards && self.listers.dice.chance(100) {
-            wanted.scan.show = Show::KeptCounts;
+        if !cursor.scan.backwards && self.listers.rng.chance(100) {
+            cursor.scan.show = Show::KeptCounts;
         }
-        self.ask_for_page(wanted).map(drop)
+        self.request_page(cursor).map(drop)
     }
 
-    fn all_of(&self, of: KeyIndex) -> Wanted {
+    fn all_of(&self, of: KeyIndex) -> ScanCursor {
         let left = storage_key::objects(self.history.keys[of].keyspace_id);
-        Wanted { of, partition: Bytes::new(), scan: Scan::default(), left }
+        ScanCursor { of, partition: Bytes::new(), scan: Scan::default(), left }
     }
 
-    /// Asks any node for a page; its number, if anybody listens.
-    fn ask_for_page(&mut self, mut wanted: Wanted) -> Result<Option<usize>, crate::properties::Violation> {
-        let node = self.listers.dice.below(self.machines.len() as u64) as usize;
+    /// Requests a page from a random node. Returns the request's number, or `None` if that node is not
+    /// running.
+    fn request_page(
+        &mut self,
+        mut cursor: ScanCursor,
+    ) -> Result<Option<usize>, crate::properties::Violation> {
+        let node = self.listers.rng.below(self.machines.len() as u64) as usize;
         if self.machines[node].process.is_none() {
             return Ok(None);
         }
-        let replicas = self.history.keys[wanted.of].n as u64;
-        let needed = self.listers.dice.between(1, replicas) as u32;
-        wanted.scan.limit = self.listers.dice.between(1, LIMIT_MAX) as u32;
-        let timeout_ms = if self.trouble { self.listers.dice.between(20, 800) } else { 5_000 };
-        let operation = Operation::Scan(wanted.scan.clone());
-        let mut request = self.request(wanted.of, Level::Count(needed), timeout_ms, operation);
-        request.key = wanted.partition.clone();
-        let number = self.listers.asked.len();
+        let replicas = self.history.keys[cursor.of].n as u64;
+        let needed = self.listers.rng.between(1, replicas) as u32;
+        cursor.scan.limit = self.listers.rng.between(1, LIMIT_MAX) as u32;
+        let timeout_ms = if self.faults_enabled { self.listers.rng.between(20, 800) } else { 5_000 };
+        let operation = Operation::Scan(cursor.scan.clone());
+        let mut request = self.request(cursor.of, Level::Count(needed), timeout_ms, operation);
+        request.key = cursor.partition.clone();
+        let number = self.listers.requests.len();
         let name = &self.machines[node].name;
         self.trace.note(self.now_us, "l>", [number as u64, node as u64, needed.into()], || {
-            format!("page {number} at {name}: {} {:?}, R={needed}", request.keyspace, wanted.scan)
+            format!("page {number} at {name}: {} {:?}, R={needed}", request.keyspace, cursor.scan)
         });
-        self.listers.asked.push(Asked { wanted, needed, begun_us: self.now_us, told: None });
+        self.listers.requests.push(PageFetch { cursor, needed, begun_us: self.now_us, outcome: None });
         let boot = self.boot_of(node);
-        let event = Event::Client { ticket: ClientTicket(TICKETS | number as u64), request };
-        self.schedule(1, Due::Tell { node, boot, event: Box::new(event) });
+        let event = Event::Client { ticket: ClientTicket(SCAN_TICKET_BIT | number as u64), request };
+        self.schedule(1, Due::NodeEvent { node, boot, event: Box::new(event) });
         Ok(Some(number))
     }
 
-    /// A page has come, or none: whoever got one wants the next.
-    pub(super) fn page_told(&mut self, ticket: ClientTicket, outcome: Outcome) -> Check {
-        let number = (ticket.0 ^ TICKETS) as usize;
+    /// Checks the reply to a page request, and requests the next page.
+    pub(super) fn on_page_reply(&mut self, ticket: ClientTicket, outcome: Outcome) -> Check {
+        let number = (ticket.0 ^ SCAN_TICKET_BIT) as usize;
         self.trace.note(self.now_us, "<l", [number as u64, 0, 0], || format!("page {number}: {outcome:?}"));
-        let Some(Asked { wanted, needed, begun_us, told: told @ None }) = self.listers.asked.get_mut(number)
+        let Some(PageFetch { cursor, needed, begun_us, outcome: told @ None }) =
+            self.listers.requests.get_mut(number)
         else {
-            return broken("C14", format!("page {number} comes twice, or to nobody: {outcome:?}"));
+            return violated(
+                "C14",
+                format!("page {number} is answered twice or was never requested: {outcome:?}"),
+            );
         };
         *told = Some(outcome.clone());
-        let (wanted, needed, begun_us) = (wanted.clone(), *needed, *begun_us);
+        let (cursor, needed, begun_us) = (cursor.clone(), *needed, *begun_us);
         let reply = match outcome {
             Outcome::Scanned(reply) => reply,
             Outcome::Failed(_) => {
                 self.count("scan ended early");
                 return Ok(());
             }
-            other => return broken("C14", format!("page {number} is answered by {other:?}")),
+            other => return violated("C14", format!("page {number} is answered by {other:?}")),
         };
-        if wanted.scan.show == Show::KeptCounts {
-            // Counts are approximate amid faults. What counting does to the leaves is judged at rest (`trees`).
+        if cursor.scan.show == Show::KeptCounts {
+            // Counts are approximate during faults. The leaves' counts are checked when the cluster is idle
+            // (`trees`).
             self.count("page of kept counts");
             return Ok(());
         }
-        let has_values = wanted.scan.show != Show::Keys;
+        let has_values = cursor.scan.show != Show::Keys;
         self.count(if has_values { "page of values" } else { "page of keys" });
-        let (keyspace, backwards) = (self.history.keys[wanted.of].keyspace_id, wanted.scan.backwards);
-        let (mut from, mut to) = wanted.left.clone();
+        let (keyspace, backwards) = (self.history.keys[cursor.of].keyspace_id, cursor.scan.backwards);
+        let (mut from, mut to) = cursor.left.clone();
         if let Some(next) = &reply.next {
-            *(if backwards { &mut from } else { &mut to }) = place_of(next);
+            *(if backwards { &mut from } else { &mut to }) = storage_key_of(next);
         }
         let items = reply.items();
         let keys: Vec<Bytes> = items.iter().map(|item| item.key.clone()).collect();
         let page = Page { keyspace, from, to, keys: &keys, backwards, needed, begun_us };
-        c28_listings::on_sort_keys(&self.history, &page, &wanted.partition, &reply.sort)?;
+        c28_listings::on_sort_keys(&self.history, &page, &cursor.partition, &reply.sort)?;
         c28_listings::on_page(&self.history, &page)?;
-        items.iter().try_for_each(|item| self.judge_item(&wanted, item, needed, begun_us))?;
-        match &reply.next.filter(|_| self.trouble) {
-            Some(next) => self.ask_for_page(wanted.after(next)).map(drop),
+        items.iter().try_for_each(|item| self.check_item(&cursor, item, needed, begun_us))?;
+        match &reply.next.filter(|_| self.faults_enabled) {
+            Some(next) => self.request_page(cursor.after(next)).map(drop),
             None => Ok(()),
         }
     }
 
-    /// Whoever reads a key in a scan is shown what a get would show.
-    fn judge_item(&mut self, wanted: &Wanted, item: &Item, needed: u32, begun_us: u64) -> Check {
+    /// Checks a scanned item like the reply to a get.
+    fn check_item(&mut self, cursor: &ScanCursor, item: &Item, needed: u32, begun_us: u64) -> Check {
         match item.got.as_deref() {
-            None if wanted.scan.show == Show::Keys => Ok(()),
-            Some(Ok(reply)) if wanted.scan.show != Show::Keys => {
+            None if cursor.scan.show == Show::Keys => Ok(()),
+            Some(Ok(reply)) if cursor.scan.show != Show::Keys => {
                 let is_it = |key: &Key| {
-                    key.keyspace_id == self.history.keys[wanted.of].keyspace_id && key.key == item.key
+                    key.keyspace_id == self.history.keys[cursor.of].keyspace_id && key.key == item.key
                 };
                 let Some(key) = self.history.keys.iter().position(is_it) else {
-                    return broken("C28", format!("nobody wrote {item:?}"));
+                    return violated("C28", format!("a scan returns a key that was never written: {item:?}"));
                 };
                 let op = self.history.begin(Op {
                     client: usize::MAX,
@@ -209,13 +218,13 @@ impl World {
                 self.count("item that a get refuses");
                 Ok(())
             }
-            _ => broken("C28", format!("{:?} was asked for, and {item:?} came", wanted.scan.show)),
+            _ => violated("C28", format!("a scan requested {:?}, but returned {item:?}", cursor.scan.show)),
         }
     }
 
-    /// C28, once replicas are equal: a scan names the keys that hold something, and no others.
-    pub(super) fn judge_listings(&mut self, ends: &[Final]) -> Check {
-        // Nodes of the earlier release know nothing of scans.
+    /// Checks C28 once the replicas are equal: a scan lists exactly the keys that have a value.
+    pub(super) fn check_listings(&mut self, ends: &[Final]) -> Check {
+        // Nodes of the older release do not support scans.
         let is_older = |machine: &Machine| machine.protocol() < Protocol::V4;
         if self.options.list_period_us == 0 || self.machines.iter().any(is_older) {
             return Ok(());
@@ -227,7 +236,7 @@ impl World {
                 let keys = self.list_all(of)?;
                 // An owner may have stored a resolution meanwhile, and that may be a delete.
                 let is_as_before =
-                    |end: &&Final| self.end(end.key).joined.is_live(END) == end.joined.is_live(END);
+                    |end: &&Final| self.final_state(end.key).joined.is_live(END) == end.joined.is_live(END);
                 let ends = ends.iter().filter(is_as_before);
                 c28_listings::at_end(&self.history, ends, self.history.keys[of].keyspace_id, &keys, begun)?;
             }
@@ -236,26 +245,27 @@ impl World {
     }
 
     fn list_all(&mut self, of: KeyIndex) -> Result<Vec<Bytes>, crate::properties::Violation> {
-        let (mut keys, mut wanted) = (Vec::new(), self.all_of(of));
+        let (mut keys, mut cursor) = (Vec::new(), self.all_of(of));
         for _ in 0..PAGES_MAX {
-            let number = self.ask_for_page(wanted.clone())?;
-            let told = |world: &World| number.and_then(|number| world.listers.asked[number].told.clone());
-            while number.is_some() && told(self).is_none() {
+            let number = self.request_page(cursor.clone())?;
+            let outcome =
+                |world: &World| number.and_then(|number| world.listers.requests[number].outcome.clone());
+            while number.is_some() && outcome(self).is_none() {
                 self.step()?;
             }
-            let reply = match told(self) {
+            let reply = match outcome(self) {
                 Some(Outcome::Scanned(reply)) => reply,
                 other => {
-                    return broken("C14", format!("no page is to be had though all is well: {other:?}"))
+                    return violated("C14", format!("a scan fails in a healthy cluster: {other:?}"))
                         .map(|()| keys);
                 }
             };
             keys.extend(reply.items().into_iter().map(|item| item.key));
             match reply.next {
-                Some(next) => wanted = wanted.after(&next),
+                Some(next) => cursor = cursor.after(&next),
                 None => return Ok(keys),
             }
         }
-        broken("C28", format!("a scan has no end: {keys:?}")).map(|()| keys)
+        violated("C28", format!("a scan does not terminate: {keys:?}")).map(|()| keys)
     }
 }

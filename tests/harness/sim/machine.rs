@@ -1,16 +1,16 @@
-//! A machine: a disk that outlives its processes, and at times a process on it.
+//! A simulated machine: a disk that outlives processes, and at most one running process.
 //!
-//! In: the order to boot, die, or be read. Out: a node that serves, or why not. This is the
-//! shell's part of a boot (semantics §3): identity read, renewed, synced, then served. Absent: who
-//! decides when, and the events between a boot and a death.
+//! `Machine::boot` mirrors the server's startup: it reads the identity, renews it and syncs it before the
+//! node serves. The other methods let the checkers read what the disk holds now, or would hold after a power
+//! loss.
 
 use super::bug::Bug;
 use super::chunks::Staged;
 use super::front::Heartbeat;
 use super::options::Options;
 use super::rot::Rot;
-use crate::properties::c12_disk::Promises;
-use crate::properties::{Check, broken};
+use crate::properties::c12_disk::DurableWrites;
+use crate::properties::{Check, violated};
 use bytes::Bytes;
 use merganser_core::boot::{self, Incarnation};
 use merganser_core::catalog::Protocol;
@@ -18,7 +18,7 @@ use merganser_core::chunk::ChunkId;
 use merganser_core::config::Config;
 use merganser_core::event::{Durability, Record, StorageFailure, WriteOp};
 use merganser_core::id::{ActorId, Millis, NodeId};
-use merganser_core::layout::{Document, Ledger};
+use merganser_core::layout::{Ledger, Metadata};
 use merganser_core::mutant::Mutant;
 use merganser_core::version::{KeyState, codec};
 use merganser_core::{Node, fold, handoff, storage_key};
@@ -28,62 +28,65 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The first moment of every run, so that clocks may err in both directions.
+/// The wall time at which every run starts. It is far from zero, so that clocks can be wrong in both
+/// directions.
 pub(super) const EPOCH_MS: u64 = 1_800_000_000_000;
 const DIR: &str = "/merganser";
 
 /// A machine.
 pub(super) struct Machine {
-    /// For people.
+    /// The name in traces and reports.
     pub(super) name: String,
-    /// The member as which its processes run.
+    /// The member name under which the machine's processes run.
     pub(super) member: String,
     pub(super) id: NodeId,
     pub(super) fs: SimFs,
     pub(super) process: Option<Process>,
     pub(super) boots: u64,
-    /// A stopped process: its events wait.
+    /// Until when the process is paused. Its events are held back meanwhile.
     pub(super) paused_until_us: Option<u64>,
-    /// Its disk has no room.
+    /// Whether the disk is full.
     pub(super) disk_full: bool,
-    /// Error of its clock.
+    /// The offset of the machine's clock from the true time.
     pub(super) skew_ms: i64,
-    /// By how much its wall clock is wrong beside that: for a while, and by anything. The shell's clock does not follow it.
+    /// An additional, temporary and arbitrarily large offset of the wall clock. The driver's clock does not
+    /// follow it.
     pub(super) wall_off_ms: i64,
-    /// Multiplies the time of its commits.
+    /// The factor by which commits are slowed down.
     pub(super) disk_slowness: u64,
-    /// After so many more states were sent, that happens.
+    /// A fault to trigger after this many more states have been sent.
     pub(super) tripwire: Option<(u64, Trip)>,
-    /// An old copy of its disk, which may be put back.
+    /// An old copy of the disk, which may be restored.
     pub(super) old_disk: Option<SimFs>,
-    /// Its disk is an old copy: it has to notice, or to do no harm.
+    /// Whether the disk is an old copy. The node must detect that or do no harm.
     pub(super) is_rolled_back: bool,
-    /// Its disk is a copy of another machine's: it must not start.
+    /// Whether the disk is a copy of another machine's, so that the node must refuse to start.
     pub(super) is_anothers_disk: bool,
-    /// A member has let a second process of its name in since its disk is there, and may hold that one's for the newer one.
+    /// Whether a member has accepted a duplicate process with this name during this disk's lifetime, and so
+    /// may consider the duplicate's disk newer.
     pub(super) displaced: bool,
-    /// Bits of its disk have changed by themselves, or may have.
+    /// Set if the disk has, or may have, flipped bits.
     pub(super) rot: Option<Rot>,
-    /// What storage said is on its disk.
-    pub(super) promises: Promises,
-    /// Told at the last boot.
+    /// The writes that storage reported as synced.
+    pub(super) durable_writes: DurableWrites,
+    /// The actor of the last boot.
     last_actor: Option<ActorId>,
-    /// Its program is of the release before.
+    /// Whether the machine runs the previous release.
     pub(super) is_older: bool,
-    /// It is no member, and runs nothing until it is invited.
+    /// Whether the machine is not a member. It runs nothing until it is invited.
     pub(super) is_outside: bool,
-    /// The version that has invited it last.
+    /// The metadata version of the last invitation.
     pub(super) invited_at: Option<u64>,
-    /// An operator has said that it is gone for good.
-    pub(super) was_given_up: bool,
+    /// Whether an operator has declared the member permanently lost.
+    pub(super) was_declared_lost: bool,
 }
 
-/// What a tripwire does: just after a state was sent, before its own write is synced.
+/// The fault that a tripwire triggers, after a state was sent but before its local write is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trip {
-    /// Power goes: dots have leaked that no sync has reached.
+    /// A power loss, which leaks dots that were never synced.
     PowerLoss,
-    /// The write finds no room, and what has come meanwhile goes on from a state that is lost.
+    /// The write fails for lack of space, while later writes build on the state that is lost.
     NoSpace,
 }
 
@@ -93,25 +96,25 @@ pub(super) struct Process {
     pub(super) db: Db,
     pub(super) done: Arc<Done>,
     pub(super) boot: u64,
-    /// When it was started.
+    /// When the process was started.
     pub(super) begun_us: u64,
     pub(super) heartbeat: Heartbeat,
-    /// It serves.
+    /// Whether the node has joined the cluster and serves requests.
     pub(super) joined: bool,
     /// The deadline for which a timer is set.
     pub(super) armed: Option<Millis>,
     /// The number of the timer that was set last.
     pub(super) timer: u64,
-    /// A turn of the disk is due.
+    /// Whether a disk step is scheduled.
     pub(super) disk_due: bool,
     pub(super) staged: BTreeMap<ChunkId, Staged>,
 }
 
-/// Completions of storage since they were last taken.
+/// Storage completions that have not been passed to the node yet.
 #[derive(Default)]
 pub(super) struct Done(Mutex<Vec<Completed>>);
 
-/// Tickets, and what became of them.
+/// The tickets of a commit, and its result.
 type Completed = (Vec<u64>, Result<(), Error>);
 
 impl Done {
@@ -126,7 +129,7 @@ impl CommitSink for Done {
     }
 }
 
-/// Core's fold, as the server hands it to storage.
+/// Adapts the fold of `core` to storage, as the server does.
 struct CoreFold;
 
 impl Fold for CoreFold {
@@ -139,7 +142,7 @@ impl Fold for CoreFold {
         fold::fold(key, &records).map(to_storage).map_err(|error| FoldError(error.to_string()))
     }
 
-    fn fold_at_once(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
+    fn fold_eagerly(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
         fold::fold_at_once(key, newer_head, older_head)
     }
 
@@ -154,20 +157,20 @@ impl Fold for CoreFold {
     }
 }
 
-/// What the operating system's randomness gives a process that starts.
+/// The random values that a starting process would get from the operating system.
 #[derive(Clone, Copy)]
-pub(super) struct Fresh {
+pub(super) struct BootEntropy {
     pub(super) actor: u64,
     pub(super) disk: u64,
     pub(super) seed: u64,
 }
 
-/// Why a machine does not serve.
+/// Why a machine failed to boot.
 #[derive(Debug)]
 pub(super) enum BootFailure {
-    /// The disk failed now; later it may not.
+    /// A transient disk error.
     Disk(String),
-    /// The disk holds something that it must not.
+    /// The disk's contents are invalid.
     Damaged(String),
 }
 
@@ -191,36 +194,36 @@ impl Machine {
             is_anothers_disk: false,
             displaced: false,
             rot: None,
-            promises: Promises::default(),
+            durable_writes: DurableWrites::default(),
             last_actor: None,
             is_older: false,
             is_outside: false,
             invited_at: None,
-            was_given_up: false,
+            was_declared_lost: false,
         }
     }
 
-    /// What its program speaks.
+    /// Returns the protocol version of the machine's release.
     pub(super) fn protocol(&self) -> Protocol {
         if self.is_older { Protocol::OLDEST } else { Protocol::NEWEST }
     }
 
-    /// By how much its wall clock is ahead of the right time.
+    /// Returns how far the wall clock is ahead of the true time.
     pub(super) fn ahead_ms(&self) -> i64 {
         self.skew_ms.saturating_add(self.wall_off_ms)
     }
 
-    /// What its wall clock says.
+    /// Returns the time on the wall clock.
     pub(super) fn wall(&self, now_us: u64) -> Millis {
         Millis((EPOCH_MS + now_us / 1000).saturating_add_signed(self.ahead_ms()))
     }
 
-    /// What the shell's clock says.
+    /// Returns the time on the driver's clock.
     pub(super) fn now(&self, now_us: u64) -> Millis {
         Millis((EPOCH_MS + now_us / 1000).saturating_add_signed(self.skew_ms))
     }
 
-    /// When its clock will say `at`.
+    /// Returns the virtual time at which the driver's clock will read `at`.
     pub(super) fn when_us(&self, at: Millis) -> u64 {
         at.0.saturating_add_signed(-self.skew_ms).saturating_sub(EPOCH_MS).saturating_mul(1000)
     }
@@ -236,11 +239,11 @@ impl Machine {
         &mut self,
         options: &Options,
         config: Config,
-        initial: &Document,
-        fresh: Fresh,
+        initial: &Metadata,
+        fresh: BootEntropy,
         now_us: u64,
     ) -> Result<(), BootFailure> {
-        assert!(self.process.is_none(), "one process on a machine");
+        assert!(self.process.is_none(), "a machine runs at most one process");
         let damaged =
             |what: &str, error: &dyn std::fmt::Display| BootFailure::Damaged(format!("{what}: {error}"));
         let done = Arc::new(Done::default());
@@ -259,9 +262,9 @@ impl Machine {
         })?;
         let read = |key: Bytes| db.get(&key).map_err(|error| damaged("read", &error));
         let identity = read(storage_key::identity())?.map(|record| to_core(&record));
-        let mut owner = boot::Owner { cluster: "sim".into(), node: self.member.clone() };
+        let mut owner = boot::DiskOwner { cluster: "sim".into(), node: self.member.clone() };
         if let (Some(Bug::AnothersDiskStarts), Some(record)) = (options.bug, &identity)
-            && let Err(boot::NotThisNodes::Owner(whose)) =
+            && let Err(boot::UnusableDisk::Owner(whose)) =
                 boot::begin(Some(record), &owner, fresh.actor, fresh.disk)
         {
             owner = whose;
@@ -279,19 +282,20 @@ impl Machine {
             _ => merganser_storage::Durability::Sync,
         };
         let body = |key| read(key).map(|record| record.map(|record| record.body));
-        let (document, journal) = (body(storage_key::document())?, body(storage_key::journal())?);
+        let (metadata, journal) = (body(storage_key::metadata())?, body(storage_key::journal())?);
         let mut ops = vec![to_op(renewed)];
-        // Only a founder's first disk is given the catalog: every later one learns it from the members, as in the product.
-        let ledger = if document.is_none() && self.boots == 0 {
+        // As in production, only a founder's first disk starts with the catalog. Later disks learn it from
+        // the members.
+        let ledger = if metadata.is_none() && self.boots == 0 {
             let mut ledger = Ledger::new(initial.clone(), identity.disk);
-            ledger.doubt_disk();
+            ledger.require_full_write();
             ops.extend(ledger.take_write().into_iter().flatten().map(to_op));
             ledger
         } else {
-            Ledger::open(document, journal, &config.members, identity.disk)
+            Ledger::open(metadata, journal, &config.members, identity.disk)
                 .map_err(|error| damaged("ledger", &error))?
         };
-        let protocol = ledger.document().catalog.protocol();
+        let protocol = ledger.metadata().catalog.protocol();
         if protocol > self.protocol() {
             return Err(damaged("catalog", &format!("is of protocol {protocol}")));
         }
@@ -315,53 +319,53 @@ impl Machine {
         Ok(())
     }
 
-    /// Its disk is another one from here on.
+    /// Replaces the machine's disk.
     pub(super) fn replace_disk(&mut self, disk: SimFs, is_rolled_back: bool) {
-        assert!(self.process.is_none(), "nobody uses the disk");
+        assert!(self.process.is_none(), "the disk must not be in use");
         self.fs = disk;
-        self.promises = Promises::default();
+        self.durable_writes = DurableWrites::default();
         (self.is_rolled_back, self.is_anothers_disk, self.rot) = (is_rolled_back, false, None);
         self.displaced = false;
     }
 
-    /// C12, of a running process.
-    pub(super) fn promises_are_kept(&self) -> Check {
+    /// Checks C12 against the running process's storage.
+    pub(super) fn check_durable_writes(&self) -> Check {
         let Some(process) = &self.process else { return Ok(()) };
-        self.promises.kept(&self.name, self.rot.is_some(), |key| {
+        self.durable_writes.verify(&self.name, self.rot.is_some(), |key| {
             let found = process.db.get(key).map_err(|error| error.to_string())?;
             Ok(found.as_ref().map(to_core))
         })
     }
 
-    /// What the disk holds of a range now is what counts.
-    pub(super) fn range_given_up(&mut self, keys: &KeySpan) {
+    /// Accepts the disk's current contents of a discarded range as the new baseline for C12.
+    pub(super) fn on_range_discarded(&mut self, keys: &KeySpan) {
         let Some(process) = &self.process else { return };
         let read = |key: &Bytes| process.db.get(key).ok().flatten().map(|record| to_core(&record));
-        self.promises.given_up(|key| keys.from <= *key && *key < keys.to, read);
+        self.durable_writes.range_discarded(|key| keys.from <= *key && *key < keys.to, read);
     }
 
-    /// All keys on the disk of a running process.
+    /// Returns all keys on the disk of a running process.
     pub(super) fn keys_on_disk(&self) -> Vec<Bytes> {
         let all = (std::ops::Bound::Unbounded, std::ops::Bound::Unbounded);
         let keys = self.process.iter().flat_map(|process| process.db.scan_heads(all.clone()));
         keys.filter_map(|entry| Some(entry.ok()?.0)).collect()
     }
 
-    /// What a key's durable state is on a live machine: storage shows a write once it is durable.
-    /// A dead one is read from a copy of its disk.
+    /// Returns the durable state of a key. A running process is read directly, because storage shows only
+    /// durable writes. Otherwise a copy of the disk is read.
     pub(super) fn durable_state(&self, options: &Options, storage_key: &Bytes) -> Option<KeyState> {
         match &self.process {
             Some(process) => match process.db.get(storage_key) {
                 Ok(found) => decoded(found?),
                 Err(Error::Corruption { .. } | Error::Fold { .. }) => None,
-                // Poisoned, and about to die of it.
+                // Storage is poisoned, and the process is about to exit.
                 Err(_) => self.state_after_power_loss(options, storage_key, 0),
             },
             None => self.state_after_power_loss(options, storage_key, 0),
         }
     }
 
-    /// All that a machine keeps durably of a key: its own copy, and hints for others.
+    /// Returns the join of a machine's durable copy of a key and its hints for `targets`.
     pub(super) fn kept_state(
         &self,
         options: &Options,
@@ -378,7 +382,7 @@ impl Machine {
         }
     }
 
-    /// What that would be if power failed now.
+    /// Returns what `kept_state` would be after a power loss now.
     pub(super) fn kept_after_power_loss(
         &self,
         options: &Options,
@@ -389,7 +393,7 @@ impl Machine {
         kept(&self.open_after_power_loss(options, seed)?, storage_key, targets).ok()?
     }
 
-    /// What a key's state would be if power failed now.
+    /// Returns what a key's state would be after a power loss now.
     pub(super) fn state_after_power_loss(
         &self,
         options: &Options,
@@ -399,23 +403,23 @@ impl Machine {
         decoded(self.open_after_power_loss(options, seed)?.get(storage_key).ok()??)
     }
 
-    /// C12, of a disk after a power loss.
-    pub(super) fn promises_survive(&self, options: &Options, seed: u64) -> Check {
+    /// Checks C12 against the disk image that a power loss would leave.
+    pub(super) fn check_durable_after_power_loss(&self, options: &Options, seed: u64) -> Check {
         let opened = self.open_after_power_loss(options, seed);
         if opened.is_none() && self.rot.is_some() {
             return Ok(());
         }
         let Some(db) = opened else {
-            return broken("C12", format!("the disk of {} does not open after a power loss", self.name));
+            return violated("C12", format!("the disk of {} does not open after a power loss", self.name));
         };
-        self.promises.kept(&self.name, self.rot.is_some(), |key| {
+        self.durable_writes.verify(&self.name, self.rot.is_some(), |key| {
             Ok(db.get(key).map_err(|error| error.to_string())?.as_ref().map(to_core))
         })
     }
 
     fn open_after_power_loss(&self, options: &Options, seed: u64) -> Option<Db> {
         let image = self.fs.crash_image(seed);
-        // A disk that is full now will not be when somebody looks.
+        // Clear injected faults, such as a full disk, so that the image can be opened.
         image.heal();
         let settings = Machine::storage_options(options);
         let sink = Arc::new(merganser_storage::NoSink);
@@ -431,7 +435,7 @@ fn kept(db: &Db, storage_key: &Bytes, targets: &[NodeId]) -> Result<Option<KeySt
         let state = hint.and_then(|record| handoff::hint(&to_core(&record)).ok()?.state);
         let Some(state) = state.and_then(|record| codec::state(&record).ok()) else { continue };
         match &mut kept {
-            // A reused dot is reported where it comes in.
+            // A reused dot is reported when the state is written or sent.
             Some(kept) => drop(kept.sync(&state)),
             None => kept = Some(state),
         }
@@ -443,7 +447,7 @@ fn decoded(record: merganser_storage::Record) -> Option<KeyState> {
     codec::state(&to_core(&record)).ok()
 }
 
-/// The highest counter of an actor that its own disk knows of: what a stable actor would go on from.
+/// Returns an actor's highest counter on its own disk, from which the `StableActor` mutant continues.
 fn highest_counter(db: &Db, actor: ActorId) -> u64 {
     let all = (std::ops::Bound::Included(vec![0, 0, 0, 1]), std::ops::Bound::Unbounded);
     let states = db.scan(all).filter_map(|entry| decoded(entry.ok()?.1));
@@ -474,7 +478,7 @@ pub(super) fn to_durability(durability: Durability) -> merganser_storage::Durabi
     }
 }
 
-/// As the server tells core of storage's errors.
+/// Converts a storage error for `core`, as the server does.
 pub(super) fn to_failure(error: &Error) -> StorageFailure {
     match error {
         Error::Corruption { .. } | Error::Fold { .. } => StorageFailure::Corrupt(error.to_string()),

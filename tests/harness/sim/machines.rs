@@ -1,46 +1,47 @@
-//! All machines: that of each member, and a spare one, on which a second process of a member's name may run (`second.rs`).
+//! The machines of a run: one per member, and a spare that can run a duplicate process of a member
+//! (`second.rs`).
 //!
-//! In: names. Out: machines by index; [`Machines::iter`] and [`Machines::len`] are of members alone. Absent: what runs on them.
+//! Indexing covers all machines, but [`Machines::iter`] and [`Machines::len`] exclude the spare.
 
 use super::machine::Machine;
 use std::ops::{Index, IndexMut};
 
-/// Those of the members by their index, and after the last of them the spare one.
+/// The members' machines by index, followed by the spare.
 pub(super) struct Machines {
     members: Vec<Machine>,
     spare: Machine,
 }
 
 impl Machines {
-    /// For so many members.
+    /// Creates machines for `members` members, and the spare.
     pub(super) fn new(members: u64) -> Machines {
         let mut spare = Machine::new("spare".into());
-        // Its disk is never the first one of a cluster, which is given the catalog.
+        // The spare's disk must not count as a founder's first disk, which starts with the catalog.
         spare.boots = 1;
         Machines { members: (0..members).map(|index| Machine::new(format!("n{index}"))).collect(), spare }
     }
 
-    /// How many members there are.
+    /// Returns the number of machines, excluding the spare.
     pub(super) fn len(&self) -> usize {
         self.members.len()
     }
 
-    /// Those of the members.
+    /// Iterates over the machines, excluding the spare.
     pub(super) fn iter(&self) -> std::slice::Iter<'_, Machine> {
         self.members.iter()
     }
 
-    /// Those that the members know of, or that have not noticed yet that they left.
+    /// Iterates over the machines that are members, or have not learned yet that they left.
     pub(super) fn inside(&self) -> impl Iterator<Item = &Machine> {
         self.members.iter().filter(|machine| !machine.is_outside)
     }
 
-    /// Those of the members, and the spare one.
+    /// Iterates over all machines, including the spare.
     pub(super) fn all(&self) -> impl Iterator<Item = &Machine> {
         self.members.iter().chain([&self.spare])
     }
 
-    /// The index of the machine that is no member's own.
+    /// Returns the index of the spare machine.
     pub(super) fn spare(&self) -> usize {
         self.members.len()
     }

@@ -1,33 +1,32 @@
-//! A whole cluster in one thread, from one seed.
+//! Simulates a whole cluster in one thread, from one seed.
 //!
 //! ```text
 //!   options ─▶ world: a queue of (time, sequence, event)
-//!                │  machine   a production Node on a production Db on a simulated disk
-//!                │  network   when a message arrives, if at all
-//!                │  plugins   the shipped ones as native code, and stand-ins
+//!                │  machine   a production Node and Db on a simulated disk
+//!                │  network   message delay and loss
+//!                │  plugins   the built-in plugins as native code, and test plugins
 //!                │  workload  clients
-//!                └─ faults    what goes wrong, within what N and W survive
-//!   run ─▶ report: the first violation, a hash of the trace, what was covered
+//!                └─ faults    fault injection, limited to what N and W tolerate
+//!   run ─▶ report: the first violation, the trace hash, coverage counts
 //! ```
 //!
-//! Absent: real time, threads, and chance that does not come from the seed.
+//! To stay deterministic, this code must not use real time, threads or randomness that does not come from the
+//! seed.
 
 mod absence;
 mod answers;
 mod arcs;
 pub mod bug;
-mod chain;
 mod chunks;
 mod clients;
 mod clocks;
-pub mod dice;
 mod effects;
 pub mod faults;
 mod front;
-mod judging;
 mod listers;
 mod machine;
 mod machines;
+mod metadata_log;
 mod moves;
 mod native;
 mod network;
@@ -35,12 +34,14 @@ mod operators;
 pub mod options;
 pub mod plugins;
 mod presence;
+pub mod rng;
 mod rot;
 pub mod run;
 pub mod script;
 mod second;
 pub mod seeds;
 mod settle;
+mod state_checks;
 pub mod trace;
 mod trees;
 mod upgrade;

@@ -1,69 +1,69 @@
-//! An operator who changes the members while clients work and faults happen: invites, adds, re-weighs, replaces, lets leave, gives dead
-//! machines up, pauses and aborts. Once faults have stopped, every machine is made a member again.
+//! A simulated operator who changes the membership while clients run and faults happen.
 //!
-//! In: options (how often), dice, the newest document. Out: requests by core's door; machines that start and stop. Absent: what must hold
-//! (`properties`).
+//! The operator invites, adds, reweights, replaces and removes members, declares dead machines lost, and
+//! pauses and aborts changes. After faults stop, every machine is made a member again. This module also
+//! tracks the newest layout for the checkers.
 
-use super::dice::Dice;
 use super::faults::{FaultKind, Undo};
 use super::machine::Machine;
+use super::rng::SeededRng;
 use super::world::{Due, World};
 use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves, c33_unnoticed};
-use merganser_core::admin::{AdminReply, AdminRequest, Invitation, Steer, When};
+use merganser_core::admin::{AdminReply, AdminRequest, ChangeControl, Invitation, When};
 use merganser_core::catalog::CatalogDigest;
 use merganser_core::event::Event;
 use merganser_core::id::{ClientTicket, Dot, NodeId};
-use merganser_core::layout::{Admission, ChangeId, Document, Edit, Layout, Phase};
+use merganser_core::layout::{Admission, ChangeId, Edit, Layout, Metadata, Phase};
 use merganser_core::ring::{PlanVersion, Ring, token};
 use merganser_core::version::KeyState;
 use merganser_storage::fs::sim::SimFs;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Of all that this operator asks.
+/// The ticket of all requests of this operator.
 pub(super) const TICKET: ClientTicket = ClientTicket((1 << 62) - 3);
-/// Once faults have stopped, the operator looks so often,
-const LOOK_US: u64 = 100_000;
-/// and all must be at rest after so many looks.
-const LOOKS_MAX: u64 = 1_200;
-/// A wish that has waited at a node is chosen within so many looks.
-const RESTING_LOOKS: u64 = 8;
-/// After so many looks without a new document the operator asks for a recovery.
-const STUCK_LOOKS: u64 = 100;
+/// How often the operator polls the cluster after faults have stopped.
+const POLL_US: u64 = 100_000;
+/// The number of polls within which all membership changes must finish.
+const POLLS_MAX: u64 = 1_200;
+/// The number of polls within which a change request that was waiting at a node is chosen.
+const QUIET_POLLS: u64 = 8;
+/// The number of polls without new metadata after which the operator requests a recovery.
+const STUCK_POLLS: u64 = 100;
 
-/// A process has linked with all members after so long.
+/// The time within which a new process has links to all members.
 const STARTING_US: u64 = 500_000;
-/// Both ends of a new link have judged each other after so long.
-const GREETING_US: u64 = 50_000;
+/// The time within which both ends of a new link have verified each other.
+const HANDSHAKE_US: u64 = 50_000;
 
-/// The members as the newest document has them, and their operator.
+/// The membership according to the newest metadata, and the operator's state.
 pub(super) struct Moves {
     pub(super) layout: Layout,
     pub(super) ring: Ring,
-    /// The ring before the change under way.
-    at_rest: Ring,
+    /// The ring before the current change.
+    ring_before: Ring,
     version: u64,
-    /// By key: whoever has held it by any ring.
+    /// For each key, every node that has held it in any ring.
     pub(super) holders: Vec<BTreeSet<NodeId>>,
-    /// When the present Join began, and what the primaries of its keys held then.
+    /// When the current `Join` phase began, and the states that the primaries of its keys had then.
     pub(super) at_join: (u64, BTreeMap<KeyIndex, Vec<KeyState>>),
-    /// By key: the last dot of each actor that had written the key when its node removed the key.
+    /// For each key, the last dot of each actor that had written the key when its node removed the key.
     pub(super) ended: BTreeMap<KeyIndex, Vec<Dot>>,
-    /// A machine that is off for good, until the members have given it up.
+    /// A machine that stays off until the cluster has declared it lost.
     pub(super) dead: Option<usize>,
-    /// From when on every link stands that was refused.
+    /// The time by which every refused link will be up again.
     linked_us: u64,
-    /// The placement of the node whose turn it is, as that turn began.
+    /// The placement of the node that is handling an event, at the start of that step.
     pub(super) placed_before: PlanVersion,
-    dice: Dice,
+    rng: SeededRng,
 }
 
 impl Moves {
-    pub(super) fn new(first: &Document, keys: usize, dice: Dice) -> Moves {
+    pub(super) fn new(first: &Metadata, keys: usize, rng: SeededRng) -> Moves {
         let (layout, holders) = (first.layout.clone(), vec![BTreeSet::new(); keys]);
         Moves {
             ring: layout.ring(),
-            at_rest: layout.ring(),
+            ring_before: layout.ring(),
             linked_us: 0,
             placed_before: layout.placed,
             layout,
@@ -72,58 +72,58 @@ impl Moves {
             at_join: Default::default(),
             ended: BTreeMap::new(),
             dead: None,
-            dice,
+            rng,
         }
     }
 }
 
-/// The names of the members that have come so far.
+/// Returns the names of the members with this admission status.
 fn names(layout: &Layout, admission: Admission) -> Vec<String> {
     let members = layout.members.iter().filter(|member| layout.admission(member.ring.id) == admission);
     members.map(|member| member.name.clone()).collect()
 }
 
 impl World {
-    /// The operator's next step.
+    /// Takes the operator's next step, and schedules the one after it.
     pub(super) fn move_members(&mut self) -> Check {
-        if !self.trouble {
+        if !self.faults_enabled {
             return Ok(());
         }
-        let after = self.moves.dice.between(1, 2 * self.options.move_period_us);
+        let after = self.moves.rng.between(1, 2 * self.options.move_period_us);
         self.schedule(after, Due::Move);
         let request = match (self.moves.dead, &self.moves.layout.moving) {
-            (Some(dead), _) => Some(self.give_up_machine(dead)),
-            (None, Some(moving)) if moving.is_paused => Some(AdminRequest::Steer(Steer::Resume)),
+            (Some(dead), _) => Some(self.declare_lost(dead)),
+            (None, Some(moving)) if moving.is_paused => Some(AdminRequest::Control(ChangeControl::Resume)),
             (None, Some(_))
-                if self.options.queue_permille > 0 && self.moves.dice.chance(self.options.queue_permille) =>
+                if self.options.queue_permille > 0 && self.moves.rng.chance(self.options.queue_permille) =>
             {
-                self.queueing()
+                self.queue_request()
             }
-            (None, Some(_)) => match self.moves.dice.below(1_500_000) / self.options.move_period_us {
-                0 if self.moves.dice.chance(500) => Some(AdminRequest::Steer(Steer::Abort)),
-                0 if self.moves.dice.chance(400) => Some(AdminRequest::Steer(Steer::Pause)),
+            (None, Some(_)) => match self.moves.rng.below(1_500_000) / self.options.move_period_us {
+                0 if self.moves.rng.chance(500) => Some(AdminRequest::Control(ChangeControl::Abort)),
+                0 if self.moves.rng.chance(400) => Some(AdminRequest::Control(ChangeControl::Pause)),
                 0 => return self.kill_for_good(),
                 1 => self.invitation(),
                 _ => None,
             },
-            (None, None) if self.moves.dice.chance(30) => return self.kill_for_good(),
-            (None, None) if self.moves.dice.chance(600) && self.invitation().is_some() => self.invitation(),
+            (None, None) if self.moves.rng.chance(30) => return self.kill_for_good(),
+            (None, None) if self.moves.rng.chance(600) && self.invitation().is_some() => self.invitation(),
             (None, None) => self.some_edits(&self.moves.layout.clone()).map(|edits| self.commit(edits)),
         };
-        request.map_or(Ok(()), |request| self.ask_any_member(request))
+        request.map_or(Ok(()), |request| self.send_to_any_member(request))
     }
 
-    fn ask_any_member(&mut self, request: AdminRequest) -> Check {
+    fn send_to_any_member(&mut self, request: AdminRequest) -> Check {
         let is_there = |node: &usize| {
             self.machines[*node].process.is_some() && self.machines[*node].paused_until_us.is_none()
         };
         let there: Vec<usize> = (0..self.machines.len()).filter(is_there).collect();
-        let Some(&node) = self.moves.dice.pick(&there) else { return Ok(()) };
+        let Some(&node) = self.moves.rng.pick(&there) else { return Ok(()) };
         self.trace.note(self.now_us, "mv", [node as u64, 0, 0], || format!("n{node} {request:?}"));
         self.feed(node, Event::Admin { ticket: TICKET, request })
     }
 
-    pub(super) fn mover_told(&mut self, reply: &AdminReply) {
+    pub(super) fn on_move_reply(&mut self, reply: &AdminReply) {
         self.trace.note(self.now_us, "mv", [0, u64::from(matches!(reply, AdminReply::Failed(_))), 1], || {
             format!("{reply:?}")
         });
@@ -133,10 +133,11 @@ impl World {
         AdminRequest::Commit { digest: self.moves.layout.digest_of(&edits), edits, when: When::Now }
     }
 
-    /// A change behind the pending ones, or none of those any more. A change that waits may be refused, so only the first takes a holder away.
-    fn queueing(&mut self) -> Option<AdminRequest> {
-        if self.moves.dice.chance(100) {
-            return Some(AdminRequest::Steer(Steer::ClearQueue));
+    /// Returns a request that queues a change or clears the queue. A queued change may be rejected later, so
+    /// only the first one may remove a holder.
+    fn queue_request(&mut self) -> Option<AdminRequest> {
+        if self.moves.rng.chance(100) {
+            return Some(AdminRequest::Control(ChangeControl::ClearQueue));
         }
         let mut edits = self.some_edits(&self.moves.layout.projected())?;
         if !self.moves.layout.queued.is_empty() {
@@ -145,11 +146,11 @@ impl World {
         Some(AdminRequest::Commit {
             digest: self.moves.layout.digest_behind(&edits),
             edits,
-            when: When::InTurn,
+            when: When::Queued,
         })
     }
 
-    /// For the first machine that is no member.
+    /// Returns an invitation for the first machine that is not a member.
     fn invitation(&self) -> Option<AdminRequest> {
         let name = self
             .machines
@@ -164,16 +165,16 @@ impl World {
         names(&self.moves.layout, admission)
     }
 
-    /// One to three edits that leave as many members with keys as the faults of this run need.
+    /// Returns one to three random edits that leave enough members with keys to survive this run's faults.
     fn some_edits(&mut self, layout: &Layout) -> Option<Vec<Edit>> {
         let (mut members, mut candidates) =
             (names(layout, Admission::Member), names(layout, Admission::Candidate));
-        let dice = &mut self.moves.dice;
+        let rng = &mut self.moves.rng;
         let weighs =
             |name: &str| u64::from(layout.member(name).is_some_and(|member| member.ring.weight > 0.0));
         let (mut holders, mut edits) = (members.iter().map(|name| weighs(name)).sum::<u64>(), Vec::new());
-        for _ in 0..dice.between(1, 3) {
-            let choice = dice.below(10);
+        for _ in 0..rng.between(1, 3) {
+            let choice = rng.below(10);
             if choice < 5
                 && let Some(candidate) = candidates.pop()
             {
@@ -184,13 +185,13 @@ impl World {
             if members.is_empty() {
                 break;
             }
-            let member = members.swap_remove(dice.below(members.len() as u64) as usize);
+            let member = members.swap_remove(rng.below(members.len() as u64) as usize);
             let before = weighs(&member);
-            let (after, edit) = match (choice, dice.below(5)) {
+            let (after, edit) = match (choice, rng.below(5)) {
                 (5 | 6, _) if !candidates.is_empty() => (before, Edit::Replace(member, candidates.remove(0))),
-                (_, 0) => (1, Edit::Weight(member, [0.25, 1.0, 3.0][dice.below(3) as usize])),
-                (_, 1) => (before, Edit::Zone(member, format!("z{}", dice.below(2)))),
-                (_, 2) if before == 1 && dice.chance(300) => (0, Edit::Weight(member, 0.0)),
+                (_, 0) => (1, Edit::Weight(member, [0.25, 1.0, 3.0][rng.below(3) as usize])),
+                (_, 1) => (before, Edit::Zone(member, format!("z{}", rng.below(2)))),
+                (_, 2) if before == 1 && rng.chance(300) => (0, Edit::Weight(member, 0.0)),
                 _ => (0, Edit::Leave(member)),
             };
             holders = holders + after - before;
@@ -199,34 +200,35 @@ impl World {
         (holders >= self.options.holders_min()).then_some(edits)
     }
 
-    /// A machine is switched off for good, as the atlas allows a disk to be lost.
+    /// Turns a machine off permanently, if the fault atlas allows a disk to be lost.
     fn kill_for_good(&mut self) -> Check {
-        let node = self.moves.dice.below(self.machines.len() as u64) as usize;
+        let node = self.moves.rng.below(self.machines.len() as u64) as usize;
         let is_member = self.moves.layout.disks.contains_key(&self.machines[node].id)
             && self.machines[node].process.is_some();
         let is_allowed = self.options.allows(FaultKind::DiskLoss) && self.options.forget_ms == 0;
         if is_member && is_allowed && self.may_stop() && self.may_lose_a_disk() {
-            self.strike(FaultKind::DiskLoss, node, 0);
-            self.die(node, "KI", None);
+            self.record_fault(FaultKind::DiskLoss, node, 0);
+            self.kill(node, "KI", None);
             self.history.losses.disk_lost(self.now_us, node);
             self.moves.dead = Some(node);
         }
         Ok(())
     }
 
-    /// The machine's disk is lost; a candidate takes its place, if there is one and no change is under way.
-    fn give_up_machine(&mut self, dead: usize) -> AdminRequest {
+    /// Returns a request that declares a dead machine lost. A candidate may replace it, if there is one and
+    /// no change is in progress.
+    fn declare_lost(&mut self, dead: usize) -> AdminRequest {
         let name = self.machines[dead].member.clone();
         let mut edits = vec![Edit::Lose(name.clone())];
-        if let Some(candidate) =
-            self.names(Admission::Candidate).pop().filter(|_| self.moves.dice.chance(800))
+        if let Some(candidate) = self.names(Admission::Candidate).pop().filter(|_| self.moves.rng.chance(800))
         {
             edits.push(Edit::Replace(name, candidate));
         }
         self.commit(edits)
     }
 
-    /// Whether a request that has begun at a node then must go as if no members changed. A node that starts, joins or leaves may send clients away.
+    /// Returns whether a request that began at `node` at `begun_us` must be unaffected by membership changes.
+    /// A node that is starting, joining or leaving may reject clients.
     pub(super) fn is_calm_at(&self, node: usize, begun_us: u64) -> bool {
         let (machine, layout) = (&self.machines[node], &self.moves.layout);
         let has_started = machine.process.as_ref().is_some_and(|it| it.begun_us + STARTING_US <= begun_us);
@@ -236,28 +238,29 @@ impl World {
         self.options.calm == 1 && has_started && stays && self.moves.linked_us <= begun_us
     }
 
-    /// A link was refused, and is dialled again after so long. A link that is down is a fault, even in a calm run.
+    /// Records that a refused link will be dialled again after `for_us`. A link that is down counts as a
+    /// fault, even in a calm run.
     pub(super) fn link_is_missing(&mut self, for_us: u64) {
-        self.moves.linked_us = self.moves.linked_us.max(self.now_us + for_us + GREETING_US);
+        self.moves.linked_us = self.moves.linked_us.max(self.now_us + for_us + HANDSHAKE_US);
     }
 
-    /// A node has learned a document, which may be the newest.
-    pub(super) fn follow_members(&mut self, node: usize, document: &Document) -> Check {
+    /// Adopts the metadata that a node has learned, if it is the newest.
+    pub(super) fn follow_members(&mut self, node: usize, metadata: &Metadata) -> Check {
         if self.options.move_period_us == 0 {
             return Ok(());
         }
-        // Two nodes gossip only while each takes the other for a member.
-        (0..self.machines.len()).for_each(|other| self.may_not_hear(node, other));
-        if document.head.version <= self.moves.version {
+        // Two nodes gossip only while each considers the other a member.
+        (0..self.machines.len()).for_each(|other| self.mark_link_unreliable(node, other));
+        if metadata.head.version <= self.moves.version {
             return Ok(());
         }
-        let (layout, ring) = (&document.layout, document.layout.ring_after(&self.moves.ring));
-        self.judge_phase(layout, &ring)?;
+        let (layout, ring) = (&metadata.layout, metadata.layout.ring_after(&self.moves.ring));
+        self.check_phase(layout, &ring)?;
         if layout.moving.is_none() {
             if self.moves.layout.moving.as_ref().is_some_and(|moving| moving.record.is_aborted) {
-                c33_unnoticed::on_aborted(&self.history, &self.moves.at_rest, &ring)?;
+                c33_unnoticed::on_aborted(&self.history, &self.moves.ring_before, &ring)?;
             }
-            self.moves.at_rest = layout.ring();
+            self.moves.ring_before = layout.ring();
         }
         let was_next = self.moves.layout.queued.first().map(|queued| queued.record.digest);
         if layout.moving.as_ref().is_some_and(|moving| Some(moving.record.digest) == was_next) {
@@ -282,7 +285,7 @@ impl World {
             });
         }
         (self.moves.layout, self.moves.ring, self.moves.version) =
-            (layout.clone(), ring, document.head.version);
+            (layout.clone(), ring, metadata.head.version);
         for (key, holders) in self.history.keys.iter().zip(&mut self.moves.holders) {
             holders.extend(
                 layout
@@ -295,14 +298,14 @@ impl World {
             if let Some(newcomer) = layout.newcomers.get(&machine.id) {
                 machine.invited_at = Some(newcomer.since);
                 if std::mem::take(&mut machine.is_outside) {
-                    let after = self.moves.dice.below(100_000);
+                    let after = self.moves.rng.below(100_000);
                     self.schedule(after, Due::Undo(Undo::Restart { node }));
                 }
             }
             let id = self.machines[node].id;
             if self.moves.dead == Some(node) && !layout.disks.contains_key(&id) {
                 self.count("dead machine given up");
-                let after = self.moves.dice.below(2_000_000);
+                let after = self.moves.rng.below(2_000_000);
                 self.schedule(after, Due::Undo(Undo::Restart { node }));
                 self.revive();
             }
@@ -310,18 +313,19 @@ impl World {
         Ok(())
     }
 
-    /// The machine that was off for good may start again after all: empty, or against the operator's word with its disk.
+    /// Lets the dead machine start again, either empty or, contrary to the operator's declaration, with its
+    /// old disk.
     pub(super) fn revive(&mut self) {
         let Some(node) = self.moves.dead.take() else { return };
-        self.machines[node].was_given_up = true;
-        match self.moves.dice.chance(500) {
+        self.machines[node].was_declared_lost = true;
+        match self.moves.rng.chance(500) {
             true => self.machines[node].replace_disk(SimFs::new(), false),
             false => self.history.losses.disk_aged(self.now_us, node),
         }
     }
 
-    /// A node removes a key of which it is no primary.
-    pub(super) fn judge_drop(
+    /// Checks a node that removes a key for which it is not a primary.
+    pub(super) fn check_drop(
         &mut self,
         node: usize,
         key: KeyIndex,
@@ -348,54 +352,55 @@ impl World {
         c32_moves::on_dropped(&self.history, &self.machines[node].name, key, dropped, &held)
     }
 
-    /// A node says that it has left: its process ends, and its machine is wiped.
+    /// Handles a node that reports that it has left: kills its process and wipes its disk.
     pub(super) fn machine_leaves(&mut self, node: usize) -> Check {
         let machine = &self.machines[node];
-        let was_lost = machine.was_given_up || self.options.forget_ms > 0;
+        let was_lost = machine.was_declared_lost || self.options.forget_ms > 0;
         match c32_moves::on_left(&machine.name, &machine.keys_on_disk()) {
             Err(_) if was_lost => self.history.losses.disk_lost(self.now_us, node),
-            judged => judged?,
+            checked => checked?,
         }
         self.count("member left");
-        self.die(node, "KI", None);
+        self.kill(node, "KI", None);
         let is_invited = self.moves.layout.member(&self.machines[node].member).is_some();
         let machine = &mut self.machines[node];
         machine.replace_disk(SimFs::new(), false);
-        (machine.is_outside, machine.was_given_up) = (!is_invited, false);
+        (machine.is_outside, machine.was_declared_lost) = (!is_invited, false);
         self.boot(node)
     }
 
-    /// Faults have stopped: changes under way end, and every machine becomes a member with keys.
-    pub(super) fn bring_members_to_rest(&mut self) -> Check {
+    /// After faults have stopped, waits for pending changes to end and makes every machine a member with
+    /// keys.
+    pub(super) fn settle_membership(&mut self) -> Check {
         if self.options.move_period_us == 0 {
             return Ok(());
         }
         let (mut since, troubled) = ((self.moves.version, 0), self.moves.version);
-        for look in 0..LOOKS_MAX {
+        for poll in 0..POLLS_MAX {
             let layout = &self.moves.layout;
             let witnesses = self
                 .names(Admission::Member)
                 .into_iter()
                 .filter(|name| layout.member(name).is_some_and(|it| it.ring.weight == 0.0));
             let edits: Vec<Edit> = layout
-                .obvious_edits()
+                .default_edits()
                 .into_iter()
                 .chain(witnesses.map(|name| Edit::Weight(name, 1.0)))
                 .collect();
             let has_newest = |machine: &Machine| {
                 machine.process.as_ref().is_some_and(|process| {
-                    process.joined && process.node.document().head.version == self.moves.version
+                    process.joined && process.node.metadata().head.version == self.moves.version
                 })
             };
             if since.0 != self.moves.version {
-                since = (self.moves.version, look);
+                since = (self.moves.version, poll);
             }
             let request = match &layout.moving {
-                _ if (look - since.1) % STUCK_LOOKS >= STUCK_LOOKS - 10 => {
+                _ if (poll - since.1) % STUCK_POLLS >= STUCK_POLLS - 10 => {
                     Some(AdminRequest::Recover { lost: Vec::new() })
                 }
-                Some(moving) => (moving.is_paused || (look - since.1) % STUCK_LOOKS == 5)
-                    .then_some(AdminRequest::Steer(Steer::Resume)),
+                Some(moving) => (moving.is_paused || (poll - since.1) % STUCK_POLLS == 5)
+                    .then_some(AdminRequest::Control(ChangeControl::Resume)),
                 None if !layout.queued.is_empty() => None,
                 None if self.invitation().is_some() => self.invitation(),
                 None if !self.names(Admission::Invited).is_empty() => None,
@@ -405,22 +410,22 @@ impl World {
                     let change = ChangeId { version: troubled + 1, digest: CatalogDigest([0; 16]) };
                     Some(AdminRequest::GetOutcome { change })
                 }
-                None if self.machines.iter().all(has_newest) && look - since.1 >= RESTING_LOOKS => {
+                None if self.machines.iter().all(has_newest) && poll - since.1 >= QUIET_POLLS => {
                     return Ok(());
                 }
                 None => None,
             };
-            request.map_or(Ok(()), |request| self.ask_any_member(request))?;
-            self.run_for(LOOK_US)?;
+            request.map_or(Ok(()), |request| self.send_to_any_member(request))?;
+            self.run_for(POLL_US)?;
         }
         let describe = |machine: &Machine| {
             let node = machine.process.as_ref().map(|process| &process.node);
             let now = machine.now(self.now_us);
             let facts = node.map(|node| {
                 (
-                    node.document().head.version,
+                    node.metadata().head.version,
                     node.awaited(),
-                    node.is_refilling(),
+                    node.is_rebuilding(),
                     node.transfer(now),
                     node.hints(now),
                 )

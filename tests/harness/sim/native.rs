@@ -1,6 +1,7 @@
-//! The shipped plugins as native code: core's questions as calls of the traits that their authors wrote.
+//! Runs the built-in plugins as native code, by translating the plugin calls of `core` into calls of the
+//! SDK's traits.
 //!
-//! In: a call. Out: the plugin's answer, as the plugin host would hand it to core. Absent: Wasm and its limits.
+//! Answers have the form that the plugin host would return. Wasm and its resource limits are not involved.
 
 use merganser_core::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, PluginSibling};
 use merganser_plugin_sdk::{
@@ -41,7 +42,7 @@ fn operation(operation: &PluginOperation) -> Operation {
     }
 }
 
-fn told(answer: Result<Vec<u8>, Rejection>) -> PluginAnswer {
+fn to_answer(answer: Result<Vec<u8>, Rejection>) -> PluginAnswer {
     match answer {
         Ok(value) => PluginAnswer::Value(value.into()),
         Err(rejection) => rejected(&rejection),
@@ -55,7 +56,7 @@ fn rejected(rejection: &Rejection) -> PluginAnswer {
     }
 }
 
-/// A question to a resolver.
+/// Calls a resolver.
 pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
     match call {
         PluginCall::Validate { key: of, value } => match R::validate(&key(of), value) {
@@ -72,11 +73,11 @@ pub(super) fn resolver<R: Resolver>(call: &PluginCall) -> PluginAnswer {
                 Verdict::Unresolved(why) => PluginAnswer::Unresolved(why),
             }
         }
-        _ => no_such_question(),
+        _ => unsupported_call(),
     }
 }
 
-/// A question to a replicated type.
+/// Calls a replicated type.
 pub(super) fn replicated_type<T: ReplicatedType>(call: &PluginCall) -> PluginAnswer {
     match call {
         PluginCall::Validate { key: of, value } => match T::validate(&key(of), value) {
@@ -85,21 +86,21 @@ pub(super) fn replicated_type<T: ReplicatedType>(call: &PluginCall) -> PluginAns
         },
         PluginCall::Merge { key: of, states } => {
             let states: Vec<Vec<u8>> = states.iter().map(|state| state.to_vec()).collect();
-            told(T::merge(&key(of), &states))
+            to_answer(T::merge(&key(of), &states))
         }
         PluginCall::Apply { key: of, state, operation: applied } => {
-            told(T::apply(&key(of), state.as_deref(), &operation(applied)))
+            to_answer(T::apply(&key(of), state.as_deref(), &operation(applied)))
         }
         PluginCall::Retire { key: of, state, actors } => {
             let actors: Vec<u64> = actors.iter().map(|actor| actor.0).collect();
-            told(T::retire(&key(of), state, &actors))
+            to_answer(T::retire(&key(of), state, &actors))
         }
-        PluginCall::Query { key: of, state, path } => told(T::query(&key(of), state, path)),
-        PluginCall::Resolve { .. } => no_such_question(),
+        PluginCall::Query { key: of, state, path } => to_answer(T::query(&key(of), state, path)),
+        PluginCall::Resolve { .. } => unsupported_call(),
     }
 }
 
-/// What the host says where a module does not export what is asked for.
-pub(super) fn no_such_question() -> PluginAnswer {
+/// Returns the failure for a call that the plugin does not export.
+pub(super) fn unsupported_call() -> PluginAnswer {
     PluginAnswer::Failed("not a question to this plugin".into())
 }

@@ -1,102 +1,107 @@
-//! The network: what it does to a message, and who can reach whom.
+//! The simulated network, which decides when and how often each message arrives.
 //!
-//! In: messages. Out: when and how often each arrives, if at all. A link loses, delays, repeats
-//! and reorders; it can be cut in one direction or both, or clogged. Absent: bytes, which the
-//! world keeps; promises.
+//! A link can lose, delay, duplicate and reorder messages, and each direction can be blocked or slowed down.
+//! The message bytes themselves are kept in the world's event queue.
 
-use super::dice::Dice;
 use super::options::Options;
+use super::rng::SeededRng;
 
-/// What becomes of one message.
+/// What happens to one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It never arrives.
+    /// The message is dropped.
     Lost,
-    /// It met a cut.
+    /// The link is blocked by a network partition.
     Cut,
-    /// It arrives after so many microseconds, and perhaps once more.
+    /// The message arrives after this many microseconds, and optionally again after the second delay.
     Arrives(u64, Option<u64>),
 }
 
-/// All links.
+/// All links between the machines.
 #[derive(Debug)]
 pub(super) struct Network {
-    dice: Dice,
+    rng: SeededRng,
     nodes: usize,
-    /// Cuts that lie on each directed link.
-    cuts: Vec<u32>,
+    /// The number of active faults that block each directed link.
+    blocks: Vec<u32>,
     /// Extra delay of each directed link.
     clogs_us: Vec<u64>,
-    /// Off once the cluster heals.
-    trouble: bool,
+    /// Whether messages may be lost, duplicated or straggle. Cleared when the cluster heals.
+    faults_enabled: bool,
 }
 
 impl Network {
-    /// Between so many nodes, all links whole.
-    pub(super) fn new(nodes: usize, dice: Dice) -> Network {
-        Network { dice, nodes, cuts: vec![0; nodes * nodes], clogs_us: vec![0; nodes * nodes], trouble: true }
+    /// Creates a fully connected network of `nodes` nodes.
+    pub(super) fn new(nodes: usize, rng: SeededRng) -> Network {
+        Network {
+            rng,
+            nodes,
+            blocks: vec![0; nodes * nodes],
+            clogs_us: vec![0; nodes * nodes],
+            faults_enabled: true,
+        }
     }
 
-    /// What becomes of a message.
+    /// Decides what happens to a message.
     pub(super) fn send(&mut self, options: &Options, from: usize, to: usize) -> Fate {
         let link = from * self.nodes + to;
-        if self.cuts[link] > 0 {
+        if self.blocks[link] > 0 {
             return Fate::Cut;
         }
         let delay = self.delay(options, link);
-        if !self.trouble {
+        if !self.faults_enabled {
             return Fate::Arrives(delay, None);
         }
-        if self.dice.chance(options.loss_permille) {
+        if self.rng.chance(options.loss_permille) {
             return Fate::Lost;
         }
-        let again = self.dice.chance(options.duplicate_permille).then(|| {
-            let later = if self.dice.chance(500) { 3 } else { 40 };
+        let again = self.rng.chance(options.duplicate_permille).then(|| {
+            let later = if self.rng.chance(500) { 3 } else { 40 };
             self.delay(options, link) * later
         });
         Fate::Arrives(delay, again)
     }
 
     fn delay(&mut self, options: &Options, link: usize) -> u64 {
-        let delay = self.dice.between(options.delay_us_min, options.delay_us_max) + self.clogs_us[link];
-        if self.trouble && self.dice.chance(options.straggler_permille) { delay * 20 } else { delay }
+        let delay = self.rng.between(options.delay_us_min, options.delay_us_max) + self.clogs_us[link];
+        if self.faults_enabled && self.rng.chance(options.straggler_permille) { delay * 20 } else { delay }
     }
 
-    /// Whether a message sent long ago would still arrive now.
-    pub(super) fn is_cut(&self, from: usize, to: usize) -> bool {
-        self.cuts[from * self.nodes + to] > 0
+    /// Returns whether a directed link is blocked. Messages already in transit on it are dropped too.
+    pub(super) fn is_blocked(&self, from: usize, to: usize) -> bool {
+        self.blocks[from * self.nodes + to] > 0
     }
 
-    /// Whether any is.
-    pub(super) fn has_cuts(&self) -> bool {
-        self.cuts.iter().any(|cuts| *cuts > 0)
+    /// Returns whether any link is blocked.
+    pub(super) fn has_blocked_links(&self) -> bool {
+        self.blocks.iter().any(|cuts| *cuts > 0)
     }
 
-    /// Whether a directed link is cut or slow.
-    pub(super) fn is_troubled(&self, from: usize, to: usize) -> bool {
-        self.is_cut(from, to) || self.clogs_us[from * self.nodes + to] > 0
+    /// Returns whether a directed link is blocked or slow.
+    pub(super) fn is_degraded(&self, from: usize, to: usize) -> bool {
+        self.is_blocked(from, to) || self.clogs_us[from * self.nodes + to] > 0
     }
 
-    /// Cuts a directed link; cuts add up.
-    pub(super) fn cut(&mut self, from: usize, to: usize) {
-        self.cuts[from * self.nodes + to] += 1;
+    /// Blocks a directed link. Each call must be undone separately.
+    pub(super) fn block(&mut self, from: usize, to: usize) {
+        self.blocks[from * self.nodes + to] += 1;
     }
 
-    /// Takes one cut away.
-    pub(super) fn mend(&mut self, from: usize, to: usize) {
-        let cuts = &mut self.cuts[from * self.nodes + to];
-        *cuts = cuts.saturating_sub(1);
+    /// Undoes one `block` of a directed link.
+    pub(super) fn unblock(&mut self, from: usize, to: usize) {
+        let blocks = &mut self.blocks[from * self.nodes + to];
+        *blocks = blocks.saturating_sub(1);
     }
 
-    /// Makes a directed link slow, or (0) as it was.
+    /// Sets the extra delay of a directed link; 0 removes it.
     pub(super) fn clog(&mut self, from: usize, to: usize, delay_us: u64) {
         self.clogs_us[from * self.nodes + to] = delay_us;
     }
 
-    /// From here on every message arrives once.
+    /// Ends all network faults, so that every later message arrives exactly once.
     pub(super) fn heal(&mut self) {
-        self.trouble = false;
-        self.cuts.fill(0);
+        self.faults_enabled = false;
+        self.blocks.fill(0);
         self.clogs_us.fill(0);
     }
 }

@@ -1,18 +1,18 @@
-//! The keyspaces' plugins as native code: same questions, same answers, no Wasm.
+//! The simulator's plugins, as native code that gives the same answers as the Wasm modules.
 //!
-//! Most are the shipped ones. Two are stand-ins, for no shipped plugin of their kind has values that say which writes
-//! they hold:
+//! Most are the built-in plugins. Two are test plugins, because the checkers need values that identify the
+//! writes in them:
 //!
 //! ```text
-//!   plain   0 │ write id u64 │ filler that follows from the id
+//!   plain   0 │ write id u64 │ filler derived from the id
 //!   set     1 │ write ids u64, ascending
 //! ```
 //!
-//! The stand-ins answer with the set of all ids. In: a call. Out: an answer, always the same for the same call. Absent:
-//! failures and delays, which the world adds; what the answer of a shipped type must mean (`models.rs`).
+//! The test plugins answer with the set of all ids in their input. All answers are deterministic; the world
+//! adds failures and delays. `models.rs` defines the correct results of the built-in types.
 
-use super::dice::{Dice, mix};
-use super::native::{no_such_question, replicated_type, resolver};
+use super::native::{replicated_type, resolver, unsupported_call};
+use super::rng::{SeededRng, mix};
 use crate::history::{DotFact, History, KeyIndex};
 use bytes::{BufMut, Bytes, BytesMut};
 use lww::Lww;
@@ -26,34 +26,34 @@ use or_set::OrSet;
 use pn_counter::PnCounter;
 use std::collections::BTreeSet;
 
-/// A value whose writes' ids add up to a multiple of this is one that the resolver leaves alone.
+/// The test resolver leaves siblings unresolved if their hashed ids sum to a multiple of this.
 const UNRESOLVED_MODULUS: u64 = 11;
-/// One whose ids add up to a multiple of this yields to a delete.
+/// The test resolver lets a delete win if the hashed ids sum to a multiple of this.
 const DELETED_MODULUS: u64 = 3;
-/// A write whose id is a multiple of this is refused by `validate`.
+/// `validate` rejects a write whose id is a multiple of this.
 const REJECTED_MODULUS: u64 = 61;
 
 /// The plugins of the simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plugin {
-    /// Stand-in, `resolver`: the set of all ids.
+    /// A test resolver that returns the set of all ids.
     Union,
-    /// Stand-in, `lattice`: grow-only set.
+    /// A test lattice: a grow-only set.
     Set,
-    /// Shipped: `pn-counter`.
+    /// The built-in `pn-counter`.
     Counter,
-    /// Shipped: `or-set`.
+    /// The built-in `or-set`.
     OrSet,
-    /// Shipped: `lww-map`.
+    /// The built-in `lww-map`.
     Map,
-    /// Shipped, `resolver`: `lww`.
+    /// The built-in resolver `lww`.
     Latest,
-    /// Shipped, `resolver`: `mv-register`.
+    /// The built-in resolver `mv-register`.
     Values,
 }
 
 impl Plugin {
-    /// All of them.
+    /// All plugins.
     pub const ALL: [Plugin; 7] = [
         Plugin::Union,
         Plugin::Set,
@@ -64,17 +64,17 @@ impl Plugin {
         Plugin::Values,
     ];
 
-    /// Its identity.
+    /// Returns the plugin's hash.
     pub fn hash(self) -> PluginHash {
         PluginHash([self as u8 + 1; 32])
     }
 
-    /// As a policy names it.
+    /// Returns the reference by which a policy names the plugin.
     pub fn reference(self) -> PluginRef {
         PluginRef { name: format!("{self:?}").to_lowercase(), hash: self.hash() }
     }
 
-    /// Which contract it fulfils.
+    /// Returns the interface that the plugin implements.
     pub fn world(self) -> World {
         match self {
             Plugin::Union | Plugin::Latest | Plugin::Values => World::Resolver,
@@ -83,7 +83,7 @@ impl Plugin {
         }
     }
 
-    /// As nodes know it.
+    /// Returns the plugin's catalog entry.
     pub fn entry(self) -> PluginEntry {
         let reference = self.reference();
         PluginEntry {
@@ -99,17 +99,17 @@ impl Plugin {
         }
     }
 
-    /// The plugin of this identity.
+    /// Returns the plugin with this hash.
     pub fn of(hash: PluginHash) -> Option<Plugin> {
         Plugin::ALL.into_iter().find(|plugin| plugin.hash() == hash)
     }
 
-    /// The plugin of a key's keyspace.
+    /// Returns the plugin of a key's keyspace.
     pub fn of_key(history: &History, key: KeyIndex) -> Option<Plugin> {
         history.keys[key].policy.plugin().and_then(|plugin| Plugin::of(plugin.hash))
     }
 
-    /// What it says to a call.
+    /// Calls the plugin.
     pub fn answer(self, call: &PluginCall) -> PluginAnswer {
         match (self, call) {
             (Plugin::Counter, call) => replicated_type::<PnCounter>(call),
@@ -126,11 +126,11 @@ impl Plugin {
                 Some(ids) => PluginAnswer::Value(set(&ids)),
                 None => rejected("not a set"),
             },
-            _ => no_such_question(),
+            _ => unsupported_call(),
         }
     }
 
-    /// What it makes of writes that were siblings.
+    /// Returns the plugin's resolution of these writes as siblings.
     pub fn resolution(self, writes: &[(Dot, &DotFact)]) -> PluginAnswer {
         let mut siblings: Vec<PluginSibling> = Vec::new();
         for (dot, fact) in writes {
@@ -152,7 +152,7 @@ impl Plugin {
     }
 }
 
-/// The resolver's answer to values and deletes (None).
+/// Implements the test resolver. `None` in `contents` is a delete.
 fn resolve(contents: &[Option<&Bytes>]) -> PluginAnswer {
     let Some(ids) = union(contents.iter().copied().flatten()) else { return rejected("not a value") };
     let sum = ids.iter().fold(0u64, |sum, id| sum.wrapping_add(mix(*id)));
@@ -170,7 +170,7 @@ fn rejected(message: &str) -> PluginAnswer {
     PluginAnswer::Rejected { kind: "poison".into(), message: message.into() }
 }
 
-/// Whether `validate` refuses a write.
+/// Returns whether `validate` rejects the write with this id.
 pub fn is_refused(id: u64) -> bool {
     id.is_multiple_of(REJECTED_MODULUS)
 }
@@ -183,7 +183,7 @@ fn validate(value: &Bytes) -> PluginAnswer {
     }
 }
 
-/// The ids in all of these values; None if one is no value.
+/// Returns the ids in all `values`, or `None` if one is invalid.
 pub fn union<'a>(values: impl Iterator<Item = &'a Bytes>) -> Option<BTreeSet<u64>> {
     let mut all = BTreeSet::new();
     for value in values {
@@ -192,22 +192,22 @@ pub fn union<'a>(values: impl Iterator<Item = &'a Bytes>) -> Option<BTreeSet<u64
     Some(all)
 }
 
-/// The plain value of a write.
+/// Returns the plain value of a write.
 pub fn plain(id: u64) -> Bytes {
-    let mut dice = Dice::new(id);
-    let length = if dice.chance(30) { 5 << 10 } else { dice.between(0, 55) };
+    let mut rng = SeededRng::new(id);
+    let length = if rng.chance(30) { 5 << 10 } else { rng.between(0, 55) };
     let mut bytes = BytesMut::with_capacity(9 + length as usize);
     bytes.put_u8(0);
     bytes.put_u64(id);
     while bytes.len() < 9 + length as usize {
-        let word = dice.next().to_le_bytes();
-        let room = 9 + length as usize - bytes.len();
-        bytes.put_slice(&word[..room.min(8)]);
+        let word = rng.next().to_le_bytes();
+        let remaining = 9 + length as usize - bytes.len();
+        bytes.put_slice(&word[..remaining.min(8)]);
     }
     bytes.freeze()
 }
 
-/// The set of these writes.
+/// Encodes a set of write ids.
 pub fn set(ids: &BTreeSet<u64>) -> Bytes {
     let mut bytes = BytesMut::with_capacity(1 + 8 * ids.len());
     bytes.put_u8(1);
@@ -215,7 +215,7 @@ pub fn set(ids: &BTreeSet<u64>) -> Bytes {
     bytes.freeze()
 }
 
-/// The ids that a value holds; None unless it is exactly what a write or a stand-in would make.
+/// Returns the ids in a value, or `None` unless it is exactly what a client or a test plugin would produce.
 pub fn ids(value: &Bytes) -> Option<Vec<u64>> {
     match value.first()? {
         0 => {

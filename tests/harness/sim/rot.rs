@@ -1,7 +1,7 @@
-//! Bit rot: a bit of a table is another one, and the shell's verifier, played, goes looking for it.
+//! The `BitRot` fault: flips a bit in a table, and simulates the server's background verifier that finds it.
 //!
-//! In: the atlas' leave to damage a disk. Out: a changed bit, and what storage then cannot read, told to the node as the shell
-//! tells it. Absent: what a node makes of it; logs, whose damage ends a start with an error.
+//! Ranges that storage cannot read are reported to the node as the server would report them. Logs are not
+//! corrupted, because a corrupt log makes startup fail.
 
 use super::faults::{FaultKind, Undo};
 use super::world::{Due, World};
@@ -10,18 +10,19 @@ use merganser_core::event::Event;
 use merganser_storage::VerifyCursor;
 use std::path::PathBuf;
 
-/// How often a rotten disk is read as a whole.
+/// How often a corrupted disk is verified in full.
 const VERIFY_US: u64 = 500_000;
 
-/// What is wrong with a disk.
+/// The corruption of a disk.
 #[derive(Debug)]
 pub(super) struct Rot {
-    /// Until somebody has met it. It may be in a table that is not yet in use; with the table, it goes.
+    /// The corrupted file, until the corruption is detected. The table may not be in use yet, and deleting it
+    /// ends the corruption.
     unnoticed: Option<PathBuf>,
 }
 
 impl Rot {
-    /// Somebody is to repair it.
+    /// Returns whether the corruption was detected, and so must be repaired.
     pub(super) fn is_noticed(&self) -> bool {
         self.unnoticed.is_none()
     }
@@ -33,27 +34,28 @@ impl World {
         let files = self.machines[node].fs.files();
         let is_table = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "sst");
         let tables: Vec<_> = files.into_iter().filter(|(path, len)| *len > 0 && is_table(path)).collect();
-        let Some((path, len)) = self.fault_dice.pick(&tables).cloned() else { return };
+        let Some((path, len)) = self.fault_rng.pick(&tables).cloned() else { return };
         if !self.may_lose_a_disk() {
             return self.count("fault spared by the atlas");
         }
-        let (at, bit) = (self.fault_dice.below(len), self.fault_dice.below(8));
+        let (at, bit) = (self.fault_rng.below(len), self.fault_rng.below(8));
         if self.machines[node].fs.flip_bit(&path, at, bit as u8).is_ok() {
-            self.strike(FaultKind::BitRot, node, at);
+            self.record_fault(FaultKind::BitRot, node, at);
             self.machines[node].rot = Some(Rot { unnoticed: Some(path) });
             self.history.losses.disk_aged(self.now_us, node);
-            let after = self.fault_dice.between(1_000, VERIFY_US);
+            let after = self.fault_rng.between(1_000, VERIFY_US);
             self.schedule(after, Due::Undo(Undo::Verify { node }));
         }
     }
 
-    /// A disk is a copy: of a rotten one, perhaps.
+    /// Marks a restored disk as possibly corrupted, because the original may have been.
     pub(super) fn suspect_rot(&mut self, node: usize) {
         self.machines[node].rot = Some(Rot { unnoticed: None });
         self.schedule(VERIFY_US, Due::Undo(Undo::Verify { node }));
     }
 
-    /// As the shell does all the time: reads all tables, tells what it cannot read. Again while there is any.
+    /// Verifies all tables and reports unreadable ranges to the node, as the server does continuously.
+    /// Repeats while corruption remains.
     pub(super) fn verify(&mut self, node: usize) -> Check {
         if self.machines[node].rot.is_none() {
             return Ok(());

@@ -1,6 +1,6 @@
-//! One run, from options to a report. A panic of production code is a violation like any other.
+//! Executes one run and returns its report. A panic in production code is reported as a violation.
 //!
-//! In: options. Out: a report. Absent: many runs; see `bin/sim.rs` and the test.
+//! `seeds` executes many runs.
 
 use super::options::Options;
 use super::world::{Coverage, World};
@@ -9,33 +9,33 @@ use std::cell::RefCell;
 use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind};
 use std::sync::Once;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct Report {
-    /// Its options, complete.
+    /// The complete options of the run.
     pub options: Options,
-    /// The first property that did not hold.
+    /// The first violation, if any.
     pub violation: Option<Violation>,
-    /// Equal for equal runs.
+    /// The hash of the trace, which is equal for identical runs.
     pub trace_hash: u64,
-    /// One per change, if asked for.
+    /// The lines of the trace, if requested.
     pub lines: Vec<String>,
-    /// What happened how often.
+    /// How often each notable event occurred.
     pub coverage: Coverage,
-    /// Events of the queue.
+    /// The number of events processed.
     pub events: u64,
     /// Simulated time.
     pub virtual_us: u64,
 }
 
 thread_local! {
-    /// Set while this thread simulates; takes the message of a panic.
+    /// `Some` while this thread runs a simulation. It receives the message of a panic.
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
 
-/// Panics of a simulated node are for the report, all others for the screen.
+/// Installs a panic hook that captures panics during a simulation and prints all others.
 fn install_hook() {
     HOOK.call_once(|| {
         let before = std::panic::take_hook();
@@ -54,19 +54,19 @@ fn install_hook() {
     });
 }
 
-/// Does it; a panic is a violation.
-pub fn caught(does: impl FnOnce() -> Check) -> Check {
+/// Calls `body`, and converts a panic into a violation.
+pub fn catch_panic(body: impl FnOnce() -> Check) -> Check {
     install_hook();
     PANIC.set(Some(String::new()));
-    let result = catch_unwind(AssertUnwindSafe(does));
+    let result = catch_unwind(AssertUnwindSafe(body));
     let panic = PANIC.take();
     result.unwrap_or_else(|_| Err(Violation { property: "panic", text: panic.unwrap_or_default() }))
 }
 
-/// Runs it, with the lines of its trace or without.
+/// Executes a run. `lines` selects whether the trace's lines are kept.
 pub fn run(options: Options, lines: bool) -> Report {
     let mut world = World::new(options, lines);
-    let violation = caught(|| world.run()).err();
+    let violation = catch_panic(|| world.run()).err();
     Report {
         violation,
         trace_hash: world.trace.hash(),

@@ -1,7 +1,7 @@
-//! A run that is told step by step, for bugs that have a story: the same world, without chance.
+//! A scripted run for scenario tests: the same world, driven step by step instead of by a random workload.
 //!
-//! In: what clients ask and what goes wrong, in order. Out: what clients are told; at the end, whether all
-//! properties hold. Absent: faults of their own, losses and delays other than those of the story.
+//! The scenario sends each request and injects each fault. No other faults or message losses occur.
+//! [`Script::end`] checks all properties.
 
 use super::clients::Attempt;
 use super::faults::Undo;
@@ -10,29 +10,29 @@ use super::plugins;
 use super::workload::Memory;
 use super::world::{Due, World};
 use crate::history::{History, KeyIndex, Op, Seen, What};
-use crate::properties::{Check, Violation, broken};
+use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
 use merganser_core::request::{Basis, Level, Operation, Outcome, Sloppiness, Want};
 use merganser_storage::fs::sim::SimFs;
 
-/// Longest that a story waits for an answer.
-const PATIENCE_US: u64 = 10_000_000;
+/// The longest time that a scenario waits for a reply.
+const TIMEOUT_US: u64 = 10_000_000;
 
-/// A story under way.
+/// A scenario in progress.
 pub struct Script {
     world: World,
 }
 
-/// What a client was told.
-pub struct Told {
-    /// As it came.
+/// The reply to a scripted request.
+pub struct Response {
+    /// The outcome that the node returned.
     pub outcome: Outcome,
     memory: Option<Memory>,
     op: usize,
 }
 
-impl Told {
-    /// The values that were shown.
+impl Response {
+    /// Returns the values of a read.
     pub fn values(&self) -> Vec<Bytes> {
         match &self.outcome {
             Outcome::Got(reply) => reply.siblings.iter().filter_map(|s| s.content.clone()).collect(),
@@ -40,19 +40,19 @@ impl Told {
         }
     }
 
-    /// The value that this write put.
+    /// Returns the value that this request put.
     pub fn value(&self) -> Bytes {
         plugins::plain(History::write_id(self.op))
     }
 
-    /// A write was acknowledged.
+    /// Returns whether this is the acknowledgement of a write.
     pub fn is_written(&self) -> bool {
         matches!(self.outcome, Outcome::Wrote(_))
     }
 }
 
 impl Script {
-    /// A cluster of so many nodes with these keyspaces (`workload::KEYSPACES`, by bit), started and quiet.
+    /// Starts a cluster and lets it settle. `keyspaces` is a bit mask over `workload::KEYSPACES`.
     pub fn begin(nodes: u64, keyspaces: u64, tune: impl FnOnce(&mut Options)) -> Result<Script, Violation> {
         let mut options = Options {
             seed: 1,
@@ -79,41 +79,46 @@ impl Script {
         let mut world = World::new(options, true);
         world.begin()?;
         let mut script = Script { world };
-        script.pass(3_000)?;
+        script.run_for_ms(3_000)?;
         Ok(script)
     }
 
-    /// Time goes by.
-    pub fn pass(&mut self, ms: u64) -> Check {
+    /// Runs the cluster for `ms` milliseconds.
+    pub fn run_for_ms(&mut self, ms: u64) -> Check {
         self.world.run_for(ms * 1_000)
     }
 
-    /// A put, with what was told before or blind.
-    pub fn put(&mut self, node: usize, key: KeyIndex, seen: Option<&Told>) -> Result<Told, Violation> {
+    /// Sends a put with the context of `seen`, or a blind put.
+    pub fn put(
+        &mut self,
+        node: usize,
+        key: KeyIndex,
+        seen: Option<&Response>,
+    ) -> Result<Response, Violation> {
         let value = plugins::plain(History::write_id(self.world.history.ops.len()));
         let ids = vec![History::write_id(self.world.history.ops.len())];
-        self.ask(node, key, Level::Keyspace, What::Put(value, ids), seen)
+        self.request(node, key, Level::Keyspace, What::Put(value, ids), seen)
     }
 
-    /// A delete of what was told before.
-    pub fn delete(&mut self, node: usize, key: KeyIndex, seen: &Told) -> Result<Told, Violation> {
-        self.ask(node, key, Level::Keyspace, What::Delete, Some(seen))
+    /// Sends a delete with the context of `seen`.
+    pub fn delete(&mut self, node: usize, key: KeyIndex, seen: &Response) -> Result<Response, Violation> {
+        self.request(node, key, Level::Keyspace, What::Delete, Some(seen))
     }
 
-    /// A read at so many replicas.
-    pub fn get(&mut self, node: usize, key: KeyIndex, level: Level) -> Result<Told, Violation> {
-        self.ask(node, key, level, What::Get, None)
+    /// Sends a read at this consistency level.
+    pub fn get(&mut self, node: usize, key: KeyIndex, level: Level) -> Result<Response, Violation> {
+        self.request(node, key, level, What::Get, None)
     }
 
-    fn ask(
+    fn request(
         &mut self,
         node: usize,
         key: KeyIndex,
         level: Level,
         what: What,
-        seen: Option<&Told>,
-    ) -> Result<Told, Violation> {
-        let memory = seen.and_then(|told| told.memory.as_ref());
+        seen: Option<&Response>,
+    ) -> Result<Response, Violation> {
+        let memory = seen.and_then(|response| response.memory.as_ref());
         let op = self.world.history.begin(Op {
             client: usize::MAX,
             key,
@@ -139,59 +144,59 @@ impl Script {
         request.sloppiness = Sloppiness::Sloppy;
         let ticket = self.world.attempts.len();
         self.world.attempt_at(node, None, op, request)?;
-        let until = self.world.now_us + PATIENCE_US;
+        let until = self.world.now_us + TIMEOUT_US;
         while !self.world.attempts[ticket].answered && self.world.now_us < until {
             self.world.step()?;
         }
-        let Attempt { told, .. } = &mut self.world.attempts[ticket];
-        match told.take() {
-            Some((outcome, memory)) => Ok(Told { outcome, memory, op }),
+        let Attempt { outcome: response, .. } = &mut self.world.attempts[ticket];
+        match response.take() {
+            Some((outcome, memory)) => Ok(Response { outcome, memory, op }),
             None => {
-                broken("C14", format!("op {op} was not answered"))?;
+                violated("C14", format!("op {op} was not answered"))?;
                 unreachable!("a violation is an error")
             }
         }
     }
 
-    /// Power goes, what was not synced is lost.
+    /// Cuts a machine's power, which loses unsynced data.
     pub fn power_loss(&mut self, node: usize) {
-        self.world.die(node, "PW", Some(1));
+        self.world.kill(node, "PW", Some(1));
     }
 
-    /// The process dies and its disk is lost with it.
+    /// Kills a node and wipes its disk.
     pub fn lose_disk(&mut self, node: usize) {
-        self.world.die(node, "KI", None);
+        self.world.kill(node, "KI", None);
         self.world.machines[node].replace_disk(SimFs::new(), false);
         self.world.history.losses.disk_lost(self.world.now_us, node);
     }
 
-    /// Starts it again.
+    /// Restarts a node.
     pub fn start(&mut self, node: usize) -> Check {
         self.world.boot(node)
     }
 
-    /// Cuts a node off from some others, in both directions; the nodes are told.
-    pub fn cut(&mut self, node: usize, others: &[usize]) {
+    /// Partitions a node from `others` in both directions, and reports the links as down.
+    pub fn partition(&mut self, node: usize, others: &[usize]) {
         for other in others {
             for (from, to) in [(node, *other), (*other, node)] {
-                self.world.network.cut(from, to);
-                self.world.tell_link(from, to, false);
+                self.world.network.block(from, to);
+                self.world.report_link(from, to, false);
             }
         }
     }
 
-    /// Ends a cut.
-    pub fn mend(&mut self, node: usize, others: &[usize]) {
+    /// Heals a partition between a node and `others`.
+    pub fn heal(&mut self, node: usize, others: &[usize]) {
         let links = others.iter().flat_map(|other| [(node, *other), (*other, node)]).collect();
-        self.world.schedule(1, Due::Undo(Undo::Mend { links }));
+        self.world.schedule(1, Due::Undo(Undo::HealLinks { links }));
     }
 
-    /// Cuts one direction of the links to some others; nobody is told.
-    pub fn cut_silently(&mut self, from: usize, to: &[usize]) {
-        to.iter().for_each(|to| self.world.network.cut(from, *to));
+    /// Blocks the links from one node to others in that direction only, without reporting them as down.
+    pub fn block_silently(&mut self, from: usize, to: &[usize]) {
+        to.iter().for_each(|to| self.world.network.block(from, *to));
     }
 
-    /// The primaries of a key, in order, and the nodes that may stand in.
+    /// Returns the primaries of a key in order, and the possible fallback replicas.
     pub fn roles(&self, key: KeyIndex) -> (Vec<usize>, Vec<usize>) {
         let ids = self.world.primaries(key);
         let primaries: Vec<usize> = ids.iter().filter_map(|id| self.world.node_of(*id)).collect();
@@ -199,30 +204,30 @@ impl Script {
         (primaries, others)
     }
 
-    /// Sets the error of a node's clock.
+    /// Sets the offset of a node's clock.
     pub fn set_clock(&mut self, node: usize, skew_ms: i64) {
         self.world.machines[node].skew_ms = skew_ms;
         self.world.rearm(node);
     }
 
-    /// Whether any node still has something of a key.
+    /// Returns whether any node still stores the key.
     pub fn is_on_a_disk(&self, key: KeyIndex) -> bool {
         let storage_key = &self.world.history.keys[key].storage_key;
         self.world.machines.iter().any(|machine| machine.keys_on_disk().contains(storage_key))
     }
 
-    /// Replicas that are equal send one another nothing.
-    pub fn falls_silent(&mut self) -> Check {
-        self.world.judge_quiet()
+    /// Checks that equal replicas stop sending states to each other.
+    pub fn check_quiet(&mut self) -> Check {
+        self.world.check_quiet()
     }
 
-    /// Everything comes back, the cluster comes together, and all properties are judged.
+    /// Ends all faults, waits for convergence and checks all properties.
     pub fn end(&mut self) -> Check {
         self.world.heal()?;
-        self.world.come_together()
+        self.world.converge()
     }
 
-    /// The trace, for a person.
+    /// Returns the trace as text.
     pub fn trace(&self) -> String {
         self.world.trace.lines.as_deref().unwrap_or_default().join("\n")
     }

@@ -1,44 +1,44 @@
-//! Many runs: ranges of seeds over threads, the search for a bug, replays.
+//! Executes many runs: ranges of seeds on several threads, the regression seeds, and the search for a seed
+//! that detects a mutant.
 //!
-//! In: which seeds. Out: the first violation in order of seeds, sums. A run stays one thread and
-//! one seed; threads only share the counter of seeds. Absent: printing.
+//! Each run stays on one thread. The threads share only the seed counter and the summary.
 
 use super::bug::Bug;
-use super::dice::Dice;
 use super::faults::FaultKind;
 use super::options::Options;
+use super::rng::SeededRng;
 use super::run::{Report, run};
 use super::world::Coverage;
 use merganser_core::mutant::Mutant;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-/// Runs that failed once and are kept for ever, one line of options each.
-pub const KEPT: &str = include_str!("../../seeds.txt");
+/// The regression runs, which have failed in the past, as one line of options each.
+pub const REGRESSIONS: &str = include_str!("../../seeds.txt");
 
-/// What came of many runs.
+/// The combined result of many runs.
 #[derive(Debug, Default)]
 pub struct Summary {
-    /// How many runs ended.
+    /// The number of finished runs.
     pub runs: u64,
-    /// All violations, in order of seeds.
+    /// The reports with a violation, ordered by seed.
     pub failed: Vec<Report>,
-    /// Summed up.
+    /// The coverage counts of all runs.
     pub coverage: Coverage,
-    /// Summed up.
+    /// The total number of events.
     pub events: u64,
-    /// Summed up.
+    /// The total simulated time.
     pub virtual_us: u64,
 }
 
-/// The kept runs.
-pub fn kept() -> anyhow::Result<Vec<Options>> {
-    let lines = KEPT.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+/// Parses the regression runs.
+pub fn regressions() -> anyhow::Result<Vec<Options>> {
+    let lines = REGRESSIONS.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.map(Options::parse).collect()
 }
 
-/// Runs all of `count` runs that `make` makes, over so many threads. Stops early after
-/// `failures_max` violations. `progress` hears of each run, and how many are over with it.
+/// Executes the runs `make(0)` to `make(count - 1)` on `threads` threads, and stops early after
+/// `failures_max` violations. `progress` is called after each run, with the number of finished runs.
 pub fn sweep(
     count: u64,
     threads: usize,
@@ -80,36 +80,37 @@ pub fn sweep(
     sum
 }
 
-/// The first of `budget` seeds in which a bug is noticed, if it is.
+/// Returns the report of the first of `budget` seeds that detects the mutant, if any does.
 pub fn hunt(bug: Bug, first_seed: u64, budget: u64, ops: u64, threads: usize) -> Option<Report> {
-    let make = |index| at_home(bug, Options::of_fixed_members(first_seed + index, ops));
+    let make = |index| tune_for_mutant(bug, Options::of_fixed_members(first_seed + index, ops));
     let mut found = sweep(budget, threads, 1, make, |_, _| {}).failed;
     if found.is_empty() { None } else { Some(found.swap_remove(0)) }
 }
 
-/// A bug of disks without room is hunted where they often have none, and where many meet at one key; bugs of
-/// collection where there is any, and where messages and hints are long on their way; one of rot where there is rot.
-fn at_home(bug: Bug, drawn: Options) -> Options {
+/// Enables a mutant, and tunes the options towards the conditions that trigger it, such as full disks,
+/// tombstone GC with delayed messages and hints, or disk corruption.
+fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     let mut options = Options { bug: Some(bug), ..drawn };
     if bug == Bug::Core(Mutant::LostWritesAcknowledged) {
-        // Puts of a lattice wait for a join while an earlier batch is on its way to the disk, and every acknowledgement counts.
+        // Lattice puts wait for a merge while an earlier batch is being written, and every acknowledgement
+        // counts.
         (options.keyspaces, options.interval_keyspaces, options.none_keyspaces) = (1 << 4, 0, 0);
         (options.clients, options.keys, options.think_us_max) = (12, 1, 2_000);
         (options.no_room_permille, options.disk_us_max, options.plugin_us_max) = (200, 5_000, 4_000);
         (options.write_quorum, options.blind_permille) = (options.replicas, 900);
         (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
     }
-    let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGrave];
+    let collects = [Mutant::ReapByTime, Mutant::ReapWithoutHintCheck, Mutant::NoGcMarker];
     if collects.into_iter().any(|mutant| bug == Bug::Core(mutant)) && options.collect_period_ms == 0 {
         options.collect_period_ms = 20;
     }
-    if bug == Bug::Core(Mutant::NoGrave) {
-        // Something is to be under way for longer than a round takes.
+    if bug == Bug::Core(Mutant::NoGcMarker) {
+        // Some messages must be in transit for longer than a GC round takes.
         options.straggler_permille = options.straggler_permille.max(60);
         options.duplicate_permille = options.duplicate_permille.max(200);
     }
     if bug == Bug::Core(Mutant::RetireAtOnce) {
-        options.becomes_crashes(&mut Dice::new(options.seed).fork(9));
+        options.tune_for_crashes(&mut SeededRng::new(options.seed).fork(9));
         // Clients write what they have not read, and delete what they wrote.
         (options.keyspaces, options.clients, options.blind_permille) = (1 << 4, 3, 500);
     }
@@ -117,7 +118,7 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         Mutant::TieBreakByClock | Mutant::PromiseNotSynced | Mutant::NewDiskVotes | Mutant::BothCreatesSayOk,
     ) = bug
     {
-        // Operators meet often, messages get lost, and disks are replaced.
+        // Operators' changes often conflict, messages get lost, and disks are replaced.
         (options.operator_period_us, options.loss_permille) = (20_000, 100);
         options.faults |= FaultKind::DiskLoss.bit();
     }
@@ -129,13 +130,13 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         (options.operator_period_us, options.think_us_max) = (20_000, 100_000);
     }
     if [Mutant::ClockUnchecked, Mutant::BlindBelow].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
-        // Registers, written blindly by many, while clocks are off.
+        // Many clients write `lww` keys blindly while clocks are skewed.
         (options.keyspaces, options.blind_permille) = (1 << 3, 900);
         (options.faults, options.fault_period_us) = (FaultKind::ClockJump.bit(), 50_000);
         options.gossip_period_ms = 80;
     }
-    if bug == Bug::Core(Mutant::SealsWithUnknownKey) {
-        // The key changes, while some members hear little of one another.
+    if bug == Bug::Core(Mutant::SignsWithUnknownKey) {
+        // The signing key changes while some members are poorly connected.
         (options.upgrade, options.forget_ms) = (2, 0);
         options.faults |= FaultKind::Partition.bit() | FaultKind::OneWayCut.bit();
     }
@@ -143,14 +144,16 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         options.faults |= FaultKind::AnothersDisk.bit();
     }
     if bug == Bug::Core(Mutant::MinorityOutdates) {
-        // Links break while a name has two processes, for long enough that a member takes the first to be gone.
+        // Links break while a duplicate process runs, for long enough that a member considers the original
+        // gone.
         let faults = [FaultKind::SecondProcess, FaultKind::Partition, FaultKind::OneWayCut, FaultKind::Pause];
         options.faults = faults.into_iter().fold(0, |mask, kind| mask | kind.bit());
         options.nodes = options.nodes.max(4);
         (options.gossip_period_ms, options.forget_ms) = (25, 0);
     }
     if bug == Bug::Core(Mutant::ForgetsSeveral) {
-        // Two of five are cut off for longer than the others wait, and no further cut keeps the majority from deciding.
+        // Two of five nodes are partitioned for long enough to be forgotten, and no further partition blocks
+        // the majority.
         (options.faults, options.upgrade, options.think_us_max) = (FaultKind::Partition.bit(), 0, 100_000);
         (options.nodes, options.replicas, options.read_quorum, options.write_quorum) = (5, 2, 2, 2);
         (options.gossip_period_ms, options.forget_ms) = (25, 300);
@@ -158,12 +161,15 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
             (500_000, 1_000_000, 1_500_000);
     }
     if bug == Bug::Core(Mutant::ListsUnfilled) {
-        // Somebody lists all the time, and disks are replaced.
+        // Scans run constantly, and disks are replaced.
         options.list_period_us = 5_000;
         options.faults |= FaultKind::DiskLoss.bit();
     }
-    if [Mutant::ListSkips, Mutant::TwigOutlivesWrite].into_iter().any(|mutant| bug == Bug::Core(mutant)) {
-        // One partition of several pages, listed all the time, of which replicas miss writes.
+    if [Mutant::ListSkips, Mutant::RangeDigestOutlivesWrite]
+        .into_iter()
+        .any(|mutant| bug == Bug::Core(mutant))
+    {
+        // One partition with several pages is scanned constantly, while replicas miss writes.
         (options.keyspaces, options.keys, options.sorted, options.upgrade) = (1, 8, 1, 0);
         (options.page_keys_max, options.list_period_us, options.loss_permille) = (3, 5_000, 100);
     }
@@ -186,7 +192,7 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
     ) = bug
     {
         // Members change all the time, among few replicas that miss writes.
-        options.becomes_moves(&mut Dice::new(options.seed).fork(9));
+        options.tune_for_moves(&mut SeededRng::new(options.seed).fork(9));
         options.loss_permille = options.loss_permille.max(50);
         if let Bug::Core(
             Mutant::PassBeforeJoin
@@ -195,19 +201,20 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
             | Mutant::PassFromAnyReplica,
         ) = bug
         {
-            // Strict reads of many keys, which repair leaves alone.
+            // Strict reads of many keys, with little repair.
             (options.keyspaces, options.keys, options.sloppy_permille, options.faults) = (1, 6, 1, 0);
             (options.loss_permille, options.anti_entropy_period_ms) = (200, 2_000);
         }
         if bug == Bug::Core(Mutant::DropKeepsActor) {
-            // One copy of each key, so that a former primary soon stands in or holds the key again; hints are slow to go home.
+            // One copy of each key, so that a former primary soon becomes a fallback replica or holds the key
+            // again. Hint replay is slow.
             (options.replicas, options.read_quorum, options.write_quorum) = (1, 1, 1);
             (options.keyspaces, options.sloppy_permille, options.hint_period_ms) = (1, 1_000, 1_000);
             (options.faults, options.forget_ms) = (FaultKind::FalseLinkDown.bit() | FaultKind::Clog.bit(), 0);
             options.blind_permille = 800;
         }
         if bug == Bug::Core(Mutant::ImportBeneathLoadedKey) {
-            // Many write siblings of one key, whose copies get lost or wait long for a disk.
+            // Many clients write siblings of one key, whose copies get lost or wait long for a disk.
             (options.keyspaces, options.keys, options.clients, options.blind_permille) = (1, 1, 8, 500);
             (options.faults, options.fault_period_us) = (FaultKind::SlowDisk.bit(), 50_000);
             (options.slow_read_permille, options.disk_us_max, options.loss_permille) = (1_000, 200, 200);
@@ -219,10 +226,10 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
         }
     }
     if bug == Bug::Core(Mutant::HintOutlivesScope) {
-        // Hints are slow to go home, while members change.
-        let dice = &mut Dice::new(options.seed).fork(9);
-        options.becomes_scopes(dice);
-        options.becomes_moves(dice);
+        // Hint replay is slow while members change.
+        let rng = &mut SeededRng::new(options.seed).fork(9);
+        options.tune_for_scopes(rng);
+        options.tune_for_moves(rng);
         (options.hint_period_ms, options.loss_permille, options.sloppy_permille) = (1_000, 100, 1_000);
     }
     if bug == Bug::Core(Mutant::SessionIgnored) {
@@ -230,26 +237,26 @@ fn at_home(bug: Bug, drawn: Options) -> Options {
     }
     let unread = [Mutant::ConditionReadOnce, Mutant::ConditionOfOwnCopy];
     if unread.into_iter().any(|mutant| bug == Bug::Core(mutant)) {
-        // Many write one key, and each only if it is as they take it to be.
+        // Many clients write one key conditionally.
         (options.keyspaces, options.condition_permille, options.keys) = (1, 900, 1);
         (options.no_room_permille, options.blind_permille) = (0, 0);
     }
-    if bug == Bug::Core(Mutant::AsideStopsOthers) {
-        // Values that no plugin has looked at, in keys of lattices.
+    if bug == Bug::Core(Mutant::QuarantineStopsOthers) {
+        // Lattice keys get unvalidated operands.
         (options.keyspaces, options.plugin_failure_permille) = (1 << 4 | 1 << 5, 300);
     }
-    if bug == Bug::Core(Mutant::ExciseBeforeRefill) {
+    if bug == Bug::Core(Mutant::ExciseBeforeRebuild) {
         options.faults |= FaultKind::BitRot.bit();
     }
     if bug == Bug::PauseUnnoticed {
-        options.becomes_stubs(&mut Dice::new(options.seed).fork(9));
+        options.tune_for_stubs(&mut SeededRng::new(options.seed).fork(9));
     }
     if bug == Bug::Core(Mutant::FlapsOnOwnPause) {
-        // A pause is to be long beside the period of gossip.
+        // Pauses must be long compared with the gossip period.
         options.gossip_period_ms = 25;
     }
     if bug == Bug::Core(Mutant::StrayNotAsked) {
-        // A hint outlasts the graves of the primaries, which are lost at their restarts.
+        // A hint outlasts the primaries' GC markers, which are lost when they restart.
         (options.hint_period_ms, options.sloppy_permille) = (1_000, 1_000);
     }
     if let Bug::Core(Mutant::ReapWithoutHintCheck | Mutant::StrayNotAsked) = bug {

@@ -1,15 +1,14 @@
-//! The second phase: faults stop, everything comes back, and the cluster comes together by itself: gossip,
-//! hints, anti-entropy; nobody reads to repair. Then the properties of the end are judged.
+//! The second phase of a run: faults stop, all nodes restart, and the cluster converges through gossip, hints
+//! and anti-entropy, without read repair. Then the final properties are checked.
 //!
-//! In: the world as the clients left it. Out: a violation, or none. C6's "bounded time" is so many periods
-//! of anti-entropy.
+//! The time that C6 allows for convergence is measured in anti-entropy periods.
 
 use super::machine::Machine;
 use super::rot::Rot;
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{
-    self, Check, Final, broken, c6_convergence, c7_hints, c14_progress, c17_small_contexts, c19_checked,
+    self, Check, Final, c6_convergence, c7_hints, c14_progress, c17_small_contexts, c19_checked, violated,
 };
 use bytes::Bytes;
 use merganser_core::id::{ActorId, KeyspaceId, NodeId};
@@ -17,40 +16,42 @@ use merganser_core::ring::token;
 use merganser_core::storage_key;
 use merganser_core::version::KeyState;
 
-/// Periods of anti-entropy within which all replicas must agree and all hints must be home.
+/// The number of anti-entropy periods within which all replicas must agree and all hints must be replayed.
 const PERIODS_MAX: u64 = 120;
-/// Periods of collection within which dead actors must have left contexts, and at least so long: seals that could not be
-/// had under faults are tried again later and later.
+/// The number of GC periods within which dead actors must leave contexts. At least `RETIRED_US_MIN` is
+/// allowed, because checkpoints that failed during faults are retried with backoff.
 const COLLECT_PERIODS_MAX: u64 = 1_000;
 const RETIRED_US_MIN: u64 = 60_000_000;
-/// Operands must have been joined within: a key whose plugin failed rests for up to half a minute.
+/// The time within which operands must be merged. A key whose plugin failed backs off for up to half a
+/// minute.
 const JOINED_US_MAX: u64 = 120_000_000;
-/// How often the world looks whether they do.
-pub(super) const LOOK_US: u64 = 250_000;
-/// Periods of anti-entropy in which nothing is sent once all agree.
+/// How often the simulator polls a condition that it waits for.
+pub(super) const POLL_US: u64 = 250_000;
+/// The number of anti-entropy periods in which no state may be sent once all replicas agree.
 const QUIET_PERIODS: u64 = 3;
-/// How often that time may pass with something to repair.
+/// How many such intervals may still contain repairs.
 const QUIET_TRIES: u32 = 10;
-/// Longest time that anything begun under faults goes on.
+/// The longest time for which work begun during faults continues.
 const LULL_US: u64 = 3_000_000;
-/// Longest time for which a process waits for another one of its name.
+/// The longest time for which a process waits for another with the same name.
 const NAMESAKE_US_MAX: u64 = 20_000_000;
-/// What each client asks once all is well.
+/// The number of requests per client once the cluster is healthy.
 const OPS_IN_HEALTH: u64 = 3;
 
 impl World {
-    /// Faults stop; what is down starts; every link works, and is known to.
+    /// Stops all faults, restarts stopped nodes, reports all links as up, and waits for the cluster to
+    /// recover.
     pub(super) fn heal(&mut self) -> Check {
-        self.trouble = false;
+        self.faults_enabled = false;
         self.plugins_out = false;
-        // Who is away for long comes back when the others have ceased to wait.
+        // A member on a long absence returns only after the others have stopped waiting for it.
         self.run_for(self.back_us.saturating_sub(self.now_us))?;
         self.end_second();
         self.revive();
         self.network.heal();
-        (0..self.machines.len()).for_each(|node| self.falls_silent(node, false));
+        (0..self.machines.len()).for_each(|node| self.mark_unreachable(node, false));
         self.trace.note(self.now_us, "==", [1, 0, 0], || "healing".into());
-        // What came while a process stood still comes to it first, in order.
+        // Paused processes first receive their pending events, in order.
         let paused = self.machines.iter().filter_map(|machine| machine.paused_until_us);
         let until = paused.max().unwrap_or(self.now_us);
         self.run_for(until - self.now_us)?;
@@ -65,7 +66,7 @@ impl World {
                 self.boot(node)?;
             }
         }
-        // A boot may still have failed for a fault that was pending: once more, later.
+        // A boot may have failed because of a pending fault, so try again later.
         self.run_for(100_000)?;
         for node in 0..self.machines.len() {
             if self.machines[node].process.is_none() {
@@ -75,47 +76,49 @@ impl World {
         for node in 0..self.machines.len() {
             for peer in 0..self.machines.len() {
                 if peer != node {
-                    self.tell_link(node, peer, true);
+                    self.report_link(node, peer, true);
                 }
             }
         }
-        self.bring_members_to_rest()?;
-        // The end of a long fault is still to come: it sets a clock right, or brings links up once more.
-        self.run_for(LULL_US.max(self.options.fault_us_max + 2 * LOOK_US))?;
-        // What has rotted is read by nobody before it is repaired, and a replaced disk does not vote before it is refilled (R17).
+        self.settle_membership()?;
+        // The end of a long fault may still be scheduled. It corrects a clock or reports links as up again.
+        self.run_for(LULL_US.max(self.options.fault_us_max + 2 * POLL_US))?;
+        // Corrupted data is unreadable until it is repaired, and a replaced disk does not count for reads
+        // until it is rebuilt (R17).
         let is_repaired = |machine: &Machine| {
             let is_rotten = machine.rot.as_ref().is_some_and(Rot::is_noticed);
-            !is_rotten && machine.process.as_ref().is_none_or(|process| !process.node.is_refilling())
+            !is_rotten && machine.process.as_ref().is_none_or(|process| !process.node.is_rebuilding())
         };
         self.wait_until(self.repair_us_max(), |world| world.machines.iter().all(is_repaired))?;
-        // Where a name had two processes, members wait for the one that is gone before they hear the other.
+        // After a duplicate process, members wait until the stopped one is marked down before they accept the
+        // other.
         let is_shared = self.coverage.contains_key("notice NameInUse");
-        let is_settled = |world: &World| world.judge_reach().is_ok() && world.are_all_heard();
+        let is_settled = |world: &World| world.check_reachability().is_ok() && world.are_all_verified();
         self.wait_until(NAMESAKE_US_MAX, |world| !is_shared || is_settled(world))?;
-        // The process that is heard at last may have been told to give its disk up.
+        // The process that is finally accepted may have to abandon its disk.
         self.wait_until(self.repair_us_max(), |world| !is_shared || world.machines.iter().all(is_repaired))
     }
 
-    /// Time goes on until something is so, or for so long.
-    pub(super) fn wait_until(&mut self, us_max: u64, is_so: impl Fn(&World) -> bool) -> Check {
+    /// Runs until `condition` holds, or for at most `us_max`.
+    pub(super) fn wait_until(&mut self, us_max: u64, condition: impl Fn(&World) -> bool) -> Check {
         let until = self.now_us + us_max;
-        while !is_so(self) && self.now_us < until {
-            self.run_for(LOOK_US)?;
+        while !condition(self) && self.now_us < until {
+            self.run_for(POLL_US)?;
         }
         Ok(())
     }
 
-    /// How long it may take until all replicas agree.
+    /// Returns the time allowed for all replicas to converge.
     fn repair_us_max(&self) -> u64 {
         PERIODS_MAX * self.options.anti_entropy_period_ms * 1_000
     }
 
-    /// C14: all can reach all; a few requests of every client, none of which may fail.
-    pub(super) fn ask_in_health(&mut self) -> Check {
+    /// Checks C14: all nodes reach each other, and a few more requests from every client all succeed.
+    pub(super) fn check_progress(&mut self) -> Check {
         self.trace.note(self.now_us, "==", [3, 0, 0], || "all is well".into());
-        self.judge_reach()?;
+        self.check_reachability()?;
         self.healthy = true;
-        self.clients_go_on(self.clients.len() as u64 * OPS_IN_HEALTH);
+        self.start_clients(self.clients.len() as u64 * OPS_IN_HEALTH);
         while !self.clients_are_done() {
             c14_progress::on_clients(self.now_us)?;
             self.step()?;
@@ -123,51 +126,53 @@ impl World {
         Ok(())
     }
 
-    /// Waits until all replicas agree and all hints are home, then judges.
-    pub(super) fn come_together(&mut self) -> Check {
-        self.judge_operators()?;
+    /// Waits until all replicas agree and all hints are replayed, then checks the final properties.
+    pub(super) fn converge(&mut self) -> Check {
+        self.check_operators()?;
         self.trace.note(self.now_us, "==", [2, 0, 0], || "coming together".into());
         let begun = self.now_us;
-        self.wait_until_whole()?;
+        self.wait_until_converged()?;
         let seconds = (self.now_us - begun).div_ceil(1_000_000);
         self.count(&format!("came together within {seconds:>2} s"));
         if ["fault BitRot", "notice Amnesia"].iter().any(|what| self.coverage.contains_key(*what)) {
-            // What was found missing gave its node another actor, which the others are yet to hear of.
+            // A node that found data missing has a new actor, which the others still have to learn.
             self.run_for(LULL_US)?;
-            // A hint that a slow link brought meanwhile is yet to go home.
-            self.wait_until_whole()?;
+            // A hint that arrived meanwhile over a slow link still has to be replayed.
+            self.wait_until_converged()?;
         }
         self.wait_until_joined()?;
         self.wait_until_small()?;
-        // A late word of a dead boot makes that boot a namesake, until the detector gives it up.
+        // A late message from a dead boot makes that boot look like a duplicate, until the failure detector
+        // marks it down.
         self.wait_until(NAMESAKE_US_MAX, |world| {
-            !world.has_link_of_two_boots() || world.judge_members().is_ok()
+            !world.has_link_of_two_boots() || world.check_member_views().is_ok()
         })?;
-        self.judge_members()?;
-        let ends = self.ends();
+        self.check_member_views()?;
+        let ends = self.final_states();
         ends.iter().try_for_each(|end| properties::at_end(&self.history, end))?;
-        self.judge_listings(&ends)?;
+        self.check_listings(&ends)?;
         // An owner may have written back meanwhile.
-        self.wait_until_whole()?;
-        self.judge_disks()?;
-        self.judge_trees()?;
-        self.judge_quiet()
+        self.wait_until_converged()?;
+        self.check_disks()?;
+        self.check_trees()?;
+        self.check_quiet()
     }
 
-    fn wait_until_whole(&mut self) -> Check {
-        self.wait_until(self.repair_us_max(), World::is_whole)
+    fn wait_until_converged(&mut self) -> Check {
+        self.wait_until(self.repair_us_max(), World::is_converged)
     }
 
-    /// C19: whoever holds operands joins them. After a boot the walk of collection finds them, where there is one.
+    /// Checks C19: all operands get merged. After a boot only the tombstone GC scan finds them, so GC must be
+    /// enabled.
     fn wait_until_joined(&mut self) -> Check {
         if self.options.collect_period_ms == 0 {
             return Ok(());
         }
-        self.wait_until(JOINED_US_MAX, |world| world.ends().iter().all(c19_checked::is_joined))?;
-        self.ends().iter().try_for_each(c19_checked::at_end)
+        self.wait_until(JOINED_US_MAX, |world| world.final_states().iter().all(c19_checked::is_joined))?;
+        self.final_states().iter().try_for_each(c19_checked::at_end)
     }
 
-    /// C17: where there is collection, dead actors leave contexts.
+    /// Checks C17: with tombstone GC enabled, dead actors leave contexts.
     fn wait_until_small(&mut self) -> Check {
         if self.options.collect_period_ms == 0 {
             return Ok(());
@@ -175,7 +180,7 @@ impl World {
         let us_max = (COLLECT_PERIODS_MAX * self.options.collect_period_ms * 1_000).max(RETIRED_US_MIN);
         let is_small = |world: &World| {
             let is_dead = |actor| world.is_dead(actor);
-            world.ends().iter().all(|end| c17_small_contexts::is_small(end, is_dead))
+            world.final_states().iter().all(|end| c17_small_contexts::is_small(end, is_dead))
         };
         let begun = self.now_us;
         self.wait_until(us_max, is_small)?;
@@ -183,23 +188,25 @@ impl World {
             let seconds = (self.now_us - begun).div_ceil(1_000_000).next_multiple_of(5);
             self.count(&format!("contexts were small within {seconds:>2} s"));
         }
-        self.wait_until_whole()?;
+        self.wait_until_converged()?;
         // A key whose last operand was validated meanwhile can lose its dead actors only now.
-        self.wait_until(us_max, |world| is_small(world) && world.is_whole())?;
-        self.ends().iter().try_for_each(|end| c17_small_contexts::at_end(end, |actor| self.is_dead(actor)))
+        self.wait_until(us_max, |world| is_small(world) && world.is_converged())?;
+        self.final_states()
+            .iter()
+            .try_for_each(|end| c17_small_contexts::at_end(end, |actor| self.is_dead(actor)))
     }
 
-    /// Whether some node takes an actor to be dead.
+    /// Returns whether any node considers an actor dead.
     fn is_dead(&self, actor: ActorId) -> bool {
         let processes = self.machines.iter().filter_map(|machine| machine.process.as_ref());
         processes.into_iter().any(|process| process.node.is_dead_actor(actor))
     }
 
-    /// What is on the disks: C7, and C12 once more, on a running node and after a power loss.
-    fn judge_disks(&mut self) -> Check {
+    /// Checks the disks: C7, and C12 both on the running nodes and after a power loss.
+    fn check_disks(&mut self) -> Check {
         let ring = self.machines.iter().find_map(|machine| machine.process.as_ref()).map(|p| p.node.ring());
         for machine in self.machines.iter() {
-            machine.promises_are_kept()?;
+            machine.check_durable_writes()?;
             let primaries = |keyspace: KeyspaceId, key: &Bytes| {
                 let n =
                     self.history.keys.iter().find(|known| known.keyspace_id == keyspace).map_or(0, |k| k.n);
@@ -207,12 +214,15 @@ impl World {
             };
             c7_hints::at_end(&machine.name, machine.id, machine.keys_on_disk().into_iter(), primaries)?;
         }
-        let seed = self.dice.next();
-        self.machines.iter().try_for_each(|machine| machine.promises_survive(&self.options, seed))
+        let seed = self.rng.next();
+        self.machines
+            .iter()
+            .try_for_each(|machine| machine.check_durable_after_power_loss(&self.options, seed))
     }
 
-    /// Where all agree, exchanges send no states: not for ever, at least (an owner may yet write back).
-    pub(super) fn judge_quiet(&mut self) -> Check {
+    /// Checks that anti-entropy eventually stops sending states. It may not stop at once, because an owner
+    /// may still write back.
+    pub(super) fn check_quiet(&mut self) -> Check {
         let sent =
             |world: &World| world.coverage.get("state sent by an exchange").copied().unwrap_or_default();
         for _ in 0..QUIET_TRIES {
@@ -222,26 +232,27 @@ impl World {
                 return Ok(());
             }
         }
-        broken("C6", "replicas that are equal go on sending states to one another".into())
+        violated("C6", "replicas that are equal go on sending states to one another".into())
     }
 
-    /// Whether all replicas of all keys are equal now, on machines that all run, keep nothing for others, and repair no rot.
-    pub(super) fn is_whole(&self) -> bool {
-        let at_home = |machine: &super::machine::Machine| {
+    /// Returns whether all members run, have no hints and no detected corruption, and all replicas of all
+    /// keys are equal.
+    pub(super) fn is_converged(&self) -> bool {
+        let is_settled = |machine: &super::machine::Machine| {
             machine.process.is_some()
                 && !machine.rot.as_ref().is_some_and(Rot::is_noticed)
                 && !machine.keys_on_disk().iter().any(|key| storage_key::is_hint(key))
         };
-        self.machines.inside().all(at_home)
-            && self.ends().iter().all(|end| c6_convergence::agree(&self.history, end))
+        self.machines.inside().all(is_settled)
+            && self.final_states().iter().all(|end| c6_convergence::agree(&self.history, end))
     }
 
-    /// What every replica of every key holds durably.
-    fn ends(&self) -> Vec<Final> {
-        (0..self.history.keys.len()).map(|key| self.end(key)).collect()
+    /// Returns the durable states of all replicas of every key.
+    fn final_states(&self) -> Vec<Final> {
+        (0..self.history.keys.len()).map(|key| self.final_state(key)).collect()
     }
 
-    pub(super) fn end(&self, key: KeyIndex) -> Final {
+    pub(super) fn final_state(&self, key: KeyIndex) -> Final {
         let facts = &self.history.keys[key];
         let kind = facts.policy.kind();
         let mut replicas = Vec::new();
@@ -251,20 +262,20 @@ impl World {
             let machine = &self.machines[node];
             let state = machine.durable_state(&self.options, &facts.storage_key);
             let state = state.unwrap_or_else(|| KeyState::empty(kind));
-            // A reused dot is reported where it comes in.
+            // A reused dot is reported when the state is written or sent.
             let _reused = joined.sync(&state);
             replicas.push((machine.name.clone(), state));
         }
         Final { key, replicas, joined }
     }
 
-    /// By the newest document.
+    /// Returns the primaries of a key according to the newest metadata.
     pub(super) fn primaries(&self, key: KeyIndex) -> Vec<NodeId> {
         let facts = &self.history.keys[key];
         self.moves.ring.primaries(token(facts.keyspace_id, &facts.key), facts.n).to_vec()
     }
 
-    /// The same by the ring of one node.
+    /// Returns the primaries of a key according to one node's ring.
     pub(super) fn primaries_at(&self, node: usize, key: KeyIndex) -> Vec<NodeId> {
         let (facts, process) = (&self.history.keys[key], self.machines[node].process.as_ref());
         let ring = process.map_or(&self.moves.ring, |process| process.node.ring());

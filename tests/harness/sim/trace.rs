@@ -1,23 +1,22 @@
-//! What happened, as one dense line per change, and as a hash.
+//! The trace of a run: a hash of every step, and optionally one line of text per step.
 //!
-//! In: every step of a run. Out: a hash that is equal for equal runs (it is always computed), and
-//! the lines, if asked for. Absent: anything that is written when nobody asked.
+//! The hash is always computed, and is equal for identical runs. Lines are formatted only if requested.
 
-use super::dice::mix;
+use super::rng::mix;
 
-/// The run so far.
+/// The trace of a run so far.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: u64,
     steps: u64,
-    /// Lines are kept only if asked for.
+    /// The lines of the trace, if requested.
     pub lines: Option<Vec<String>>,
 }
 
-/// What a line begins with; see [`LEGEND`].
+/// The code at the start of a line; see [`LEGEND`].
 pub type Code = &'static str;
 
-/// What the lines say.
+/// Explains the trace's lines.
 pub const LEGEND: &str = "\
   time ms (virtual) | who | what
   c2         client 2            n1        node 1 (its boot is in [brackets])
@@ -28,12 +27,12 @@ pub const LEGEND: &str = "\
   **  a fault, or its end    !!  a notice of core    ==  phase";
 
 impl Trace {
-    /// With or without lines.
+    /// Creates an empty trace that keeps lines if `lines` is set.
     pub fn new(lines: bool) -> Trace {
         Trace { lines: lines.then(Vec::new), ..Trace::default() }
     }
 
-    /// One change: `numbers` make up the hash, `text` the line.
+    /// Records one step. The time, `code` and `numbers` enter the hash, and `text` produces the line.
     pub fn note(&mut self, now_us: u64, code: Code, numbers: [u64; 3], text: impl FnOnce() -> String) {
         let mut h = self.hash ^ now_us.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         for byte in code.bytes() {
@@ -49,13 +48,13 @@ impl Trace {
         }
     }
 
-    /// Equal for equal runs.
+    /// Returns the hash, which is equal for identical runs.
     pub fn hash(&self) -> u64 {
         mix(self.hash ^ self.steps)
     }
 }
 
-/// A hash of bytes for the trace.
+/// Hashes bytes for the trace.
 pub fn hash_bytes(bytes: &[u8]) -> u64 {
     let mut h = 0xcbf2_9ce4_8422_2325u64 ^ bytes.len() as u64;
     let (words, rest) = bytes.as_chunks();

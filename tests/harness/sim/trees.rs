@@ -1,10 +1,9 @@
-//! C6, trees: what a node's tree says of a slot is what its keys on disk add up to: the sum, and the tally.
+//! C6, Merkle trees: the sum and the counts that a node's tree has for a slot match the keys on its disk.
 //!
-//! In: a world in which nothing is under way. Out: a violation, or how many leaves were compared and how many
-//! were stale. Absent: whether replicas agree.
+//! The check runs when the cluster is idle, and counts how many leaves were compared and how many were stale.
 
 use super::world::World;
-use crate::properties::{Check, broken};
+use crate::properties::{Check, violated};
 use merganser_core::anti_entropy::leaf::{Change, Share, Total};
 use merganser_core::id::KeyspaceId;
 use merganser_core::ring::{Slot, token};
@@ -12,8 +11,8 @@ use merganser_core::version::codec;
 use std::collections::BTreeMap;
 
 impl World {
-    /// Every leaf of every node against a rebuild from its disk.
-    pub(super) fn judge_trees(&mut self) -> Check {
+    /// Compares every node's leaves with leaves recomputed from its disk.
+    pub(super) fn check_trees(&mut self) -> Check {
         let slot = |index: usize| {
             let key = &self.history.keys[index];
             (key.keyspace_id, token(key.keyspace_id, &key.key).slot())
@@ -23,28 +22,30 @@ impl World {
         for machine in self.machines.iter() {
             let Some(process) = &machine.process else { continue };
             let mut rebuilt: BTreeMap<(KeyspaceId, Slot), Total> = BTreeMap::new();
-            // Storage lets go of expired bytes by itself: a leaf counts those until their key is written.
-            let mut let_go = Vec::new();
+            // Storage drops expired bytes on its own, but a leaf counts them until their key is written
+            // again.
+            let mut slots_with_expiry = Vec::new();
             for (key, slot) in self.history.keys.iter().zip(&slots) {
                 let sum = rebuilt.entry(*slot).or_default();
                 if let Ok(Some(record)) = process.db.get(&key.storage_key)
-                    && let Ok((state, value_bytes)) = codec::weighed(&record.head)
+                    && let Ok((state, value_bytes)) = codec::outline_with_size(&record.head)
                 {
                     let share = Share::of(&key.key, &state, value_bytes);
                     sum.add(share);
-                    let_go.extend(Change::between(share, Share::NONE).tally.is_none().then_some(*slot));
+                    slots_with_expiry
+                        .extend(Change::between(share, Share::NONE).counts.is_none().then_some(*slot));
                 }
             }
-            for ((keyspace, slot), Total { sum, mut tally }) in rebuilt {
-                if let Some(kept) = process.node.tally(keyspace, slot) {
-                    if let_go.contains(&(keyspace, slot)) {
-                        tally.value_bytes = kept.value_bytes;
+            for ((keyspace, slot), Total { sum, mut counts }) in rebuilt {
+                if let Some(kept) = process.node.slot_counts(keyspace, slot) {
+                    if slots_with_expiry.contains(&(keyspace, slot)) {
+                        counts.value_bytes = kept.value_bytes;
                     }
-                    if !kept.agrees_with(tally) {
+                    if !kept.agrees_with(counts) {
                         let name = &machine.name;
-                        return broken(
+                        return violated(
                             "C6",
-                            format!("{name} {slot:?}: the tree counts {kept:?}, its keys {tally:?}"),
+                            format!("{name} {slot:?}: the tree counts {kept:?}, its keys {counts:?}"),
                         );
                     }
                 }
@@ -52,9 +53,9 @@ impl World {
                     Some(known) if known == sum => compared += 1,
                     Some(known) => {
                         let name = &machine.name;
-                        return broken(
+                        return violated(
                             "C6",
-                            format!("{name} {slot:?}: the tree says {known:?}, its keys {sum:?}"),
+                            format!("{name} {slot:?}: the tree has {known:?}, its keys {sum:?}"),
                         );
                     }
                     None => stale += 1,

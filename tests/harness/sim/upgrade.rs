@@ -1,102 +1,103 @@
-//! An operator changes what holds for all nodes: their release, or the key that seals contexts.
+//! A simulated operator who upgrades the cluster's release, or rotates the key that signs context tokens.
 //!
 //! ```text
-//!   upgrade=1   every node begins with the earlier release ─▶ they are stopped and started with the later one, some go back ─▶ finalized
-//!   upgrade=2   there is another key for contexts ─▶ another one, and one more, perhaps at once: whatever was handed out still opens
+//!   upgrade=1   all nodes start on the older release ─▶ they restart on the newer one, and some roll back ─▶ finalized
+//!   upgrade=2   the signing key is rotated twice, possibly in quick succession; all issued tokens stay valid
 //! ```
 //!
-//! In: dice. Out: stops and starts, requests by core's door. He asks to finalize at any time, also while nodes are of two releases, and
-//! takes none back after that. Absent: what must hold of it (`properties/c27_releases.rs`); that contexts open, which clients notice.
+//! The operator may request finalization at any time, even while releases are mixed, and rolls no node back
+//! afterwards. `properties/c27_releases.rs` checks the messages, and the clients detect invalid tokens.
 
-use super::dice::Dice;
 use super::faults::Undo;
 use super::machines::Machines;
 use super::options::Options;
+use super::rng::SeededRng;
 use super::world::{Due, SECRET, World};
 use crate::properties::Check;
 use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
-use merganser_core::catalog::{Basics, Catalog, ContextKey, Protocol, Revision};
+use merganser_core::catalog::{Catalog, ClusterSettings, ContextKey, Protocol, Revision};
 use merganser_core::event::Event;
 use merganser_core::id::{ClientTicket, NodeId};
-use merganser_core::version::{Sealer, Stamp};
+use merganser_core::version::{Stamp, TokenSigner};
 
-/// Of all that this operator asks: he does one thing at a time, and looks at what he is told.
+/// The ticket of all requests of this operator, who waits for each reply before sending the next request.
 pub(super) const TICKET: ClientTicket = ClientTicket((1 << 62) + (1 << 40));
-/// Steps that take a node of the later release back to the earlier one.
+/// The share of steps that roll a node back to the older release.
 const BACK_PERMILLE: u64 = 300;
-/// Steps that ask for the change; of a key for contexts mostly while some nodes will not hear of it soon.
-const ASK_PERMILLE: u64 = 400;
-const ASK_WHOLE_PERMILLE: u64 = 60;
-/// Longest time for which a node is down.
+/// The share of steps that request the change. Key rotations use the lower share below unless links are
+/// blocked, so that some nodes usually learn of the new key late.
+const REQUEST_PERMILLE: u64 = 400;
+const REQUEST_CONNECTED_PERMILLE: u64 = 60;
+/// The longest downtime of a node during its restart.
 const DOWN_US_MAX: u64 = 60_000;
 
-/// How far he is.
+/// The operator's progress.
 pub(super) struct Upgrade {
-    dice: Dice,
-    /// He has asked to finalize the cluster.
+    rng: SeededRng,
+    /// Whether finalization has been requested.
     is_decided: bool,
-    /// What he asked for last may hold.
+    /// Whether the last request may have taken effect.
     is_done: bool,
-    /// Keys for contexts that he has made.
+    /// The number of completed key rotations.
     renewals: u64,
-    /// All that contexts were ever sealed with.
+    /// All keys that have ever signed context tokens.
     context_keys: Vec<ContextKey>,
 }
 
 impl Upgrade {
-    pub(super) fn new(dice: Dice) -> Upgrade {
+    pub(super) fn new(rng: SeededRng) -> Upgrade {
         let context_keys = vec![ContextKey::of_secret(SECRET)];
-        Upgrade { dice, is_decided: false, is_done: false, renewals: 0, context_keys }
+        Upgrade { rng, is_decided: false, is_done: false, renewals: 0, context_keys }
     }
 }
 
-/// The cluster as it is before he begins.
+/// Sets up the releases or the signing key with which the cluster starts.
 pub(super) fn begins_with(options: &Options, catalog: &mut Catalog, machines: &mut Machines) {
     match options.upgrade {
         1 => (0..machines.len()).for_each(|node| machines[node].is_older = true),
         _ => {
             let revision = Revision { counter: 1, stamp: Stamp::default(), node: NodeId(1) };
             let context_keys = vec![ContextKey { id: 1, secret: [1; 32] }];
-            catalog.basics = Some(Basics { revision, protocol: Protocol::NEWEST, context_keys });
+            catalog.basics = Some(ClusterSettings { revision, protocol: Protocol::NEWEST, context_keys });
         }
     }
 }
 
 impl World {
-    /// His next step.
-    pub(super) fn go_on_with_upgrade(&mut self) -> Check {
-        if !self.trouble || self.upgrade.is_done {
+    /// Takes the operator's next step.
+    pub(super) fn step_upgrade(&mut self) -> Check {
+        if !self.faults_enabled || self.upgrade.is_done {
             return Ok(());
         }
-        let again_us = self.upgrade.dice.between(10_000, 2 * self.options.fault_period_us + 20_000);
-        let node = self.upgrade.dice.below(self.machines.len() as u64) as usize;
+        let again_us = self.upgrade.rng.between(10_000, 2 * self.options.fault_period_us + 20_000);
+        let node = self.upgrade.rng.below(self.machines.len() as u64) as usize;
         let machine = &self.machines[node];
         let is_there = machine.process.is_some() && machine.paused_until_us.is_none();
-        let waits = self.options.upgrade == 2 && !self.network.has_cuts();
-        let ask_permille = if waits { ASK_WHOLE_PERMILLE } else { ASK_PERMILLE };
-        if is_there && self.upgrade.dice.chance(ask_permille) {
+        let waits = self.options.upgrade == 2 && !self.network.has_blocked_links();
+        let ask_permille = if waits { REQUEST_CONNECTED_PERMILLE } else { REQUEST_PERMILLE };
+        if is_there && self.upgrade.rng.chance(ask_permille) {
             let request = match self.options.upgrade {
                 1 => AdminRequest::Finalize,
                 _ => AdminRequest::RenewContextKey { forget_former: false },
             };
-            // Until he is told that nothing was done, it may be: he waits for the answer.
+            // The request may take effect unless it is rejected, so wait for the reply.
             (self.upgrade.is_decided, self.upgrade.is_done) = (true, true);
             return self.feed(node, Event::Admin { ticket: TICKET, request });
         }
         self.schedule(again_us, Due::Upgrade);
         let machine = &self.machines[node];
-        let goes_back = !self.upgrade.is_decided && self.upgrade.dice.chance(BACK_PERMILLE);
+        let goes_back = !self.upgrade.is_decided && self.upgrade.rng.chance(BACK_PERMILLE);
         if is_there && self.options.upgrade == 1 && (machine.is_older || goes_back) && self.may_stop() {
             self.count(if machine.is_older { "node upgraded" } else { "node taken back" });
             self.shut_down(node)?;
             self.machines[node].is_older ^= true;
-            let down_us = self.upgrade.dice.between(1_000, DOWN_US_MAX);
+            let down_us = self.upgrade.rng.between(1_000, DOWN_US_MAX);
             self.schedule(down_us, Due::Undo(Undo::Restart { node }));
         }
         Ok(())
     }
 
-    pub(super) fn upgrade_told(&mut self, reply: &AdminReply) {
+    pub(super) fn on_upgrade_reply(&mut self, reply: &AdminReply) {
         match reply {
             AdminReply::Failed(AdminProblem::Uncertain { .. }) => self.count("basics unsure"),
             AdminReply::Failed(_) => {
@@ -116,17 +117,18 @@ impl World {
     }
 
     fn change_basics_again(&mut self) {
-        let again_us = self.upgrade.dice.between(1_000, 2 * self.options.fault_period_us);
+        let again_us = self.upgrade.rng.between(1_000, 2 * self.options.fault_period_us);
         self.schedule(again_us, Due::Upgrade);
     }
 
-    /// What nodes with this catalog seal is to be opened.
+    /// Adds the catalog's signing keys to the simulator's own signer, so that it can verify the nodes'
+    /// tokens.
     pub(super) fn learn_context_keys(&mut self, catalog: &Catalog) {
         let keys = &mut self.upgrade.context_keys;
         for key in catalog.basics.iter().flat_map(|basics| &basics.context_keys) {
             if !keys.contains(key) {
                 keys.push(*key);
-                self.sealer = Sealer::new(keys, "");
+                self.signer = TokenSigner::new(keys, "");
             }
         }
     }

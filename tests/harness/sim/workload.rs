@@ -1,11 +1,10 @@
-//! What clients do: keyspaces of every policy, few keys, much contention.
+//! The client workload: keyspaces of every policy, with few keys and high contention.
 //!
-//! In: options, dice, what a client remembers of a key. Out: keys, and the next request. Absent:
-//! sending it, and what becomes of it (`clients.rs`).
+//! This module chooses the keys of a run and each client's next request. `clients.rs` sends the requests.
 
-use super::dice::Dice;
 use super::options::Options;
 use super::plugins::{self, Plugin};
+use super::rng::SeededRng;
 use crate::history::{History, Key, KeyIndex, Seen, What};
 use crate::models::TypeOp;
 use bytes::Bytes;
@@ -22,7 +21,7 @@ use merganser_core::version::Stamp;
 pub(super) const KEYSPACES: [&str; 11] = [
     "siblings", "resolver", "views", "lww", "set", "resets", "counter", "tags", "fields", "latest", "values",
 ];
-/// Elements of a set, fields of a map.
+/// The number of distinct elements of a set, or fields of a map.
 pub(crate) const PLACES: u8 = 5;
 
 fn settings(bit: usize, name: &str, options: &Options) -> Settings {
@@ -39,10 +38,10 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     });
     (settings.n, settings.r, settings.w) =
         (options.replicas as u32, options.read_quorum as u32, options.write_quorum as u32);
-    let dice = &mut Dice::new(options.seed).fork(7);
-    let delay_ms = dice.between(20, 300) as u32;
-    settings.sloppy = dice.chance(if options.sloppy_permille == 0 { 750 } else { options.sloppy_permille });
-    settings.write_back_delay_ms = (name != "views" || dice.chance(500)).then_some(delay_ms);
+    let rng = &mut SeededRng::new(options.seed).fork(7);
+    let delay_ms = rng.between(20, 300) as u32;
+    settings.sloppy = rng.chance(if options.sloppy_permille == 0 { 750 } else { options.sloppy_permille });
+    settings.write_back_delay_ms = (name != "views" || rng.chance(500)).then_some(delay_ms);
     settings.durability = match bit {
         _ if options.interval_keyspaces >> bit & 1 == 1 => Durability::Interval,
         _ if options.none_keyspaces >> bit & 1 == 1 => Durability::None,
@@ -56,10 +55,10 @@ fn settings(bit: usize, name: &str, options: &Options) -> Settings {
     settings
 }
 
-/// Of keys that have sort keys.
+/// The partition key of all keys that have sort keys.
 pub(super) const PARTITION: &[u8] = b"p";
 
-/// The catalog that every node begins with, and the keys of the run.
+/// Returns the catalog that every node begins with, and the keys of the run.
 pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
     let mut catalog = Catalog::default();
     let mut keys = Vec::new();
@@ -96,32 +95,33 @@ pub(super) fn keyspaces(options: &Options) -> (Catalog, Vec<Key>) {
     (catalog, keys)
 }
 
-/// A context that a client holds, and what it was shown with it.
+/// A context token that a client holds, and what was returned with it.
 #[derive(Clone, Debug)]
 pub(super) struct Memory {
     pub(super) token: Bytes,
     pub(super) seen: Seen,
 }
 
-/// A request to be.
+/// A planned request.
 pub(super) struct Plan {
     pub(super) key: KeyIndex,
     pub(super) what: What,
-    /// Of a put.
+    /// The time to live of a put.
     pub(super) ttl_ms: Option<u64>,
     pub(super) basis: Basis,
     pub(super) seen: Seen,
-    /// Of a read.
+    /// The context tokens that a read must cover.
     pub(super) at_least: Vec<Bytes>,
     pub(super) level: Level,
     pub(super) sloppiness: Sloppiness,
     pub(super) siblings: bool,
 }
 
-/// The next request of a client, of one key or any; `remembers` of each key what it was last told.
+/// Plans a client's next request, for the key `only` or a random one. `remembers` has the client's last
+/// context for each key.
 pub(super) fn plan(
     options: &Options,
-    dice: &mut Dice,
+    rng: &mut SeededRng,
     history: &History,
     (client, only): (usize, Option<KeyIndex>),
     remembers: &[Option<Memory>],
@@ -130,58 +130,59 @@ pub(super) fn plan(
         .filter(|key| history.keys[*key].solo.is_none_or(|owner| owner == client))
         .filter(|key| only.is_none_or(|only| only == *key))
         .collect();
-    let index = mine[dice.below(mine.len() as u64) as usize];
+    let index = mine[rng.below(mine.len() as u64) as usize];
     let key = &history.keys[index];
     let memory = remembers[index].as_ref();
-    let what = what(options, dice, history, index, memory.is_some());
-    let level = match dice.below(100) {
+    let what = what(options, rng, history, index, memory.is_some());
+    let level = match rng.below(100) {
         _ if key.solo.is_some() => Level::Quorum,
         0..=64 => Level::Keyspace,
         65..=74 => Level::One,
         75..=86 => Level::Quorum,
         87..=94 => Level::All,
-        _ => Level::Count(dice.between(1, options.replicas) as u32),
+        _ => Level::Count(rng.between(1, options.replicas) as u32),
     };
     let reads = matches!(what, What::Get | What::Query | What::Apply(_));
-    // A put that says nothing of what it saw is refused where that matters.
-    let forgets = what != What::Delete && key.solo.is_none() && dice.chance(options.blind_permille);
+    // A put with no basis at all is rejected in keyspaces that require a context.
+    let forgets = what != What::Delete && key.solo.is_none() && rng.chance(options.blind_permille);
     let (basis, seen) = match memory {
         _ if reads => (Basis::Unsaid, Seen::default()),
         Some(memory) if !forgets => (Basis::Context(memory.token.clone()), memory.seen.clone()),
-        _ if dice.chance(30) => (Basis::Unsaid, Seen::default()),
+        _ if rng.chance(30) => (Basis::Unsaid, Seen::default()),
         _ => (Basis::Blind, Seen::default()),
     };
-    let basis = match on_condition(options, dice, key, &what) {
+    let basis = match on_condition(options, rng, key, &what) {
         true => conditional(basis, &what),
         false => basis,
     };
-    let sloppiness = match dice.below(10) {
-        // It sees what it wrote: R + W > N, and nobody stands in.
+    let sloppiness = match rng.below(10) {
+        // A key's only client must read its own writes: R + W > N, and no fallback replicas.
         _ if key.solo.is_some() => Sloppiness::Strict,
         0..=5 => Sloppiness::Keyspace,
         6 | 7 => Sloppiness::Strict,
         _ => Sloppiness::Sloppy,
     };
     let may_expire = matches!(what, What::Put(..)) && !matches!(key.policy, Policy::Lattice(_));
-    let expires = may_expire && dice.chance(options.ttl_permille);
-    let ttl_ms = expires.then(|| dice.between(1, options.ttl_ms_max));
-    let siblings = dice.chance(500);
+    let expires = may_expire && rng.chance(options.ttl_permille);
+    let ttl_ms = expires.then(|| rng.between(1, options.ttl_ms_max));
+    let siblings = rng.chance(500);
     let is_read = matches!(what, What::Get | What::Query);
-    let in_session = is_read && options.session_permille > 0 && dice.chance(options.session_permille);
+    let in_session = is_read && options.session_permille > 0 && rng.chance(options.session_permille);
     let at_least = memory.filter(|_| in_session).map(|memory| memory.token.clone()).into_iter().collect();
     Plan { key: index, what, ttl_ms, basis, seen, at_least, level, sloppiness, siblings }
 }
 
-/// Whether a write is to have a condition. One of a shared key only: the only client of a key knows what is there.
-fn on_condition(options: &Options, dice: &mut Dice, key: &Key, what: &What) -> bool {
+/// Decides whether a write is conditional. Only writes to shared keys are, because a key's only client knows
+/// its state.
+fn on_condition(options: &Options, rng: &mut SeededRng, key: &Key, what: &What) -> bool {
     matches!(what, What::Put(..) | What::Delete)
         && !matches!(key.policy, Policy::Lattice(_))
         && key.solo.is_none()
         && options.condition_permille > 0
-        && dice.chance(options.condition_permille)
+        && rng.chance(options.condition_permille)
 }
 
-/// What a write is based on, as a condition.
+/// Converts a write's basis into the matching condition.
 fn conditional(basis: Basis, what: &What) -> Basis {
     match basis {
         Basis::Context(token) => Basis::Unchanged(token),
@@ -190,16 +191,16 @@ fn conditional(basis: Basis, what: &What) -> Basis {
     }
 }
 
-fn what(options: &Options, dice: &mut Dice, history: &History, key: KeyIndex, remembers: bool) -> What {
+fn what(options: &Options, rng: &mut SeededRng, history: &History, key: KeyIndex, remembers: bool) -> What {
     let facts = &history.keys[key];
     let plugin = Plugin::of_key(history, key);
-    let roll = dice.below(100);
+    let roll = rng.below(100);
     if let Some(plugin) = plugin.filter(|plugin| plugin.world() == World::ReplicatedType) {
         let reads = if options.type_reads_percent == 0 { 35 } else { options.type_reads_percent };
         return match roll {
             _ if roll < reads / 2 => What::Get,
             _ if roll < reads => What::Query,
-            _ => What::Apply(operation(plugin, dice, History::write_id(history.ops.len()))),
+            _ => What::Apply(operation(plugin, rng, History::write_id(history.ops.len()))),
         };
     }
     // The only client of a key needs a context before it writes.
@@ -212,8 +213,8 @@ fn what(options: &Options, dice: &mut Dice, history: &History, key: KeyIndex, re
     let own = History::write_id(history.ops.len());
     let others: Vec<u64> =
         history.writers.keys().copied().filter(|id| written_to(history, *id, key)).collect();
-    let id = match dice.pick(&others) {
-        Some(id) if facts.solo.is_none() && dice.chance(options.equal_permille) => *id,
+    let id = match rng.pick(&others) {
+        Some(id) if facts.solo.is_none() && rng.chance(options.equal_permille) => *id,
         _ => own,
     };
     let value = match facts.policy {
@@ -223,9 +224,10 @@ fn what(options: &Options, dice: &mut Dice, history: &History, key: KeyIndex, re
     What::Put(value, vec![id])
 }
 
-/// An operation of a shipped type. Amounts are far apart: no few of them add up to another.
-fn operation(plugin: Plugin, dice: &mut Dice, id: u64) -> TypeOp {
-    let throw = dice.next();
+/// Returns a random operation on a built-in type. Counter amounts are far apart, so that a few of them do not
+/// add up to another.
+fn operation(plugin: Plugin, rng: &mut SeededRng, id: u64) -> TypeOp {
+    let throw = rng.next();
     let (place, rare) = ((throw % u64::from(PLACES)) as u8, throw >> 32 & 3 == 0);
     match plugin {
         Plugin::OrSet if rare => TypeOp::Remove(place),

@@ -1,17 +1,14 @@
-//! The world: everything that a run consists of, and its queue of events in order of
-//! (time, sequence).
+//! The state of a run, and its event queue, ordered by (time, sequence number).
 //!
-//! In: options. Out: the same run for the same options, step by step, until [`World::is_over`] or
-//! a violation. Absent: what each event does in its room: `effects` (nodes), `clients`, `faults`,
-//! `settle` (healing, and coming together).
+//! The same options always produce the same run. [`World::step`] dispatches each event to the module that
+//! handles it: `effects` for nodes, `clients`, `faults` and so on. `settle` heals the cluster at the end.
 
 use super::chunks::Unlogged;
 use super::clients::{Attempt, Client};
-use super::clocks::ClockWords;
-use super::dice::Dice;
+use super::clocks::ClockSamples;
 use super::faults::Undo;
 use super::listers::Listers;
-use super::machine::{BootFailure, Fresh, Machine};
+use super::machine::{BootEntropy, BootFailure, Machine};
 use super::machines::Machines;
 use super::moves::Moves;
 use super::network::Network;
@@ -19,61 +16,62 @@ use super::operators::Operators;
 use super::options::Options;
 use super::plugins::Plugin;
 use super::presence::Presence;
+use super::rng::SeededRng;
 use super::second::Second;
 use super::trace::Trace;
 use super::upgrade::{self, Upgrade};
 use super::workload;
 use crate::history::{History, KeyIndex};
 use crate::properties::c25_one_kind::Kinds;
-use crate::properties::c31_one_chain::Chain;
-use crate::properties::{Check, Violation, broken, c14_progress};
+use crate::properties::c31_one_metadata_log::MetadataLog;
+use crate::properties::{Check, Violation, c14_progress, violated};
 use bytes::Bytes;
 use merganser_core::catalog::ContextKey;
 use merganser_core::chunk::DiskUse;
 use merganser_core::config::{Config, Member};
 use merganser_core::event::{Effects, Event};
 use merganser_core::id::{DiskId, KeyspaceId, Millis, NodeId, OpId, Ticket};
-use merganser_core::layout::{Document, Layout};
+use merganser_core::layout::{Layout, Metadata};
 use merganser_core::message::Message;
 use merganser_core::ring::{RingNode, TokenFunction};
-use merganser_core::version::{DotSet, Sealer};
+use merganser_core::version::{DotSet, TokenSigner};
 use std::collections::{BTreeMap, BinaryHeap, HashMap, HashSet};
 
 pub(super) const SECRET: &[u8] = b"the simulated cluster's secret";
 
-/// Something that will happen.
+/// A scheduled event.
 pub(super) enum Due {
-    /// A message arrives; lost if the process it was sent to has died since, as its connection has.
-    Deliver { from: usize, session: u64, to: usize, boot: u64, bytes: Bytes },
-    /// A state arrives that must be refused.
+    /// A message arrives. It is lost, with its connection, if the receiving process has died since.
+    Deliver { from: usize, sender_boot_id: u64, to: usize, boot: u64, bytes: Bytes },
+    /// An invalid state arrives, which the node must reject.
     Refused { from: usize, to: usize, boot: u64, message: Box<Message> },
-    /// A node hears something; lost if it has booted again since.
-    Tell { node: usize, boot: u64, event: Box<Event> },
-    /// A read that was asked for is done now.
+    /// An event for a node. It is dropped if the node has restarted since.
+    NodeEvent { node: usize, boot: u64, event: Box<Event> },
+    /// A storage read is executed.
     Read { node: usize, boot: u64, ticket: Ticket, key: Bytes },
     /// A node's storage does one unit of work.
     Disk { node: usize, boot: u64 },
-    /// A node's storage does something past its log.
+    /// A node's storage performs an operation that bypasses its log.
     Unlogged { node: usize, boot: u64, work: Box<Unlogged> },
-    /// One of two processes of a name dials a member.
+    /// A duplicate process, or its original, dials a member.
     Dial { from: usize, boot: u64, to: usize },
-    /// The second one ends.
+    /// The duplicate process stops.
     SecondEnds { boot: u64 },
-    /// A node's deadline has come.
+    /// A node's timer fires.
     Timer { node: usize, boot: u64, number: u64 },
-    /// A client goes on.
+    /// A client sends its next request.
     Client { client: usize },
-    /// A client sends again what was acknowledged.
+    /// A client resends an acknowledged request.
     Repeat { client: usize, ticket: u64 },
-    /// A client has waited long enough.
+    /// A client times out.
     GiveUp { client: usize, ticket: u64 },
-    /// The next change of an operator.
+    /// An operator changes a keyspace.
     Operator,
-    /// Somebody wants to know which keys there are.
+    /// A scan starts.
     Lister,
-    /// The next step of an operator who changes what holds for all nodes.
+    /// The next step of an upgrade or a key rotation.
     Upgrade,
-    /// The next step of an operator who changes the members.
+    /// The next step of the operator who changes the membership.
     Move,
     /// The next fault.
     Fault,
@@ -107,73 +105,74 @@ impl Ord for Scheduled {
     }
 }
 
-/// How much of what happened, over one run or many.
+/// How often each notable event occurred, over one run or many.
 pub type Coverage = BTreeMap<String, u64>;
 
-/// All of it.
+/// The complete state of a run.
 pub(super) struct World {
     pub(super) options: Options,
     pub(super) now_us: u64,
-    /// The furthest that any node has seen its clock go.
+    /// The latest time that any node's clock has shown.
     pub(super) latest_clock: Millis,
     queue: BinaryHeap<Scheduled>,
     sequence: u64,
     pub(super) events: u64,
     pub(super) machines: Machines,
-    /// A second process of a member's name.
+    /// The duplicate process of a member, if one is running.
     pub(super) second: Option<Second>,
-    /// When the last member that is away for long will be back.
+    /// When the last member on a long absence returns.
     pub(super) back_us: u64,
     pub(super) network: Network,
     pub(super) clients: Vec<Client>,
     pub(super) attempts: Vec<Attempt>,
     pub(super) ops_left: u64,
     pub(super) history: History,
-    pub(super) sealer: Sealer,
+    pub(super) signer: TokenSigner,
     pub(super) trace: Trace,
     pub(super) coverage: Coverage,
-    /// The document with which all nodes begin.
-    pub(super) first: Document,
-    pub(super) chain: Chain,
+    /// The initial metadata of all nodes.
+    pub(super) first: Metadata,
+    pub(super) metadata_log: MetadataLog,
     pub(super) kinds: Kinds,
-    pub(super) dice: Dice,
-    pub(super) fault_dice: Dice,
-    pub(super) client_dice: Dice,
+    pub(super) rng: SeededRng,
+    pub(super) fault_rng: SeededRng,
+    pub(super) client_rng: SeededRng,
     pub(super) operators: Operators,
     pub(super) listers: Listers,
     pub(super) upgrade: Upgrade,
     pub(super) moves: Moves,
-    /// Faults happen; off from [`World::heal`] on.
-    pub(super) trouble: bool,
-    /// All is well, and a request that fails is a violation.
+    /// Whether faults are injected. Cleared by [`World::heal`].
+    pub(super) faults_enabled: bool,
+    /// Whether the cluster is healthy, so that a failed request is a violation.
     pub(super) healthy: bool,
-    /// Plugins give no answers at all.
+    /// Whether all plugin calls fail.
     pub(super) plugins_out: bool,
     pub(super) presence: Presence,
-    /// Whose word of keys is being taken in that was not judged yet.
-    pub(super) unjudged: Option<NodeId>,
-    pub(super) clock_words: ClockWords,
-    /// When a node was last told of a link: what is told last is true.
-    pub(super) link_told_us: BTreeMap<(usize, usize), u64>,
-    /// Which key an outstanding read between nodes is of.
+    /// The sender of the data message being delivered, if the receiver has not verified that sender's boot.
+    pub(super) unverified: Option<NodeId>,
+    pub(super) clock_samples: ClockSamples,
+    /// When the last link event for each pair of nodes is delivered. It keeps them in order, so that the last
+    /// one is accurate.
+    pub(super) link_event_us: BTreeMap<(usize, usize), u64>,
+    /// The key of each outstanding read between nodes.
     pub(super) reads: HashMap<(usize, OpId), KeyIndex>,
     pub(super) key_of_storage: HashMap<Bytes, KeyIndex>,
     pub(super) key_of_name: HashMap<(KeyspaceId, Bytes), KeyIndex>,
-    /// What the state that a node last wrote of a key had seen, in this boot.
+    /// The context of the state that a node last wrote for a key, in its current boot.
     pub(super) last_seen: HashMap<(usize, KeyIndex), DotSet>,
-    /// Keys that a machine has got in a chunk, and has not written since.
+    /// Keys that a machine has received in a chunk and has not written since.
     pub(super) ingested: HashSet<(usize, KeyIndex)>,
-    /// The dots that a node has taken from a key's context, by the node's boot.
+    /// The dots that each boot of a node has retired from a key's context.
     pub(super) retired_by: BTreeMap<(usize, u64, KeyIndex), DotSet>,
-    /// Heads of states that were judged before.
-    pub(super) judged: HashSet<(KeyIndex, u64)>,
-    /// Reused between turns.
+    /// Hashes of the heads of all states that were already checked.
+    pub(super) checked: HashSet<(KeyIndex, u64)>,
+    /// A buffer that is reused between steps.
     pub(super) effects: Effects,
 }
 
 impl World {
     pub(super) fn new(options: Options, lines: bool) -> World {
-        let dice = &mut Dice::new(options.seed).fork(2);
+        let rng = &mut SeededRng::new(options.seed).fork(2);
         let (mut catalog, keys) = workload::keyspaces(&options);
         let mut machines = Machines::new(options.nodes);
         upgrade::begins_with(&options, &mut catalog, &mut machines);
@@ -182,14 +181,14 @@ impl World {
             ring: RingNode::new(machine.id, "", 1.0, 8),
         };
         for node in (options.founders..options.nodes).filter(|_| options.move_period_us > 0) {
-            // Its disk is never the first one of a cluster, which is given the catalog.
+            // This disk must not count as a founder's first disk, which starts with the catalog.
             (machines[node as usize].is_outside, machines[node as usize].boots) = (true, 1);
         }
         let members: Vec<Member> = machines.inside().map(member).collect();
         let mut layout = Layout::first(&members, TokenFunction::Nested);
-        // A cluster that is being upgraded has its first decree before it.
+        // A cluster on the older release has not chosen its first decree yet, so it lists no disks.
         layout.disks.extend(machines.inside().filter(|it| !it.is_older).map(|it| (it.id, DiskId(it.id.0))));
-        let first = Document::first(layout, catalog);
+        let first = Metadata::first(layout, catalog);
         let key_of_storage = keys.iter().enumerate().map(|(i, key)| (key.storage_key.clone(), i)).collect();
         let key_of_name =
             keys.iter().enumerate().map(|(i, key)| ((key.keyspace_id, key.key.clone()), i)).collect();
@@ -200,7 +199,7 @@ impl World {
             queue: BinaryHeap::new(),
             sequence: 0,
             events: 0,
-            network: Network::new(machines.len() + 1, dice.fork(1)),
+            network: Network::new(machines.len() + 1, rng.fork(1)),
             machines,
             second: None,
             back_us: 0,
@@ -208,44 +207,44 @@ impl World {
             attempts: Vec::new(),
             ops_left: options.ops,
             history: History::of(keys),
-            sealer: Sealer::new(&[ContextKey::of_secret(SECRET)], ""),
+            signer: TokenSigner::new(&[ContextKey::of_secret(SECRET)], ""),
             trace: Trace::new(lines),
             coverage: Coverage::new(),
-            chain: Chain::new(&first),
+            metadata_log: MetadataLog::new(&first),
             kinds: Kinds::default(),
-            dice: dice.fork(2),
-            fault_dice: dice.fork(3),
-            client_dice: dice.fork(4),
-            operators: Operators::new(dice.fork(5)),
-            upgrade: Upgrade::new(dice.fork(6)),
-            listers: Listers::new(dice.fork(7)),
-            moves: Moves::new(&first, key_count, dice.fork(8)),
+            rng: rng.fork(2),
+            fault_rng: rng.fork(3),
+            client_rng: rng.fork(4),
+            operators: Operators::new(rng.fork(5)),
+            upgrade: Upgrade::new(rng.fork(6)),
+            listers: Listers::new(rng.fork(7)),
+            moves: Moves::new(&first, key_count, rng.fork(8)),
             first,
-            trouble: true,
+            faults_enabled: true,
             healthy: false,
             plugins_out: false,
             presence: Presence::default(),
-            unjudged: None,
-            clock_words: ClockWords::default(),
-            link_told_us: BTreeMap::new(),
+            unverified: None,
+            clock_samples: ClockSamples::default(),
+            link_event_us: BTreeMap::new(),
             reads: HashMap::new(),
             key_of_storage,
             key_of_name,
             last_seen: HashMap::new(),
             ingested: HashSet::new(),
             retired_by: BTreeMap::new(),
-            judged: HashSet::new(),
+            checked: HashSet::new(),
             effects: Effects::new(),
             options,
         }
     }
 
-    /// All processes start.
+    /// Starts all processes.
     pub(super) fn begin(&mut self) -> Check {
         self.learn_context_keys(&self.first.catalog.clone());
         for node in 0..self.machines.len() {
             if self.options.skew_ms_max > 0 {
-                let skew = self.dice.below(2 * self.options.skew_ms_max + 1) as i64;
+                let skew = self.rng.below(2 * self.options.skew_ms_max + 1) as i64;
                 self.machines[node].skew_ms = skew - self.options.skew_ms_max as i64;
             }
             self.boot(node)?;
@@ -253,15 +252,15 @@ impl World {
         Ok(())
     }
 
-    /// The whole run.
+    /// Executes the whole run.
     pub(super) fn run(&mut self) -> Check {
         self.begin()?;
         for client in 0..self.clients.len() {
-            let think = self.client_dice.below(20_000);
+            let think = self.client_rng.below(20_000);
             self.schedule(think, Due::Client { client });
         }
         if self.options.faults != 0 {
-            let first = self.fault_dice.below(self.options.fault_period_us);
+            let first = self.fault_rng.below(self.options.fault_period_us);
             self.schedule(first, Due::Fault);
         }
         if self.options.operator_period_us != 0 {
@@ -281,18 +280,18 @@ impl World {
             self.step()?;
         }
         self.heal()?;
-        self.ask_in_health()?;
-        self.come_together()
+        self.check_progress()?;
+        self.converge()
     }
 
-    /// After so many microseconds.
+    /// Schedules an event `after_us` microseconds from now.
     pub(super) fn schedule(&mut self, after_us: u64, due: Due) {
         self.sequence += 1;
         let at_us = self.now_us.saturating_add(after_us);
         self.queue.push(Scheduled { at_us, sequence: self.sequence, due });
     }
 
-    /// Lets time pass.
+    /// Processes the events of the next `us` microseconds.
     pub(super) fn run_for(&mut self, us: u64) -> Check {
         let until = self.now_us + us;
         while self.queue.peek().is_some_and(|next| next.at_us <= until) {
@@ -302,18 +301,18 @@ impl World {
         Ok(())
     }
 
-    /// The next event.
+    /// Processes the next event.
     pub(super) fn step(&mut self) -> Check {
         let Some(Scheduled { at_us, due, .. }) = self.queue.pop() else {
-            return broken("C14", "nothing is left to happen".into());
+            return violated("C14", "the event queue is empty".into());
         };
         self.events += 1;
         c14_progress::on_step(self.events, self.queue.len())?;
         self.now_us = at_us;
-        // A paused process hears nothing until it goes on; then, in order, all of it.
+        // Events for a paused process are held back, and delivered in order when it resumes.
         let node = match &due {
             Due::Deliver { to, .. } | Due::Refused { to, .. } => Some(*to),
-            Due::Tell { node, .. }
+            Due::NodeEvent { node, .. }
             | Due::Read { node, .. }
             | Due::Disk { node, .. }
             | Due::Unlogged { node, .. }
@@ -325,10 +324,10 @@ impl World {
             return Ok(());
         }
         match due {
-            Due::Deliver { from, session, to, boot, bytes } if self.is_boot(to, boot) => {
-                self.deliver(from, session, to, bytes)
+            Due::Deliver { from, sender_boot_id, to, boot, bytes } if self.is_boot(to, boot) => {
+                self.deliver(from, sender_boot_id, to, bytes)
             }
-            Due::Tell { node, boot, event } if self.is_boot(node, boot) => match *event {
+            Due::NodeEvent { node, boot, event } if self.is_boot(node, boot) => match *event {
                 Event::Link { peer, up } => self.link_changes(node, peer, up),
                 Event::Client { ticket, request } => self.read_request(node, ticket, request),
                 event => self.feed(node, event),
@@ -336,13 +335,13 @@ impl World {
             Due::Read { node, boot, ticket, key } if self.is_boot(node, boot) => {
                 self.read(node, ticket, &key)
             }
-            Due::Disk { node, boot } if self.is_boot(node, boot) => self.disk_turn(node),
+            Due::Disk { node, boot } if self.is_boot(node, boot) => self.disk_step(node),
             Due::Unlogged { node, boot, work } if self.is_boot(node, boot) => self.unlogged(node, *work),
             Due::Timer { node, boot, number } if self.is_boot(node, boot) => self.timer(node, number),
             Due::Refused { from, to, boot, message } if self.is_boot(to, boot) => {
-                self.refused(from, to, *message)
+                self.deliver_invalid(from, to, *message)
             }
-            Due::Dial { from, boot, to } if self.is_boot(from, boot) => self.dials(from, boot, to),
+            Due::Dial { from, boot, to } if self.is_boot(from, boot) => self.dial_repeatedly(from, boot, to),
             Due::SecondEnds { boot } => {
                 if self.is_boot(self.machines.spare(), boot) {
                     self.end_second();
@@ -352,17 +351,17 @@ impl World {
             Due::Deliver { .. }
             | Due::Dial { .. }
             | Due::Refused { .. }
-            | Due::Tell { .. }
+            | Due::NodeEvent { .. }
             | Due::Read { .. }
             | Due::Disk { .. }
             | Due::Unlogged { .. }
             | Due::Timer { .. } => Ok(()),
-            Due::Client { client } => self.client_goes_on(client),
+            Due::Client { client } => self.step_client(client),
             Due::Repeat { client, ticket } => self.repeat(client, ticket),
             Due::GiveUp { client, ticket } => self.client_gives_up(client, ticket),
             Due::Operator => self.operate(),
             Due::Lister => self.begin_listing(),
-            Due::Upgrade => self.go_on_with_upgrade(),
+            Due::Upgrade => self.step_upgrade(),
             Due::Move => self.move_members(),
             Due::Fault => self.fault(),
             Due::Undo(undo) => self.undo(undo),
@@ -373,7 +372,7 @@ impl World {
         self.machines[node].process.as_ref().is_some_and(|process| process.boot == boot)
     }
 
-    /// The boot that runs on a machine; 0: none does.
+    /// Returns the boot number of a machine's process, or 0 if there is none.
     pub(super) fn boot_of(&self, node: usize) -> u64 {
         self.machines[node].process.as_ref().map_or(0, |process| process.boot)
     }
@@ -402,7 +401,7 @@ impl World {
         config.invited_at = machine.invited_at;
         config.built_in = Plugin::ALL.iter().map(|plugin| plugin.entry()).collect();
         config.timeout_ms = 1_000;
-        // A line from before there was gossip does not name it.
+        // Option lines from before gossip existed have no period.
         config.gossip_period_ms = match self.options.gossip_period_ms {
             0 => 500,
             period_ms => period_ms,
@@ -414,14 +413,14 @@ impl World {
         if self.options.forget_ms > 0 {
             config.forget_ms = self.options.forget_ms;
         }
-        (config.stand_in_after_ms, config.stand_ins_max) = (30, self.options.stand_ins_max());
+        (config.fallback_after_ms, config.fallbacks_max) = (30, self.options.fallbacks_max());
         config.hint_period_ms =
             if self.options.hint_period_ms == 0 { 100 } else { self.options.hint_period_ms };
         config.anti_entropy_period_ms = self.options.anti_entropy_period_ms;
-        // A grave outlasts what a link repeats late.
+        // GC markers must outlast late duplicates of messages.
         config.collect_period_ms = self.options.collect_period_ms;
-        config.grave_ms = 60_000;
-        // Every key is hot enough for its reads to share flights.
+        config.gc_marker_ms = 60_000;
+        // Treat every key as hot, so that concurrent reads are coalesced.
         config.shared_reads_per_s = 0;
         if let Some(super::bug::Bug::Core(mutant)) = self.options.bug {
             config.mutant = Some(mutant);
@@ -429,39 +428,40 @@ impl World {
         config
     }
 
-    /// Starts a process; a disk that fails at that moment is tried again later.
+    /// Starts a process. After a transient disk error, it schedules another attempt.
     pub(super) fn boot(&mut self, node: usize) -> Check {
         if self.machines[node].is_outside || self.moves.dead == Some(node) {
             return Ok(());
         }
         self.last_seen.retain(|(whose, _), _| *whose != node);
         let config = self.config(node);
-        let mut fresh = Fresh { actor: self.dice.next(), disk: self.dice.next(), seed: self.dice.next() };
+        let mut entropy =
+            BootEntropy { actor: self.rng.next(), disk: self.rng.next(), seed: self.rng.next() };
         if self.machines[node].boots == 0 && node != self.machines.spare() {
-            // The disk that the first document lists.
-            fresh.disk = self.machines[node].id.0;
+            // Use the disk id that the initial metadata lists.
+            entropy.disk = self.machines[node].id.0;
         }
         let machine = &mut self.machines[node];
-        let booted = machine.boot(&self.options, config, &self.first, fresh, self.now_us);
+        let booted = machine.boot(&self.options, config, &self.first, entropy, self.now_us);
         let (boots, name) = (machine.boots, machine.name.clone());
         self.trace.note(self.now_us, "up", [node as u64, boots, booted.is_ok().into()], || {
             format!("{name} [{boots}] {booted:?}")
         });
         match booted {
             Ok(()) if self.machines[node].is_anothers_disk && self.options.bug.is_none() => {
-                Err(Violation { property: "C12", text: format!("{name} starts on another's disk") })
+                Err(Violation { property: "C12", text: format!("{name} starts on another member's disk") })
             }
             Ok(()) => {
                 self.count("boot");
-                self.falls_silent(node, true);
-                self.machines[node].promises_are_kept()?;
+                self.mark_unreachable(node, true);
+                self.machines[node].check_durable_writes()?;
                 let now = self.machines[node].now(self.now_us);
                 let mut effects = std::mem::take(&mut self.effects);
                 if let Some(process) = &mut self.machines[node].process {
                     let stored_bytes = self.options.arcs << 32;
                     let available_bytes =
                         if self.options.crowded >> node & 1 == 1 { 0 } else { stored_bytes };
-                    process.node.disk_is(DiskUse { stored_bytes, keys: 0, available_bytes });
+                    process.node.set_disk_usage(DiskUse { stored_bytes, keys: 0, available_bytes });
                     process.node.start(now, &mut effects);
                 }
                 let started = self.apply(node, &mut effects);
@@ -475,7 +475,7 @@ impl World {
             Err(BootFailure::Disk(why)) => {
                 self.count(if why.contains("no space") { "boot without room" } else { "boot failed" });
                 self.machines[node].fs.heal();
-                let later = self.dice.between(1_000, 50_000);
+                let later = self.rng.between(1_000, 50_000);
                 self.schedule(later, Due::Undo(Undo::Restart { node }));
                 Ok(())
             }
@@ -493,32 +493,32 @@ impl World {
         }
     }
 
-    /// Links to and from a process that has just started come up, each in its own time.
+    /// Reports the links to and from a new process as up, each after its own delay.
     fn introduce(&mut self, node: usize) {
         for peer in 0..self.machines.len() {
             if peer != node && self.machines[peer].process.is_some() {
-                self.tell_link(node, peer, true);
-                self.tell_link(peer, node, true);
+                self.report_link(node, peer, true);
+                self.report_link(peer, node, true);
             }
         }
     }
 
-    /// Tells a node of a link to a peer: late, and (only that it is down) perhaps never.
-    pub(super) fn tell_link(&mut self, node: usize, peer: usize, up: bool) {
+    /// Reports a link change to a node after a random delay. A link failure may not be reported at all.
+    pub(super) fn report_link(&mut self, node: usize, peer: usize, up: bool) {
         let Some(boot) = self.machines[node].process.as_ref().map(|process| process.boot) else { return };
-        let cut = self.network.is_cut(node, peer) || self.network.is_cut(peer, node);
-        if up && (cut || self.machines[peer].process.is_none()) {
+        let is_blocked = self.network.is_blocked(node, peer) || self.network.is_blocked(peer, node);
+        if up && (is_blocked || self.machines[peer].process.is_none()) {
             return;
         }
-        if !up && self.trouble && self.fault_dice.chance(self.options.silent_link_permille) {
+        if !up && self.faults_enabled && self.fault_rng.chance(self.options.silent_link_permille) {
             return;
         }
-        let late = self.fault_dice.between(10, 30_000);
-        let told = self.link_told_us.entry((node, peer)).or_default();
-        let at = (self.now_us + late).max(*told + 1);
-        *told = at;
-        self.may_not_hear(node, peer);
+        let late = self.fault_rng.between(10, 30_000);
+        let last_us = self.link_event_us.entry((node, peer)).or_default();
+        let at = (self.now_us + late).max(*last_us + 1);
+        *last_us = at;
+        self.mark_link_unreliable(node, peer);
         let event = Event::Link { peer: self.machines[peer].id, up };
-        self.schedule(at - self.now_us, Due::Tell { node, boot, event: Box::new(event) });
+        self.schedule(at - self.now_us, Due::NodeEvent { node, boot, event: Box::new(event) });
     }
 }

@@ -1,8 +1,7 @@
-//! States of the key, each known by a small number: the production [`Siblings`], and what they
-//! become by the production operations, each worked out once.
+//! Interns the production [`Siblings`] states of the key as small numbers, and memoizes the production
+//! operations on them.
 //!
-//! A dot is a bit: which node, in which of its lives, which counter. In: numbers of states. Out:
-//! numbers of states. Absent: who sends what to whom (`model.rs`).
+//! Each dot is one bit, determined by its node, the node's incarnation and the counter.
 
 use bytes::Bytes;
 use merganser_core::id::{ActorId, Dot};
@@ -11,33 +10,36 @@ use std::collections::HashMap;
 
 /// A set of dots of the model.
 pub(super) type Dots = u64;
-/// A state that the library knows.
+/// The index of an interned state.
 pub(super) type StateId = u16;
 /// A key never written, or a record that was dropped.
 pub(super) const EMPTY: StateId = 0;
 
 pub(super) const NODES: usize = 3;
-const LIVES: usize = 3;
+const INCARNATIONS: usize = 3;
 const COUNTERS: usize = 5;
 
-/// Where each node goes when nodes are renamed.
+/// A permutation of the nodes: the new index of each one.
 pub(super) type Renaming = [u8; NODES];
 
-/// The bit number of a dot.
-pub(super) fn dot_at(node: usize, life: usize, counter: usize) -> u8 {
-    assert!(node < NODES && life < LIVES && (1..=COUNTERS).contains(&counter), "the model is small");
-    ((node * LIVES + life) * COUNTERS + counter - 1) as u8
+/// Returns the bit number of a dot.
+pub(super) fn dot_at(node: usize, incarnation: usize, counter: usize) -> u8 {
+    assert!(
+        node < NODES && incarnation < INCARNATIONS && (1..=COUNTERS).contains(&counter),
+        "the dot exceeds the model's bounds"
+    );
+    ((node * INCARNATIONS + incarnation) * COUNTERS + counter - 1) as u8
 }
 
-/// The same dot after renaming.
+/// Returns the bit number of a dot after renaming the nodes.
 pub(super) fn renamed_dot(dot: u8, to: &Renaming) -> u8 {
-    let of_node = (LIVES * COUNTERS) as u8;
+    let of_node = (INCARNATIONS * COUNTERS) as u8;
     to[usize::from(dot / of_node)] * of_node + dot % of_node
 }
 
-/// The same dots after renaming.
+/// Returns a set of dots after renaming the nodes.
 pub(super) fn renamed(dots: Dots, to: &Renaming) -> Dots {
-    let of_node = (LIVES * COUNTERS) as u32;
+    let of_node = (INCARNATIONS * COUNTERS) as u32;
     let mask = (1 << of_node) - 1;
     (0..NODES as u32).fold(0, |all, node| {
         all | (dots >> (node * of_node) & mask) << (u32::from(to[node as usize]) * of_node)
@@ -74,14 +76,14 @@ fn mask(set: &DotSet) -> Dots {
     all
 }
 
-/// The write of a dot: its value says which it is.
+/// Returns the version of a dot. Its value is the dot's bit number.
 fn version(bit: u8, delete: bool) -> Version {
     let content = if delete { Content::Tombstone } else { Content::Value(Bytes::copy_from_slice(&[bit])) };
     let stamp = Stamp::default();
     Version { content, stamp, content_type: None, expires_at: None, request: None, receipt: None }
 }
 
-/// What a state shows: the dots it has seen, those that are live, those of them that are deletes.
+/// A summary of a state: the dots that it has seen, the live ones, and the live deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Shape {
     pub(super) seen: Dots,
@@ -90,13 +92,13 @@ pub(super) struct Shape {
 }
 
 impl Shape {
-    /// Live, and nothing but deletes.
+    /// Returns whether the state has live versions, and all of them are deletes.
     pub(super) fn is_deleted(&self) -> bool {
         self.live != 0 && self.live == self.deletes
     }
 }
 
-/// All states that came up so far.
+/// All states encountered so far.
 pub(super) struct Library {
     states: Vec<(Siblings, Shape)>,
     ids: HashMap<Shape, StateId>,
@@ -140,17 +142,17 @@ impl Library {
         id
     }
 
-    /// From what it shows.
+    /// Returns the state with this shape.
     fn of_shape(&mut self, shape: Shape) -> StateId {
         if let Some(id) = self.ids.get(&shape) {
             return *id;
         }
         let versions = bits(shape.live).map(|bit| (dot(bit), version(bit, shape.deletes >> bit & 1 == 1)));
         let state = Siblings::from_parts(dot_set(shape.seen), versions.collect());
-        self.add(state.expect("what is live was seen"))
+        self.add(state.expect("live dots are in the context"))
     }
 
-    /// The join, by production.
+    /// Joins two states with the production code.
     pub(super) fn sync(&mut self, mine: StateId, theirs: StateId) -> StateId {
         if let Some(id) = self.synced.get(&(mine, theirs)) {
             return *id;
@@ -163,7 +165,7 @@ impl Library {
         id
     }
 
-    /// A new write, by production.
+    /// Applies a write with the production code.
     pub(super) fn write(&mut self, to: StateId, context: Dots, bit: u8, delete: bool) -> StateId {
         let mut state = self.states[usize::from(to)].0.clone();
         let previous = state.seen().last(dot(bit).actor);
@@ -171,24 +173,24 @@ impl Library {
         self.add(state)
     }
 
-    /// What of an incoming state passes a grave: what the grave covers is not taken in, the rest
-    /// comes with the grave's context.
-    pub(super) fn past_grave(&mut self, incoming: StateId, grave: StateId) -> StateId {
-        if let Some(id) = self.filtered.get(&(incoming, grave)) {
+    /// Filters an incoming state through a GC marker. Versions that the marker covers are dropped, and the
+    /// rest get the marker's context.
+    pub(super) fn past_gc_marker(&mut self, incoming: StateId, gc_marker: StateId) -> StateId {
+        if let Some(id) = self.filtered.get(&(incoming, gc_marker)) {
             return *id;
         }
-        let (shape, grave_seen) = (self.shape(incoming), self.shape(grave).seen);
-        let id = if shape.seen & !grave_seen == 0 {
+        let (shape, gc_marker_seen) = (self.shape(incoming), self.shape(gc_marker).seen);
+        let id = if shape.seen & !gc_marker_seen == 0 {
             EMPTY
         } else {
-            let live = shape.live & !grave_seen;
-            self.of_shape(Shape { seen: shape.seen | grave_seen, live, deletes: shape.deletes & live })
+            let live = shape.live & !gc_marker_seen;
+            self.of_shape(Shape { seen: shape.seen | gc_marker_seen, live, deletes: shape.deletes & live })
         };
-        self.filtered.insert((incoming, grave), id);
+        self.filtered.insert((incoming, gc_marker), id);
         id
     }
 
-    /// The same state with nodes renamed.
+    /// Returns a state with the nodes renamed.
     pub(super) fn rename(&mut self, id: StateId, to: &Renaming) -> StateId {
         if let Some(id) = self.renamed.get(&(id, *to)) {
             return *id;

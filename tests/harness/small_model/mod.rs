@@ -1,16 +1,16 @@
-//! The exhaustive small model: three replicas of one key, a few puts, a crash, a lost disk, a
-//! delete that is collected, a late message, in *every* order, over the production states of a key.
+//! An exhaustive model checker for three replicas of one key. It explores *every* order of a few puts, a
+//! crash, a lost disk, a garbage-collected delete and a late message, using the production key states.
 //!
 //! ```text
-//!   library   production Siblings, each known by a number     model   what may happen next
-//!   judge     C1 C3 C4 C5 on every state                     search  breadth first, each state once
+//!   library   production Siblings, interned as numbers     model   the possible next steps
+//!   checker   C1 C3 C4 C5 on every state                   search  breadth first, each state once
 //! ```
 //!
-//! The simulation samples long histories of whole nodes; this takes all short ones of the rules.
-//! States that differ only in the names of nodes are one. In: bounds, a variant. Out: how many states
-//! and steps there are, or the shortest way to a violation. Absent: quorum reads, time, bytes.
+//! The simulator samples long histories of whole nodes, while this model covers all short histories of the
+//! replication rules. States that differ only in node names are treated as one. A search returns the size of
+//! the state space, or the shortest path to a violation. Quorum reads, time and encoding are not modelled.
 
-mod judge;
+mod checker;
 mod library;
 mod model;
 
@@ -20,49 +20,50 @@ use model::{Model, Reissued, Round};
 use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// The rules, or rules with a known bug in them.
+/// The rules to check: those of production, or a mutant of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Variant {
-    /// As production does it.
+    /// The production rules.
     Production,
     /// A node keeps its actor over a crash and over the loss of its disk.
     StableActor,
-    /// A delete is dropped by whoever holds it, without asking.
+    /// Any node drops a tombstone without querying the others.
     ReapByTime,
-    /// All are asked once.
+    /// Tombstone GC queries all nodes only once.
     OnePass,
-    /// All are asked, but nobody remembers.
-    NoGrave,
-    /// What arrives replaces what is there.
+    /// Tombstone GC queries all nodes, but leaves no GC markers.
+    NoGcMarker,
+    /// An incoming state replaces the local one instead of being merged.
     Overwrite,
 }
 
 impl Variant {
-    /// Whether a node keeps, or has a grave of, all that it held durably.
+    /// Returns whether a node keeps, or has a GC marker for, everything that it held durably.
     fn keeps_what_it_holds(self) -> bool {
         self == Variant::Production
     }
 }
 
-/// Bounds whose whole space is a matter of seconds.
+/// Bounds whose state spaces can be searched in seconds.
 pub const SPACES: [Bounds; 3] = [
     Bounds { puts: 4, deletes: 1, crashes: 0, losses: 0, late: 0 },
     Bounds { puts: 2, deletes: 1, crashes: 1, losses: 1, late: 0 },
     Bounds { puts: 1, deletes: 1, crashes: 1, losses: 1, late: 2 },
 ];
 
-/// What a search found.
+/// The result of a search.
 #[derive(Debug, Default)]
-pub struct Found {
-    /// Distinct states of the cluster.
+pub struct SearchResult {
+    /// The number of distinct cluster states.
     pub states: usize,
-    /// Steps between them.
+    /// The number of transitions explored.
     pub steps: usize,
-    /// States of the key itself.
+    /// The number of distinct states of the key.
     pub key_states: usize,
-    /// States in which a delete is collected everywhere.
+    /// The number of states in which a delete is collected everywhere.
     pub collected: usize,
-    /// The first violation: of what, why, and the way there. Names of nodes change along the way.
+    /// The first violation: the property, a description, and the steps that lead to it. Nodes are renamed
+    /// between steps.
     pub violation: Option<(&'static str, String, Vec<Step>)>,
 }
 
@@ -75,10 +76,10 @@ fn fingerprint(model: &Model) -> u128 {
     half(1) << 64 | half(2)
 }
 
-/// Looks at everything within the bounds, until something does not hold.
-pub fn search(bounds: Bounds, variant: Variant) -> Found {
+/// Explores all states within the bounds, and stops at the first violation.
+pub fn search(bounds: Bounds, variant: Variant) -> SearchResult {
     let mut library = Library::new();
-    let mut found = Found::default();
+    let mut found = SearchResult::default();
     let first = Model::new(bounds);
     let mut known = HashSet::from([fingerprint(&first)]);
     let mut layer: Vec<(Model, Vec<Step>)> = vec![(first, Vec::new())];
@@ -101,7 +102,7 @@ pub fn search(bounds: Bounds, variant: Variant) -> Found {
                 if !known.insert(fingerprint(&next)) {
                     continue;
                 }
-                if let Some((property, text)) = judge::judge(&mut library, &next) {
+                if let Some((property, text)) = checker::check(&mut library, &next) {
                     found.violation = Some((property, text, way()));
                     return found;
                 }

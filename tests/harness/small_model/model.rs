@@ -1,36 +1,35 @@
-//! Three replicas of one key, what is under way between them, and every next step.
+//! The state of the small model (three replicas of one key, and the messages in transit) and its transitions.
 //!
 //! ```text
-//!   write         by any node, blind or with what it shows: durable, or on its way before a crash
-//!   exchange      a node is sent what another holds, now; delay, deliver: later, more than once
-//!   crash         what was not synced is gone; or the whole disk is
-//!   ask, confirm, seal, reap   the fence: all hold this delete and nothing else, so it is dropped
+//!   write         at any node, blind or with its context; durable, or unsynced before a crash
+//!   exchange      a node receives another's state now; delay, deliver: later, and repeatedly
+//!   crash         unsynced data is lost, or the whole disk
+//!   ask, confirm, recheck, reap   tombstone GC: all hold only this delete, so it is dropped
 //! ```
 //!
-//! Lost messages are exchanges that never happen. A late message stays under way, so repeating and
-//! reordering need no steps of their own; it dies with the process that it was sent to, as its
-//! connection does. An acknowledgement is counted as early as can be: once two nodes hold a write
-//! durably. In: a model state. Out: all that may follow. Absent: judgement (`judge.rs`).
+//! A lost message is an exchange that never happens. A late message stays in transit, so duplication and
+//! reordering need no steps of their own. It is dropped, with its connection, when its receiver crashes. A
+//! write counts as acknowledged as early as possible: once two nodes hold it durably.
 
 use super::Variant;
 use super::library::{Dots, EMPTY, Library, NODES, Renaming, StateId, dot_at, renamed, renamed_dot};
 
-/// All nodes, by bit.
+/// The bit mask of all nodes.
 const ALL: u8 = (1 << NODES) - 1;
 
 /// A replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Replica {
-    /// What it would come back with after a crash.
+    /// The state that survives a crash.
     pub(super) durable: StateId,
-    /// What it goes on from.
+    /// The current state, including unsynced writes.
     pub(super) latest: StateId,
-    /// How many actors it had before this one.
-    life: u8,
-    /// Dots of this actor.
+    /// The number of actors that the node had before the current one.
+    incarnation: u8,
+    /// The number of dots that the current actor has issued.
     issued: u8,
-    /// What it has confirmed to the fence.
-    grave: StateId,
+    /// The state that the node has confirmed to tombstone GC.
+    gc_marker: StateId,
 }
 
 /// A client's write.
@@ -38,54 +37,54 @@ pub(super) struct Replica {
 pub(super) struct Write {
     pub(super) dot: u8,
     pub(super) delete: bool,
-    /// What its client had seen.
+    /// The dots that the client had seen.
     pub(super) seen: Dots,
     pub(super) acknowledged: bool,
 }
 
-/// A round of the fence.
+/// A round of tombstone GC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Round {
     None,
-    /// First pass: who holds just this, and remembers it from now on.
+    /// The first pass. Each node confirms that it holds only `held`, and sets a GC marker.
     Asking {
         by: u8,
         held: StateId,
         confirmed: u8,
     },
-    /// Second pass: who still remembers. Without it a node that confirmed and then lost what it
-    /// remembered would count.
-    Sealing {
+    /// The second pass. Each node confirms that it still has its marker. Without it, a node that confirmed
+    /// and then lost its marker would count.
+    Rechecking {
         by: u8,
         held: StateId,
-        sealed: u8,
+        rechecked: u8,
     },
-    /// There was an instant at which all remembered.
+    /// There was an instant at which all nodes had the marker.
     Agreed {
         held: StateId,
     },
 }
 
-/// What may still happen.
+/// How many events of each kind may still happen.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Bounds {
-    /// Puts of clients.
+    /// Client puts.
     pub puts: u8,
-    /// Deletes of clients.
+    /// Client deletes.
     pub deletes: u8,
-    /// Processes that die.
+    /// Process crashes.
     pub crashes: u8,
-    /// Disks that are lost.
+    /// Disk losses.
     pub losses: u8,
-    /// Messages that arrive long after they were sent, at any time and any number of times.
+    /// Delayed messages, each of which may arrive at any time and any number of times.
     pub late: u8,
 }
 
-/// All of it.
+/// One state of the model.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct Model {
     pub(super) replicas: [Replica; NODES],
-    /// States under way: to whom, what. Sorted.
+    /// The messages in transit as (receiver, state), sorted.
     messages: Vec<(u8, StateId)>,
     /// Sorted by dot.
     pub(super) writes: Vec<Write>,
@@ -93,76 +92,76 @@ pub(super) struct Model {
     left: Bounds,
 }
 
-/// A step.
+/// A transition of the model.
 #[derive(Clone, Copy, Debug)]
 pub enum Step {
-    /// A client's put or delete, blind or with what its coordinator shows.
+    /// A client's put or delete, blind or with its coordinator's context.
     Write {
         /// The coordinator.
         at: u8,
         /// What the client had seen.
         context: u64,
-        /// A delete.
+        /// Whether the write is a delete.
         delete: bool,
-        /// Durable at once; otherwise it never will be, and can only leak.
+        /// Whether the write is durable at once. Otherwise it never will be, and its dot can only leak.
         synced: bool,
     },
-    /// A message that arrives late.
+    /// A delayed message arrives.
     Deliver {
-        /// Where.
+        /// The receiver.
         to: u8,
-        /// What.
+        /// The state in the message.
         state: u16,
     },
-    /// A message that arrives at once.
+    /// A message is sent and arrives at once.
     Exchange {
         /// The sender.
         from: u8,
         /// The receiver.
         to: u8,
     },
-    /// A message that will arrive late.
+    /// A message is sent and delayed.
     Delay {
         /// The sender.
         from: u8,
         /// The receiver.
         to: u8,
     },
-    /// A process dies, and perhaps its disk with it.
+    /// A process crashes, and possibly loses its disk.
     Crash {
-        /// Whose.
+        /// The node that crashes.
         at: u8,
-        /// Everything is gone.
+        /// Whether the disk is lost too.
         disk_too: bool,
     },
-    /// The fence begins.
+    /// A round of tombstone GC begins.
     Ask {
-        /// The collector.
+        /// The GC coordinator.
         by: u8,
     },
-    /// Holds just that, and remembers.
+    /// A node confirms that it holds only the delete, and sets a GC marker.
     Confirm {
-        /// Who.
+        /// The confirming node.
         at: u8,
     },
-    /// Still remembers.
-    Seal {
-        /// Who.
+    /// A node confirms that it still has its GC marker.
+    Recheck {
+        /// The confirming node.
         at: u8,
     },
-    /// Drops it.
+    /// A node drops the tombstone.
     Reap {
-        /// Who.
+        /// The node that drops it.
         at: u8,
     },
 }
 
-/// A dot that was issued before.
+/// The error for a dot that was issued twice.
 pub(super) struct Reissued(pub(super) u8);
 
 impl Model {
     pub(super) fn new(left: Bounds) -> Model {
-        let replica = Replica { durable: EMPTY, latest: EMPTY, life: 0, issued: 0, grave: EMPTY };
+        let replica = Replica { durable: EMPTY, latest: EMPTY, incarnation: 0, issued: 0, gc_marker: EMPTY };
         Model {
             replicas: [replica; NODES],
             messages: Vec::new(),
@@ -172,7 +171,7 @@ impl Model {
         }
     }
 
-    /// Everything that may happen next.
+    /// Returns all possible next steps.
     pub(super) fn steps(&self, library: &Library, variant: Variant) -> Vec<Step> {
         let mut steps = Vec::new();
         for at in 0..NODES as u8 {
@@ -182,7 +181,7 @@ impl Model {
             let mut contexts = vec![0, shape.seen];
             contexts.dedup();
             for context in contexts {
-                // A write that is not synced yet matters only to a crash that is still to come.
+                // An unsynced write matters only if a crash can still happen.
                 let may_leak = self.left.crashes + self.left.losses > 0;
                 for synced in [true, false].into_iter().filter(|now| if *now { synced } else { may_leak }) {
                     if self.left.puts > 0 {
@@ -219,8 +218,10 @@ impl Model {
                 {
                     steps.push(Step::Confirm { at })
                 }
-                Round::Sealing { held, sealed, .. } if replica.grave == held && sealed >> at & 1 == 0 => {
-                    steps.push(Step::Seal { at })
+                Round::Rechecking { held, rechecked, .. }
+                    if replica.gc_marker == held && rechecked >> at & 1 == 0 =>
+                {
+                    steps.push(Step::Recheck { at })
                 }
                 Round::Agreed { held } if synced && replica.durable == held => steps.push(Step::Reap { at }),
                 _ => {}
@@ -230,7 +231,7 @@ impl Model {
         steps
     }
 
-    /// The model after a step.
+    /// Returns the model's state after a step.
     pub(super) fn after(
         &self,
         library: &mut Library,
@@ -242,9 +243,9 @@ impl Model {
             Step::Write { at, context, delete, synced } => {
                 next.write(library, at, context, delete, synced)?
             }
-            Step::Deliver { to, state } => next.take_in(library, variant, to, state),
+            Step::Deliver { to, state } => next.receive(library, variant, to, state),
             Step::Exchange { from, to } => {
-                next.take_in(library, variant, to, self.replicas[usize::from(from)].latest)
+                next.receive(library, variant, to, self.replicas[usize::from(from)].latest)
             }
             Step::Delay { from, to } => {
                 next.left.late -= 1;
@@ -257,7 +258,7 @@ impl Model {
                 next.confirm(variant, by);
             }
             Step::Confirm { at } => next.confirm(variant, at),
-            Step::Seal { at } => next.seal(at),
+            Step::Recheck { at } => next.recheck(at),
             Step::Reap { at } => {
                 let replica = &mut next.replicas[usize::from(at)];
                 (replica.durable, replica.latest) = (EMPTY, EMPTY);
@@ -280,7 +281,7 @@ impl Model {
         *left -= 1;
         let replica = &mut self.replicas[usize::from(at)];
         replica.issued += 1;
-        let dot = dot_at(usize::from(at), usize::from(replica.life), usize::from(replica.issued));
+        let dot = dot_at(usize::from(at), usize::from(replica.incarnation), usize::from(replica.issued));
         if self.writes.iter().any(|write| write.dot == dot) {
             return Err(Reissued(dot));
         }
@@ -293,12 +294,12 @@ impl Model {
         Ok(())
     }
 
-    fn take_in(&mut self, library: &mut Library, variant: Variant, to: u8, state: StateId) {
+    fn receive(&mut self, library: &mut Library, variant: Variant, to: u8, state: StateId) {
         let replica = &mut self.replicas[usize::from(to)];
         let synced = replica.durable == replica.latest;
-        let passes = match replica.grave {
+        let passes = match replica.gc_marker {
             EMPTY => state,
-            grave => library.past_grave(state, grave),
+            gc_marker => library.past_gc_marker(state, gc_marker),
         };
         replica.latest = match variant {
             Variant::Overwrite => passes,
@@ -317,18 +318,18 @@ impl Model {
             replica.durable = EMPTY;
         }
         replica.latest = replica.durable;
-        replica.grave = EMPTY;
+        replica.gc_marker = EMPTY;
         if variant == Variant::StableActor {
-            // It goes on from what its disk knows of itself.
+            // The actor resumes from the highest counter on its own disk.
             let seen = library.shape(replica.durable).seen;
             let issued = |count: &u8| *count == 0 || seen >> dot_at(at.into(), 0, (*count).into()) & 1 == 1;
             replica.issued = (0..=replica.issued).rev().find(issued).unwrap_or(0);
         } else {
-            replica.life += 1;
+            replica.incarnation += 1;
             replica.issued = 0;
         }
         self.messages.retain(|(to, _)| *to != at);
-        if matches!(self.round, Round::Asking { by, .. } | Round::Sealing { by, .. } if by == at) {
+        if matches!(self.round, Round::Asking { by, .. } | Round::Rechecking { by, .. } if by == at) {
             self.round = Round::None;
         }
     }
@@ -337,21 +338,22 @@ impl Model {
         let Round::Asking { by, held, confirmed } = self.round else { return };
         let confirmed = confirmed | 1 << at;
         self.round = Round::Asking { by, held, confirmed };
-        if variant != Variant::NoGrave {
-            self.replicas[usize::from(at)].grave = held;
+        if variant != Variant::NoGcMarker {
+            self.replicas[usize::from(at)].gc_marker = held;
         }
         if confirmed == ALL {
             self.round = match variant {
-                Variant::OnePass | Variant::NoGrave => Round::Agreed { held },
-                _ => Round::Sealing { by, held, sealed: 0 },
+                Variant::OnePass | Variant::NoGcMarker => Round::Agreed { held },
+                _ => Round::Rechecking { by, held, rechecked: 0 },
             };
         }
     }
 
-    fn seal(&mut self, at: u8) {
-        let Round::Sealing { by, held, sealed } = self.round else { return };
-        let sealed = sealed | 1 << at;
-        self.round = if sealed == ALL { Round::Agreed { held } } else { Round::Sealing { by, held, sealed } };
+    fn recheck(&mut self, at: u8) {
+        let Round::Rechecking { by, held, rechecked } = self.round else { return };
+        let rechecked = rechecked | 1 << at;
+        self.round =
+            if rechecked == ALL { Round::Agreed { held } } else { Round::Rechecking { by, held, rechecked } };
     }
 
     fn acknowledge(&mut self, library: &Library) {
@@ -361,8 +363,8 @@ impl Model {
         }
     }
 
-    /// Drops from view what can make no difference any more: what is under way to a node that holds
-    /// it all durably (it will hold it, or a grave of it, for as long as its process lives).
+    /// Shrinks the state space by dropping what can no longer matter, such as a message to a node that holds
+    /// its contents durably. That node keeps them, or a GC marker for them, for as long as its process lives.
     fn forget(&mut self, library: &Library, variant: Variant) {
         self.messages.sort_unstable();
         self.messages.dedup();
@@ -370,7 +372,8 @@ impl Model {
             return;
         }
         let replicas = self.replicas;
-        // What is live nowhere, and acknowledged no more than what had seen it.
+        // Drop writes that are live nowhere, and are either unacknowledged or were seen by an acknowledged
+        // write.
         let states = replicas.iter().flat_map(|replica| [replica.durable, replica.latest]);
         let states = states.chain(self.messages.iter().map(|(_, state)| *state));
         let live = states.fold(0, |live, state| live | library.shape(state).live);
@@ -381,22 +384,23 @@ impl Model {
             live >> write.dot & 1 == 1 || !answered_for || write.delete
         });
         self.messages.retain(|(to, state)| {
-            let Replica { durable, grave, .. } = replicas[usize::from(*to)];
-            let known = library.shape(durable).seen | library.shape(grave).seen;
+            let Replica { durable, gc_marker, .. } = replicas[usize::from(*to)];
+            let known = library.shape(durable).seen | library.shape(gc_marker).seen;
             library.shape(*state).seen & !known != 0
         });
     }
 
-    /// The same model under the names that make it smallest: nodes are alike.
+    /// Returns the smallest state that differs from this one only in the names of the nodes, which are
+    /// symmetric.
     pub(super) fn canonical(&self, library: &mut Library) -> Model {
         let mark = |node: usize| {
-            let Replica { durable, latest, life, issued, grave } = self.replicas[node];
+            let Replica { durable, latest, incarnation, issued, gc_marker } = self.replicas[node];
             let of = |id| {
                 let shape = library.shape(id);
                 shape.seen.count_ones() << 16 | shape.live.count_ones() << 8 | shape.deletes.count_ones()
             };
             let waiting = self.messages.iter().filter(|(to, _)| usize::from(*to) == node).count();
-            (of(durable), of(latest), life, issued, of(grave), waiting)
+            (of(durable), of(latest), incarnation, issued, of(gc_marker), waiting)
         };
         let marks = [mark(0), mark(1), mark(2)];
         let fits = |order: &Renaming| {
@@ -414,7 +418,7 @@ impl Model {
         let mut model = self.clone();
         for (node, replica) in self.replicas.iter().enumerate() {
             let mut replica = *replica;
-            for state in [&mut replica.durable, &mut replica.latest, &mut replica.grave] {
+            for state in [&mut replica.durable, &mut replica.latest, &mut replica.gc_marker] {
                 *state = library.rename(*state, to);
             }
             model.replicas[usize::from(to[node])] = replica;
@@ -430,7 +434,8 @@ impl Model {
         match &mut model.round {
             Round::None => {}
             Round::Agreed { held } => *held = library.rename(*held, to),
-            Round::Asking { by, held, confirmed: nodes } | Round::Sealing { by, held, sealed: nodes } => {
+            Round::Asking { by, held, confirmed: nodes }
+            | Round::Rechecking { by, held, rechecked: nodes } => {
                 (*by, *held) = (to[usize::from(*by)], library.rename(*held, to));
                 *nodes = (0..NODES).fold(0, |all, node| all | (*nodes >> node & 1) << to[node]);
             }

@@ -1,8 +1,7 @@
-//! What the clients asked and were told, key by key: the only thing that is judged.
+//! The clients' requests and replies, by key. This history is the only input to the checkers.
 //!
-//! In: every attempt with its begin, its end and its outcome, as each client writes it down.
-//! Out: histories, by keyspace and key. Absent: what a server claims about causality. What a
-//! client *had seen* is what it was shown, never what a context says.
+//! Each client records the start, end and outcome of every request. What a client *had seen* is taken from
+//! the versions returned to it, never from what a server's context claims.
 
 use merganser_client::{Content, Dot, Entry, State};
 use std::{
@@ -14,7 +13,7 @@ use std::{
 /// Microseconds since the run began.
 pub(crate) type Micros = u64;
 
-/// The run's clock, one for all.
+/// The clock that all tasks of a run share.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Clock(Instant);
 
@@ -28,14 +27,14 @@ impl Clock {
     }
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// Acknowledged. Only an answer without a dot leaves it open which version it is.
+    /// The write was acknowledged. Its version is unknown only if the reply had no dot.
     Acked(Option<Dot>),
-    /// It may become visible, or never.
+    /// The write may or may not become visible.
     Uncertain(Option<Dot>),
-    /// It must never become visible.
+    /// The write was rejected, and must never become visible.
     Refused,
 }
 
@@ -52,18 +51,18 @@ impl Outcome {
     }
 }
 
-/// What a write does.
+/// The kind of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Act {
-    /// A value that nobody else puts, marked by its id.
+pub(crate) enum WriteKind {
+    /// Puts a unique value that contains the write's id.
     Put,
-    /// A tombstone.
+    /// Stores a tombstone.
     Delete,
-    /// An element that nobody else adds, marked by its id, joins a set.
+    /// Adds a unique element, the write's id, to a set.
     Add,
-    /// Takes an element out again.
+    /// Removes an element from a set.
     Remove(u64),
-    /// Counts up.
+    /// Increments a counter.
     Increment(u64),
 }
 
@@ -71,56 +70,56 @@ pub(crate) enum Act {
 #[derive(Clone, Debug)]
 pub(crate) struct Write {
     pub(crate) id: u64,
-    pub(crate) act: Act,
-    /// Every version that its context was made from.
+    pub(crate) act: WriteKind,
+    /// The dots of all versions that the write's context was built from.
     pub(crate) seen: Vec<Dot>,
     pub(crate) begin: Micros,
     pub(crate) end: Micros,
     pub(crate) outcome: Outcome,
-    /// An answer that counted a stand-in.
+    /// Whether the reply counted a fallback replica.
     pub(crate) sloppy: bool,
-    /// A value that ends by itself so long after it was put.
+    /// The value's time to live.
     pub(crate) ttl: Option<Micros>,
 }
 
 impl Write {
-    /// Whether its value may have ended by `until`.
-    pub(crate) fn may_have_ended(&self, until: Micros, clocks_apart: Micros) -> bool {
-        self.ttl.is_some_and(|ttl| self.begin + ttl <= until.saturating_add(clocks_apart))
+    /// Returns whether the value may have expired by `until`.
+    pub(crate) fn may_have_expired(&self, until: Micros, clock_skew_max: Micros) -> bool {
+        self.ttl.is_some_and(|ttl| self.begin + ttl <= until.saturating_add(clock_skew_max))
     }
 
-    /// Whether its value has ended for certain at `at`.
-    pub(crate) fn has_ended(&self, at: Micros, clocks_apart: Micros) -> bool {
-        // When a write of unknown fate was made is not known either.
-        self.outcome.acked() && self.ttl.is_some_and(|ttl| self.end + ttl + clocks_apart < at)
+    /// Returns whether the value has certainly expired at `at`.
+    pub(crate) fn has_expired(&self, at: Micros, clock_skew_max: Micros) -> bool {
+        // The time of an uncertain write is unknown, and so is its expiry.
+        self.outcome.acked() && self.ttl.is_some_and(|ttl| self.end + ttl + clock_skew_max < at)
     }
 }
 
-/// What a version holds.
+/// The content of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Holds {
     /// The value of the write with this id.
     Value(u64),
-    /// Nothing.
+    /// A tombstone.
     Tombstone,
     /// Bytes that no client of this key wrote.
     Foreign,
 }
 
-/// One version, as a read showed it.
+/// One version that a read returned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) dots: Vec<Dot>,
     pub(crate) holds: Holds,
     pub(crate) stamp: (u64, u32),
-    /// Where it is a stored resolution: of what.
+    /// The inputs of a stored resolution; empty otherwise.
     pub(crate) merged_from: Vec<Dot>,
 }
 
-/// What a read saw.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Saw {
-    /// Nothing, or versions, tombstones among them.
+    /// Zero or more versions, including tombstones.
     Versions(Vec<Shown>),
     /// The elements of a set.
     Elements(Vec<u64>),
@@ -137,7 +136,7 @@ pub(crate) struct Read {
     pub(crate) sloppy: bool,
 }
 
-/// Everything about one key.
+/// All requests for one key.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyHistory {
     pub(crate) writes: Vec<Write>,
@@ -146,7 +145,7 @@ pub(crate) struct KeyHistory {
 
 type Keys = BTreeMap<(&'static str, String), Arc<Mutex<KeyHistory>>>;
 
-/// All keys.
+/// The histories of all keys.
 #[derive(Debug, Default)]
 pub(crate) struct History {
     keys: Mutex<Keys>,
@@ -165,19 +164,19 @@ impl History {
         Arc::clone(locked(&self.keys).entry((keyspace, key.to_owned())).or_default())
     }
 
-    /// Every key that anybody has asked about.
+    /// Returns every key that a client has used, with its history.
     pub(crate) fn keys(&self) -> Vec<(&'static str, String, Arc<Mutex<KeyHistory>>)> {
         let keys = locked(&self.keys);
         keys.iter().map(|((keyspace, key), history)| (*keyspace, key.clone(), Arc::clone(history))).collect()
     }
 }
 
-/// A thread that panicked while it wrote a line down has ended the run already.
+/// Locks a mutex and ignores poisoning, because a panic under the lock has already ended the run.
 pub(crate) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// The bytes of a value: its id, where it belongs, and filler up to a size.
+/// Returns a write's value: its id, keyspace and key, padded to `size`.
 pub(crate) fn value(id: u64, keyspace: &str, key: &str, size: usize) -> Vec<u8> {
     let mut value = format!("{id:016x} {keyspace}/{key} ").into_bytes();
     let filler = (id as u8 % 26) + b'a';
@@ -185,15 +184,15 @@ pub(crate) fn value(id: u64, keyspace: &str, key: &str, size: usize) -> Vec<u8> 
     value
 }
 
-/// Which write made these bytes; none if they are not, to the last byte, what a write of this key
-/// would have put.
+/// Returns the id of the write that produced `bytes`, or `None` unless they are exactly what a write to this
+/// key would put.
 pub(crate) fn id_of(bytes: &[u8], keyspace: &str, key: &str) -> Option<u64> {
     let id = std::str::from_utf8(bytes.get(..16)?).ok()?;
     let id = u64::from_str_radix(id, 16).ok()?;
     (bytes == value(id, keyspace, key, bytes.len())).then_some(id)
 }
 
-/// What an entry shows, of `get_siblings`.
+/// Returns the versions in the result of `get_siblings`.
 pub(crate) fn versions(entry: &Entry, keyspace: &str, key: &str) -> Vec<Shown> {
     let shown = entry.siblings().iter().map(|sibling| Shown {
         dots: sibling.dots.clone(),
@@ -208,7 +207,7 @@ pub(crate) fn versions(entry: &Entry, keyspace: &str, key: &str) -> Vec<Shown> {
         },
     });
     let shown: Vec<Shown> = shown.collect();
-    debug_assert!(entry.state() != State::Found || !shown.is_empty(), "found is shown");
+    debug_assert!(entry.state() != State::Found || !shown.is_empty(), "a found entry has a version");
     shown
 }
 

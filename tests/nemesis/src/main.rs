@@ -1,14 +1,15 @@
-//! `nemesis`: a real cluster, loaded, broken, healed and judged, in one command.
+//! The `nemesis` command: it starts a real cluster, loads it, injects faults, heals it and checks the
+//! clients' history.
 //!
 //! ```text
-//!   options ─▶ cluster (processes, disks, network) ◀── faults (atlas, inflict, refill, members)
+//!   options ─▶ cluster (processes, disks, network) ◀── faults (plan, inflict, rebuild, members)
 //!                 ▲                                       │
 //!                 └── load (clients, canaries) ─▶ history ─▶ settle ─▶ check ─▶ report
 //! ```
 //!
-//! In: the `merganser` binary, and what this machine lets us do. Out: a report to look at, and an
-//! exit code. It knows the cluster as any program does, through the client library; nothing of
-//! core or server is in it. How to run and read it: docs/internals/testing.md.
+//! It runs the `merganser` binary and accesses the cluster only through the client library, like any
+//! application. The result is an HTML report and an exit code. `docs/internals/testing.md` explains how to
+//! run it and read the report.
 
 mod check;
 mod cluster;

@@ -1,7 +1,4 @@
-//! What is counted while it runs: answers, latencies, staleness, memory.
-//!
-//! In: each request as it ends, each sample of a node. Out: numbers per slot of time, for the
-//! report. Absent: anything that is judged.
+//! Collects measurements for the report: replies, latencies, staleness and memory, aggregated per time slot.
 
 use crate::history::{Micros, locked};
 use hdrhistogram::Histogram;
@@ -24,7 +21,7 @@ impl Op {
 
 const LATENCY_US_MAX: u64 = 120_000_000;
 
-/// Requests that ended within one slot of time.
+/// The requests that ended within one time slot.
 #[derive(Clone, Debug)]
 struct Slot {
     ok: [u64; 4],
@@ -40,7 +37,7 @@ impl Slot {
     }
 }
 
-/// A request that has ended.
+/// A finished request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Request {
     pub(crate) begin_us: Micros,
@@ -54,26 +51,26 @@ pub(crate) struct Request {
 pub(crate) struct Stale {
     pub(crate) node: usize,
     pub(crate) acked_us: Micros,
-    /// The last read that missed it began so long after the acknowledgement; none did: None.
+    /// How long after the acknowledgement the last read missed the canary, or `None` if none did.
     pub(crate) missed_us: Option<Micros>,
     pub(crate) seen: bool,
 }
 
-/// A look at a node.
+/// A periodic sample of a node.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Sample {
     pub(crate) at_us: Micros,
     pub(crate) node: usize,
     pub(crate) resident_bytes: Option<u64>,
-    /// Its metrics, if it answered.
+    /// The node's metrics, if it answered.
     pub(crate) metrics: Option<BTreeMap<String, f64>>,
 }
 
-/// A slot, for the report.
+/// The statistics of one time slot, for the report.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct Point {
     pub(crate) begin_us: Micros,
-    /// By kind of request, see [`Op::NAMES`].
+    /// Successful requests by kind; see [`Op::NAMES`].
     pub(crate) ok: [u64; 4],
     pub(crate) errors: BTreeMap<String, u64>,
     pub(crate) read_p50_us: u64,
@@ -82,7 +79,7 @@ pub(crate) struct Point {
     pub(crate) write_p99_us: u64,
 }
 
-/// See the head of this file.
+/// All measurements of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Measures {
     slot_us: Micros,
@@ -93,7 +90,8 @@ pub(crate) struct Measures {
 }
 
 impl Measures {
-    /// A slot is a second, or longer where there would be too many to look at.
+    /// Creates empty measurements. A slot is one second, or longer if the run would otherwise have far more
+    /// than 300 slots.
     pub(crate) fn new(duration_us: Micros) -> Measures {
         let slot_us = (duration_us / 300 / 1_000_000).max(1) * 1_000_000;
         Measures { slot_us, ..Measures::default() }
@@ -103,7 +101,7 @@ impl Measures {
         self.slot_us
     }
 
-    /// A request ended.
+    /// Records a finished request.
     pub(crate) fn done(&self, op: Op, begin: Micros, end: Micros, error: Option<&Error>) {
         let (is_read, is_ok) = (op == Op::Read, error.is_none());
         locked(&self.requests).push(Request { begin_us: begin, end_us: end, is_read, is_ok });
@@ -123,7 +121,7 @@ impl Measures {
         }
     }
 
-    /// Answered and not, so far.
+    /// Returns the numbers of successful and failed requests so far.
     pub(crate) fn totals(&self) -> (u64, u64) {
         let slots = locked(&self.slots);
         let ok = slots.iter().flat_map(|slot| slot.ok).sum();
@@ -145,7 +143,7 @@ impl Measures {
         slots.iter().enumerate().map(point).collect()
     }
 
-    /// A canary is watched for; returns its place.
+    /// Registers a canary that is being watched, and returns its index.
     pub(crate) fn canary(&self, stale: Stale) -> usize {
         let mut all = locked(&self.stale);
         all.push(Some(stale));

@@ -1,99 +1,99 @@
-//! The words of the command line.
-//!
-//! In: nothing but clap's attributes. Out: [`Options`]. Absent: what they do.
+//! The command-line options of the nemesis.
 
 use crate::faults::Kind;
 use clap::{Parser, ValueEnum};
 use std::{path::PathBuf, time::Duration};
 
-/// Runs a real cluster, loads it, breaks it, heals it, and judges what the clients were told.
+/// Runs a real cluster under load, injects faults, heals it, and checks what the clients observed.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "nemesis", version, after_help = EXIT_CODES)]
 pub(crate) struct Options {
-    /// How long faults are inflicted, such as 90s, 60m or 8h.
+    /// How long faults are injected, such as 90s, 60m or 8h.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
     pub(crate) duration: Duration,
-    /// Nodes of the cluster at first, 3 to 9. Keys have 3 replicas.
+    /// Initial number of nodes, 3 to 9. Keys have 3 replicas.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=9))]
     pub(crate) nodes: u8,
-    /// How many members there are at first and after each change of members, such as 1,3,5,4,2; then from the start again [default: drawn].
+    /// Number of members at the start and after each membership change, such as 1,3,5,4,2; the list repeats
+    /// [default: random].
     #[arg(long, value_name = "N,N…", value_delimiter = ',', conflicts_with = "nodes", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub(crate) sizes: Vec<u8>,
-    /// Fixes the order of the faults, their victims and their lengths [default: drawn].
+    /// Seed for the order, targets and durations of the faults [default: random].
     #[arg(long)]
     pub(crate) seed: Option<u64>,
-    /// Requests a second that the clients try to make.
+    /// Target number of client requests per second.
     #[arg(long, value_name = "PER_SECOND", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) rate: u32,
-    /// Only these faults [default: all that this machine has the right to].
+    /// Inject only these faults [default: all that are possible on this machine].
     #[arg(long, value_enum, value_delimiter = ',')]
     pub(crate) faults: Vec<Kind>,
-    /// Where the report goes; the same as JSON beside it.
+    /// Path of the HTML report. A JSON copy is written next to it.
     #[arg(long, value_name = "FILE", default_value = "nemesis.html")]
     pub(crate) report: PathBuf,
-    /// The report as one JSON document on stdout.
+    /// Print the report as one JSON document on stdout.
     #[arg(long)]
     pub(crate) json: bool,
-    /// What the clients do.
+    /// The client workload.
     #[arg(long, value_enum, default_value = "mixed")]
     pub(crate) load: Load,
-    /// The `merganser` to run [default: beside this program, else on PATH].
+    /// The `merganser` binary to run [default: next to this program, else on PATH].
     #[arg(long, value_name = "FILE")]
     pub(crate) merganser: Option<PathBuf>,
-    /// Where the nodes' data is: an ext4 image for each node, a tmpfs, or plain directories (then
-    /// no disk gets full) [default: the first that this machine has the right to].
+    /// Where the nodes store their data: an ext4 image each, a tmpfs each, or plain directories, which cannot
+    /// be filled [default: the first that is possible on this machine].
     #[arg(long, value_enum)]
     pub(crate) disks: Option<Disks>,
     /// Size of each node's disk.
     #[arg(long, value_name = "MIB", default_value_t = 1024, value_parser = clap::value_parser!(u64).range(64..=1 << 20))]
     pub(crate) disk_mib: u64,
-    /// All nodes on 127.0.0.1, with no network namespaces (then nothing is cut).
+    /// Run all nodes on 127.0.0.1 without network namespaces, which disables network partitions.
     #[arg(long)]
     pub(crate) no_network: bool,
-    /// How long everything may take to become equal after the last fault.
+    /// How long all replicas may take to become equal after the last fault.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
     pub(crate) settle: Duration,
-    /// How long a lost or rolled-back disk may take to be refilled, once its node is reached.
+    /// How long the rebuild of a lost or rolled-back disk may take, once its node is reachable.
     #[arg(long, value_name = "TIME", value_parser = duration, default_value = "5m")]
     pub(crate) refill: Duration,
-    /// Directory for the nodes' files while it runs [default: the system's].
+    /// Directory for the nodes' files during the run [default: the system's temporary directory].
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// Keep the nodes' logs also where nothing is violated.
+    /// Keep the nodes' logs even if there is no violation.
     #[arg(long)]
     pub(crate) keep_logs: bool,
-    /// Settings of the nodes, such as log.level=debug.
+    /// A configuration setting for all nodes, such as log.level=debug.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub(crate) settings: Vec<String>,
-    /// Short: 20 s of a kill, a pause, a cut and a change of members. Under a minute altogether.
+    /// Run a smoke test: 20 s with a kill, a pause, a network partition and a membership change. Takes under
+    /// a minute in total.
     #[arg(long, conflicts_with_all = ["duration", "faults", "sizes"])]
     pub(crate) smoke: bool,
 }
 
-/// Machines beside the founders: for two more members, and a replacement.
+/// The number of spare machines: two for additional members, and one for a replacement.
 const SPARES: u8 = 3;
 
-const EXIT_CODES: &str = "\
-Exit codes: 0 everything holds · 1 something is violated · 2 wrong arguments · 3 could not run";
+const EXIT_CODES: &str =
+    "Exit codes: 0 no violations · 1 a property is violated · 2 invalid arguments · 3 could not run";
 
-/// What the clients do.
+/// The client workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Load {
     /// All keyspaces, many keys.
     Mixed,
-    /// A few counters and sets throughout, so that one node coordinates hundreds of operations of a key while it is
-    /// cut off.
+    /// A few counters and sets throughout the run, so that one node coordinates hundreds of operations on a
+    /// key during a network partition.
     Exact,
 }
 
-/// What a node's data is on.
+/// The kind of file system that holds a node's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Disks {
-    /// An image file with ext4, mounted: syncs are real.
+    /// A mounted ext4 image file, on which syncs are real.
     Ext4,
-    /// Memory.
+    /// A file system in memory.
     Tmpfs,
-    /// A directory.
+    /// A plain directory.
     Plain,
 }
 
@@ -108,18 +108,18 @@ impl Disks {
 }
 
 impl Options {
-    /// How many members there are at first.
+    /// Returns the initial number of members.
     pub(crate) fn founders(&self) -> usize {
         usize::from(*self.sizes.first().unwrap_or(&self.nodes))
     }
 
-    /// The founders, and the spare machines that changes of members need.
+    /// Returns the number of machines: the founders, and the spares that membership changes need.
     pub(crate) fn machines(&self) -> usize {
         let changes = self.faults.is_empty() || self.faults.contains(&Kind::Members);
         usize::from(self.sizes.iter().copied().max().unwrap_or(self.nodes + u8::from(changes) * SPARES))
     }
 
-    /// With what `--smoke` stands for.
+    /// Applies the settings that `--smoke` implies.
     pub(crate) fn expanded(mut self) -> Options {
         if self.smoke {
             self.duration = Duration::from_secs(20);
@@ -131,7 +131,7 @@ impl Options {
     }
 }
 
-/// `90s`, `60m`, `8h`.
+/// Parses a duration such as `90s`, `60m` or `8h`.
 fn duration(text: &str) -> Result<Duration, String> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -139,11 +139,11 @@ fn duration(text: &str) -> Result<Duration, String> {
         "s" => 1,
         "m" => 60,
         "h" => 3600,
-        _ => return Err("say it as 90s, 60m or 8h".into()),
+        _ => return Err("expected a duration such as 90s, 60m or 8h".into()),
     };
     match number.parse::<u64>().ok().and_then(|number| number.checked_mul(seconds)) {
         Some(seconds @ 1..=604_800) => Ok(Duration::from_secs(seconds)),
-        _ => Err("between a second and a week".into()),
+        _ => Err("the duration must be between one second and one week".into()),
     }
 }
 

@@ -1,16 +1,17 @@
-//! The course of a run: up, load, faults, heal, rest, judge.
+//! Drives a run: starts the cluster, applies load and faults, heals it, waits for convergence and checks the
+//! history.
 //!
-//! In: options. Out: a [`Report`]. Whatever goes wrong on the way, the cluster goes away with it.
+//! The cluster is torn down however the run ends.
 
 use crate::{
-    check::{Findings, Rules, Violation},
+    check::{CheckParams, Findings, Violation},
     cluster::{Cluster, tool},
-    faults::{self, CLOCKS_APART_US_MAX, Kind, Plan, inflict, refill::Refill},
+    faults::{self, CLOCK_SKEW_US_MAX, Kind, Plan, inflict, rebuild::Rebuild},
     history::{Clock, History, Micros, locked},
     load::{self, keyspaces},
     measure::{Measures, Sample},
     options::Options,
-    report::{Report, Run, Verdict, beside},
+    report::{Report, Run, Verdict, client_impact},
     settle,
 };
 use anyhow::{Context as _, bail};
@@ -27,25 +28,25 @@ use std::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-/// Clients at a time.
+/// The number of concurrent clients.
 const CLIENTS: u64 = 24;
-/// How often nodes are looked at.
+/// How often the nodes are sampled.
 const SAMPLE: Duration = Duration::from_secs(5);
-/// How long the clients may need to notice that it is enough.
+/// How long the clients may take to finish their last requests.
 const LAST_REQUESTS: Duration = Duration::from_secs(30);
 
-/// Histories that are kept at most.
+/// The maximum number of key histories that are saved.
 const HISTORIES_MAX: usize = 20;
 
-/// Metrics that tell of a broken promise whatever was inflicted.
-const ALARMS: [&str; 1] = ["notices_dot_reused"];
+/// Metrics that indicate a violated guarantee under any fault.
+const ALERTS: [&str; 1] = ["notices_dot_reused"];
 
-/// Runs everything, with a seed.
+/// Executes a run with this seed, unless it is interrupted by a signal.
 pub(crate) async fn run(options: &Options, seed: u64) -> anyhow::Result<Report> {
     let cluster = Arc::new(Cluster::prepare(options)?);
     tokio::select! {
-        report = course(options, seed, &cluster) => report,
-        // The cluster is dropped, with all that belongs to it.
+        report = execute(options, seed, &cluster) => report,
+        // Dropping the cluster removes its processes, disks and network.
         signal = interrupted() => bail!("{signal}"),
     }
 }
@@ -63,16 +64,16 @@ async fn interrupted() -> &'static str {
     }
 }
 
-async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow::Result<Report> {
-    let began_at = tool::say("date", "-u +%Y-%m-%dT%H:%M:%SZ")?.trim().to_owned();
-    let kinds = faults::possible(&options.faults, &cluster.rights);
+async fn execute(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow::Result<Report> {
+    let began_at = tool::run_words("date", "-u +%Y-%m-%dT%H:%M:%SZ")?.trim().to_owned();
+    let kinds = faults::possible(&options.faults, &cluster.capabilities);
     if kinds.is_empty() {
-        bail!("none of these faults is possible here: {}", cluster.rights.skipped().join("; "));
+        bail!("none of these faults is possible here: {}", cluster.capabilities.skipped().join("; "));
     }
     if options.faults.iter().any(|named| !kinds.contains(named)) && !options.smoke {
-        bail!("not all of these faults are possible here: {}", cluster.rights.skipped().join("; "));
+        bail!("not all of these faults are possible here: {}", cluster.capabilities.skipped().join("; "));
     }
-    for skipped in cluster.rights.skipped() {
+    for skipped in cluster.capabilities.skipped() {
         eprintln!("skipped: {skipped}");
     }
     let bar = bar(options.duration);
@@ -96,7 +97,7 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
         ids: AtomicU64::new(1),
         load: options.load,
     });
-    let refill = Arc::new(Refill::new(
+    let rebuild = Arc::new(Rebuild::new(
         client.clone(),
         Arc::clone(cluster),
         Arc::clone(&history),
@@ -108,19 +109,19 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
         cluster: Arc::clone(cluster),
         log: Arc::clone(&log),
         clock,
-        refill: Arc::clone(&refill),
+        rebuild: Arc::clone(&rebuild),
         stop: Arc::clone(&faults_stop),
     });
 
-    // Ended, all of them, when this is dropped.
+    // Dropping the set aborts all its tasks.
     let mut background = JoinSet::new();
     background.spawn({
         let nemesis = Arc::clone(&nemesis);
         async move { nemesis.guard().await }
     });
     background.spawn({
-        let refill = Arc::clone(&refill);
-        async move { refill.run().await }
+        let rebuild = Arc::clone(&rebuild);
+        async move { rebuild.run().await }
     });
     background.spawn(sample(Arc::clone(cluster), Arc::clone(&measures), clock));
     let mut clients = JoinSet::new();
@@ -131,25 +132,25 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     let mut canaries = JoinSet::new();
     canaries.spawn(load::canary::run(Arc::clone(&shared), client.clone(), Arc::clone(cluster)));
 
-    let hurried = options.duration < Duration::from_secs(60);
-    let plan = Plan::new(seed, kinds.clone(), usize::from(options.nodes), hurried).through(&options.sizes);
+    let short_run = options.duration < Duration::from_secs(60);
+    let plan = Plan::new(seed, kinds.clone(), usize::from(options.nodes), short_run).through(&options.sizes);
     let mut faults = JoinSet::new();
     faults.spawn({
         let nemesis = Arc::clone(&nemesis);
         async move { nemesis.run(plan).await }
     });
     let end = options.duration.as_micros() as Micros;
-    let mut told = Told::default();
+    let mut printed = Printed::default();
     while clock.now() < end {
         if let Some(done) = faults.try_join_next() {
             done.context("the nemesis panicked")?;
-            bail!("the nemesis ended before its time");
+            bail!("the nemesis ended early");
         }
-        told = tell(&bar, clock, &measures, &log, told);
+        printed = print_progress(&bar, clock, &measures, &log, printed);
         sleep(Duration::from_millis(250)).await;
     }
     faults_stop.store(true, Ordering::Relaxed);
-    bar.set_message("taking back the last fault");
+    bar.set_message("undoing the last fault");
     while let Some(done) = faults.join_next().await {
         done.context("the nemesis panicked")?;
     }
@@ -157,8 +158,8 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
         log.violate("C14", "the end", format!("{error:#}"));
     }
     cluster.members().into_iter().for_each(|node| log.comes_up(node, clock.now()));
-    // Life goes on for a moment without faults, so that the end of the plots shows it.
-    sleep(Duration::from_secs(if hurried { 1 } else { 5 })).await;
+    // Keep the load running briefly without faults, so that the end of the plots shows the recovery.
+    sleep(Duration::from_secs(if short_run { 1 } else { 5 })).await;
     stop.store(true, Ordering::Relaxed);
     bar.set_message("waiting for the last requests");
     let last = tokio::time::timeout(LAST_REQUESTS, async {
@@ -169,29 +170,29 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     });
     match last.await {
         Ok(done) => done?,
-        Err(_) => log.violate("C14", "the end", "clients wait for answers for ever".into()),
+        Err(_) => log.violate("C14", "the end", "clients never finish their last requests".into()),
     }
     clients.shutdown().await;
     let load_end = clock.now();
-    // Those that wait for canaries look on, for the time that it takes to come to rest.
+    // The canary watchers keep running while the cluster converges.
     let settled = settle::settle(cluster, &client, &history, clock, options.settle, &|message| {
         bar.set_message(message)
     })
     .await?;
     canaries.shutdown().await;
 
-    bar.set_message("judging");
+    bar.set_message("checking");
     let mut violations = locked(&log.violations).clone();
     violations.extend(settled.violations.clone());
-    alarms(cluster, &measures, &mut violations).await;
+    alerts(cluster, &measures, &mut violations).await;
     for name in cluster.stop().await? {
         let what = "it did not stop when asked to".to_owned();
         violations.push(Violation { property: "C14".into(), at: name, what });
     }
     background.shutdown().await;
-    let clocks_apart = if kinds.contains(&Kind::Clock) { CLOCKS_APART_US_MAX } else { 1_000_000 };
-    let rules = Rules { stale: refill.stale(), clocks_apart, end: load_end };
-    let findings = judge(&history, &settled, &rules);
+    let clock_skew_max = if kinds.contains(&Kind::Clock) { CLOCK_SKEW_US_MAX } else { 1_000_000 };
+    let rules = CheckParams { stale: rebuild.stale(), clock_skew_max, end: load_end };
+    let findings = check_histories(&history, &settled, &rules);
     violations.extend(findings.violations.clone());
     bar.finish_and_clear();
 
@@ -209,11 +210,11 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
         run: Run::new(options, seed, cluster, &kinds, began_at, load_end, measures.slot_us()),
         verdict: Verdict {
             violations,
-            looked: findings.looked,
+            looked: findings.counts,
             equal_after_s: settled.equal_after.map(|time| time.as_secs_f64()),
             hints_drained_after_s: settled.hints_drained_after.map(|time| time.as_secs_f64()),
         },
-        beside: beside(&locked(&measures.requests), &faults),
+        beside: client_impact(&locked(&measures.requests), &faults),
         faults,
         down: locked(&log.down).clone(),
         points: measures.points(),
@@ -222,19 +223,19 @@ async fn course(options: &Options, seed: u64, cluster: &Arc<Cluster>) -> anyhow:
     })
 }
 
-fn judge(history: &History, settled: &settle::Settled, rules: &Rules) -> Findings {
+fn check_histories(history: &History, settled: &settle::Settled, rules: &CheckParams) -> Findings {
     let mut findings = Findings::default();
     for (name, key, history) in history.keys() {
         let Some(space) = keyspaces::find(name) else { continue };
-        // Those that could not be read at the end are told already.
+        // Keys that could not be read at the end are already reported.
         let Some(end) = settled.end.get(&(name, key.clone())) else { continue };
-        findings.judge(space.kind, &format!("{name}/{key}"), &locked(&history), end, rules);
+        findings.check(space.kind, &format!("{name}/{key}"), &locked(&history), end, rules);
     }
     findings
 }
 
-/// Panics, and what the nodes themselves call impossible.
-async fn alarms(cluster: &Cluster, measures: &Measures, violations: &mut Vec<Violation>) {
+/// Adds violations for panics in the logs, and for metrics that must stay zero.
+async fn alerts(cluster: &Cluster, measures: &Measures, violations: &mut Vec<Violation>) {
     for node in 0..cluster.len() {
         let node = cluster.node(node).lock().await;
         for line in node.panics() {
@@ -243,7 +244,7 @@ async fn alarms(cluster: &Cluster, measures: &Measures, violations: &mut Vec<Vio
     }
     for sample in measures.samples() {
         let metrics = sample.metrics.iter().flatten();
-        for (name, value) in metrics.filter(|(name, value)| ALARMS.contains(&name.as_str()) && **value > 0.0)
+        for (name, value) in metrics.filter(|(name, value)| ALERTS.contains(&name.as_str()) && **value > 0.0)
         {
             let at = crate::cluster::network::name(sample.node);
             let what = format!("{name} = {value} at {:.0} s", sample.at_us as f64 / 1e6);
@@ -254,11 +255,11 @@ async fn alarms(cluster: &Cluster, measures: &Measures, violations: &mut Vec<Vio
     }
 }
 
-/// Looks at every node now and then, for ever.
+/// Samples every member periodically. Never returns.
 async fn sample(cluster: Arc<Cluster>, measures: Arc<Measures>, clock: Clock) {
     let mut nodes = Vec::new();
     for address in cluster.addresses() {
-        // An address is no connection yet, so this succeeds.
+        // The client connects lazily, so this succeeds even if the node is down.
         nodes.push((cluster.direct(&address).await.ok(), address));
     }
     loop {
@@ -284,7 +285,7 @@ async fn sample(cluster: Arc<Cluster>, measures: Arc<Measures>, clock: Clock) {
     }
 }
 
-/// What clients asked and were told about the keys that are violated, in the order of time.
+/// Saves the histories of keys with violations, in order of time.
 fn keep_histories(
     directory: &Path,
     violations: &[Violation],
@@ -313,42 +314,48 @@ fn keep_histories(
 fn bar(duration: Duration) -> ProgressBar {
     let style = ProgressStyle::with_template("{elapsed_precise} {bar:30} {percent:>3} %  {msg}")
         .expect("a fixed template is right");
-    // On no terminal it draws nothing.
+    // The bar draws nothing unless it has a terminal.
     ProgressBar::new(duration.as_secs()).with_style(style)
 }
 
-/// How much of the log was told.
+/// How many faults and violations were already printed.
 #[derive(Clone, Copy, Default)]
-struct Told {
+struct Printed {
     faults: usize,
     violations: usize,
 }
 
-/// Faults that are over and violations, a line each; and how it stands.
-fn tell(bar: &ProgressBar, clock: Clock, measures: &Measures, log: &inflict::Log, mut told: Told) -> Told {
+/// Prints a line for each newly finished fault and each new violation, and updates the progress bar.
+fn print_progress(
+    bar: &ProgressBar,
+    clock: Clock,
+    measures: &Measures,
+    log: &inflict::Log,
+    mut printed: Printed,
+) -> Printed {
     let line = |line: String| if bar.is_hidden() { eprintln!("{line}") } else { bar.println(line) };
     let entries = locked(&log.entries);
     let over = |entry: &&inflict::Entry| entry.end_us.is_some();
-    for entry in entries.iter().skip(told.faults).take_while(over) {
+    for entry in entries.iter().skip(printed.faults).take_while(over) {
         let (begin, end) = (entry.begin_us as f64 / 1e6, entry.end_us.unwrap_or_default() as f64 / 1e6);
         line(format!("{begin:>8.1} s to {end:>6.1} s  {} {}: {}", entry.node, entry.kind, entry.what));
         entry.notes.iter().for_each(|note| line(format!("{:24}{note}", "")));
-        told.faults += 1;
+        printed.faults += 1;
     }
     let violations = locked(&log.violations);
-    for violation in violations.iter().skip(told.violations) {
+    for violation in violations.iter().skip(printed.violations) {
         line(format!("VIOLATED {} at {}: {}", violation.property, violation.at, violation.what));
     }
-    told.violations = violations.len();
+    printed.violations = violations.len();
     let (ok, errors) = measures.totals();
     let now = entries.last().filter(|entry| entry.end_us.is_none());
     let now = now.map(|entry| format!("{} {}: {}", entry.node, entry.kind, entry.what)).unwrap_or_default();
-    let refilled = entries.iter().filter(|entry| entry.refilled_us.is_some()).count();
+    let rebuilt = entries.iter().filter(|entry| entry.refilled_us.is_some()).count();
     bar.set_position(clock.now() / 1_000_000);
     bar.set_message(format!(
-        "{ok} answered, {errors} not; {} faults, {refilled} disks refilled, {} violations  {now}",
+        "{ok} answered, {errors} failed; {} faults, {rebuilt} disks rebuilt, {} violations  {now}",
         entries.len(),
-        told.violations
+        printed.violations
     ));
-    told
+    printed
 }

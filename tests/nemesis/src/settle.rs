@@ -1,30 +1,29 @@
-//! The end: every key is read from each of its replicas alone, until all are equal.
+//! The end of a run: every key is read from each of its replicas alone, until all are equal and no hints are
+//! left.
 //!
-//! In: a healed cluster without clients. Out: what each key is, and when all replicas were equal
-//! and no hints were left; or which are not. Reading one replica repairs nothing, so it is the
-//! cluster that comes to rest by itself. Equal means: the same context, byte for byte, and the
-//! same versions, with the same bytes.
+//! Reading a single replica triggers no read repair, so the cluster must converge on its own. Replicas are
+//! equal if they have the same context, byte for byte, and the same versions with the same bytes.
 
 use crate::{
     check::Violation,
     cluster::{Cluster, network},
     history::{Clock, History, Saw},
-    load::{self, Look, keyspaces::Space},
+    load::{self, KeyRead, keyspaces::Space},
 };
 use futures::{StreamExt as _, stream};
 use merganser_client::{Client, Quorum};
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::sleep;
 
-/// Keys looked at at a time.
+/// The number of keys that are compared concurrently.
 const AT_ONCE: usize = 12;
 
-/// How it ended.
+/// The final state of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Settled {
-    /// What each key is.
+    /// The final value of each key.
     pub(crate) end: BTreeMap<(&'static str, String), Saw>,
-    /// How long it took, after the last fault was taken back; none if it never came.
+    /// The time from the end of the last fault until all replicas were equal, or `None` if they never were.
     pub(crate) equal_after: Option<Duration>,
     pub(crate) hints_drained_after: Option<Duration>,
     pub(crate) violations: Vec<Violation>,
@@ -38,7 +37,7 @@ pub(crate) async fn settle(
     client: &Client,
     history: &History,
     clock: Clock,
-    patience: Duration,
+    timeout: Duration,
     progress: &impl Fn(String),
 ) -> anyhow::Result<Settled> {
     let began = clock.now();
@@ -50,22 +49,22 @@ pub(crate) async fn settle(
     let keys = history.keys().into_iter();
     let mut due: Vec<Key> =
         keys.filter_map(|(name, key, _)| Some((load::keyspaces::find(name)?, key))).collect();
-    let whole = due.len();
+    let total = due.len();
     let mut settled = Settled::default();
     let mut last: BTreeMap<(&'static str, String), String> = BTreeMap::new();
     loop {
-        let mut looks = Vec::new();
+        let mut comparisons = Vec::new();
         for (space, key) in due {
             let nodes = &nodes;
-            looks.push(async move {
+            comparisons.push(async move {
                 let compared = compare(client, nodes, space, &key).await;
                 ((space, key), compared)
             });
         }
-        let looks: Vec<(Key, Result<Saw, String>)> =
-            stream::iter(looks).buffer_unordered(AT_ONCE).collect().await;
+        let comparisons: Vec<(Key, Result<Saw, String>)> =
+            stream::iter(comparisons).buffer_unordered(AT_ONCE).collect().await;
         due = Vec::new();
-        for ((space, key), compared) in looks {
+        for ((space, key), compared) in comparisons {
             match compared {
                 Ok(saw) => {
                     last.remove(&(space.name, key.clone()));
@@ -86,18 +85,18 @@ pub(crate) async fn settle(
         if settled.equal_after.is_some() && settled.hints_drained_after.is_some() {
             break;
         }
-        if since() > patience {
+        if since() > timeout {
             break;
         }
-        progress(format!("{} of {whole} keys are not equal on all replicas", due.len()));
+        progress(format!("{} of {total} keys are not equal on all replicas", due.len()));
         sleep(Duration::from_millis(300)).await;
     }
-    unsettled(&mut settled, whole, &last, patience, hints(&nodes).await);
-    // What differs is judged by what all replicas together hold.
+    unsettled(&mut settled, total, &last, timeout, hints(&nodes).await);
+    // Keys that still differ are checked against the merged state of all replicas.
     for (space, key) in due {
-        match load::look(client, space, &key, Quorum::All).await {
-            Ok(look) => {
-                settled.end.insert((space.name, key), look.saw);
+        match load::read_key(client, space, &key, Quorum::All).await {
+            Ok(read) => {
+                settled.end.insert((space.name, key), read.saw);
             }
             Err(error) => settled.violations.push(Violation {
                 property: "C14".into(),
@@ -111,17 +110,17 @@ pub(crate) async fn settle(
 
 fn unsettled(
     settled: &mut Settled,
-    whole: usize,
+    total: usize,
     different: &BTreeMap<(&'static str, String), String>,
-    patience: Duration,
+    timeout: Duration,
     hints: Option<u64>,
 ) {
-    let after = patience.as_secs();
+    let after = timeout.as_secs();
     if !different.is_empty() {
         let some = different.iter().take(8);
         let some: Vec<String> = some.map(|((space, key), what)| format!("{space}/{key}: {what}")).collect();
         let what = format!(
-            "{} of {whole} keys are not equal on all replicas {after} s after the last fault: {}",
+            "{} of {total} keys are not equal on all replicas {after} s after the last fault: {}",
             different.len(),
             some.join("; ")
         );
@@ -137,12 +136,12 @@ fn unsettled(
         None => settled.violations.push(Violation {
             property: "C7".into(),
             at: "the end".into(),
-            what: "not every node says how many hints it holds".into(),
+            what: "not every node reports how many hints it holds".into(),
         }),
     }
 }
 
-/// What the replicas of a key hold if they are equal, else how they differ.
+/// Returns the value of a key if all its replicas are equal, or else a description of the difference.
 async fn compare(
     client: &Client,
     nodes: &BTreeMap<String, Client>,
@@ -151,31 +150,31 @@ async fn compare(
 ) -> Result<Saw, String> {
     let topology = client.topology();
     let primaries = topology.primaries(space.name, key.as_bytes());
-    let mut first: Option<(String, Look)> = None;
+    let mut first: Option<(String, KeyRead)> = None;
     for primary in primaries {
         let Some(node) = nodes.get(&primary.name) else { return Err("an unknown primary".into()) };
-        let look = load::look(node, space, key, Quorum::One).await;
-        let mut look = look.map_err(|error| format!("{} fails: {}", primary.name, error.what()))?;
-        if look.replicas != [primary.name.as_str()] {
-            return Err(format!("{} let {} answer", primary.name, look.replicas.join(", ")));
+        let read = load::read_key(node, space, key, Quorum::One).await;
+        let mut read = read.map_err(|error| format!("{} fails: {}", primary.name, error.what()))?;
+        if read.replicas != [primary.name.as_str()] {
+            return Err(format!("a read at {} was answered by {}", primary.name, read.replicas.join(", ")));
         }
-        if let Saw::Versions(shown) = &mut look.saw {
+        if let Saw::Versions(shown) = &mut read.saw {
             shown.iter_mut().for_each(|version| version.dots.sort());
             shown.sort_by(|a, b| a.dots.cmp(&b.dots));
         }
         match &first {
-            None => first = Some((primary.name.clone(), look)),
-            Some((_, other)) if other.saw == look.saw && other.context == look.context => {}
+            None => first = Some((primary.name.clone(), read)),
+            Some((_, other)) if other.saw == read.saw && other.context == read.context => {}
             Some((other, theirs)) => {
-                let what = if theirs.saw == look.saw { "contexts" } else { "versions" };
-                return Err(format!("{other} and {} have other {what}", primary.name));
+                let what = if theirs.saw == read.saw { "contexts" } else { "versions" };
+                return Err(format!("{other} and {} have different {what}", primary.name));
             }
         }
     }
-    first.map(|(_, look)| look.saw).ok_or_else(|| "it has no primaries".into())
+    first.map(|(_, read)| read.saw).ok_or_else(|| "it has no primaries".into())
 }
 
-/// Hints held anywhere; none where a node does not answer.
+/// Returns the number of hints on all nodes, or `None` if a node does not answer.
 async fn hints(nodes: &BTreeMap<String, Client>) -> Option<u64> {
     let mut held = 0;
     for client in nodes.values() {
@@ -185,5 +184,5 @@ async fn hints(nodes: &BTreeMap<String, Client>) -> Option<u64> {
     Some(held)
 }
 
-/// The metric that tells how many hints a node holds.
+/// The metric with the number of hints that a node holds.
 pub(crate) const HINTS: &str = "hints";

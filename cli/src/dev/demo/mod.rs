@@ -1,13 +1,12 @@
-//! `merganser dev --demo`: what the store is for, told on a running cluster.
+//! `merganser dev --demo`: a guided demo of conflict resolution on a running cluster.
 //!
-//! One cut, the same kind of change on both sides of it, and six ways for it to end: by clock, not
-//! at all, by two types that the store ships, by Automerge, and by a plugin that is generated and
-//! built on the spot. Everything shown is a real command of this executable and its real answer,
-//! the cut is a real one, and what the story claims is checked: where an answer differs, it breaks
-//! off.
+//! The demo partitions the network, makes the same kind of change on both sides, and shows six outcomes: last
+//! writer wins, unresolved siblings, two built-in CRDTs, Automerge, and a plugin that is generated and built
+//! on the spot.
 //!
-//! In: a running cluster. Out: the story, in scenes; the cluster afterwards is whole and holds the
-//! keyspaces of the story. Absent: anything that a user could not type.
+//! It shows only real commands of this executable, which a user could type, and their real output. It checks
+//! every result that it describes, and fails if one differs. Afterwards the network is healed and the demo's
+//! keyspaces remain.
 
 mod plugin;
 mod stage;
@@ -16,15 +15,15 @@ mod text;
 use super::supervisor::Supervisor;
 use anyhow::bail;
 use merganser_client::{Resolution, proto::node_status::Link};
-use stage::Stage;
+use stage::Presenter;
 use std::{collections::BTreeSet, time::Duration};
 use text::Writer;
 use tokio::time::Instant;
 
-/// How long the nodes may take to notice a cut, or its end.
-const NOTICE: Duration = Duration::from_secs(20);
-/// How long they may take to compile the plugins that are shipped.
-const COMPILE: Duration = Duration::from_secs(600);
+/// How long the nodes may take to detect that a network partition has begun or ended.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the nodes may take to compile the built-in plugins.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(600);
 const POLL: Duration = Duration::from_millis(50);
 
 /// One row of the table at the end.
@@ -35,35 +34,35 @@ struct Outcome {
     there: &'static str,
 }
 
-/// Tells the story.
-pub(super) async fn tell(supervisor: &mut Supervisor) -> anyhow::Result<()> {
+/// Runs the demo.
+pub(super) async fn run(supervisor: &mut Supervisor) -> anyhow::Result<()> {
     if supervisor.names().len() < 3 {
-        bail!("the story needs three nodes");
+        bail!("the demo needs three nodes");
     }
     let began = Instant::now();
-    let mut stage = Stage::new(supervisor)?;
-    stage.title("A story of conflicts");
+    let mut stage = Presenter::new(supervisor)?;
+    stage.title("A demo of conflict resolution");
     stage.say(
-        "Every command below is one that you can type yourself, in another terminal, now or later;\n\
-         every answer is what it really answered.",
+        "You can type every command below yourself, in another terminal, now or later.\n\
+         All output is what the command really printed.",
     );
-    stage.how_to_type();
+    stage.print_setup();
 
     prepare(&mut stage).await?;
-    part(&mut stage).await?;
-    meet(&mut stage).await?;
-    let policy = plugin::settle(&mut stage).await?;
+    partition_and_write(&mut stage).await?;
+    heal_and_read(&mut stage).await?;
+    let policy = plugin::resolve_cart(&mut stage).await?;
     agree(&mut stage, policy).await?;
-    stage.say(&format!("Told in {:.1} s.", began.elapsed().as_secs_f64()));
+    stage.say(&format!("The demo took {:.1} s.", began.elapsed().as_secs_f64()));
     Ok(())
 }
 
-/// Keyspaces with different policies, and something in each.
-async fn prepare(stage: &mut Stage<'_>) -> anyhow::Result<()> {
-    stage.title("1. One question, several answers: how should a conflict end?");
+/// Creates keyspaces with different policies, and writes their initial values.
+async fn prepare(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
+    stage.title("1. Each keyspace chooses how conflicts are resolved");
     stage.say(
-        "A keyspace says how many copies there are, how many must answer, and how conflicts end.\n\
-         With one answer enough (--r 1 --w 1) both sides of a cut can go on writing.",
+        "A keyspace sets the number of replicas, how many must respond, and the conflict policy.\n\
+         With quorums of one (--r 1 --w 1), both sides of a network partition can keep writing.",
     );
     for (name, policy) in [
         ("profiles", "lww"),
@@ -72,14 +71,12 @@ async fn prepare(stage: &mut Stage<'_>) -> anyhow::Result<()> {
         ("visits", "lattice:pn-counter"),
         ("notes", "lattice:automerge"),
     ] {
-        // It may be there from an earlier telling.
+        // The keyspace may exist from an earlier run.
         let verb = if stage.has_keyspace(name).await? { "set" } else { "create" };
         stage.run_quietly(&["keyspace", verb, name, "--policy", policy, "--r", "1", "--w", "1"]).await?;
     }
-    stage.say(
-        "Each node compiles the plugins that these policies name, once; then there is something in each:",
-    );
-    compiled(stage).await?;
+    stage.say("Each node compiles the plugins of these policies, once. Then we write some initial values:");
+    wait_for_plugins(stage).await?;
     stage.run(&["put", "carts", stage.key(), r#"{"milk":1}"#, "--blind", "--write", "ALL"]).await?;
     stage.run(&["apply", "lists", stage.key(), r#"{"add":["milk","bread"]}"#, "--write", "ALL"]).await?;
     stage.run(&["apply", "visits", stage.key(), "+10", "--write", "ALL"]).await?;
@@ -87,9 +84,9 @@ async fn prepare(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.put_file("notes", "note.automerge", &note, &["--write", "ALL"]).await
 }
 
-/// Waits until every node has compiled the plugins: until then values are stored without a look at them.
-async fn compiled(stage: &Stage<'_>) -> anyhow::Result<()> {
-    let deadline = Instant::now() + COMPILE;
+/// Waits until every node has compiled the plugins. Until then, values are stored without validation.
+async fn wait_for_plugins(stage: &Presenter<'_>) -> anyhow::Result<()> {
+    let deadline = Instant::now() + COMPILE_TIMEOUT;
     let client = stage.client().connect([stage.address(&stage.names()[0])?]).await?;
     loop {
         let keyspaces = client.admin().keyspaces().await?;
@@ -102,15 +99,15 @@ async fn compiled(stage: &Stage<'_>) -> anyhow::Result<()> {
     }
 }
 
-/// The cut, and changes on both sides.
-async fn part(stage: &mut Stage<'_>) -> anyhow::Result<()> {
-    stage.title("2. The network breaks, and both sides go on");
+/// Partitions the network, and writes on both sides.
+async fn partition_and_write(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
+    stage.title("2. The network is partitioned, and both sides keep writing");
     let (left, right) = stage.sides();
-    let cut: Vec<BTreeSet<String>> = vec![[left.clone()].into(), right.iter().cloned().collect()];
-    let said = stage.supervisor().cut(&cut, false);
+    let groups: Vec<BTreeSet<String>> = vec![[left.clone()].into(), right.iter().cloned().collect()];
+    let said = stage.supervisor().partition(&groups, false);
     stage.console(&format!("cut {left} | {}", right.join(" ")), &said);
-    // From then on a client of one side is sent to nodes of that side only.
-    notice(stage, |from, to| (*from == left) == (*to == left)).await?;
+    // From then on, a client on one side is routed only to nodes on that side.
+    wait_for_links(stage, |from, to| (*from == left) == (*to == left)).await?;
 
     let (here, there) = (stage.address(&left)?, stage.address(&right[0])?);
     stage.say(&format!("Ada is on the side of node {left}. Everything she writes is acknowledged:"));
@@ -122,7 +119,7 @@ async fn part(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.run(&["apply", "visits", stage.key(), "+5", "--node", &here]).await?;
     edit(stage, "ada", &here, |writer| writer.append("Ada: by train!\n")).await?;
 
-    stage.say(&format!("Ben is on the other side, at node {}, and knows nothing of that:", right[0]));
+    stage.say(&format!("Ben is on the other side, at node {}, and sees none of her writes:", right[0]));
     stage.run(&["put", "profiles", stage.key(), "ben: back in town", "--blind", "--node", &there]).await?;
     stage
         .run(&["put", "carts", stage.key(), r#"{"milk":1,"eggs":6}"#, "--read-first", "--node", &there])
@@ -133,16 +130,16 @@ async fn part(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The cut heals, and each policy does what it does.
-async fn meet(stage: &mut Stage<'_>) -> anyhow::Result<()> {
-    stage.title("3. The network is back: what is left of it?");
+/// Heals the network partition, and shows the result of each policy.
+async fn heal_and_read(stage: &mut Presenter<'_>) -> anyhow::Result<()> {
+    stage.title("3. The partition heals: which writes survive?");
     let said = stage.supervisor().heal();
     stage.console("heal", &said);
-    notice(stage, |_, _| true).await?;
+    wait_for_links(stage, |_, _| true).await?;
 
     stage.say(
-        "`lww`: the last writer wins, by the clocks of two machines. Ada's words were acknowledged, and\n\
-         are gone. Most stores do this everywhere; here it is one policy among others:",
+        "`lww`: the last writer wins, by the clocks of two machines. Ada's write was acknowledged, but\n\
+         is lost. Most stores do this everywhere; here it is one policy among others:",
     );
     stage.run_and_expect(&["get", "profiles", stage.key(), "--read", "ALL"], "ben: back in town").await?;
     stage.say(
@@ -152,9 +149,9 @@ async fn meet(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     let seen = stage.run(&["get", "carts", stage.key(), "--siblings", "--read", "ALL"]).await?;
     stage.expect(&seen, "tea")?;
     stage.expect(&seen, "eggs")?;
-    stage.say("`or-set`: a type that the store ships, as a plugin. Tea was added, bread removed, both hold:");
+    stage.say("`or-set`: a built-in CRDT plugin. Tea was added and bread removed; both changes apply:");
     stage.run_and_expect(&["query", "lists", stage.key(), "--read", "ALL"], r#"["milk","tea"]"#).await?;
-    stage.say("`pn-counter`: 10, and 5 on one side, and 3 on the other:");
+    stage.say("`pn-counter`: 10 at the start, plus 5 on one side and 3 on the other:");
     stage.run_and_expect(&["query", "visits", stage.key(), "--read", "ALL"], "18").await?;
     stage.say("`automerge`: one text, edited on both sides; both edits are in it:");
     let text = stage.run(&["query", "notes", stage.key(), "text", "--read", "ALL"]).await?;
@@ -162,8 +159,8 @@ async fn meet(stage: &mut Stage<'_>) -> anyhow::Result<()> {
     stage.expect(&text, "Ada: by train!\n")
 }
 
-/// Every node is asked for itself.
-async fn agree(stage: &mut Stage<'_>, policy: String) -> anyhow::Result<()> {
+/// Queries every node directly, and shows that all give the same answers.
+async fn agree(stage: &mut Presenter<'_>, policy: String) -> anyhow::Result<()> {
     stage.title("5. Every node gives the same answers");
     let outcomes = [
         Outcome { keyspace: "profiles", policy: "lww".into(), here: "gone fishing", there: "back in town" },
@@ -189,10 +186,10 @@ async fn agree(stage: &mut Stage<'_>, policy: String) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The answer that all nodes give, as soon as they do: the reads before have repaired the replicas
-/// that lagged, and nobody waited for that.
-async fn same_everywhere(stage: &Stage<'_>, names: &[String], keyspace: &str) -> anyhow::Result<String> {
-    let deadline = Instant::now() + NOTICE;
+/// Polls until all nodes give the same answer, and returns it. The earlier reads repair lagging replicas
+/// asynchronously, so this may take a moment.
+async fn same_everywhere(stage: &Presenter<'_>, names: &[String], keyspace: &str) -> anyhow::Result<String> {
+    let deadline = Instant::now() + DETECTION_TIMEOUT;
     loop {
         let mut answers = BTreeSet::new();
         for name in names {
@@ -206,8 +203,8 @@ async fn same_everywhere(stage: &Stage<'_>, names: &[String], keyspace: &str) ->
     }
 }
 
-/// What `name` itself answers, in one line.
-async fn ask(stage: &Stage<'_>, name: &str, keyspace: &str) -> anyhow::Result<String> {
+/// Returns the answer of node `name`, on one line.
+async fn ask(stage: &Presenter<'_>, name: &str, keyspace: &str) -> anyhow::Result<String> {
     let address = stage.address(name)?;
     let client = stage.client().connect([address]).await?;
     let keys = client.keyspace(keyspace);
@@ -217,7 +214,7 @@ async fn ask(stage: &Stage<'_>, name: &str, keyspace: &str) -> anyhow::Result<St
         _ => {
             let entry = keys.get(stage.key()).await?;
             if let Resolution::Unresolved { reason } = entry.resolution() {
-                bail!("{name} cannot settle the cart: {reason}");
+                bail!("{name} cannot resolve the cart: {reason}");
             }
             return Ok(entry.value()?.map(|value| line(value)).unwrap_or_default());
         }
@@ -229,9 +226,9 @@ fn line(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).trim_end().replace('\n', " / ")
 }
 
-/// One person's editing session: fetch, change, put what changed.
+/// Simulates one person's edit: fetches the document, changes it, and puts the changes.
 async fn edit(
-    stage: &mut Stage<'_>,
+    stage: &mut Presenter<'_>,
     who: &str,
     address: &str,
     change: impl FnOnce(&mut Writer) -> anyhow::Result<()>,
@@ -242,9 +239,12 @@ async fn edit(
     stage.put_file("notes", &format!("{who}.changes"), &writer.changes(), &["--node", address]).await
 }
 
-/// Waits until every node sees exactly those as up that `joined` tells.
-async fn notice(stage: &mut Stage<'_>, joined: impl Fn(&String, &String) -> bool) -> anyhow::Result<()> {
-    let deadline = Instant::now() + NOTICE;
+/// Waits until each node is connected to exactly those peers for which `joined` returns true.
+async fn wait_for_links(
+    stage: &mut Presenter<'_>,
+    joined: impl Fn(&String, &String) -> bool,
+) -> anyhow::Result<()> {
+    let deadline = Instant::now() + DETECTION_TIMEOUT;
     for name in stage.names() {
         let address = stage.address(&name)?;
         let client = stage.client().connect([address.clone()]).await?;
@@ -255,7 +255,7 @@ async fn notice(stage: &mut Stage<'_>, joined: impl Fn(&String, &String) -> bool
                 break;
             }
             if Instant::now() > deadline {
-                bail!("{name} does not notice who it can reach");
+                bail!("{name} did not detect the change in connectivity in time");
             }
             tokio::time::sleep(POLL).await;
         }

@@ -1,6 +1,6 @@
-//! The stage: says lines, and runs real commands of this executable in front of the reader.
+//! Presents the demo: prints narration, and runs real commands of this executable with their output shown.
 //!
-//! In: words, command lines. Out: events of the report; the commands' answers. Absent: the plot.
+//! All text is emitted as events of the supervisor's report. The demo's script is in the parent module.
 
 use super::super::{
     report::{Event, Tone},
@@ -11,73 +11,73 @@ use merganser_client::{Builder, Error};
 use std::{fs, path::PathBuf, process::Output, process::Stdio};
 use tokio::process::Command;
 
-/// Exit codes of `merganser` that are an answer: done, and siblings that nothing settled.
-const ANSWERS: [i32; 2] = [0, 4];
-/// A command's answer is cut to so many lines; a compiler may say much.
+/// The exit codes of `merganser` that the demo accepts: success, and unresolved siblings.
+const ACCEPTED_EXIT_CODES: [i32; 2] = [0, 4];
+/// A command's output is truncated to this many lines, because compiler output can be long.
 const LINES_MAX: usize = 24;
 
-/// Where the story is told.
+/// Prints the demo's text and runs its commands.
 #[derive(Debug)]
-pub(super) struct Stage<'a> {
+pub(super) struct Presenter<'a> {
     supervisor: &'a mut Supervisor,
-    /// Where files of the story are.
+    /// The directory for the demo's files.
     scratch: PathBuf,
-    /// Each telling has keys of its own, so that it may be told again.
+    /// Each run uses its own key, so that the demo can be repeated on the same cluster.
     key: String,
     client: String,
 }
 
-impl<'a> Stage<'a> {
-    /// Makes the place for its files.
-    pub(super) fn new(supervisor: &'a mut Supervisor) -> anyhow::Result<Stage<'a>> {
-        let stories = supervisor.dir().join("story");
-        let told = (1..).find(|number| !stories.join(number.to_string()).exists()).unwrap_or_default();
-        let scratch = stories.join(told.to_string());
+impl<'a> Presenter<'a> {
+    /// Creates the presenter and a new directory for its files.
+    pub(super) fn new(supervisor: &'a mut Supervisor) -> anyhow::Result<Presenter<'a>> {
+        let runs_dir = supervisor.dir().join("story");
+        let run_number = (1..).find(|number| !runs_dir.join(number.to_string()).exists()).unwrap_or_default();
+        let scratch = runs_dir.join(run_number.to_string());
         fs::create_dir_all(&scratch).with_context(|| format!("failed to create {}", scratch.display()))?;
-        let key = if told == 1 { "trip".into() } else { format!("trip-{told}") };
+        let key = if run_number == 1 { "trip".into() } else { format!("trip-{run_number}") };
         let first = supervisor.names().into_iter().next().unwrap_or_default();
         let client = supervisor.client_address(&first)?;
-        Ok(Stage { supervisor, scratch, key, client })
+        Ok(Presenter { supervisor, scratch, key, client })
     }
 
-    /// Where the nodes are in its hands.
+    /// Returns the supervisor of the nodes.
     pub(super) fn supervisor(&mut self) -> &mut Supervisor {
         self.supervisor
     }
 
-    /// The key that the story is about.
+    /// Returns the key that the demo writes.
     pub(super) fn key(&self) -> &str {
         &self.key
     }
 
-    /// A file of the story.
+    /// Returns the path of a file in the demo's directory.
     pub(super) fn file(&self, name: &str) -> PathBuf {
         self.scratch.join(name)
     }
 
-    /// All nodes.
+    /// Returns the names of all nodes.
     pub(super) fn names(&self) -> Vec<String> {
         self.supervisor.names()
     }
 
-    /// The first node, and the others.
+    /// Returns the two sides of the network partition: the first node, and the others.
     pub(super) fn sides(&self) -> (String, Vec<String>) {
         let mut names = self.names();
         let left = names.remove(0);
         (left, names)
     }
 
-    /// Where clients reach a node.
+    /// Returns a node's client address.
     pub(super) fn address(&self, name: &str) -> anyhow::Result<String> {
         self.supervisor.client_address(name)
     }
 
-    /// Settings of a client that asks one node.
+    /// Returns a builder for a client that contacts only the node that it is given.
     pub(super) fn client(&self) -> Builder {
         self.supervisor.client()
     }
 
-    /// Whether there is such a keyspace.
+    /// Returns whether the keyspace exists.
     pub(super) async fn has_keyspace(&self, name: &str) -> anyhow::Result<bool> {
         match self.client().connect([self.client.clone()]).await?.admin().keyspace(name).await {
             Ok(_) => Ok(true),
@@ -86,31 +86,31 @@ impl<'a> Stage<'a> {
         }
     }
 
-    /// A heading.
+    /// Prints a heading.
     pub(super) fn title(&self, title: &str) {
         self.line("");
         self.line(&self.supervisor.report().paint(Tone::Title, title));
     }
 
-    /// Some words.
+    /// Prints a paragraph of narration.
     pub(super) fn say(&self, words: &str) {
         self.line("");
         words.lines().for_each(|line| self.line(line));
     }
 
-    /// How a reader gets the same command line.
-    pub(super) fn how_to_type(&self) {
+    /// Prints the setup commands with which a reader can run the demo's commands in another terminal.
+    pub(super) fn print_setup(&self) {
         let executable = quoted(&self.supervisor.executable().display().to_string());
         self.line("");
         self.command(&format!("alias merganser={executable}"));
         self.command(&format!("export MERGANSER_NODE={}", self.client));
-        if let Some(tls) = self.supervisor.of_clients() {
+        if let Some(tls) = self.supervisor.client_tls_dir() {
             self.command(&format!("export MERGANSER_TLS={}", quoted(&tls.display().to_string())));
         }
         self.command(&format!("cd {}", quoted(&self.scratch.display().to_string())));
     }
 
-    /// A word to the console of `merganser dev`, and its answer.
+    /// Prints a console command of `merganser dev` and its response.
     pub(super) fn console(&self, word: &str, answer: &str) {
         self.line("");
         let report = self.supervisor.report();
@@ -118,13 +118,13 @@ impl<'a> Stage<'a> {
         self.answer(answer);
     }
 
-    /// A table at the end.
+    /// Prints a table.
     pub(super) fn table(&self, header: &[&str], rows: Vec<Vec<String>>) {
         self.line("");
         crate::output::table(header, rows).lines().for_each(|line| self.line(line));
     }
 
-    /// Runs a command, shows it and its answer; what it wrote to standard output.
+    /// Runs a command, prints it with its output, and returns its standard output.
     pub(super) async fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         self.command(&command_line(arguments));
         let output = self.output(arguments).await?;
@@ -135,22 +135,22 @@ impl<'a> Stage<'a> {
         Ok(out)
     }
 
-    /// Runs a command whose answer says nothing that the reader does not know.
+    /// Runs a command and prints it without its output.
     pub(super) async fn run_quietly(&self, arguments: &[&str]) -> anyhow::Result<()> {
         self.command(&command_line(arguments));
         succeeded(&self.output(arguments).await?, arguments)
     }
 
-    /// Runs a command that must answer just so.
+    /// Runs a command, and fails unless its output is exactly `expected`.
     pub(super) async fn run_and_expect(&self, arguments: &[&str], expected: &str) -> anyhow::Result<()> {
         let answer = self.run(arguments).await?;
         if answer.trim_end() != expected {
-            bail!("`{}` should have answered {expected:?}", command_line(arguments));
+            bail!("`{}` should have printed {expected:?}", command_line(arguments));
         }
         Ok(())
     }
 
-    /// An answer must contain this.
+    /// Fails unless `answer` contains `part`.
     pub(super) fn expect(&self, answer: &str, part: &str) -> anyhow::Result<()> {
         if !answer.contains(part) {
             bail!("{part:?} is missing in {answer:?}");
@@ -158,7 +158,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// `get`, with the answer going to a file.
+    /// Runs `get`, writes the value to a file, and returns the value.
     pub(super) async fn get_file(
         &self,
         keyspace: &str,
@@ -173,7 +173,7 @@ impl<'a> Stage<'a> {
         Ok(output.stdout)
     }
 
-    /// `put`, from a file that is written before.
+    /// Writes `value` to a file, and runs `put` with that file.
     pub(super) async fn put_file(
         &self,
         keyspace: &str,
@@ -186,12 +186,12 @@ impl<'a> Stage<'a> {
         self.run(&arguments).await.map(|_| ())
     }
 
-    /// Runs a command and shows nothing.
+    /// Runs a command without printing anything.
     pub(super) async fn output(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         Command::new(self.supervisor.executable())
             .args(arguments)
             .env("MERGANSER_NODE", &self.client)
-            .env("MERGANSER_TLS", self.supervisor.of_clients().unwrap_or_else(|| "none".into()))
+            .env("MERGANSER_TLS", self.supervisor.client_tls_dir().unwrap_or_else(|| "none".into()))
             .current_dir(&self.scratch)
             .stdin(Stdio::null())
             .kill_on_drop(true)
@@ -200,12 +200,12 @@ impl<'a> Stage<'a> {
             .with_context(|| format!("failed to run {}", command_line(arguments)))
     }
 
-    /// Shows a command.
+    /// Prints a command line.
     pub(super) fn command(&self, line: &str) {
         self.line(&format!("  $ {}", self.supervisor.report().paint(Tone::Command, line)));
     }
 
-    /// Shows an answer.
+    /// Prints a command's output, truncated to `LINES_MAX` lines.
     pub(super) fn answer(&self, text: &str) {
         let lines: Vec<&str> = text.trim_end().lines().collect();
         let (shown, rest) = lines.split_at(lines.len().min(LINES_MAX));
@@ -213,7 +213,7 @@ impl<'a> Stage<'a> {
             self.line(&self.supervisor.report().paint(Tone::Quiet, &format!("    {line}")));
         }
         if !rest.is_empty() {
-            self.line(&format!("    … and {} lines more", rest.len()));
+            self.line(&format!("    … and {} more lines", rest.len()));
         }
     }
 
@@ -222,7 +222,7 @@ impl<'a> Stage<'a> {
     }
 }
 
-/// As a shell would take it.
+/// Formats the arguments as a `merganser` command line, quoted for a Unix shell.
 pub(super) fn command_line(arguments: &[&str]) -> String {
     let words = arguments.iter().map(|argument| quoted(argument));
     std::iter::once("merganser".to_owned()).chain(words).collect::<Vec<_>>().join(" ")
@@ -236,10 +236,10 @@ fn quoted(word: &str) -> String {
     }
 }
 
-/// An error unless the command gave an answer.
+/// Returns an error unless the command exited with an accepted code.
 fn succeeded(output: &Output, arguments: &[&str]) -> anyhow::Result<()> {
     match output.status.code() {
-        Some(code) if ANSWERS.contains(&code) => Ok(()),
+        Some(code) if ACCEPTED_EXIT_CODES.contains(&code) => Ok(()),
         _ => bail!("`{}` failed ({})\n{}", command_line(arguments), output.status, text(&output.stderr)),
     }
 }

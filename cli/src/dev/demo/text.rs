@@ -1,15 +1,14 @@
-//! A text edited with Automerge, as any program would that keeps such documents in the store.
+//! Edits a text document with Automerge for the demo, as an application would.
 //!
-//! In: a document's bytes. Out: the bytes of what was changed, which is all that needs to be put.
-//! Absent: the store.
+//! A [`Writer`] loads a document and returns only its own changes, which is all that a put needs to send.
 
 use anyhow::{Context as _, bail};
 use automerge::{AutoCommit, ChangeHash, ObjId, ObjType, ROOT, ReadDoc as _, transaction::Transactable as _};
 
-/// Where in the document the text is.
+/// The document's field that holds the text.
 const FIELD: &str = "text";
 
-/// A new document.
+/// Creates a document with this text, and returns its bytes.
 pub(super) fn document(text: &str) -> anyhow::Result<Vec<u8>> {
     let mut document = AutoCommit::new();
     let id = document.put_object(ROOT, FIELD, ObjType::Text)?;
@@ -17,7 +16,7 @@ pub(super) fn document(text: &str) -> anyhow::Result<Vec<u8>> {
     Ok(document.save())
 }
 
-/// One person at one text.
+/// One person's editing session on a document.
 #[derive(Debug)]
 pub(super) struct Writer {
     document: AutoCommit,
@@ -25,21 +24,21 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    /// Opens what somebody saved.
+    /// Loads a saved document.
     pub(super) fn open(bytes: &[u8]) -> anyhow::Result<Writer> {
         let mut document = AutoCommit::load(bytes)?;
         let opened = document.get_heads();
         Ok(Writer { document, opened })
     }
 
-    /// Adds at the end.
+    /// Appends to the text.
     pub(super) fn append(&mut self, text: &str) -> anyhow::Result<()> {
         let id = self.text()?;
         let end = self.document.length(&id);
         Ok(self.document.splice_text(&id, end, 0, text)?)
     }
 
-    /// Writes `new` in place of the first `old`.
+    /// Replaces the first occurrence of `old` with `new`.
     pub(super) fn replace(&mut self, old: &str, new: &str) -> anyhow::Result<()> {
         let id = self.text()?;
         let text = self.document.text(&id)?;
@@ -48,7 +47,7 @@ impl Writer {
         Ok(self.document.splice_text(&id, position, length as isize, new)?)
     }
 
-    /// What was changed since it was opened.
+    /// Returns the changes made since the document was opened.
     pub(super) fn changes(&mut self) -> Vec<u8> {
         self.document.save_after(&self.opened)
     }

@@ -1,11 +1,12 @@
-//! `grow` and `shrink`: what an operator does with `cluster invite`, `preview` and `commit`, in one word.
+//! The console commands `grow` and `shrink`, which combine `cluster invite`, `preview` and `commit`.
 //!
-//! In: a number of nodes. Out: processes, their links and files; a line for each phase. Absent: how keys move, which the nodes do.
+//! They start or remove the node processes with their links and files, and print a line for each phase of the
+//! rebalancing.
 
-use super::{POLL, START, Supervisor};
+use super::{POLL, START_TIMEOUT, Supervisor};
 use crate::cluster::progress;
 use crate::dev::directory::CLUSTER;
-use crate::dev::process::{Condition, Process};
+use crate::dev::process::{Process, ProcessState};
 use crate::dev::report::Event;
 use anyhow::{Context as _, ensure};
 use merganser_client::Admin;
@@ -14,10 +15,10 @@ use tokio::time::Instant;
 
 impl Supervisor {
     pub(super) async fn grow(&mut self, count: usize) -> anyhow::Result<String> {
-        let admin = self.admin_of_all().await?;
+        let admin = self.admin_if_healthy().await?;
         let mut names = Vec::new();
         while self.nodes.len() < count {
-            let place = self.directory.next_place()?;
+            let place = self.directory.next_spec()?;
             let link = self.links.invite(&place.name, place.peer()).await.context("failed to open a link")?;
             let (client_address, peer_address) = (place.client().to_string(), link.to_string());
             let request = InviteRequest {
@@ -25,15 +26,15 @@ impl Supervisor {
                 zone: CLUSTER.into(),
                 client_address,
                 peer_address,
-                // The directory has all that the node needs, so nobody wants the token.
+                // The directory has everything that the node needs, so the invitation token is never used.
                 ttl_ms: 1,
                 certificates: None,
                 again: false,
             };
             let place = self.directory.add(place, admin.invite(request).await?.invited_at)?;
             names.push(place.name.clone());
-            self.nodes.push((place.clone(), Process::new(self.directory.of_node(&place.name))));
-            self.follow_nodes().await?;
+            self.nodes.push((place.clone(), Process::new(self.directory.node_dir(&place.name))));
+            self.update_links().await?;
             self.start_node(self.nodes.len() - 1).await?;
         }
         self.until_ready(&names).await?;
@@ -48,47 +49,51 @@ impl Supervisor {
             }
             anyhow::Ok(())
         };
-        tokio::time::timeout(START, listed).await.context("the new nodes do not join; see their logs")??;
+        tokio::time::timeout(START_TIMEOUT, listed)
+            .await
+            .context("the new nodes did not join in time; see their logs")??;
         self.change(&admin, &names, Change::Add(Plain {})).await
     }
 
     pub(super) async fn shrink(&mut self, count: usize) -> anyhow::Result<String> {
-        let admin = self.admin_of_all().await?;
+        let admin = self.admin_if_healthy().await?;
         let done = self.change(&admin, &self.names()[count..], Change::Leave(Plain {})).await?;
         for (place, mut process) in self.nodes.split_off(count) {
-            // It ends by itself.
+            // A node that has left exits by itself.
             process.stopped(Instant::now()).await?;
             self.directory.remove(&place.name)?;
         }
-        self.follow_nodes().await.map(|()| done)
+        self.update_links().await.map(|()| done)
     }
 
-    /// A node has left by a change that somebody committed from outside.
-    pub(super) async fn tell_leave(&mut self, index: usize) {
+    /// Cleans up after a node that left through a membership change committed outside the console, and
+    /// reports it.
+    pub(super) async fn handle_departure(&mut self, index: usize) {
         let name = self.nodes.remove(index).0.name;
-        let line = match self.directory.remove(&name).and(self.follow_nodes().await) {
+        let line = match self.directory.remove(&name).and(self.update_links().await) {
             Ok(()) => format!("Node {name} has left the cluster."),
             Err(error) => format!("Node {name} has left the cluster; {error:#}"),
         };
         self.report.event(&Event::Story { line: &line });
     }
 
-    /// The console is busy while a change goes on, so nothing may be in the way that only the console could mend.
-    async fn admin_of_all(&self) -> anyhow::Result<Admin> {
-        let all_run = self.nodes.iter().all(|(_, process)| process.condition() == Condition::Running);
+    /// Returns an admin client, if all nodes are running and connected. The console is blocked during a
+    /// membership change, so it could not fix a network partition or a stopped node then.
+    async fn admin_if_healthy(&self) -> anyhow::Result<Admin> {
+        let all_run = self.nodes.iter().all(|(_, process)| process.state() == ProcessState::Running);
         ensure!(
-            all_run && self.cut.is_none(),
-            "a change waits for every node; `heal`, `restart` or `resume` first"
+            all_run && self.partition.is_none(),
+            "a membership change needs every node; use `heal`, `restart` or `resume` first"
         );
         Ok(self.client().connect([self.nodes[0].0.client().to_string()]).await?.admin())
     }
 
-    async fn follow_nodes(&mut self) -> anyhow::Result<()> {
+    async fn update_links(&mut self) -> anyhow::Result<()> {
         let peers: Vec<_> = self.nodes.iter().map(|(place, _)| (place.name.clone(), place.peer())).collect();
-        self.links.follow(&peers).await.context("failed to open the links between the nodes")
+        self.links.set_nodes(&peers).await.context("failed to open the links between the nodes")
     }
 
-    /// Makes the same change of each of these nodes, and waits for its end.
+    /// Applies the same membership edit to each of the nodes, and waits for the change to finish.
     async fn change(&self, admin: &Admin, names: &[String], change: Change) -> anyhow::Result<String> {
         let edits: Vec<Edit> =
             names.iter().map(|name| Edit { node: name.clone(), change: Some(change.clone()) }).collect();
@@ -97,7 +102,7 @@ impl Supervisor {
         let (ended, _) =
             progress::until_ended(admin, &nodes, &plan, |line| self.report.event(&Event::Story { line }))
                 .await?;
-        ensure!(!ended.aborted, "{}", progress::of_move(&ended));
-        Ok(format!("The {}.", progress::of_move(&ended)))
+        ensure!(!ended.aborted, "{}", progress::change_line(&ended));
+        Ok(format!("The {}.", progress::change_line(&ended)))
     }
 }

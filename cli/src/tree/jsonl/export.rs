@@ -12,7 +12,7 @@ use crate::{
     input::is_dash,
     key,
     output::{Output, size},
-    tree::{ExportArgs, patient},
+    tree::{ExportArgs, connect_with_retries},
 };
 use anyhow::{Context as _, Result};
 use futures::future::join_all;
@@ -32,7 +32,7 @@ use std::{
 use tempfile::TempPath;
 
 pub(in crate::tree) async fn run(args: ExportArgs, global: &Global, output: Output) -> Result<Exit> {
-    let client = patient(global).await?;
+    let client = connect_with_retries(global).await?;
     let settings = client.admin().keyspace(&args.keyspace).await?.settings.unwrap_or_default();
     let keys = reader(&client, &args.keyspace, &args.read);
     let mut target = Target::open(&args.dir, args.overwrite)?;
@@ -45,7 +45,7 @@ pub(in crate::tree) async fn run(args: ExportArgs, global: &Global, output: Outp
     loop {
         let page =
             keys.scan().page(from).await.context("the export is incomplete: failed to list the keys")?;
-        // No request is under way while lines are written, so a slow reader makes none time out.
+        // No request is in flight while lines are written, so a slow reader causes no timeouts.
         for items in page.items.chunks(args.concurrency.into()) {
             let records = join_all(items.iter().map(|item| record(&keys, &settings, item))).await;
             for (item, record) in items.iter().zip(records) {
@@ -58,7 +58,7 @@ pub(in crate::tree) async fn run(args: ExportArgs, global: &Global, output: Outp
                             .flat_map(|it| &it.value)
                             .any(|it| it.len() > VALUE_BYTES_MAX)
                         {
-                            let why = format!("import takes no value over {VALUE_BYTES_MAX} bytes");
+                            let why = format!("import accepts no value over {VALUE_BYTES_MAX} bytes");
                             bar.suspend(|| {
                                 output.warn(format!("warning: {} is exported, but {why}", shown()))
                             });
@@ -102,7 +102,8 @@ pub(in crate::tree) async fn run(args: ExportArgs, global: &Global, output: Outp
     Ok(if failed == 0 { Exit::Ok } else { Exit::Error })
 }
 
-/// None: the key reads as deleted. A [`Failure`] ends the export; any other error concerns this key alone.
+/// Builds the record of one key, or returns `None` if the key reads as deleted. A [`Failure`] ends the
+/// export; any other error affects only this key.
 async fn record(
     keys: &Keyspace,
     settings: &KeyspaceSettings,
@@ -115,7 +116,8 @@ async fn record(
     let (mut versions, mut resolved) = (versions_of(shown)?, None);
     if matches!(shown.resolution(), Resolution::Resolved { .. }) && !is_lattice(&settings.policy) {
         let stored = keys.get_siblings(shown.key()).await?;
-        // Otherwise the key has changed since the scan, and the resolution is of other siblings.
+        // If the contexts differ, the key has changed since the scan, and the resolution belongs to other
+        // siblings.
         if stored.context() == shown.context() {
             resolved = versions.pop();
             versions = versions_of(&stored)?;
@@ -127,12 +129,14 @@ async fn record(
 
 fn versions_of(entry: &Entry) -> Result<Vec<Version>, Failure> {
     Version::all_of(entry).ok_or_else(|| {
-        let what = "a node is of an earlier release and does not report expiry, which the export would lose";
+        let what = "a node runs an earlier release that does not report expiry times, so the export would lose \
+             them";
         Failure::new("node_too_old", what, "upgrade all nodes first, or export to a directory")
     })
 }
 
-/// Where the lines go. A regular file appears under its name only when it is complete; a pipe or a device is written directly.
+/// The output of an export. A regular file appears under its name only when it is complete; a pipe or a
+/// device is written directly.
 struct Target {
     file: BufWriter<File>,
     path: PathBuf,
@@ -156,12 +160,12 @@ impl Target {
                 (OpenOptions::new().write(true).open(&path).with_context(failed)?, None)
             }
             Some(_) if !overwrite => {
-                let what = format!("{} exists already", path.display());
+                let what = format!("{} already exists", path.display());
                 return Err(Failure::new("file_exists", what, "replace it with --overwrite").into());
             }
             existing => {
                 if existing.is_some() {
-                    // A symbolic link stays, and the file that it names is replaced.
+                    // Keep a symbolic link, and replace the file that it points to.
                     path = fs::canonicalize(&path).with_context(failed)?;
                 }
                 let permissions = existing.map_or(fs::Permissions::from_mode(0o666), |it| it.permissions());

@@ -1,4 +1,4 @@
-//! The lines of an export, and their JSON.
+//! The lines of a JSON Lines export, and their encoding.
 
 use crate::json_fields::{decode, decode_key, encode, invalid, invalid_json};
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The version of the format. Every later release reads it.
 pub(super) const FORMAT: u64 = 1;
-/// Holds all that a key can hold, in hexadecimal digits.
+/// The maximum line length. It fits the largest record in hexadecimal.
 pub(super) const LINE_BYTES_MAX: usize = 2 * RECORD_BYTES_MAX;
 
 /// The first line.
@@ -21,28 +21,28 @@ pub(super) struct Header {
     pub(super) policy: String,
 }
 
-/// The last line. A file without it was cut short.
+/// The last line. A file without it is truncated.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct End {
-    /// Lines between the header and this one.
+    /// The number of lines between the header and this one.
     pub(super) keys: u64,
-    /// Keys that the export could not read.
+    /// The number of keys that the export could not read.
     pub(super) failed: u64,
 }
 
-/// A key and all that it holds.
+/// A key and all its versions.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Record {
     pub(super) key: Bytes,
     /// Siblings, the oldest first; or the states of a replicated type.
     pub(super) versions: Vec<Version>,
-    /// What the keyspace's resolver made of these siblings.
+    /// The result of the keyspace's resolver for these siblings.
     pub(super) resolved: Option<Version>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Version {
-    /// None: a concurrent delete.
+    /// `None` for a concurrent delete.
     pub(super) value: Option<Bytes>,
     pub(super) content_type: String,
     pub(super) expires_at_ms: Option<u64>,
@@ -90,7 +90,7 @@ struct VersionJson {
 }
 
 impl Version {
-    /// The siblings of an entry, the oldest first. None: the node does not report expiry.
+    /// Returns the siblings of an entry, oldest first, or `None` if the node does not report expiry times.
     pub(super) fn all_of(entry: &Entry) -> Option<Vec<Version>> {
         let mut siblings: Vec<(&Sibling, &Expiry)> = entry.siblings().iter().zip(entry.expiries()).collect();
         siblings.sort_by_key(|(sibling, _)| (sibling.stamp.millis, sibling.stamp.logical));

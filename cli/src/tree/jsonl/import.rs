@@ -14,7 +14,7 @@ use crate::{
     json_fields::invalid,
     key,
     output::Output,
-    tree::{ImportArgs, patient},
+    tree::{ImportArgs, connect_with_retries},
 };
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use merganser_client::Error;
 use serde_json::json;
 use std::time::Instant;
 
-/// What became of a line.
+/// The outcome of importing one line.
 enum Done {
     Key(Option<Bytes>, Result<Outcome>),
     End(End),
@@ -35,7 +35,7 @@ pub(in crate::tree) async fn run(args: ImportArgs, global: &Global, output: Outp
     let first =
         input.recv().await.transpose().with_context(|| format!("failed to read {}", args.dir.display()))?;
     let header = header(first.map(|first| first.line))?;
-    let client = patient(global).await?;
+    let client = connect_with_retries(global).await?;
     let settings = match client.admin().keyspace(&args.keyspace).await {
         Err(error @ (Error::UnknownKeyspace { .. } | Error::NotFound { .. }))
             if !header.policy.is_empty() =>
@@ -54,7 +54,7 @@ pub(in crate::tree) async fn run(args: ImportArgs, global: &Global, output: Outp
 
     let lines = stream::poll_fn(|context| input.poll_recv(context));
     let done = lines.map(async |line| match line {
-        Ok(line) => (line.line.number, one(&store, &line).await),
+        Ok(line) => (line.line.number, import_line(&store, &line).await),
         Err(error) => (0, Done::Unread(error)),
     });
     let mut done = std::pin::pin!(done.buffer_unordered(args.concurrency.into()));
@@ -103,7 +103,7 @@ pub(in crate::tree) async fn run(args: ImportArgs, global: &Global, output: Outp
     Ok(if failed == 0 && incomplete.is_none() { Exit::Ok } else { Exit::Error })
 }
 
-async fn one(store: &Store, InputLine { line, .. }: &InputLine) -> Done {
+async fn import_line(store: &Store, InputLine { line, .. }: &InputLine) -> Done {
     match line.text.as_deref().map_err(|why| invalid("line", why)).and_then(Line::parse) {
         Ok(Line::Record(record)) => Done::Key(Some(record.key.clone()), store.store(record).await),
         Ok(Line::End(end)) => Done::End(end),
@@ -145,7 +145,7 @@ fn check_policies(exported: &str, target: &str, overwrite: bool) -> Result<(), F
     Ok(())
 }
 
-/// Why an input with so many lines of keys is not a whole export.
+/// Returns why an input with `keys` key lines is not a complete export, if it is not.
 fn incomplete(end: Option<End>, keys: u64) -> Option<String> {
     match end {
         None => Some(format!("the input is truncated: it has no end record after {keys} keys")),

@@ -18,7 +18,7 @@ use crate::{failure, output::Output};
 use merganser_client::proto::{DeleteSemantics, KeyspaceSettings};
 use serde_json::Value;
 
-/// Failures that a JSON summary lists; all are counted.
+/// The maximum number of failures that a JSON summary lists. All failures are counted.
 const LISTED_MAX: usize = 1_000;
 
 /// The keys or lines that failed.
@@ -30,18 +30,19 @@ struct Failures {
 }
 
 impl Failures {
-    /// `place` says where for people, and the object `json` for programs.
+    /// Reports and counts a failure. `place` identifies the key or line in text output, and the object `json`
+    /// does so in JSON output.
     fn add(&mut self, place: &str, mut json: Value, error: &anyhow::Error, output: Output) {
-        let told = failure::tell(error);
-        output.note(format!("failed: {place}: {}", told.message));
-        if told.hint != self.last_hint && !told.hint.is_empty() {
-            output.note(format!("  next: {}", told.hint));
-            self.last_hint = told.hint;
+        let report = failure::describe(error);
+        output.note(format!("failed: {place}: {}", report.message));
+        if report.hint != self.last_hint && !report.hint.is_empty() {
+            output.note(format!("  next: {}", report.hint));
+            self.last_hint = report.hint;
         }
         self.count += 1;
         if self.listed.len() < LISTED_MAX {
-            json["code"] = told.code.into();
-            json["message"] = told.message.into();
+            json["code"] = report.code.into();
+            json["message"] = report.message.into();
             self.listed.push(json);
         }
     }
@@ -51,7 +52,8 @@ fn is_lattice(policy: &str) -> bool {
     policy.starts_with("lattice:")
 }
 
-/// Whether a delete beside a value has a meaning of its own. Elsewhere it hides the value, or has no effect.
+/// Returns whether a tombstone that is a sibling of a value must be preserved. With other delete semantics,
+/// it either hides the value or has no effect.
 fn keeps_deletes(settings: &KeyspaceSettings) -> bool {
     settings.delete_semantics() == DeleteSemantics::PluginDecides
 }

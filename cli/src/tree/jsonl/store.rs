@@ -1,7 +1,7 @@
-//! Stores one record of an export, so that storing it again does no harm.
+//! Stores one record of an export idempotently.
 //!
-//! A key that holds something else is changed only on request. The states of a replicated type are joined, which can be
-//! repeated by nature.
+//! A key that holds a different value is replaced only with `--overwrite`. The states of a replicated type
+//! are joined, which is idempotent by nature.
 
 use super::{
     format::{Record, Version},
@@ -16,20 +16,21 @@ use merganser_client::{
 };
 use std::time::{Duration, SystemTime};
 
-/// A put takes a time to live, so a stored expiry is off by the time that the put took and by the difference of the clocks.
+/// How far two expiry times may differ and still count as equal. A put takes a time to live, so the stored
+/// expiry is off by the put's latency and the clock skew.
 const EXPIRY_TOLERANCE_MS: u64 = 300_000;
 
-/// What became of a record.
+/// The outcome of storing one record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Stored,
-    /// The key holds it already.
+    /// The key already holds the record.
     Unchanged,
     /// All of its values have expired.
     Expired,
 }
 
-/// The keyspace that records go to.
+/// Writes records to a keyspace.
 pub(super) struct Store {
     pub(super) keys: Keyspace,
     pub(super) settings: KeyspaceSettings,
@@ -51,7 +52,8 @@ impl Store {
         let wanted = wanted(&record, &self.settings)?;
         let is_lww = self.settings.policy == "lww";
         if is_lww && !self.overwrite {
-            // There are no siblings here: a plain put would replace a write that comes between the read and the put.
+            // An `lww` keyspace keeps no siblings, so a plain put would replace a write that arrives between
+            // the read and the put.
             let (keys, value) = self.prepare(&wanted[0]);
             match confirmed(keys.put_if_absent(key, value).await).await {
                 Err(Error::Changed { .. }) => {}
@@ -72,9 +74,10 @@ impl Store {
         };
         if !is_absent && !self.overwrite {
             let what = match held {
-                Some(_) => "the key holds something else, which was kept",
+                Some(_) => "the key holds a different value, which was kept",
                 None => {
-                    "the key holds a value, and a node of an earlier release cannot say if it is the same"
+                    "the key holds a value, and a node that runs an earlier release cannot report \
+                         whether it is the same"
                 }
             };
             return Err(Failure::new("key_exists", what, "replace such keys with --overwrite").into());
@@ -84,7 +87,7 @@ impl Store {
             if version.value.is_some() {
                 self.put(key, version, entry.context()).await?;
             } else {
-                // A delete needs something of its own to cover, or it would cover the siblings.
+                // A delete needs its own version to supersede, or it would supersede the siblings.
                 let covered = self.put(key, any_value, entry.context()).await?;
                 confirmed(self.keys.delete(key, &covered.context).await).await?;
             }
@@ -114,9 +117,9 @@ impl Store {
         .await
     }
 
-    /// A handle that writes with the version's content type and expiry, and the value.
+    /// Returns a handle that writes with the version's content type and expiry, and the value to write.
     fn prepare(&self, version: &Version) -> (Keyspace, Bytes) {
-        // Zero is "never", whatever the keyspace's own time to live is.
+        // Zero means "never", and overrides the keyspace's time to live.
         let ttl_ms = version.expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms()).max(1));
         let keys = self.keys.with_content_type(&version.content_type).with_ttl(Duration::from_millis(ttl_ms));
         (keys, version.value.clone().unwrap_or_default())
@@ -137,7 +140,8 @@ impl Version {
     }
 }
 
-/// The versions to write: all, or their resolution where the keyspace cannot hold them side by side.
+/// Returns the versions to write: all of them, or their resolution if the keyspace cannot hold them as
+/// siblings.
 fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Version], Failure> {
     let has_delete = record.versions.iter().any(|version| version.value.is_none());
     let (what, hint) = if settings.policy == "lww" && record.versions.len() > 1 {
@@ -156,7 +160,7 @@ fn wanted<'a>(record: &'a Record, settings: &KeyspaceSettings) -> Result<&'a [Ve
     }
 }
 
-/// Of all versions of a key, those that an export would show. None are left of a key that reads as deleted.
+/// Returns those versions of a key that an export would include: none if the key reads as deleted.
 fn visible(mut versions: Vec<Version>, settings: &KeyspaceSettings) -> Vec<Version> {
     let deletes = versions.iter().filter(|version| version.value.is_none()).count();
     if deletes == versions.len()

@@ -1,26 +1,26 @@
-//! Suspicion, in numbers: which silences are death, and which are not.
+//! Tests of how long a silence must be to count as a failure.
 
 use super::*;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
-const PATIENCE: Patience = Patience { period_ms: 250, phi_suspect: 5.0, phi_down: 8.0 };
+const THRESHOLDS: Thresholds = Thresholds { period_ms: 250, phi_suspect: 5.0, phi_down: 8.0 };
 
-/// A member whose heart has beaten regularly for a while, and the time.
+/// Returns a detector that has seen regular heartbeats, and the time of the last one.
 fn regular(spacing_ms: u64) -> (Detector, u64) {
     let mut detector = Detector::default();
     let mut at = 0;
     for _ in 0..200 {
         at += spacing_ms;
-        detector.heard(at, &PATIENCE);
+        detector.on_heartbeat(at, &THRESHOLDS);
     }
     (detector, at)
 }
 
-/// After how much silence it is suspect, and down.
+/// Returns the silences after which the member becomes suspect and down.
 fn noticed_after(mut detector: Detector, last: u64, multiplier: u32) -> (u64, u64) {
     let mut suspect = None;
     for silence in 0..600_000 {
-        let down = detector.look(last + silence, &PATIENCE, multiplier);
+        let down = detector.poll(last + silence, &THRESHOLDS, multiplier);
         if detector.state() == MemberState::Suspect {
             suspect.get_or_insert(silence);
         }
@@ -60,10 +60,10 @@ fn nobody_is_down_in_a_hundred_thousand_beats_of_which_one_in_ten_is_lost() {
         let (mut next, mut suspected) = (0, 0);
         for now in (250..=25_000_000).step_by(250) {
             while next < arrivals.len() && arrivals[next] <= now {
-                detector.heard(arrivals[next], &PATIENCE);
+                detector.on_heartbeat(arrivals[next], &THRESHOLDS);
                 next += 1;
             }
-            assert!(!detector.look(now, &PATIENCE, 1), "down at {now} ms: lost {lost}, jitter {jitter_ms}");
+            assert!(!detector.poll(now, &THRESHOLDS, 1), "down at {now} ms: lost {lost}, jitter {jitter_ms}");
             suspected += u32::from(next > 0 && detector.state() == MemberState::Suspect);
         }
         assert!(suspected <= 2, "suspected {suspected} times: lost {lost}, jitter {jitter_ms}");
@@ -74,15 +74,15 @@ fn nobody_is_down_in_a_hundred_thousand_beats_of_which_one_in_ten_is_lost() {
 fn a_member_that_was_down_is_up_after_two_heartbeats_in_a_row_and_not_after_stray_ones() {
     let (mut detector, mut at) = regular(250);
     at += 10_000;
-    assert!(detector.look(at, &PATIENCE, 1));
+    assert!(detector.poll(at, &THRESHOLDS, 1));
     for _ in 0..3 {
-        // One now and then, as a message that was under way for long.
+        // Occasional heartbeats, like long-delayed messages.
         at += 4_000;
-        detector.heard(at, &PATIENCE);
-        assert!(!detector.look(at, &PATIENCE, 1), "it goes down only once");
+        detector.on_heartbeat(at, &THRESHOLDS);
+        assert!(!detector.poll(at, &THRESHOLDS, 1), "it goes down only once");
         assert_eq!(detector.state(), MemberState::Down);
     }
-    detector.heard(at + 250, &PATIENCE);
+    detector.on_heartbeat(at + 250, &THRESHOLDS);
     assert_eq!(detector.state(), MemberState::Up);
 }
 
@@ -91,7 +91,7 @@ fn late_heartbeats_that_come_all_at_once_do_not_make_it_impatient() {
     let (mut detector, mut at) = regular(250);
     for _ in 0..20 {
         at += 1_000;
-        (0..4).for_each(|_| detector.heard(at, &PATIENCE));
+        (0..4).for_each(|_| detector.on_heartbeat(at, &THRESHOLDS));
     }
     let (suspect, _) = noticed_after(detector, at, 1);
     assert!(suspect >= 2_879, "{suspect}");
@@ -101,39 +101,39 @@ fn late_heartbeats_that_come_all_at_once_do_not_make_it_impatient() {
 fn a_member_that_was_never_heard_of_is_suspect_and_then_down() {
     let mut detector = Detector::default();
     assert_eq!((detector.state(), detector.last_heard_ms()), (MemberState::Suspect, None));
-    assert!(!detector.look(250, &PATIENCE, 1));
+    assert!(!detector.poll(250, &THRESHOLDS, 1));
     assert_eq!(detector.state(), MemberState::Suspect);
-    assert!(detector.look(5_000, &PATIENCE, 1));
+    assert!(detector.poll(5_000, &THRESHOLDS, 1));
 }
 
 #[test]
 fn a_node_that_stood_still_or_whose_clock_jumped_doubts_itself_and_not_its_peers() {
     for (what, jump) in [("a pause of a minute", 60_000i64), ("a clock put forward", 3_000), ("back", -3_000)]
     {
-        let mut time = OwnTime::default();
+        let mut time = LocalTime::default();
         let (mut detector, mut now) = (Detector::default(), 1_000_000u64);
-        let mut beat = |now: u64, time: &mut OwnTime| {
-            time.look(Millis(now), 250);
-            time.period_is_over();
-            detector.heard(time.lived_ms(), &PATIENCE);
+        let mut beat = |now: u64, time: &mut LocalTime| {
+            time.observe(Millis(now), 250);
+            time.end_period();
+            detector.on_heartbeat(time.local_ms(), &THRESHOLDS);
         };
         for _ in 0..50 {
             now += 250;
             beat(now, &mut time);
         }
         assert_eq!(time.multiplier(), 1);
-        let before = time.lived_ms();
+        let before = time.local_ms();
         now = now.saturating_add_signed(jump);
-        let put_back = time.look(Millis(now), 250);
+        let put_back = time.observe(Millis(now), 250);
         assert_eq!(put_back, jump < 0, "{what}");
-        assert!(time.lived_ms() - before <= 500, "{what}: own time is time that was lived");
+        assert!(time.local_ms() - before <= 500, "{what}: local time excludes the jump");
         assert!(time.multiplier() > 1, "{what}");
-        assert!(!detector.look(time.lived_ms(), &PATIENCE, time.multiplier()), "{what}");
+        assert!(!detector.poll(time.local_ms(), &THRESHOLDS, time.multiplier()), "{what}");
         assert_eq!(detector.state(), MemberState::Up, "{what}");
         for _ in 0..20 {
             now += 250;
-            time.look(Millis(now), 250);
-            time.period_is_over();
+            time.observe(Millis(now), 250);
+            time.end_period();
         }
         assert_eq!(time.multiplier(), 1, "{what}: health comes back");
     }
@@ -141,14 +141,14 @@ fn a_node_that_stood_still_or_whose_clock_jumped_doubts_itself_and_not_its_peers
 
 #[test]
 fn an_overloaded_node_is_slower_to_call_others_down() {
-    let mut time = OwnTime::default();
+    let mut time = LocalTime::default();
     let mut now = 0;
     for _ in 0..20 {
         // Its ticks come every two seconds instead of four times a second.
         now += 2_000;
-        time.look(Millis(now), 250);
-        time.period_is_over();
+        time.observe(Millis(now), 250);
+        time.end_period();
     }
-    assert_eq!(time.multiplier(), 1 + DOUBT_MAX);
-    assert_eq!(time.lived_ms(), 19 * 500);
+    assert_eq!(time.multiplier(), 1 + PENALTY_MAX);
+    assert_eq!(time.local_ms(), 19 * 500);
 }

@@ -1,10 +1,10 @@
-//! Actors, told as stories: what costs one, who is listed as a former one, and how long.
+//! Scenario tests of actors: what starts a new one, and which stay on the list of former actors for how long.
 
 use crate::catalog::Policy;
 use crate::event::Record;
 use crate::id::ActorId;
 use crate::request::{Basis, Level, Outcome};
-use crate::story::{Cluster, values};
+use crate::scenario::{Cluster, values};
 use crate::version::codec;
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ fn former(cluster: &Cluster, at: usize) -> usize {
     cluster.nodes[at].membership.identity().durable().former_actors.len()
 }
 
-/// Actors that the context of the only key names, on one disk.
+/// Returns the actors in the context of the only key on one disk.
 fn named(cluster: &Cluster, at: usize) -> BTreeSet<ActorId> {
     let object = |disk: &std::collections::BTreeMap<bytes::Bytes, Record>| {
         disk.iter().find(|(key, _)| key[..4] != [0; 4]).map(|(_, record)| record.clone())
@@ -26,7 +26,7 @@ fn named(cluster: &Cluster, at: usize) -> BTreeSet<ActorId> {
     state.seen().spans().iter().map(|span| span.actor).collect()
 }
 
-/// One put at each node, so that contexts may name all of their actors.
+/// Returns a cluster with one put through each node, so that contexts may name all their actors.
 fn cluster(policy: Policy) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", policy);
@@ -61,7 +61,7 @@ fn own_writes_that_the_disk_refuses_cost_one_actor_however_many_they_are() {
     }
     assert_ne!(actor(&cluster, 0), before, "the dot of the first may be on the others");
     cluster.full.clear();
-    cluster.live(1_000);
+    cluster.run_for(1_000);
     assert_eq!(former(&cluster, 0), 1);
     let read = cluster.get(0, Level::All);
     cluster.wrote(0, Level::All, "settled", Basis::Context(read.context));
@@ -86,12 +86,12 @@ fn a_node_that_crashes_a_hundred_times_lists_no_actor_that_did_nothing() {
     let mut cluster = cluster(Policy::Siblings);
     for _ in 0..100 {
         cluster.boot(0);
-        cluster.live(300);
+        cluster.run_for(300);
     }
     assert_eq!(former(&cluster, 0), 1);
     assert_eq!(named(&cluster, 1).len(), 3);
-    let life = cluster.nodes[1].life_of(cluster.id(0)).expect("it is known");
-    assert_eq!(life.former_actors.len(), 1);
+    let boot_info = cluster.nodes[1].boot_info_of(cluster.id(0)).expect("it is known");
+    assert_eq!(boot_info.former_actors.len(), 1);
 }
 
 #[test]
@@ -100,13 +100,13 @@ fn a_context_stays_small_through_a_thousand_starts_that_each_write() {
     let mut most = 0;
     for i in 0..1_000 {
         cluster.boot(0);
-        cluster.live(1_000);
+        cluster.run_for(1_000);
         let context = cluster.get(0, Level::Quorum).context;
         most = most.max(context.len());
         cluster.wrote(0, Level::Quorum, &i.to_string(), Basis::Context(context));
     }
     assert!(most < 2 << 10, "{most} bytes");
-    cluster.live(120_000);
+    cluster.run_for(120_000);
     assert!(named(&cluster, 1).len() <= 4 && former(&cluster, 0) < 8);
     assert_eq!(values(&cluster.get(2, Level::All)), ["999"]);
 }
@@ -117,15 +117,15 @@ fn actors_that_wrote_before_a_crash_are_retired_and_leave_the_list_also_after_a_
     cluster.crash(2, true);
     for i in 0..60 {
         cluster.boot(0);
-        cluster.live(100);
+        cluster.run_for(100);
         let context = cluster.get(0, Level::Quorum).context;
         cluster.wrote(0, Level::Quorum, &i.to_string(), Basis::Context(context));
     }
     assert_eq!(former(&cluster, 0), 60, "none is forgotten while contexts name it");
     assert!(named(&cluster, 1).len() > 60);
     cluster.boot(2);
-    // Gossip, repair of the one that was away, collection, and a walk of each.
-    cluster.live(120_000);
+    // Time for gossip, repair of the returning node, tombstone GC, and a scan on each node.
+    cluster.run_for(120_000);
     for node in 0..3 {
         assert!(named(&cluster, node).len() <= 4, "{:?}", named(&cluster, node));
     }
@@ -134,7 +134,7 @@ fn actors_that_wrote_before_a_crash_are_retired_and_leave_the_list_also_after_a_
 }
 
 #[test]
-fn two_that_chain_their_puts_at_one_node_for_long_are_never_told_that_their_context_is_too_large() {
+fn contexts_of_two_clients_that_chain_their_puts_through_one_node_stay_small() {
     let mut cluster = cluster(Policy::Siblings);
     let start = cluster.get(0, Level::All).context;
     let mut contexts = [start.clone(), start];
@@ -142,7 +142,7 @@ fn two_that_chain_their_puts_at_one_node_for_long_are_never_told_that_their_cont
         let mine = &mut contexts[i % 2];
         if i % 100 == 99 {
             cluster.boot(0);
-            cluster.live(100);
+            cluster.run_for(100);
         }
         let reply = cluster.wrote(0, Level::Quorum, &i.to_string(), Basis::Context(mine.clone()));
         assert!(reply.siblings <= 2, "{} of put {i}", reply.siblings);
@@ -155,13 +155,13 @@ fn two_that_chain_their_puts_at_one_node_for_long_are_never_told_that_their_cont
 #[test]
 fn an_actor_that_a_context_names_stays_on_the_list() {
     let mut cluster = cluster(Policy::Siblings);
-    // Each leaves a sibling that lives: nothing can be retired.
+    // Each boot leaves a live sibling, so no actor can be retired.
     for i in 0..20 {
         cluster.boot(0);
-        cluster.live(100);
+        cluster.run_for(100);
         cluster.wrote(0, Level::All, &i.to_string(), Basis::Blind);
     }
-    cluster.live(30_000);
+    cluster.run_for(30_000);
     let listed: BTreeSet<ActorId> =
         cluster.nodes[0].membership.identity().durable().former_actors.iter().copied().collect();
     assert!(named(&cluster, 1).iter().filter(|actor| listed.contains(actor)).count() >= 19);

@@ -1,4 +1,4 @@
-//! Kept answers: when they serve, and when they must not.
+//! Tests of when the view cache is used, and when it must not be.
 
 use super::*;
 use crate::catalog::{Policy, Settings};
@@ -7,11 +7,11 @@ use crate::hot_keys::target;
 use crate::id::{ClientTicket, Dot};
 use crate::plugin::{KeyInfo, PluginSibling};
 use crate::request::{Basis, Level, Operation, Outcome, Request, Resolution};
-use crate::story::*;
+use crate::scenario::*;
 use crate::version::{Siblings, Stamp};
 
 fn counts(cluster: &Cluster, node: usize) -> (u64, u64) {
-    let counters = &cluster.nodes[node].desk.counters;
+    let counters = &cluster.nodes[node].node_services.counters;
     (counters.views, counters.view_hits)
 }
 
@@ -44,7 +44,7 @@ fn what_the_plugin_could_not_answer_is_asked_again() {
     assert!(matches!(read.resolution, Resolution::Unresolved { .. }), "{read:?}");
     cluster.plugin_works = true;
     assert_eq!(values(&cluster.get(0, Level::All)), ["eggs milk"]);
-    // And what it has answered once is served while it is out of order.
+    // A cached result is served even while the plugin is failing.
     cluster.plugin_works = false;
     assert_eq!(values(&cluster.get(0, Level::All)), ["eggs milk"]);
 }
@@ -54,9 +54,9 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", Policy::Lattice(named("join")));
     cluster.wrote(0, Level::All, "a", Basis::Unsaid);
-    cluster.plugin_says = no_joins;
+    cluster.plugin_override = no_joins;
     cluster.wrote(1, Level::All, "b", Basis::Unsaid);
-    cluster.plugin_says = |_| None;
+    cluster.plugin_override = |_| None;
     for _ in 0..3 {
         assert_eq!(values(&cluster.get(2, Level::One)), ["a b"]);
     }
@@ -82,7 +82,7 @@ fn fragments_that_could_not_be_joined_are_joined_for_one_reader_and_shown_to_the
 }
 
 #[test]
-fn a_question_is_another_if_anything_differs_that_the_plugin_is_shown() {
+fn the_cache_key_changes_with_every_plugin_input() {
     let sibling = |counter, bytes: &'static [u8]| PluginSibling {
         dots: vec![Dot { actor: crate::id::ActorId(1), counter }],
         stamp: Stamp { millis: 5, logical: 0 },

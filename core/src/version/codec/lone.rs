@@ -1,7 +1,7 @@
-//! The record of a key that holds one value and nothing else, read where it lies.
+//! Decodes the head of a key that holds a single value, in place and without allocating.
 //!
-//! Nearly every key that a scan meets is such a key, and building its state would cost more than all the rest of the scan. In: a head,
-//! never trusted. Out: what a reader is told of the value, without an allocation. Absent: every other record; [`super::state`] reads those.
+//! Nearly every key in a scan is of this kind, and building its full state would cost more than the rest of
+//! the scan. The head is untrusted. [`super::state`] decodes all other records.
 
 use super::{
     CAUSAL, DONE_MAX, EXPIRES, FORMAT, LWW, REQUESTED, TYPED, VALUE_DIGEST_BYTES, take_done, take_dot,
@@ -14,21 +14,22 @@ use bytes::BytesMut;
 
 /// The only version of a key. Its value is the record's body.
 pub(crate) struct Lone<'a> {
-    /// The dots that the key has seen, encoded. None: the key is a register.
+    /// The encoded dots that the key has seen, or `None` for an `lww` key.
     seen: Option<&'a [u8]>,
     pub(crate) content_type: Option<&'a [u8]>,
     pub(crate) dot: Dot,
     pub(crate) stamp: Stamp,
     pub(crate) expires_at: Option<Millis>,
-    /// How long the body must be.
+    /// The required length of the body.
     pub(crate) value_bytes: u64,
 }
 
-/// Format and kind stand before the dots.
+/// The offset of the dots, after the format and kind.
 const SEEN_AT: usize = 2;
 
 impl<'a> Lone<'a> {
-    /// None if the head is of siblings, a delete, a resolution or a lattice, or is malformed.
+    /// Decodes a head. Returns `None` if it is malformed, or holds siblings, a delete, a resolution or a
+    /// lattice.
     #[inline(always)]
     pub(crate) fn of(whole: &'a [u8]) -> Option<Lone<'a>> {
         let head = &mut &whole[..];
@@ -63,12 +64,12 @@ impl<'a> Lone<'a> {
         head.is_empty().then_some(Lone { seen, content_type, dot, stamp, expires_at, value_bytes })
     }
 
-    /// Whether a reader is shown the value at `now`.
+    /// Returns whether the value is unexpired at `now`.
     pub(crate) fn is_live(&self, now: Millis) -> bool {
         self.expires_at.is_none_or(|at| at > now)
     }
 
-    /// The stamp of the context that covers the key: only a register's has one.
+    /// Returns the timestamp for the key's context. Only an `lww` key has one.
     pub(crate) fn context_stamp(&self) -> Option<Stamp> {
         self.seen.is_none().then_some(self.stamp)
     }
@@ -83,7 +84,8 @@ impl<'a> Lone<'a> {
     }
 }
 
-/// Goes past a set of dots. None unless the set is in canonical form, and a context can hold all of it.
+/// Skips a set of dots and returns its last span. Returns `None` unless the set is canonical and fits in a
+/// context token.
 #[inline(always)]
 fn take_last_span(bytes: &mut &[u8]) -> Option<Span> {
     let count = take_varint(bytes).filter(|count| *count <= SPANS_MAX as u64)?;
@@ -152,7 +154,7 @@ mod tests {
         KeyState::Causal(siblings)
     }
 
-    /// The one version of a state, if it has one and that is a value.
+    /// Returns a state's only version, if it has exactly one and that is a value.
     fn only(state: &KeyState) -> Option<&(Dot, Version)> {
         let only = match state {
             KeyState::Causal(siblings) => siblings.iter().next().filter(|_| siblings.len() == 1),

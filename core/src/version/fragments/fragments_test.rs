@@ -1,4 +1,5 @@
-//! What fragments cost, and what verdicts on them come to. The laws over random histories are in `tests/simulation`.
+//! Tests of the cost of fragments and of their validation status. The laws are tested on random histories in
+//! `tests/simulation`.
 
 use super::*;
 use crate::id::{ActorId, Dot};
@@ -11,13 +12,13 @@ fn dot(actor: u64, counter: u64) -> Dot {
 fn operands(count: u64) -> Fragments {
     let value = Bytes::from_static(b"x");
     let fragment = |counter: u64| {
-        Fragment::new(DotSet::single(dot(1, counter), counter - 1), value.clone(), Standing::valid(1))
+        Fragment::new(DotSet::single(dot(1, counter), counter - 1), value.clone(), ValidationStatus::valid(1))
     };
     let fragments = (1..=count).map(fragment).collect();
-    Fragments::from_parts(0, DotSet::new(), Stamp::default(), fragments).expect("operands lie apart")
+    Fragments::from_parts(0, DotSet::new(), Stamp::default(), fragments).expect("the operands are disjoint")
 }
 
-/// B3: a pair of each two was compared, in each put, sync and decode.
+/// A put, merge or decode must not compare all pairs of operands.
 #[test]
 fn puts_syncs_and_decodes_of_five_thousand_operands_compare_few() {
     const COUNT: u64 = 5_000;
@@ -32,14 +33,14 @@ fn puts_syncs_and_decodes_of_five_thousand_operands_compare_few() {
     cost("a decode", &mut || assert!(codec::state(&record).is_ok()));
     cost("a put", &mut || {
         let value = Bytes::from_static(b"y");
-        state.put(dot(2, 1), 0, Stamp::default(), value, Standing::UNVALIDATED);
+        state.put(dot(2, 1), 0, Stamp::default(), value, ValidationStatus::UNVALIDATED);
     });
     cost("what it has seen", &mut || assert_eq!(state.seen().spans().len(), 2));
     let other = operands(COUNT + 500);
     cost("a sync", &mut || state.sync(&other));
     assert_eq!(state.len() as u64, COUNT + 501);
     let claims: Vec<DotSet> = state.valid().map(|fragment| fragment.claim.clone()).collect();
-    cost("a join", &mut || state.joined(&claims, Bytes::from_static(b"z"), Standing::valid(1)));
+    cost("a join", &mut || state.joined(&claims, Bytes::from_static(b"z"), ValidationStatus::valid(1)));
     assert_eq!(state.len(), 2, "the join, and what was not validated");
     cost("a sync of operands that are joined here", &mut || state.sync(&other));
     assert_eq!(state.len(), 2);
@@ -47,15 +48,15 @@ fn puts_syncs_and_decodes_of_five_thousand_operands_compare_few() {
 
 #[test]
 fn of_two_verdicts_on_an_operand_the_greater_counts_in_either_order() {
-    let put = |standing: Standing| {
+    let put = |validation_status: ValidationStatus| {
         let mut state = Fragments::default();
-        state.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), standing);
+        state.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), validation_status);
         state
     };
     for (less, greater) in [
-        (Standing::UNVALIDATED, Standing::valid(1)),
-        (Standing::valid(1), Standing::aside(1, "poison")),
-        (Standing::aside(1, "poison"), Standing::valid(2)),
+        (ValidationStatus::UNVALIDATED, ValidationStatus::valid(1)),
+        (ValidationStatus::valid(1), ValidationStatus::quarantined(1, "poison")),
+        (ValidationStatus::quarantined(1, "poison"), ValidationStatus::valid(2)),
     ] {
         let (mut one, mut other) = (put(less.clone()), put(greater.clone()));
         assert_ne!(KeyState::Lattice(one.clone()).digest(), KeyState::Lattice(other.clone()).digest());
@@ -63,7 +64,7 @@ fn of_two_verdicts_on_an_operand_the_greater_counts_in_either_order() {
         one.sync(&other);
         other.sync(&before);
         assert_eq!(one, other);
-        assert_eq!(one.iter().next().map(|fragment| &fragment.standing), Some(&greater));
+        assert_eq!(one.iter().next().map(|fragment| &fragment.validation_status), Some(&greater));
         let record = codec::record(&KeyState::Lattice(one.clone()));
         assert_eq!(codec::state(&record), Ok(KeyState::Lattice(one)));
     }
@@ -72,9 +73,15 @@ fn of_two_verdicts_on_an_operand_the_greater_counts_in_either_order() {
 #[test]
 fn what_contains_an_operand_takes_its_place_whatever_was_said_of_it() {
     let mut state = Fragments::default();
-    state.put(dot(1, 1), 0, Stamp::default(), Bytes::from_static(b"a"), Standing::aside(3, "poison"));
-    state.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), Standing::valid(1));
+    state.put(
+        dot(1, 1),
+        0,
+        Stamp::default(),
+        Bytes::from_static(b"a"),
+        ValidationStatus::quarantined(3, "poison"),
+    );
+    state.put(dot(2, 1), 0, Stamp::default(), Bytes::from_static(b"b"), ValidationStatus::valid(1));
     let claims: Vec<DotSet> = state.iter().map(|fragment| fragment.claim.clone()).collect();
-    state.joined(&claims, Bytes::from_static(b"ab"), Standing::valid(1));
+    state.joined(&claims, Bytes::from_static(b"ab"), ValidationStatus::valid(1));
     assert_eq!((state.len(), state.unjoined().count()), (1, 0));
 }

@@ -1,10 +1,10 @@
-//! Writes on a condition, told as stories: what they find, what they race with, and what comes of their retries.
+//! Scenario tests of conditional writes, their races and their retries.
 
 use crate::catalog::Policy;
 use crate::event::Event;
 use crate::id::{ClientTicket, RequestId};
 use crate::request::{Basis, Level, Operation, Outcome, Problem, Request, Sloppiness};
-use crate::story::{Cluster, named, values};
+use crate::scenario::{Cluster, named, values};
 use bytes::Bytes;
 
 const BOTH: [Policy; 2] = [Policy::Siblings, Policy::Lww];
@@ -12,11 +12,11 @@ const BOTH: [Policy; 2] = [Policy::Siblings, Policy::Lww];
 fn begin(policy: &Policy) -> Cluster {
     let mut cluster = Cluster::new(3);
     cluster.keyspace("k", policy.clone());
-    cluster.pass(50);
+    cluster.advance(50);
     cluster
 }
 
-/// The context of a refusal.
+/// Returns the context of a `Changed` error.
 fn refused(outcome: Outcome) -> Bytes {
     match outcome {
         Outcome::Failed(Problem::Changed { context }) => context,
@@ -26,7 +26,7 @@ fn refused(outcome: Outcome) -> Bytes {
 
 fn delete(cluster: &mut Cluster, basis: Basis) -> Outcome {
     let request_id = RequestId(u128::from(cluster.next_ticket).to_be_bytes());
-    cluster.ask(0, Level::All, Operation::Delete { basis, request_id })
+    cluster.request(0, Level::All, Operation::Delete { basis, request_id })
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_put_goes_on_if_nothing_has_come_since_and_not_otherwise() {
         let second = cluster.wrote(1, Level::Quorum, "b", Basis::Unchanged(first.context.clone()));
         let found = refused(cluster.put(2, Level::Quorum, "late", Basis::Unchanged(first.context)));
         assert_eq!(values(&cluster.get(2, Level::All)), ["b"], "{policy:?}");
-        cluster.pass(10);
+        cluster.advance(10);
         cluster.wrote(2, Level::Quorum, "c", Basis::Unchanged(second.context));
         refused(cluster.put(0, Level::Quorum, "late", Basis::Unchanged(found)));
         assert_eq!(values(&cluster.get(0, Level::All)), ["c"], "{policy:?}");
@@ -50,9 +50,9 @@ fn a_condition_asks_r_replicas_and_not_only_the_copy_at_hand() {
         let mut cluster = begin(&policy);
         let first = cluster.wrote(0, Level::All, "a", Basis::Blind);
         cluster.isolate(2);
-        cluster.pass(10);
+        cluster.advance(10);
         cluster.wrote(0, Level::Quorum, "b", Basis::Context(first.context.clone()));
-        cluster.cut.clear();
+        cluster.blocked_links.clear();
         refused(cluster.put(2, Level::Quorum, "late", Basis::Unchanged(first.context)));
         assert_eq!(values(&cluster.get(2, Level::All)), ["b"], "{policy:?}");
     }
@@ -64,10 +64,10 @@ fn a_value_is_put_where_there_is_none_and_takes_the_place_of_a_delete() {
         let mut cluster = begin(&policy);
         let first = cluster.wrote(0, Level::Quorum, "a", Basis::Absent);
         refused(cluster.put(1, Level::Quorum, "b", Basis::Absent));
-        cluster.pass(10);
+        cluster.advance(10);
         assert!(matches!(delete(&mut cluster, Basis::Unchanged(first.context.clone())), Outcome::Wrote(_)));
         refused(delete(&mut cluster, Basis::Unchanged(first.context)));
-        cluster.pass(10);
+        cluster.advance(10);
         let again = cluster.wrote(1, Level::Quorum, "c", Basis::Absent);
         assert_eq!(again.siblings, 1, "{policy:?}: the delete is no sibling of it");
         assert_eq!(values(&cluster.get(2, Level::All)), ["c"]);
@@ -79,9 +79,9 @@ fn what_was_deleted_and_forgotten_since_has_changed() {
     for policy in BOTH {
         let mut cluster = begin(&policy);
         let first = cluster.wrote(0, Level::All, "a", Basis::Blind);
-        cluster.pass(10);
+        cluster.advance(10);
         assert!(matches!(delete(&mut cluster, Basis::Context(first.context.clone())), Outcome::Wrote(_)));
-        cluster.live(8_000);
+        cluster.run_for(8_000);
         assert!(
             cluster.disks.iter().all(|disk| disk.keys().all(|key| key[..4] == [0; 4])),
             "it is collected"
@@ -93,7 +93,7 @@ fn what_was_deleted_and_forgotten_since_has_changed() {
     }
 }
 
-/// Sends one put to each of these nodes at the same moment, and returns the outcomes, successes first.
+/// Sends one put to each of these nodes at the same time, and returns the outcomes, successes first.
 fn race(cluster: &mut Cluster, puts: [(usize, &'static str); 2], basis: &Basis) -> [Outcome; 2] {
     let tickets = puts.map(|(node, value)| {
         let ticket = ClientTicket(cluster.next_ticket);
@@ -172,7 +172,7 @@ fn of_two_that_both_win_at_different_nodes_one_reply_says_so_even_if_their_value
 fn without_the_second_read_both_winners_believe_that_they_are_alone() {
     let (mut cluster, basis) = before_race(&Policy::Siblings, true);
     for node in &mut cluster.nodes {
-        node.desk.config.mutant = Some(crate::mutant::Mutant::RaceUnreported);
+        node.node_services.config.mutant = Some(crate::mutant::Mutant::RaceUnreported);
     }
     assert_eq!(reported(race(&mut cluster, [(0, "b"), (1, "c")], &basis)), [1, 1]);
 }
@@ -183,7 +183,7 @@ fn a_retry_of_what_was_carried_out_has_met_its_condition() {
         for node in 0..3 {
             let mut cluster = begin(&policy);
             let first = cluster.wrote(0, Level::All, "a", Basis::Blind);
-            cluster.pass(10);
+            cluster.advance(10);
             let (basis, id) = (Basis::Unchanged(first.context), RequestId([7; 16]));
             for attempt in [0, node] {
                 let outcome = cluster.put_as(attempt, Level::All, "b", basis.clone(), id);
@@ -195,14 +195,14 @@ fn a_retry_of_what_was_carried_out_has_met_its_condition() {
 }
 
 #[test]
-fn too_few_replicas_judge_nothing() {
+fn a_condition_is_not_checked_with_too_few_replicas() {
     for policy in BOTH {
         let mut cluster = begin(&policy);
         let first = cluster.wrote(0, Level::All, "a", Basis::Blind);
         cluster.crash(1, true);
         cluster.crash(2, true);
         let told = cluster.put(0, Level::One, "b", Basis::Unchanged(first.context));
-        let too_few = Problem::NotEnoughReplicas { needed: 2, reachable: 1, refilling: 0 };
+        let too_few = Problem::NotEnoughReplicas { needed: 2, reachable: 1, rebuilding: 0 };
         assert_eq!(told, Outcome::Failed(too_few), "{policy:?}");
     }
 }

@@ -1,7 +1,8 @@
-//! `Cluster.Invite`: the token with which a new node joins, or with which a member returns on an empty disk.
+//! `Cluster.Invite`: issues the invitation token with which a new node joins, or a member returns on an empty
+//! disk.
 
 use super::ClusterService;
-use crate::access::{Asker, new_key};
+use crate::access::{Requester, new_key};
 use crate::addresses::Announcement;
 use crate::config::{Member, is_address};
 use crate::grpc::{Shared, problem};
@@ -15,15 +16,15 @@ use serde_json::json;
 use std::time::Duration;
 use tonic::Status;
 
-/// For how long an invitation's token is good, unless the operator says; and at most.
+/// Default and maximum lifetime of an invitation token.
 const TOKEN_TTL_MS_DEFAULT: u64 = 3_600_000;
 const TOKEN_TTL_MS_MAX: u64 = 7 * 86_400_000;
-/// Each of an invited node's three files.
+/// Maximum size of each of an invited node's three PEM files.
 const PEM_BYTES_MAX: usize = 64 << 10;
 
 pub(super) async fn invite(
     service: &ClusterService,
-    asker: &Asker,
+    requester: &Requester,
     request: InviteRequest,
 ) -> Result<InviteReply, Status> {
     check(&request)?;
@@ -37,15 +38,15 @@ pub(super) async fn invite(
         (Some(Admission::Invited), _) | (None, false) => {
             let (client_address, peer_address) = (client_address.clone(), peer_address.clone());
             let invitation = Invitation { name: name.clone(), zone, client_address, peer_address };
-            let layout = service.change_members(asker, what, AdminRequest::Invite(invitation)).await?;
+            let layout = service.change_members(requester, what, AdminRequest::Invite(invitation)).await?;
             (directory.roster_of(&layout), layout.newcomers.get(&node).map(|newcomer| newcomer.since))
         }
-        _ => asker.change(what, readmit(service, asker, &name, again)).await?,
+        _ => requester.change(what, readmit(service, requester, &name, again)).await?,
     };
     let (Some(invited_at), Some(invited), Some(own)) =
         (invited_at, roster.entry(node), roster.entry(directory.this))
     else {
-        return Err(refused("the node has left again; invite it anew".into()));
+        return Err(refused("the node has already left; invite it again".into()));
     };
     if again {
         // The member is sent this when it links, and so notices a move even if it has never announced itself to this node.
@@ -60,7 +61,7 @@ pub(super) async fn invite(
         zone,
         weight,
     };
-    let charter = Charter {
+    let join_bundle = Charter {
         cluster: directory.cluster.clone(),
         name,
         invited_at: Some(invited_at),
@@ -69,20 +70,17 @@ pub(super) async fn invite(
         certificates,
     };
     let ttl = Duration::from_millis(if ttl_ms == 0 { TOKEN_TTL_MS_DEFAULT } else { ttl_ms });
-    let token = invitations.keep(&charter, own.member.peer_address.clone(), key, ttl);
+    let token = invitations.issue(&join_bundle, own.member.peer_address.clone(), key, ttl);
     Ok(InviteReply { invited_at, token: token.to_string() })
 }
 
 fn check(request: &InviteRequest) -> Result<(), Status> {
     if request.ttl_ms > TOKEN_TTL_MS_MAX {
-        return Err(problem::invalid("ttl", "must be 7 days at most".to_owned()));
+        return Err(problem::invalid("ttl", "must be at most 7 days".to_owned()));
     }
     let files = request.certificates.iter().flat_map(|all| [&all.authority, &all.certificate, &all.key]);
     if files.map(String::len).max() > Some(PEM_BYTES_MAX) {
-        return Err(problem::invalid(
-            "certificates",
-            format!("must have {PEM_BYTES_MAX} bytes at most, each"),
-        ));
+        return Err(problem::invalid("certificates", format!("must be at most {PEM_BYTES_MAX} bytes each")));
     }
     if !is_address(&request.client_address) || !is_address(&request.peer_address) {
         return Err(problem::invalid("address", "must be HOST:PORT, for clients and for peers".to_owned()));
@@ -96,18 +94,19 @@ fn check(request: &InviteRequest) -> Result<(), Status> {
     Ok(())
 }
 
-/// Checks that a member may be given the cluster's secret again, and returns the members and the oldest document that it may start from.
+/// Checks that a member may be given the cluster secret again, and returns the members and the oldest
+/// metadata version that it may start from.
 ///
 /// The members do not change: the node is treated like any other that starts with an empty disk.
 async fn readmit(
     service: &ClusterService,
-    asker: &Asker,
+    requester: &Requester,
     name: &str,
     again: bool,
 ) -> Result<(Roster, Option<u64>), Status> {
-    // The driver refuses a caller that was let in only because this node had not heard of the principals yet.
-    service.ask(asker, AdminRequest::ListDropped, |_| Some(())).await?;
-    let (snapshot, directory) = (service.look().await?, &service.0.directory);
+    // The driver refuses a caller that was admitted only because this node did not yet know of any principal.
+    service.admin_request(requester, AdminRequest::ListDropped, |_| Some(())).await?;
+    let (snapshot, directory) = (service.snapshot().await?, &service.0.directory);
     let Some(member) = snapshot.members.iter().find(|member| member.name == name) else {
         return Err(refused(format!("{name:?} is not a member; invite a new node without --again")));
     };
@@ -119,14 +118,15 @@ async fn readmit(
     }
     if member.linked || member.state != MemberState::Down {
         return Err(refused(format!(
-            "{name} was heard a moment ago; stop it, wait a few seconds, and try again"
+            "{name} was up a moment ago; stop it, wait a few seconds, and try again"
         )));
     }
-    // A node with an empty disk knows no principals, so anybody may have asked.
-    let version = snapshot.chain.head.version;
+    // A node with an empty disk knows no principals, so the caller may be unauthenticated.
+    let version = snapshot.metadata_log.head.version;
     if version <= 1 || snapshot.members.iter().any(|member| member.joining) {
         return Err(refused(format!(
-            "this node does not have the cluster's settings; ask another member, or start {name} with a copy of its configuration"
+            "this node does not have the cluster metadata; use another member, or start {name} with \
+                 a copy of its configuration"
         )));
     }
     Ok((directory.roster_of(&snapshot.layout), Some(version)))

@@ -1,68 +1,67 @@
-//! Versions and what their writers had seen: C1, C4, C8 and C9 of one key, in one pass over time.
+//! Checks C1, C4, C8 and C9 for one key with siblings, in one pass over its history.
 //!
-//! In: a key's history and its end. Out: violations. A version is named by its dot, for a retry
-//! may give one value two dots and a context covers only the one that was shown. What is *reached*
-//! from a version is all that its writer had seen, and their writers, and so on: it is rightly
-//! gone. A tombstone may have been collected, so a delete that was not refused accounts for what
-//! it had seen even where nothing shows it.
+//! A version is identified by its dot, because a retry may give one value two dots, and a context covers only
+//! the one that was returned. The versions *reached* from a version are all that its writer had seen,
+//! transitively; they are correctly superseded. A tombstone may have been garbage-collected, so a delete that
+//! was not rejected accounts for what it had seen even if no read returns it.
 
-use super::{Findings, Rules};
-use crate::history::{Act, Holds, KeyHistory, Micros, Outcome, Read, Saw, Shown, Write};
+use super::{CheckParams, Findings};
+use crate::history::{Holds, KeyHistory, Micros, Outcome, Read, Saw, Shown, Write, WriteKind};
 use merganser_client::Dot;
 use std::collections::{HashMap, HashSet};
 
-/// Who knows what came before a dot.
-enum Maker {
+/// The origin of a dot, which determines what it supersedes.
+enum Origin {
     /// A write of a client, by index.
     Write(usize),
-    /// A resolution that a node stored, of these.
+    /// A resolution of these dots that a node stored.
     Resolution(Vec<Dot>),
 }
 
-/// The versions of a key.
+/// The versions of a key, linked by what their writers had seen.
 pub(crate) struct Graph<'a> {
     writes: &'a [Write],
-    makers: HashMap<Dot, Maker>,
+    origins: HashMap<Dot, Origin>,
     by_id: HashMap<u64, usize>,
-    /// Deletes of unknown fate and dot: a tombstone that nobody claims is one of theirs.
+    /// Deletes whose dot is unknown. A tombstone with an unknown dot belongs to one of them.
     nameless_deletes: Vec<usize>,
-    clocks_apart: Micros,
+    clock_skew_max: Micros,
 }
 
-/// All that a search came to.
+/// The result of a graph search.
 #[derive(Default)]
 struct Reached {
     dots: HashSet<Dot>,
-    /// It met a version that no client knows, so it may be more.
+    /// Whether the search met a version of unknown origin, so that more dots may be reachable.
     unknown: bool,
 }
 
 impl<'a> Graph<'a> {
-    /// Of a history and what was shown besides.
+    /// Builds the graph from a history and the additional versions in `extra`.
     ///
-    /// Byte-equal versions are shown as one, with all their dots and the first one's receipt. Where nodes store
-    /// resolutions (`settled`), any other dot may be such a one, of whatever.
+    /// Byte-equal versions are returned as one, with all their dots but only the first one's receipt. If
+    /// nodes store resolutions (`resolves`), each of the other dots may be a resolution of unknown inputs.
     pub(crate) fn new(
         history: &'a KeyHistory,
-        besides: &[Shown],
-        clocks_apart: Micros,
-        settled: bool,
+        extra: &[Shown],
+        clock_skew_max: Micros,
+        resolves: bool,
     ) -> Graph<'a> {
         let writes = history.writes.as_slice();
-        let shown = history.reads.iter().flat_map(|read| shown(&read.saw)).chain(besides);
+        let shown = history.reads.iter().flat_map(|read| shown(&read.saw)).chain(extra);
         let mut graph = Graph {
             writes,
-            makers: HashMap::new(),
+            origins: HashMap::new(),
             by_id: writes.iter().enumerate().map(|(i, write)| (write.id, i)).collect(),
             nameless_deletes: Vec::new(),
-            clocks_apart,
+            clock_skew_max,
         };
         for (i, write) in writes.iter().enumerate() {
             match (write.outcome.dot(), &write.act, write.outcome) {
                 (Some(dot), ..) => {
-                    graph.makers.insert(dot, Maker::Write(i));
+                    graph.origins.insert(dot, Origin::Write(i));
                 }
-                (None, Act::Delete, Outcome::Uncertain(_) | Outcome::Acked(_)) => {
+                (None, WriteKind::Delete, Outcome::Uncertain(_) | Outcome::Acked(_)) => {
                     graph.nameless_deletes.push(i);
                 }
                 _ => {}
@@ -70,24 +69,24 @@ impl<'a> Graph<'a> {
         }
         for version in shown {
             for (place, dot) in version.dots.iter().enumerate() {
-                if place > 0 && settled {
+                if place > 0 && resolves {
                     break;
                 }
                 if !version.merged_from.is_empty() {
-                    let of = || Maker::Resolution(version.merged_from.clone());
-                    graph.makers.entry(*dot).or_insert_with(of);
+                    let of = || Origin::Resolution(version.merged_from.clone());
+                    graph.origins.entry(*dot).or_insert_with(of);
                 } else if let Holds::Value(id) = version.holds
                     && let Some(&i) = graph.by_id.get(&id)
                 {
-                    graph.makers.entry(*dot).or_insert(Maker::Write(i));
+                    graph.origins.entry(*dot).or_insert(Origin::Write(i));
                 }
             }
         }
         graph
     }
 
-    /// All that is reached from `roots`, themselves included. Versions whose writers began before
-    /// `since` are not looked behind: they cannot have seen anything that was begun later.
+    /// Returns `roots` and all dots reached from them. The search stops at writes that began before `since`,
+    /// which cannot have seen anything begun later.
     fn reach(&self, roots: impl IntoIterator<Item = Dot>, since: Micros) -> Reached {
         let mut reached = Reached::default();
         let mut stack: Vec<Dot> = roots.into_iter().collect();
@@ -95,38 +94,38 @@ impl<'a> Graph<'a> {
             if !reached.dots.insert(dot) {
                 continue;
             }
-            match self.makers.get(&dot) {
-                Some(Maker::Write(i)) if self.writes[*i].begin < since => {}
-                Some(Maker::Write(i)) => stack.extend(&self.writes[*i].seen),
-                Some(Maker::Resolution(of)) => stack.extend(of),
+            match self.origins.get(&dot) {
+                Some(Origin::Write(i)) if self.writes[*i].begin < since => {}
+                Some(Origin::Write(i)) => stack.extend(&self.writes[*i].seen),
+                Some(Origin::Resolution(of)) => stack.extend(of),
                 None => reached.unknown = true,
             }
         }
         reached
     }
 
-    /// The roots of what a read accounts for.
+    /// Returns the dots from which everything that a read accounts for is reached.
     fn roots(&self, shown: &[Shown]) -> Vec<Dot> {
         let mut roots: Vec<Dot> = shown.iter().flat_map(|version| version.dots.iter().copied()).collect();
-        let nameless = |version: &&Shown| version.dots.iter().any(|dot| !self.makers.contains_key(dot));
+        let nameless = |version: &&Shown| version.dots.iter().any(|dot| !self.origins.contains_key(dot));
         if shown.iter().filter(|version| version.holds == Holds::Tombstone).any(|v| nameless(&v)) {
             roots.extend(self.nameless_deletes.iter().flat_map(|&i| self.writes[i].seen.iter().copied()));
         }
         roots
     }
 
-    /// What deletes, and values that ended, account for, where they may have happened before `until`.
+    /// Returns the dots seen by deletes and expired values that may have taken effect before `until`.
     fn deleted(&self, until: Micros) -> impl Iterator<Item = Dot> {
         let deletes = self.writes.iter().filter(move |write| {
             write.outcome != Outcome::Refused
                 && write.begin < until
-                && (write.act == Act::Delete || write.may_have_ended(until, self.clocks_apart))
+                && (write.act == WriteKind::Delete || write.may_have_expired(until, self.clock_skew_max))
         });
         deletes.flat_map(|write| write.seen.iter().copied())
     }
 
-    /// Of acknowledged puts, those that neither `shown` nor a delete accounts for; and how many
-    /// of those that are missing may be behind a version that nobody knows.
+    /// Returns the acknowledged `puts` that neither `shown` nor a delete accounts for. Those that a version
+    /// of unknown origin may cover are added to `undecided` instead.
     fn missing<'w>(
         &self,
         puts: &[&'w Write],
@@ -140,7 +139,7 @@ impl<'a> Graph<'a> {
         let is_in = |write: &Write, reached: &Reached| {
             write.outcome.dot().is_none_or(|dot| reached.dots.contains(&dot))
                 || live(write.id)
-                || write.may_have_ended(until, self.clocks_apart)
+                || write.may_have_expired(until, self.clock_skew_max)
         };
         let mut missing: Vec<&Write> = puts.iter().copied().filter(|put| !is_in(put, &reached)).collect();
         if missing.is_empty() {
@@ -148,7 +147,7 @@ impl<'a> Graph<'a> {
         }
         let deleted = self.reach(self.deleted(until), since);
         missing.retain(|put| !is_in(put, &deleted));
-        // Behind a resolution that nobody read there may be anything, also where a delete had seen what was made of it.
+        // A resolution that no client read may cover anything, even if only a delete had seen its result.
         if reached.unknown || deleted.unknown {
             *undecided += missing.len() as u64;
             missing.clear();
@@ -156,17 +155,17 @@ impl<'a> Graph<'a> {
         missing
     }
 
-    /// Whether `shown` accounts for every one of `puts`.
+    /// Returns whether `shown` accounts for all `puts`.
     pub(crate) fn accounts_for(&self, puts: &[&Write], shown: &[Shown], now: Micros) -> bool {
         self.missing(puts, shown, now, &mut 0).is_empty()
     }
 }
 
-/// What acknowledged writes ask of reads, as time goes on.
+/// The constraints that the writes acknowledged so far place on reads.
 struct Frontier<'a> {
-    /// Acknowledged puts that nothing acknowledged has come over yet.
+    /// Acknowledged puts that no acknowledged write has superseded yet.
     puts: Vec<&'a Write>,
-    /// Versions that an acknowledged write had seen, and by which.
+    /// Versions that an acknowledged write had seen, with the id of that write.
     dead: HashMap<Dot, u64>,
 }
 
@@ -178,13 +177,13 @@ impl<'a> Frontier<'a> {
                 continue;
             }
             self.dead.insert(dot, write.id);
-            match graph.makers.get(&dot) {
-                Some(Maker::Write(i)) => stack.extend(&graph.writes[*i].seen),
-                Some(Maker::Resolution(of)) => stack.extend(of),
+            match graph.origins.get(&dot) {
+                Some(Origin::Write(i)) => stack.extend(&graph.writes[*i].seen),
+                Some(Origin::Resolution(of)) => stack.extend(of),
                 None => {}
             }
         }
-        if write.act == Act::Put {
+        if write.act == WriteKind::Put {
             self.puts.push(write);
         }
         let dead = &self.dead;
@@ -192,19 +191,19 @@ impl<'a> Frontier<'a> {
     }
 }
 
-/// Judges a key of versions.
-pub(super) fn judge(
+/// Checks a key with siblings.
+pub(super) fn check(
     findings: &mut Findings,
     at: &str,
     history: &KeyHistory,
     end: &Saw,
-    rules: &Rules,
-    settled: bool,
+    rules: &CheckParams,
+    resolves: bool,
 ) {
     let Saw::Versions(end) = end else {
-        return findings.broken("C9", at, "the end shows no versions".into());
+        return findings.violate("C9", at, "the final state is not a list of versions".into());
     };
-    let graph = Graph::new(history, end, rules.clocks_apart, settled);
+    let graph = Graph::new(history, end, rules.clock_skew_max, resolves);
     let mut acked: Vec<&Write> = history.writes.iter().filter(|write| write.outcome.acked()).collect();
     acked.sort_by_key(|write| write.end);
     let mut reads: Vec<&Read> = history.reads.iter().collect();
@@ -218,11 +217,11 @@ pub(super) fn judge(
         while let Some(write) = later.next_if(|write| write.end < read.begin) {
             frontier.acknowledge(&graph, write);
         }
-        if !rules.holds(read.begin, read.end, read.sloppy) {
+        if !rules.must_be_fresh(read.begin, read.end, read.sloppy) {
             continue;
         }
-        findings.looked.reads_fresh += 1;
-        let missing = graph.missing(&frontier.puts, saw, read.end, &mut findings.looked.undecided);
+        findings.counts.reads_fresh += 1;
+        let missing = graph.missing(&frontier.puts, saw, read.end, &mut findings.counts.undecided);
         for put in &missing {
             let what = format!(
                 "a read from {} to {} does not show {:016x}, acknowledged at {}",
@@ -231,16 +230,16 @@ pub(super) fn judge(
                 put.id,
                 seconds(put.end)
             );
-            findings.broken("C8", at, what);
+            findings.violate("C8", at, what);
         }
-        // Where something is missing the read is old as a whole.
-        let risen = if missing.is_empty() { risen(saw, &frontier.dead) } else { Vec::new() };
-        for (version, by) in risen {
+        // If a write is missing, the whole read is stale, so old versions in it are not reported separately.
+        let resurrected = if missing.is_empty() { resurrected(saw, &frontier.dead) } else { Vec::new() };
+        for (version, by) in resurrected {
             let what = format!(
                 "a read at {} shows {version}, which the acknowledged {by:016x} had seen",
                 seconds(read.begin)
             );
-            findings.broken("C4", at, what);
+            findings.violate("C4", at, what);
         }
     }
 
@@ -249,25 +248,25 @@ pub(super) fn judge(
     for write in &acked {
         frontier.acknowledge(&graph, write);
     }
-    for (version, by) in risen(end, &frontier.dead) {
-        let what = format!("the end shows {version}, which the acknowledged {by:016x} had seen");
-        findings.broken("C4", at, what);
+    for (version, by) in resurrected(end, &frontier.dead) {
+        let what = format!("the final state has {version}, which the acknowledged {by:016x} had seen");
+        findings.violate("C4", at, what);
     }
-    let puts: Vec<&Write> = acked.iter().copied().filter(|write| write.act == Act::Put).collect();
-    for put in graph.missing(&puts, end, Micros::MAX, &mut findings.looked.undecided) {
+    let puts: Vec<&Write> = acked.iter().copied().filter(|write| write.act == WriteKind::Put).collect();
+    for put in graph.missing(&puts, end, Micros::MAX, &mut findings.counts.undecided) {
         let what = format!(
-            "{:016x} as {}, acknowledged at {}, is neither there at the end nor was it overwritten by what is",
+            "{:016x} as {}, acknowledged at {}, is neither in the final state nor superseded by it",
             put.id,
             put.outcome.dot().map(|dot| dot.to_string()).unwrap_or_default(),
             seconds(put.end)
         );
-        findings.broken("C1", at, what);
+        findings.violate("C1", at, what);
     }
 }
 
-/// Versions that are shown though an acknowledged write had seen them, and which.
-fn risen(shown: &[Shown], dead: &HashMap<Dot, u64>) -> Vec<(String, u64)> {
-    let risen = shown.iter().filter_map(|version| {
+/// Returns the versions in `shown` that an acknowledged write had seen, each with the id of that write.
+fn resurrected(shown: &[Shown], dead: &HashMap<Dot, u64>) -> Vec<(String, u64)> {
+    let resurrected = shown.iter().filter_map(|version| {
         let (dot, by) = version.dots.iter().find_map(|dot| Some((dot, *dead.get(dot)?)))?;
         let what = match version.holds {
             Holds::Value(id) => format!("{id:016x} as {dot}"),
@@ -276,10 +275,10 @@ fn risen(shown: &[Shown], dead: &HashMap<Dot, u64>) -> Vec<(String, u64)> {
         };
         Some((what, by))
     });
-    risen.collect()
+    resurrected.collect()
 }
 
-/// C9: what is shown was put there, was not refused, and has not ended.
+/// Checks that every returned value was put, was not rejected (C9), and has not expired (C4).
 fn phantoms(
     findings: &mut Findings,
     at: &str,
@@ -291,24 +290,28 @@ fn phantoms(
     for version in shown {
         let Holds::Value(id) = version.holds else {
             if version.holds == Holds::Foreign {
-                findings.broken("C9", at, format!("bytes that nobody put here, as {:?}", version.dots));
+                findings.violate(
+                    "C9",
+                    at,
+                    format!("bytes that no client put on this key, as {:?}", version.dots),
+                );
             }
             continue;
         };
         match graph.by_id.get(&id).map(|&i| &graph.writes[i]) {
-            None => findings.broken("C9", at, format!("{id:016x} is shown, and nobody put it")),
+            None => findings.violate("C9", at, format!("{id:016x} is returned, but was never put")),
             Some(write) if write.outcome == Outcome::Refused => {
-                findings.broken("C9", at, format!("{id:016x} is shown, and was refused as without effect"));
+                findings.violate("C9", at, format!("{id:016x} is returned, but its write was rejected"));
             }
             Some(write) if write.begin > until => {
-                findings.broken("C9", at, format!("{id:016x} is shown before it was put"));
+                findings.violate("C9", at, format!("{id:016x} is returned before it was put"));
             }
-            Some(write) if write.has_ended(since, graph.clocks_apart) => {
+            Some(write) if write.has_expired(since, graph.clock_skew_max) => {
                 let end = seconds(write.end + write.ttl.unwrap_or_default());
-                findings.broken(
+                findings.violate(
                     "C4",
                     at,
-                    format!("{id:016x} is shown at {}, and ended at {end}", seconds(since)),
+                    format!("{id:016x} is returned at {}, but expired at {end}", seconds(since)),
                 );
             }
             Some(_) => {}
@@ -323,7 +326,7 @@ fn shown(saw: &Saw) -> &[Shown] {
     }
 }
 
-/// For people.
+/// Formats a time in seconds.
 pub(super) fn seconds(at: Micros) -> String {
     format!("{:.3} s", at as f64 / 1e6)
 }

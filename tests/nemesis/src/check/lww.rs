@@ -1,11 +1,11 @@
-//! Registers: nothing that is acknowledged is above what is shown.
+//! Checks `lww` registers: no acknowledged write may be newer than the returned version.
 //!
-//! In: a key's history and its end. Out: violations. A stamp is known once a read has shown it;
-//! otherwise one write is provably above another if its writer had seen it, or if it began so
-//! long after the other's end that no two clocks are that far apart.
+//! A write's timestamp is known once a read has returned it. Otherwise a write is provably newer than another
+//! if its client had seen the other, or if it began later than the other's end by more than the maximum clock
+//! skew.
 
-use super::{Findings, Rules, causal::seconds};
-use crate::history::{Act, Holds, KeyHistory, Micros, Outcome, Read, Saw, Shown, Write};
+use super::{CheckParams, Findings, causal::seconds};
+use crate::history::{Holds, KeyHistory, Micros, Outcome, Read, Saw, Shown, Write, WriteKind};
 use merganser_client::Dot;
 use std::collections::{HashMap, HashSet};
 
@@ -14,10 +14,10 @@ struct Register<'a> {
     by_id: HashMap<u64, usize>,
     by_dot: HashMap<Dot, usize>,
     stamps: HashMap<usize, (u64, u32)>,
-    clocks_apart: Micros,
+    clock_skew_max: Micros,
 }
 
-/// The acknowledged writes that say most about what may be shown.
+/// The acknowledged writes that constrain reads the most.
 #[derive(Default)]
 struct Acked<'a> {
     begun_last: Option<&'a Write>,
@@ -26,14 +26,14 @@ struct Acked<'a> {
 }
 
 impl<'a> Register<'a> {
-    fn new(history: &'a KeyHistory, end: &[Shown], rules: &Rules) -> Register<'a> {
+    fn new(history: &'a KeyHistory, end: &[Shown], rules: &CheckParams) -> Register<'a> {
         let writes = &history.writes;
         let mut register = Register {
             writes,
             by_id: writes.iter().enumerate().map(|(i, write)| (write.id, i)).collect(),
             by_dot: HashMap::new(),
             stamps: HashMap::new(),
-            clocks_apart: rules.clocks_apart,
+            clock_skew_max: rules.clock_skew_max,
         };
         for (i, write) in writes.iter().enumerate() {
             register.by_dot.extend(write.outcome.dot().map(|dot| (dot, i)));
@@ -43,8 +43,8 @@ impl<'a> Register<'a> {
             Saw::Elements(_) | Saw::Count(_) => None,
         });
         for version in shown.chain([end]).flatten() {
-            if let Some(i) = register.made(version) {
-                // The dot that was acknowledged: a retry's other dot has another stamp.
+            if let Some(i) = register.writer_of(version) {
+                // Use only the acknowledged dot, because a retry's other dot has a different timestamp.
                 if writes[i].outcome.dot().is_some_and(|dot| version.dots.contains(&dot)) {
                     register.stamps.insert(i, version.stamp);
                 }
@@ -53,7 +53,7 @@ impl<'a> Register<'a> {
         register
     }
 
-    fn made(&self, version: &Shown) -> Option<usize> {
+    fn writer_of(&self, version: &Shown) -> Option<usize> {
         match version.holds {
             Holds::Value(id) => self.by_id.get(&id).copied(),
             _ => version.dots.iter().find_map(|dot| self.by_dot.get(dot).copied()),
@@ -73,11 +73,11 @@ impl<'a> Register<'a> {
         }
     }
 
-    /// An acknowledged write that is above what is shown, and how that is known.
+    /// Returns an acknowledged write that is newer than `shown`, and the evidence for that.
     fn above(&self, acked: &Acked<'a>, shown: &[Shown], until: Micros) -> Option<(u64, &'static str)> {
         let Some(version) = shown.first() else { return self.above_nothing(acked, until) };
         if let Some((write, _)) = acked.highest.filter(|(_, stamp)| version.stamp < *stamp) {
-            return Some((write.id, "has a higher stamp"));
+            return Some((write.id, "has a higher timestamp"));
         }
         if version.dots.iter().any(|dot| acked.beaten.contains(dot)) {
             let by = self.writes.iter().find(|write| {
@@ -85,29 +85,36 @@ impl<'a> Register<'a> {
             });
             return Some((by.map_or(0, |write| write.id), "had seen it"));
         }
-        let shown = &self.writes[self.made(version)?];
-        let late = |last: &&Write| shown.end + self.clocks_apart < last.begin;
+        let shown = &self.writes[self.writer_of(version)?];
+        let late = |last: &&Write| shown.end + self.clock_skew_max < last.begin;
         let last = acked.begun_last.filter(late).filter(|_| shown.outcome.acked())?;
-        Some((last.id, "began long after its end"))
+        Some((last.id, "began long after it was acknowledged"))
     }
 
-    /// Nothing is shown: rightly if nothing is acknowledged, or a delete may be above it all.
+    /// Checks an empty result, which is correct if no write is acknowledged or a delete may be the newest
+    /// write.
     fn above_nothing(&self, acked: &Acked<'a>, until: Micros) -> Option<(u64, &'static str)> {
         let last = acked.begun_last?;
         let may_be_above = |write: &Write| {
-            let surely_older = write.outcome.acked() && write.end + self.clocks_apart < last.begin;
-            write.act == Act::Delete
+            let surely_older = write.outcome.acked() && write.end + self.clock_skew_max < last.begin;
+            write.act == WriteKind::Delete
                 && write.outcome != Outcome::Refused
                 && write.begin < until
                 && !surely_older
         };
-        let deleted = last.act == Act::Delete || self.writes.iter().any(may_be_above);
-        (!deleted).then_some((last.id, "was put, and no delete can be above it"))
+        let deleted = last.act == WriteKind::Delete || self.writes.iter().any(may_be_above);
+        (!deleted).then_some((last.id, "was put, and no delete can be newer"))
     }
 }
 
-/// Whether `shown`, asked of one replica, is not provably below one of these acknowledged writes.
-pub(crate) fn accounts_for(history: &KeyHistory, due: &[&Write], shown: &[Shown], rules: &Rules) -> bool {
+/// Returns whether `shown`, read from one replica, is not provably older than any of the acknowledged writes
+/// in `due`.
+pub(crate) fn accounts_for(
+    history: &KeyHistory,
+    due: &[&Write],
+    shown: &[Shown],
+    rules: &CheckParams,
+) -> bool {
     let register = Register::new(history, shown, rules);
     let mut acked = Acked::default();
     for write in history.writes.iter().filter(|write| due.iter().any(|due| due.id == write.id)) {
@@ -116,10 +123,10 @@ pub(crate) fn accounts_for(history: &KeyHistory, due: &[&Write], shown: &[Shown]
     register.above(&acked, shown, Micros::MAX).is_none()
 }
 
-/// Judges a register.
-pub(super) fn judge(findings: &mut Findings, at: &str, history: &KeyHistory, end: &Saw, rules: &Rules) {
+/// Checks a register.
+pub(super) fn check(findings: &mut Findings, at: &str, history: &KeyHistory, end: &Saw, rules: &CheckParams) {
     let Saw::Versions(end) = end else {
-        return findings.broken("C9", at, "the end shows no versions".into());
+        return findings.violate("C9", at, "the final state is not a list of versions".into());
     };
     let register = Register::new(history, end, rules);
     let mut acknowledged: Vec<&Write> = history.writes.iter().filter(|write| write.outcome.acked()).collect();
@@ -135,17 +142,17 @@ pub(super) fn judge(findings: &mut Findings, at: &str, history: &KeyHistory, end
         while let Some(write) = later.next_if(|write| write.end < read.begin) {
             register.acknowledge(&mut acked, write);
         }
-        if !rules.holds(read.begin, read.end, read.sloppy) {
+        if !rules.must_be_fresh(read.begin, read.end, read.sloppy) {
             continue;
         }
-        findings.looked.reads_fresh += 1;
+        findings.counts.reads_fresh += 1;
         if let Some((id, how)) = register.above(&acked, saw, read.end) {
             let what = format!(
-                "a read at {} shows {}, and the acknowledged {id:016x} {how}",
+                "a read at {} shows {}, but the acknowledged {id:016x} {how}",
                 seconds(read.begin),
-                said(saw)
+                describe(saw)
             );
-            findings.broken("C8", at, what);
+            findings.violate("C8", at, what);
         }
     }
 
@@ -153,32 +160,32 @@ pub(super) fn judge(findings: &mut Findings, at: &str, history: &KeyHistory, end
     let mut acked = Acked::default();
     acknowledged.iter().for_each(|write| register.acknowledge(&mut acked, write));
     if let Some((id, how)) = register.above(&acked, end, Micros::MAX) {
-        let deleted = history.writes.iter().any(|write| write.id == id && write.act == Act::Delete);
+        let deleted = history.writes.iter().any(|write| write.id == id && write.act == WriteKind::Delete);
         let property = if deleted { "C4" } else { "C1" };
-        let what = format!("the end shows {}, and the acknowledged {id:016x} {how}", said(end));
-        findings.broken(property, at, what);
+        let what = format!("the final state has {}, but the acknowledged {id:016x} {how}", describe(end));
+        findings.violate(property, at, what);
     }
 }
 
 fn phantoms(findings: &mut Findings, at: &str, register: &Register<'_>, shown: &[Shown]) {
     if shown.len() > 1 {
-        findings.broken("C10", at, format!("a register shows {} versions", shown.len()));
+        findings.violate("C10", at, format!("a register shows {} versions", shown.len()));
     }
     for version in shown {
-        match (version.holds, register.made(version).map(|i| &register.writes[i])) {
-            (Holds::Foreign, _) => findings.broken("C9", at, "bytes that nobody put here".into()),
+        match (version.holds, register.writer_of(version).map(|i| &register.writes[i])) {
+            (Holds::Foreign, _) => findings.violate("C9", at, "bytes that no client put on this key".into()),
             (Holds::Value(id), None) => {
-                findings.broken("C9", at, format!("{id:016x} is shown, and nobody put it"));
+                findings.violate("C9", at, format!("{id:016x} is returned, but was never put"));
             }
             (Holds::Value(id), Some(write)) if write.outcome == Outcome::Refused => {
-                findings.broken("C9", at, format!("{id:016x} is shown, and was refused as without effect"));
+                findings.violate("C9", at, format!("{id:016x} is returned, but its write was rejected"));
             }
             _ => {}
         }
     }
 }
 
-fn said(shown: &[Shown]) -> String {
+fn describe(shown: &[Shown]) -> String {
     match shown.first().map(|version| (version.holds, version.stamp)) {
         None => "nothing".into(),
         Some((Holds::Value(id), (millis, logical))) => format!("{id:016x} of {millis}.{logical}"),

@@ -1,15 +1,14 @@
-//! The judge: from histories and the end to violations.
+//! The checkers of the nemesis, which turn key histories and final states into violations.
 //!
-//! In: what clients asked and were told, what each key is at the end, and when freshness cannot
-//! be asked for. Out: violations, by property, and how much was looked at. Each policy has its
-//! file. Absent: anything that a server says about itself.
+//! They use only what clients sent and received, and the periods in which reads may be stale. They never rely
+//! on what a server reports about itself. Each policy has its own file.
 //!
-//! | property | here |
+//! | property | check |
 //! |---|---|
-//! | C1 no lost acknowledgement | an acknowledged write is there, or reached over "had seen" from what is (lww: not above the winner; set and counter: contained) |
-//! | C4 no resurrection | what an acknowledged write had seen is not shown again, by no read after it and not at the end |
-//! | C8 freshness | with R + W > N a read shows what was acknowledged before it began, or what came over it |
-//! | C9 no phantom | what is shown was put there, byte for byte, and not refused |
+//! | C1 no lost acknowledgement | an acknowledged write is present, or was seen by a write that is (lww: it is not above the winner; set and counter: it is contained) |
+//! | C4 no resurrection | a version that an acknowledged write had seen is not returned by any later read or at the end |
+//! | C8 freshness | with R + W > N, a read returns every write acknowledged before it began, or one that supersedes it |
+//! | C9 no phantom | every returned value was put on that key, byte for byte, and not rejected |
 
 pub(crate) mod causal;
 pub(crate) mod lattice;
@@ -29,11 +28,11 @@ use std::ops::Range;
 /// How the values of a keyspace behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Versions, concurrent ones beside each other.
+    /// Concurrent versions are kept as siblings.
     Causal,
-    /// The same, and nodes store resolutions of them.
-    Settled,
-    /// One register, the highest stamp wins.
+    /// Like `Causal`, but nodes also store resolutions of the siblings.
+    Resolved,
+    /// One register, in which the highest timestamp wins.
     Lww,
     /// A set of elements.
     Set,
@@ -41,80 +40,90 @@ pub(crate) enum Kind {
     Counter,
 }
 
-/// A property that does not hold.
+/// A violated property.
 #[derive(Clone, Debug, Serialize, PartialEq, Eq)]
 pub(crate) struct Violation {
-    /// `C1`, …
+    /// The property's label, such as `C1`.
     pub(crate) property: String,
-    /// Where.
+    /// The key, node or phase at which it was violated.
     pub(crate) at: String,
-    /// What was seen, and what should have been.
+    /// What was observed, and what was expected.
     pub(crate) what: String,
 }
 
-/// What was looked at.
+/// Counts of what was checked.
 #[derive(Clone, Copy, Debug, Default, Serialize, PartialEq, Eq)]
-pub(crate) struct Looked {
+pub(crate) struct CheckCounts {
     pub(crate) keys: u64,
     pub(crate) acked: u64,
     pub(crate) uncertain: u64,
     pub(crate) refused: u64,
     pub(crate) reads: u64,
-    /// Reads that were held to C8; the others were sloppy, or while a lost disk was refilled.
+    /// Reads that were checked for freshness (C8). The others were sloppy, or overlapped the rebuild of a
+    /// disk.
     pub(crate) reads_fresh: u64,
-    /// Writes that only a stored resolution which nobody saw could account for.
+    /// Missing writes that could not be checked, because a stored resolution that no client saw may cover
+    /// them.
     pub(crate) undecided: u64,
 }
 
-/// What holds for the whole run.
+/// The parameters of a run that the checkers need.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rules {
-    /// A lost or rolled-back disk that is not refilled yet: two replicas may not overlap.
+pub(crate) struct CheckParams {
+    /// The periods in which a lost or rolled-back disk was not rebuilt yet, so that read and write quorums
+    /// need not intersect.
     pub(crate) stale: Vec<Range<Micros>>,
-    /// How far the clocks of two nodes may be apart, and a second more.
-    pub(crate) clocks_apart: Micros,
-    /// When the end was looked at.
+    /// The maximum offset between the clocks of two nodes, plus one second.
+    pub(crate) clock_skew_max: Micros,
+    /// When the final states were read.
     pub(crate) end: Micros,
 }
 
-impl Rules {
-    /// Whether a read must be fresh. `begin` counts: what it asks for may have been acknowledged
-    /// by the lost disk before.
-    fn holds(&self, begin: Micros, end: Micros, sloppy: bool) -> bool {
+impl CheckParams {
+    /// Returns whether a read must be fresh. Any overlap with a stale period exempts it, because the lost
+    /// disk may have acknowledged the writes that it should see.
+    fn must_be_fresh(&self, begin: Micros, end: Micros, sloppy: bool) -> bool {
         !sloppy && !self.stale.iter().any(|stale| begin < stale.end && end >= stale.start)
     }
 }
 
-/// Violations found so far, and what was looked at.
+/// The violations found so far, and counts of what was checked.
 #[derive(Debug, Default)]
 pub(crate) struct Findings {
     pub(crate) violations: Vec<Violation>,
-    pub(crate) looked: Looked,
+    pub(crate) counts: CheckCounts,
 }
 
 impl Findings {
-    fn broken(&mut self, property: &str, at: &str, what: String) {
+    fn violate(&mut self, property: &str, at: &str, what: String) {
         self.violations.push(Violation { property: property.into(), at: at.into(), what });
     }
 
-    /// Judges one key. `end` is what all replicas hold when everything has healed.
-    pub(crate) fn judge(&mut self, kind: Kind, at: &str, history: &KeyHistory, end: &Saw, rules: &Rules) {
+    /// Checks one key. `end` is the state of all replicas after the cluster has healed.
+    pub(crate) fn check(
+        &mut self,
+        kind: Kind,
+        at: &str,
+        history: &KeyHistory,
+        end: &Saw,
+        rules: &CheckParams,
+    ) {
         use crate::history::Outcome;
-        self.looked.keys += 1;
+        self.counts.keys += 1;
         for write in &history.writes {
             match write.outcome {
-                Outcome::Acked(_) => self.looked.acked += 1,
-                Outcome::Uncertain(_) => self.looked.uncertain += 1,
-                Outcome::Refused => self.looked.refused += 1,
+                Outcome::Acked(_) => self.counts.acked += 1,
+                Outcome::Uncertain(_) => self.counts.uncertain += 1,
+                Outcome::Refused => self.counts.refused += 1,
             }
         }
-        self.looked.reads += history.reads.len() as u64;
+        self.counts.reads += history.reads.len() as u64;
         match kind {
-            Kind::Causal => causal::judge(self, at, history, end, rules, false),
-            Kind::Settled => causal::judge(self, at, history, end, rules, true),
-            Kind::Lww => lww::judge(self, at, history, end, rules),
-            Kind::Set => lattice::judge_set(self, at, history, end, rules),
-            Kind::Counter => lattice::judge_counter(self, at, history, end, rules),
+            Kind::Causal => causal::check(self, at, history, end, rules, false),
+            Kind::Resolved => causal::check(self, at, history, end, rules, true),
+            Kind::Lww => lww::check(self, at, history, end, rules),
+            Kind::Set => lattice::check_set(self, at, history, end, rules),
+            Kind::Counter => lattice::check_counter(self, at, history, end, rules),
         }
     }
 }

@@ -1,8 +1,7 @@
-//! A node's disk: a file system of its own, so that it really gets full, and can be lost, set
-//! aside and put back.
+//! A node's disk: a separate file system that can really fill up, and whose data can be wiped, copied and
+//! restored.
 //!
-//! In: a directory to be in. Out: the directory of the node's data. Everything of a disk is under
-//! one directory: the mount, its image, and a copy that was set aside. Dropping it unmounts.
+//! The mount point, the image and the saved copy are all in one directory. Dropping a disk unmounts it.
 
 use super::tool::run;
 use crate::options::Disks;
@@ -14,25 +13,26 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What fills a disk.
+/// The name of the file that fills a disk.
 const BALLAST: &str = "ballast";
-/// How a node names what it sets aside, and what is there while it is at it.
+/// The prefix of the directories in which a node sets its old data aside. The next constant names the marker
+/// that exists while it does so.
 const SET_ASIDE: &str = "set-aside-";
 const SETTING_ASIDE: &str = "SETTING-ASIDE";
 
-/// See the head of this file.
+/// One node's disk.
 #[derive(Debug)]
 pub(crate) struct Disk {
-    home: PathBuf,
+    dir: PathBuf,
     kind: Disks,
     mounted: bool,
 }
 
 impl Disk {
-    /// Makes an empty one in `home`.
-    pub(crate) fn make(home: &Path, kind: Disks, mib: u64) -> anyhow::Result<Disk> {
-        let mut disk = Disk { home: home.to_owned(), kind, mounted: false };
-        fs::create_dir_all(disk.mount()).context("failed to make a place for a disk")?;
+    /// Creates an empty disk in `dir`.
+    pub(crate) fn make(dir: &Path, kind: Disks, mib: u64) -> anyhow::Result<Disk> {
+        let mut disk = Disk { dir: dir.to_owned(), kind, mounted: false };
+        fs::create_dir_all(disk.mount()).context("failed to create a mount point")?;
         let mount = disk.mount();
         match kind {
             Disks::Plain => {}
@@ -52,9 +52,9 @@ impl Disk {
                 disk.mounted = true;
             }
             Disks::Ext4 => {
-                let image = disk.home.join("image");
+                let image = disk.dir.join("image");
                 File::create(&image)?.set_len(mib << 20)?;
-                // No blocks are kept for root: full is full.
+                // Reserve no blocks for root, so that a full disk is full for every user.
                 run("mkfs.ext4", ["-q".as_ref(), "-m".as_ref(), "0".as_ref(), image.as_os_str()])?;
                 run("mount", ["-o".as_ref(), "loop".as_ref(), image.as_os_str(), mount.as_os_str()])?;
                 disk.mounted = true;
@@ -64,29 +64,30 @@ impl Disk {
     }
 
     fn mount(&self) -> PathBuf {
-        self.home.join("disk")
+        self.dir.join("disk")
     }
 
-    /// Where the node keeps its data. Not the mount itself, for it is lost and put back as a whole.
+    /// Returns the node's data directory. It is below the mount point, so that it can be removed and restored
+    /// as a whole.
     pub(crate) fn data(&self) -> PathBuf {
         self.mount().join("data")
     }
 
-    fn aside(&self) -> PathBuf {
-        self.home.join("aside")
+    fn saved_copy(&self) -> PathBuf {
+        self.dir.join("aside")
     }
 
     pub(crate) fn can_fill(&self) -> bool {
         self.kind != Disks::Plain
     }
 
-    /// Leaves no byte free.
+    /// Fills the disk completely.
     pub(crate) fn fill(&self) -> anyhow::Result<()> {
         let file = File::create(self.mount().join(BALLAST))?;
         let mut size = 0;
         loop {
             let free = statvfs(self.mount())?;
-            // Metadata of the file itself needs a block now and then, so it ends in small steps.
+            // The file's own metadata sometimes needs a block, so finish in small steps.
             let mut step = (free.f_bavail * free.f_frsize).max(4096);
             while step >= 4096 {
                 match fallocate(&file, FallocateFlags::empty(), size, step) {
@@ -104,7 +105,7 @@ impl Disk {
         }
     }
 
-    /// Makes room again.
+    /// Frees the space that `fill` took.
     pub(crate) fn empty(&self) -> anyhow::Result<()> {
         match fs::remove_file(self.mount().join(BALLAST)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
@@ -112,37 +113,37 @@ impl Disk {
         }
     }
 
-    /// The disk is lost. Requires that the node does not run.
+    /// Removes the node's data. The node must not be running.
     pub(crate) fn lose(&self) -> anyhow::Result<()> {
         remove(&self.data())
     }
 
-    /// Keeps a copy. Requires that the node does not run.
-    pub(crate) fn set_aside(&self) -> anyhow::Result<()> {
-        remove(&self.aside())?;
-        run("cp", ["-a".as_ref(), self.data().as_os_str(), self.aside().as_os_str()]).map(drop)
+    /// Saves a copy of the node's data. The node must not be running.
+    pub(crate) fn save_copy(&self) -> anyhow::Result<()> {
+        remove(&self.saved_copy())?;
+        run("cp", ["-a".as_ref(), self.data().as_os_str(), self.saved_copy().as_os_str()]).map(drop)
     }
 
-    /// Puts the copy back. Requires that the node does not run.
+    /// Restores the saved copy. The node must not be running.
     pub(crate) fn roll_back(&self) -> anyhow::Result<()> {
         remove(&self.data())?;
-        run("cp", ["-a".as_ref(), self.aside().as_os_str(), self.data().as_os_str()])?;
-        remove(&self.aside())
+        run("cp", ["-a".as_ref(), self.saved_copy().as_os_str(), self.data().as_os_str()])?;
+        remove(&self.saved_copy())
     }
 
-    /// Changes a few bytes in the middle of a table; tells which, or none if there is no table.
-    /// Requires that the node does not run.
-    pub(crate) fn rot(&self, dice: u64) -> anyhow::Result<Option<String>> {
+    /// Corrupts a few bytes of a table, at a position derived from `random`. Returns a description, or `None`
+    /// if there is no table. The node must not be running.
+    pub(crate) fn rot(&self, random: u64) -> anyhow::Result<Option<String>> {
         let entries = fs::read_dir(self.data())?.flatten();
         let mut tables: Vec<PathBuf> = entries
             .map(|entry| entry.path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
             .collect();
         tables.sort();
-        let Some(path) = tables.get(dice as usize % tables.len().max(1)) else { return Ok(None) };
+        let Some(path) = tables.get(random as usize % tables.len().max(1)) else { return Ok(None) };
         let table = File::options().read(true).write(true).open(path)?;
         let size = table.metadata()?.len();
-        let offset = (dice >> 16) % size.max(1);
+        let offset = (random >> 16) % size.max(1);
         let mut bytes = [0; 16];
         let count = table.read_at(&mut bytes, offset)?;
         bytes.iter_mut().for_each(|byte| *byte = !*byte);
@@ -152,9 +153,9 @@ impl Disk {
         Ok(Some(format!("{count} bytes at {offset} of {size} of {name}")))
     }
 
-    /// What the node itself has set aside because it may not use it again. It is removed, for the
-    /// disk is small.
-    pub(crate) fn left_behind(&self) -> Vec<String> {
+    /// Removes the data that the node has set aside as unusable, because the disk is small. Returns the names
+    /// of the removed directories.
+    pub(crate) fn remove_set_aside(&self) -> Vec<String> {
         if self.data().join(SETTING_ASIDE).exists() {
             return Vec::new();
         }
@@ -173,7 +174,7 @@ impl Drop for Disk {
     }
 }
 
-/// Also where something still has a file open: the rest goes with that.
+/// Unmounts a disk, lazily if a file on it is still open.
 pub(crate) fn unmount(mount: &Path) {
     if run("umount", [mount.as_os_str()]).is_err() {
         run("umount", ["-l".as_ref(), mount.as_os_str()]).ok();

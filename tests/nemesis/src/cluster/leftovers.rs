@@ -1,27 +1,26 @@
-//! What earlier runs left behind because they were killed: processes, mounts, networks, files.
+//! Cleans up after earlier runs that were killed: their processes, mounts, networks and files.
 //!
-//! In: the directory in which runs have theirs, named after their process. Out: nothing of those
-//! whose process is gone. Runs that still go on are left alone.
+//! Each run's directory is named after its process id. Runs whose process is still alive are left alone.
 
 use super::{disk, network};
 use std::{fs, path::Path};
 
-/// Removes them; returns whose there were.
+/// Removes the leftovers of dead runs under `base`, and returns their process ids.
 pub(crate) fn remove(base: &Path) -> Vec<u32> {
     let entries = fs::read_dir(base).into_iter().flatten().flatten();
     let runs = entries.filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.path())));
     let mut removed = Vec::new();
-    for (pid, home) in runs.filter(|(pid, _)| !is_alive(*pid)) {
-        end_processes(&home);
-        unmount_all(&home);
+    for (pid, run_dir) in runs.filter(|(pid, _)| !is_alive(*pid)) {
+        end_processes(&run_dir);
+        unmount_all(&run_dir);
         network::remove(&network::prefix(pid));
-        fs::remove_dir_all(&home).ok();
+        fs::remove_dir_all(&run_dir).ok();
         removed.push(pid);
     }
     removed
 }
 
-/// Whether that process is one like this.
+/// Returns whether `pid` is a running nemesis.
 fn is_alive(pid: u32) -> bool {
     if !cfg!(target_os = "linux") {
         // Without `/proc`, any process with that id may be a run that still needs its files.
@@ -33,16 +32,16 @@ fn is_alive(pid: u32) -> bool {
     theirs.is_some() && theirs == ours
 }
 
-/// Ends the processes that were started with a file in `home`.
-fn end_processes(home: &Path) {
-    let home = home.as_os_str().as_encoded_bytes();
+/// Kills the processes that have a path below `run_dir` on their command line.
+fn end_processes(run_dir: &Path) {
+    let run_dir = run_dir.as_os_str().as_encoded_bytes();
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let Some(pid) = process.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {
             continue;
         };
         let command = fs::read(process.path().join("cmdline")).unwrap_or_default();
         let mut words = command.split(|byte| *byte == 0);
-        if words.any(|word| word.starts_with(home))
+        if words.any(|word| word.starts_with(run_dir))
             && let Some(pid) = rustix::process::Pid::from_raw(pid)
         {
             rustix::process::kill_process(pid, rustix::process::Signal::KILL).ok();
@@ -50,9 +49,9 @@ fn end_processes(home: &Path) {
     }
 }
 
-/// Unmounts everything below `home`.
-pub(crate) fn unmount_all(home: &Path) {
+/// Unmounts everything below `run_dir`.
+pub(crate) fn unmount_all(run_dir: &Path) {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     let points = mounts.lines().filter_map(|line| line.split(' ').nth(1)).map(Path::new);
-    points.filter(|point| point.starts_with(home)).for_each(disk::unmount);
+    points.filter(|point| point.starts_with(run_dir)).for_each(disk::unmount);
 }

@@ -1,44 +1,45 @@
-//! Which machines are members now, and how a spare one becomes a member: by the commands that a person types.
+//! Tracks which machines are members, and joins spare machines with the same commands that an operator would
+//! use.
 //!
-//! In: what an operator has committed. Out: the members; a process that starts from a token. Absent: changes (`faults::members`).
+//! `faults::members` decides on the membership changes.
 
 use super::{Cluster, STORAGE, network, tool};
 use crate::history::locked;
 use anyhow::Context as _;
 
-/// What a machine is to the cluster.
+/// A machine's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum MachineRole {
     /// A member, or a candidate.
     Inside,
-    /// A member whose process is to end by itself.
+    /// A member that is leaving, whose process must exit on its own.
     Leaving,
     /// A spare machine.
     Outside,
 }
 
 impl Cluster {
-    pub(crate) fn standing(&self, node: usize) -> Standing {
-        locked(&self.standings)[node]
+    pub(crate) fn role(&self, node: usize) -> MachineRole {
+        locked(&self.roles)[node]
     }
 
-    pub(crate) fn stands(&self, node: usize, standing: Standing) {
-        locked(&self.standings)[node] = standing;
+    pub(crate) fn set_role(&self, node: usize, role: MachineRole) {
+        locked(&self.roles)[node] = role;
     }
 
-    /// All machines but the spare ones.
+    /// Returns all machines except the spares.
     pub(crate) fn members(&self) -> Vec<usize> {
-        (0..self.len()).filter(|node| self.standing(*node) != Standing::Outside).collect()
+        (0..self.len()).filter(|node| self.role(*node) != MachineRole::Outside).collect()
     }
 
-    /// Whether a leaver's process has ended as it should.
+    /// Returns whether a leaving member's process has exited as expected.
     pub(crate) async fn has_left(&self, node: usize) -> bool {
-        self.standing(node) == Standing::Leaving && self.node(node).lock().await.has_ended_well()
+        self.role(node) == MachineRole::Leaving && self.node(node).lock().await.has_exited_after_leaving()
     }
 
-    /// Asks a member for a token for a spare machine.
+    /// Requests an invitation token for a spare machine from a member.
     pub(crate) async fn invite(&self, member: usize, spare: usize) -> anyhow::Result<String> {
-        let (name, certificates) = (network::name(spare), self.home.0.join("certs"));
+        let (name, certificates) = (network::name(spare), self.run_dir.0.join("certs"));
         let mut words = ["cluster", "invite", &name].map(str::to_owned).to_vec();
         let flags = [
             ("--node", self.network.client_address(member)),
@@ -53,10 +54,10 @@ impl Cluster {
         Ok(token.trim().to_owned())
     }
 
-    /// Starts a spare machine with a token, on an empty disk.
+    /// Starts a spare machine with an invitation token, on an empty disk.
     pub(crate) async fn join(&self, spare: usize, token: &str) -> anyhow::Result<()> {
         let mut node = self.node(spare).lock().await;
-        let directory = self.home.0.join(&node.name).join("joined");
+        let directory = self.run_dir.0.join(&node.name).join("joined");
         if directory.exists() {
             std::fs::remove_dir_all(&directory).context("failed to remove a former member's files")?;
         }
@@ -67,7 +68,7 @@ impl Cluster {
             node.origin.extend(["--set".to_owned(), setting]);
         }
         node.start()?;
-        self.stands(spare, Standing::Inside);
+        self.set_role(spare, MachineRole::Inside);
         Ok(())
     }
 }

@@ -1,8 +1,8 @@
-//! A cluster of real processes, and everything that this machine lets us do to it.
+//! A cluster of real `merganser` processes, and the means to inject faults into it.
 //!
-//! In: options. Out: running nodes, each on a disk and in a network namespace of its own, as far
-//! as there is the right to that; what is missing is told. Dropping it ends the processes and
-//! removes namespaces, mounts and files, whatever happened.
+//! Each node gets its own disk and network namespace if this process has the privileges for that, and
+//! `Capabilities` records what is unavailable. Dropping the cluster always kills the processes and removes
+//! the namespaces, mounts and files.
 
 mod disk;
 mod leftovers;
@@ -11,8 +11,8 @@ pub(crate) mod network;
 mod node;
 pub(crate) mod tool;
 
-pub(crate) use members::Standing;
-pub(crate) use node::{Node, told};
+pub(crate) use members::MachineRole;
+pub(crate) use node::{Node, describe_exit};
 
 use crate::{
     faults::Kind,
@@ -38,46 +38,46 @@ const READY: Duration = Duration::from_secs(60);
 const STORAGE: [(&str, u32); 4] =
     [("memtable_mb", 1), ("log_file_mb", 1), ("ballast_mb", 4), ("cache_mb", 16)];
 
-/// What this machine can do.
+/// The faults that this machine's tools and privileges allow.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Rights {
-    pub(crate) cut: bool,
+pub(crate) struct Capabilities {
+    pub(crate) partition: bool,
     pub(crate) fill: bool,
     pub(crate) trace: bool,
     /// The configuration key that shifts a node's clock.
     pub(crate) clock: Option<String>,
-    /// What it cannot, and why.
+    /// The unavailable faults, each with the reason.
     pub(crate) missing: Vec<(Kind, String)>,
 }
 
-impl Rights {
-    /// What is not done here, and why, for people.
+impl Capabilities {
+    /// Returns the reasons why faults are skipped.
     pub(crate) fn skipped(&self) -> Vec<String> {
         self.missing.iter().map(|(_, why)| why.clone()).collect()
     }
 }
 
-/// See the head of this file.
+/// The nodes of a run, with their disks and network.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    // Dropped in this order: processes, their disks, the network, the files.
+    // Fields are dropped in this order: processes, their disks, the network, the files.
     nodes: Vec<Mutex<Node>>,
     pub(crate) network: Network,
-    pub(crate) rights: Rights,
+    pub(crate) capabilities: Capabilities,
     pub(crate) disks: Disks,
     pub(crate) version: String,
-    /// What clients show.
+    /// The clients' TLS credentials.
     tls: Tls,
-    standings: std::sync::Mutex<Vec<Standing>>,
+    roles: std::sync::Mutex<Vec<MachineRole>>,
     executable: String,
-    home: Home,
+    run_dir: RunDir,
 }
 
-/// The directory of this run.
+/// The directory of this run, which is removed on drop.
 #[derive(Debug)]
-struct Home(PathBuf);
+struct RunDir(PathBuf);
 
-impl Drop for Home {
+impl Drop for RunDir {
     fn drop(&mut self) {
         leftovers::unmount_all(&self.0);
         fs::remove_dir_all(&self.0).ok();
@@ -85,49 +85,53 @@ impl Drop for Home {
 }
 
 impl Cluster {
-    /// Prepares everything; nothing runs yet.
+    /// Creates the network, disks, certificates and configuration files. No node is started.
     pub(crate) fn prepare(options: &Options) -> anyhow::Result<Cluster> {
         let base = options.dir.clone().unwrap_or_else(std::env::temp_dir).join("merganser-nemesis");
-        fs::create_dir_all(&base).with_context(|| format!("failed to make {}", base.display()))?;
+        fs::create_dir_all(&base).with_context(|| format!("failed to create {}", base.display()))?;
         let base = base.canonicalize()?;
         for pid in leftovers::remove(&base) {
-            eprintln!("removed what process {pid} had left behind");
+            eprintln!("removed the leftovers of process {pid}");
         }
-        let home = Home(base.join(std::process::id().to_string()));
-        fs::create_dir_all(&home.0)?;
+        let run_dir = RunDir(base.join(std::process::id().to_string()));
+        fs::create_dir_all(&run_dir.0)?;
 
         let executable = executable(options)?;
         let version = tool::run(&executable.to_string_lossy(), ["--version"])?.trim().to_owned();
-        let mut rights = Rights::default();
+        let mut capabilities = Capabilities::default();
         let (founders, count) = (options.founders(), options.machines());
         let network = match options.no_network {
             true => Err(anyhow::anyhow!("--no-network")),
             false => Network::bridged(count),
         };
         let network = network.or_else(|error| {
-            rights.missing.push((Kind::Cut, format!("no cuts between nodes: {error:#}")));
-            rights.missing.push((Kind::Part, "nor between groups of them".to_owned()));
+            capabilities.missing.push((Kind::Cut, format!("no network partitions between nodes: {error:#}")));
+            capabilities
+                .missing
+                .push((Kind::Part, "no network partitions between groups of nodes".to_owned()));
             Network::local(count)
         })?;
-        rights.cut = network.can_cut();
-        let (disks, kind) = make_disks(&home.0, count, options, &mut rights)?;
-        rights.fill = disks.iter().all(Disk::can_fill);
-        match tool::say("strace", "--version") {
-            Ok(_) => rights.trace = true,
-            Err(error) => rights.missing.push((Kind::FailedSync, format!("no failing syncs: {error:#}"))),
+        capabilities.partition = network.can_partition();
+        let (disks, kind) = make_disks(&run_dir.0, count, options, &mut capabilities)?;
+        capabilities.fill = disks.iter().all(Disk::can_fill);
+        match tool::run_words("strace", "--version") {
+            Ok(_) => capabilities.trace = true,
+            Err(error) => {
+                capabilities.missing.push((Kind::FailedSync, format!("no failing syncs: {error:#}")))
+            }
         }
-        rights.clock = clock_key(&executable)?;
-        if rights.clock.is_none() {
+        capabilities.clock = clock_key(&executable)?;
+        if capabilities.clock.is_none() {
             let why = "no skewed clocks: this merganser has no setting for that";
-            rights.missing.push((Kind::Clock, why.into()));
+            capabilities.missing.push((Kind::Clock, why.into()));
         }
-        rights.missing.retain(|(kind, _)| options.faults.is_empty() || options.faults.contains(kind));
-        let tls = certify(&executable, &home.0, &network, count)?;
+        capabilities.missing.retain(|(kind, _)| options.faults.is_empty() || options.faults.contains(kind));
+        let tls = certify(&executable, &run_dir.0, &network, count)?;
         let mut nodes = Vec::new();
         for (i, disk) in disks.into_iter().enumerate() {
-            let directory = home.0.join(network::name(i));
+            let directory = run_dir.0.join(network::name(i));
             let config = directory.join("node.toml");
-            let certificates = home.0.join("certs/nodes").join(network::name(i));
+            let certificates = run_dir.0.join("certs/nodes").join(network::name(i));
             fs::write(&config, configuration(&network, founders, i, &disk.data(), &certificates))?;
             let mut command = network.inside(i);
             command.push(executable.to_string_lossy().into_owned());
@@ -138,23 +142,23 @@ impl Cluster {
             let origin = vec!["--config".into(), config.to_string_lossy().into_owned()];
             nodes.push(Mutex::new(Node::new(network::name(i), disk, directory, command, origin)));
         }
-        let standing = |node| if node < founders { Standing::Inside } else { Standing::Outside };
-        let standings = std::sync::Mutex::new((0..count).map(standing).collect());
+        let role = |node| if node < founders { MachineRole::Inside } else { MachineRole::Outside };
+        let roles = std::sync::Mutex::new((0..count).map(role).collect());
         let executable = executable.to_string_lossy().into_owned();
-        Ok(Cluster { nodes, network, rights, disks: kind, version, tls, standings, executable, home })
+        Ok(Cluster { nodes, network, capabilities, disks: kind, version, tls, roles, executable, run_dir })
     }
 
-    /// How many machines there are, the spare ones included.
+    /// Returns the number of machines, including spares.
     pub(crate) fn len(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Where clients reach each machine.
+    /// Returns the client address of each machine.
     pub(crate) fn addresses(&self) -> Vec<String> {
         (0..self.len()).map(|node| self.network.client_address(node)).collect()
     }
 
-    /// A node; whoever does something to it holds it.
+    /// Returns a node. Callers hold its lock while they act on it.
     pub(crate) fn node(&self, node: usize) -> &Mutex<Node> {
         &self.nodes[node]
     }
@@ -166,20 +170,20 @@ impl Cluster {
         }
         for node in self.members() {
             if let Err(silent) = self.ready(node).await {
-                let said = self.node(node).lock().await.last_words(10).join("\n  ");
-                return Err(silent.context(format!("a node did not start; it said:\n  {said}")));
+                let log_tail = self.node(node).lock().await.log_tail(10).join("\n  ");
+                return Err(silent.context(format!("a node did not start; its log ends with:\n  {log_tail}")));
             }
         }
         Ok(())
     }
 
-    /// A client of the whole cluster.
+    /// Connects a client to the whole cluster.
     pub(crate) async fn client(&self) -> Result<Client, merganser_client::Error> {
         let seeds = self.members().into_iter().map(|node| self.network.client_address(node));
         Client::builder().tls(self.tls.clone()).connect(seeds).await
     }
 
-    /// A client that speaks to one node only, once for each request.
+    /// Connects a client that uses only one node and never retries.
     pub(crate) async fn direct(&self, address: &str) -> Result<Client, merganser_client::Error> {
         let builder = Client::builder().tls(self.tls.clone()).follow_topology(false).attempts_max(1);
         let second = Duration::from_secs(1);
@@ -187,7 +191,7 @@ impl Cluster {
         builder.connect([address]).await
     }
 
-    /// Whether a node answers at all.
+    /// Checks that a node answers.
     async fn ping(&self, address: &str) -> Result<(), merganser_client::Error> {
         let admin = self.direct(address).await?.admin();
         admin.with_timeout(Duration::from_secs(1)).status_of(address).await.map(drop)
@@ -209,7 +213,7 @@ impl Cluster {
         bail!("node {} does not answer {} s after its start: {last}", network::name(node), READY.as_secs())
     }
 
-    /// Takes back all that may have been done to the nodes, and starts those that do not run.
+    /// Undoes all faults, and starts the members that are not running.
     pub(crate) async fn heal(&self) -> anyhow::Result<()> {
         for i in self.members() {
             self.network.heal(i)?;
@@ -232,7 +236,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Stops all as an operator would; names those that had to be killed.
+    /// Stops all nodes gracefully. Returns the names of those that had to be killed.
     pub(crate) async fn stop(&self) -> anyhow::Result<Vec<String>> {
         let mut hung = Vec::new();
         for node in &self.nodes {
@@ -245,9 +249,9 @@ impl Cluster {
     }
 }
 
-/// Certificates for all nodes, each with the address at which it is reached; what clients show.
-fn certify(executable: &Path, home: &Path, network: &Network, count: usize) -> anyhow::Result<Tls> {
-    let dir = home.join("certs");
+/// Creates a certificate for each node's address, and returns the clients' credentials.
+fn certify(executable: &Path, run_dir: &Path, network: &Network, count: usize) -> anyhow::Result<Tls> {
+    let dir = run_dir.join("certs");
     let cert = |words: &[&str]| {
         let words = ["cert"].iter().chain(words).map(AsRef::<OsStr>::as_ref);
         tool::run(&executable.to_string_lossy(), words.chain(["--dir".as_ref(), dir.as_os_str()]))
@@ -262,12 +266,12 @@ fn certify(executable: &Path, home: &Path, network: &Network, count: usize) -> a
     Ok(Tls::read(dir.join("clients/nemesis"))?)
 }
 
-/// The best kind of disk that this machine lets us make.
+/// Creates the nodes' disks, of the requested kind or the most realistic one available.
 fn make_disks(
-    home: &Path,
+    run_dir: &Path,
     count: usize,
     options: &Options,
-    rights: &mut Rights,
+    capabilities: &mut Capabilities,
 ) -> anyhow::Result<(Vec<Disk>, Disks)> {
     let kinds = match options.disks {
         Some(kind) => vec![kind],
@@ -275,45 +279,46 @@ fn make_disks(
     };
     let mut last = None;
     for kind in kinds {
-        let directory = |i| home.join(network::name(i));
+        let directory = |i| run_dir.join(network::name(i));
         let made: anyhow::Result<Vec<Disk>> =
             (0..count).map(|i| Disk::make(&directory(i), kind, options.disk_mib)).collect();
         match made {
             Ok(disks) => {
                 if kind == Disks::Plain {
                     let why = last.map(|error: anyhow::Error| format!(": {error:#}")).unwrap_or_default();
-                    rights.missing.push((Kind::FullDisk, format!("no full disks{why}")));
+                    capabilities.missing.push((Kind::FullDisk, format!("no full disks{why}")));
                 }
                 return Ok((disks, kind));
             }
             Err(error) => last = Some(error),
         }
     }
-    Err(last.context("no kind of disk was asked for")?)
+    Err(last.context("no kind of disk was requested")?)
 }
 
 fn executable(options: &Options) -> anyhow::Result<PathBuf> {
     if let Some(path) = &options.merganser {
-        return path.canonicalize().with_context(|| format!("there is no {}", path.display()));
+        return path.canonicalize().with_context(|| format!("{} does not exist", path.display()));
     }
-    let beside = std::env::current_exe()?.with_file_name("merganser");
+    let sibling = std::env::current_exe()?.with_file_name("merganser");
     let path = std::env::var_os("PATH").unwrap_or_default();
     let on_path = std::env::split_paths(&path).map(|directory| directory.join("merganser"));
-    std::iter::once(beside)
+    std::iter::once(sibling)
         .chain(on_path)
         .find(|path| path.is_file())
-        .context("no `merganser` beside this program or on PATH; build it, or name it with --merganser")
+        .context("no `merganser` next to this program or on PATH; build it, or name it with --merganser")
 }
 
-/// The name of the key that shifts a node's clock, if this `merganser` has one.
+/// Returns the configuration key that shifts a node's clock, if this `merganser` has one.
 fn clock_key(executable: &Path) -> anyhow::Result<Option<String>> {
     let keys = tool::run(&executable.to_string_lossy(), ["serve", "--keys", "--json"])?;
-    let keys: serde_json::Value = serde_json::from_str(&keys).context("`serve --keys --json` is no JSON")?;
+    let keys: serde_json::Value =
+        serde_json::from_str(&keys).context("`serve --keys --json` did not print JSON")?;
     let names = keys.as_array().into_iter().flatten().filter_map(|key| key["key"].as_str());
     Ok(names.map(str::to_owned).find(|name| name.ends_with("clock_offset_ms")))
 }
 
-/// Of a founder, of which there are `count`.
+/// Returns a node's configuration file for a cluster of `count` founders.
 fn configuration(network: &Network, count: usize, node: usize, data: &Path, tls: &Path) -> String {
     let members: Vec<String> = (0..count)
         .map(|i| {

@@ -1,28 +1,27 @@
-//! A network of our own: a namespace for each node, joined by a bridge, cut by packet filters.
+//! A private network: one namespace per node, joined by a bridge and partitioned by packet filters.
 //!
 //! ```text
-//!   clients ── bridge ──┬── veth ── [namespace of a]     nft drops what a cut forbids,
-//!                       ├── veth ── [namespace of b]     inside the namespace
+//!   clients ── bridge ──┬── veth ── [namespace of a]     nft drops the blocked packets
+//!                       ├── veth ── [namespace of b]     inside each namespace
 //!                       └── veth ── [namespace of c]
 //! ```
 //!
-//! In: how many nodes, which directions to cut. Out: addresses, and a program and arguments that
-//! run a process in a node's namespace. A cut drops packets silently: nobody is told, connections
-//! hang. Everything is named after this process, and goes when it is dropped.
+//! Blocked packets are dropped silently, so connections hang instead of failing. All namespaces and links are
+//! named after this process, and are removed when the network is dropped.
 
-use super::tool::{run, say};
+use super::tool::{run, run_words};
 use anyhow::Context as _;
 
-/// The port of clients; peers use the next.
+/// The client port. Peers use the next one.
 const PORT: u16 = 7400;
 const RULES: &str = "add table inet nemesis; \
     add chain inet nemesis input { type filter hook input priority 0; policy accept; }; \
     add chain inet nemesis output { type filter hook output priority 0; policy accept; }";
 
-/// Where nodes listen, and what separates them.
+/// The nodes' addresses, and the means to partition them.
 #[derive(Debug)]
 pub(crate) struct Network {
-    /// None: everything is on 127.0.0.1.
+    /// `None` if all nodes listen on 127.0.0.1.
     bridge: Option<Bridge>,
     ports: Vec<u16>,
 }
@@ -37,29 +36,29 @@ struct Bridge {
 /// Which packets between a node and its peers are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Direction {
-    /// It hears nothing.
+    /// Packets to the node.
     Inbound,
-    /// It is not heard.
+    /// Packets from the node.
     Outbound,
-    /// Neither.
+    /// Packets in both directions.
     Both,
 }
 
 impl Network {
-    /// With namespaces.
+    /// Creates a network with one namespace per node.
     pub(crate) fn bridged(nodes: usize) -> anyhow::Result<Network> {
-        say("nft", "--version").context("cuts need nft (package nftables)")?;
+        run_words("nft", "--version").context("network partitions need nft (package nftables)")?;
         let pid = std::process::id();
         let prefix = prefix(pid);
-        // Two runs at a time have two numbers, mostly; else the second one is told by `ip`.
+        // Concurrent runs usually get different subnets. Otherwise `ip` fails in the second one.
         let subnet = format!("10.{}.{}", 64 + pid / 250 % 64, pid % 250);
-        // From here on the drop cleans up, also what was half made.
+        // From here on, dropping `bridge` cleans up, even after a partial setup.
         let bridge = Bridge { prefix, subnet, nodes };
         bridge.make()?;
         Ok(Network { bridge: Some(bridge), ports: vec![PORT; nodes] })
     }
 
-    /// Everything on 127.0.0.1, on ports that are free now.
+    /// Places all nodes on 127.0.0.1, on ports that are currently free.
     pub(crate) fn local(nodes: usize) -> anyhow::Result<Network> {
         let held: Vec<_> = (0..nodes * 2)
             .map(|_| std::net::TcpListener::bind("127.0.0.1:0"))
@@ -70,7 +69,7 @@ impl Network {
         Ok(Network { bridge: None, ports: ports? })
     }
 
-    pub(crate) fn can_cut(&self) -> bool {
+    pub(crate) fn can_partition(&self) -> bool {
         self.bridge.is_some()
     }
 
@@ -88,7 +87,7 @@ impl Network {
         }
     }
 
-    /// What to put before a command so that it runs where the node is.
+    /// Returns the command prefix that runs a program in the node's namespace.
     pub(crate) fn inside(&self, node: usize) -> Vec<String> {
         match &self.bridge {
             Some(bridge) => ["ip", "netns", "exec", &bridge.namespace(node)].map(str::to_owned).to_vec(),
@@ -97,8 +96,8 @@ impl Network {
     }
 
     /// Drops packets between `node` and `peers` from now on.
-    pub(crate) fn cut(&self, node: usize, peers: &[usize], direction: Direction) -> anyhow::Result<()> {
-        let bridge = self.bridge.as_ref().context("there is nothing to cut on 127.0.0.1")?;
+    pub(crate) fn block(&self, node: usize, peers: &[usize], direction: Direction) -> anyhow::Result<()> {
+        let bridge = self.bridge.as_ref().context("nodes on 127.0.0.1 cannot be partitioned")?;
         if peers.is_empty() {
             return Ok(());
         }
@@ -115,7 +114,7 @@ impl Network {
         bridge.filter(node, &rules)
     }
 
-    /// Lets everything through again.
+    /// Removes all packet filters of a node.
     pub(crate) fn heal(&self, node: usize) -> anyhow::Result<()> {
         match &self.bridge {
             Some(bridge) => {
@@ -137,19 +136,19 @@ impl Bridge {
 
     fn make(&self) -> anyhow::Result<()> {
         let Bridge { prefix, subnet, nodes } = self;
-        say("ip", &format!("link add {prefix} type bridge"))?;
-        say("ip", &format!("addr add {subnet}.254/24 dev {prefix}"))?;
-        say("ip", &format!("link set {prefix} up"))?;
+        run_words("ip", &format!("link add {prefix} type bridge"))?;
+        run_words("ip", &format!("addr add {subnet}.254/24 dev {prefix}"))?;
+        run_words("ip", &format!("link set {prefix} up"))?;
         for node in 0..*nodes {
             let (namespace, address) = (self.namespace(node), self.address(node));
             let outer = format!("{prefix}{}", name(node));
-            say("ip", &format!("netns add {namespace}"))?;
-            say("ip", &format!("link add {outer} type veth peer name eth0 netns {namespace}"))?;
-            say("ip", &format!("link set {outer} master {prefix}"))?;
-            say("ip", &format!("link set {outer} up"))?;
-            say("ip", &format!("-n {namespace} addr add {address}/24 dev eth0"))?;
-            say("ip", &format!("-n {namespace} link set eth0 up"))?;
-            say("ip", &format!("-n {namespace} link set lo up"))?;
+            run_words("ip", &format!("netns add {namespace}"))?;
+            run_words("ip", &format!("link add {outer} type veth peer name eth0 netns {namespace}"))?;
+            run_words("ip", &format!("link set {outer} master {prefix}"))?;
+            run_words("ip", &format!("link set {outer} up"))?;
+            run_words("ip", &format!("-n {namespace} addr add {address}/24 dev eth0"))?;
+            run_words("ip", &format!("-n {namespace} link set eth0 up"))?;
+            run_words("ip", &format!("-n {namespace} link set lo up"))?;
             self.filter(node, RULES)?;
         }
         Ok(())
@@ -166,31 +165,32 @@ impl Drop for Bridge {
     }
 }
 
-/// What everything of a process is named after; a link's name has 15 bytes at most.
+/// Returns the prefix of the namespaces and links of a run. It is short, because a link's name has at most 15
+/// bytes.
 pub(crate) fn prefix(pid: u32) -> String {
     format!("nem{pid}")
 }
 
-/// `a`, `b`, …
+/// Returns a node's name: `a`, `b` and so on.
 pub(crate) fn name(node: usize) -> String {
     char::from(b'a' + node as u8).to_string()
 }
 
-/// Removes the namespaces, their links and the bridge of a run; what is not there is fine.
+/// Removes the namespaces, links and bridge of a run, as far as they exist.
 pub(crate) fn remove(prefix: &str) {
-    let namespaces = say("ip", "netns list").unwrap_or_default();
+    let namespaces = run_words("ip", "netns list").unwrap_or_default();
     let ours = format!("{prefix}-");
     let namespaces = namespaces.lines().filter_map(|line| line.split_whitespace().next());
     for namespace in namespaces.filter(|namespace| namespace.starts_with(&ours)) {
-        say("ip", &format!("netns del {namespace}")).ok();
+        run_words("ip", &format!("netns del {namespace}")).ok();
     }
     // A namespace lives on, with its end of a link, while the kernel closes connections in it.
-    let links = say("ip", "-o link").unwrap_or_default();
+    let links = run_words("ip", "-o link").unwrap_or_default();
     for link in
         links.lines().filter_map(|line| line.split([' ', '@', ':']).find(|word| word.starts_with(prefix)))
     {
         if link.trim_start_matches(prefix).chars().all(|c| c.is_ascii_lowercase()) {
-            say("ip", &format!("link del {link}")).ok();
+            run_words("ip", &format!("link del {link}")).ok();
         }
     }
 }

@@ -1,8 +1,7 @@
-//! One node: its process, its disk, its log.
+//! One node of the cluster: its process, disk and log.
 //!
-//! In: signals and starts. Out: whether it runs, how it ended, what its log says. Each process
-//! has a group of its own, so that a Ctrl-C reaches this program alone, which then stops all.
-//! Absent: why something is done to it; that is `faults`.
+//! Each process has its own process group, so that Ctrl-C reaches only the nemesis, which then stops all
+//! nodes.
 
 use super::disk::Disk;
 use anyhow::Context as _;
@@ -17,44 +16,44 @@ use std::{
 };
 use tokio::process::{Child, Command};
 
-/// Longest clean stop.
+/// The timeout of a graceful shutdown.
 const STOP: Duration = Duration::from_secs(20);
 
-/// See the head of this file.
+/// A node, and its process if one is running.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) disk: Disk,
-    home: PathBuf,
+    dir: PathBuf,
     command: Vec<String>,
-    /// The words that say who the node is: a configuration, or a token.
+    /// The arguments that identify the node: a configuration file or an invitation token.
     pub(super) origin: Vec<String>,
-    /// Settings for this start and the next ones.
+    /// Extra settings for all later starts.
     pub(crate) extra: Vec<String>,
     child: Option<Child>,
-    /// How the last process ended, if it did so by itself.
+    /// The exit status of the last process, if it exited on its own.
     exit: Option<ExitStatus>,
 }
 
 impl Node {
-    /// `command` and `origin` run it, in its namespace.
+    /// Creates a stopped node. `command` followed by `origin` runs it in its namespace.
     pub(crate) fn new(
         name: String,
         disk: Disk,
-        home: PathBuf,
+        dir: PathBuf,
         command: Vec<String>,
         origin: Vec<String>,
     ) -> Node {
-        Node { name, disk, home, command, origin, extra: Vec::new(), child: None, exit: None }
+        Node { name, disk, dir, command, origin, extra: Vec::new(), child: None, exit: None }
     }
 
     fn log(&self) -> PathBuf {
-        self.home.join("log")
+        self.dir.join("log")
     }
 
-    /// Starts it. Requires that it does not run.
+    /// Starts the node, which must not be running.
     pub(crate) fn start(&mut self) -> anyhow::Result<()> {
-        assert!(self.child.is_none(), "a node is started once");
+        assert!(self.child.is_none(), "the node is already running");
         let log = OpenOptions::new().create(true).append(true).open(self.log())?;
         let (program, arguments) = self.command.split_first().context("a command")?;
         let mut command = Command::new(program);
@@ -73,25 +72,26 @@ impl Node {
         Ok(())
     }
 
-    /// Whether there is a process, paused or not.
+    /// Returns whether the node has a process, paused or not.
     pub(crate) fn runs(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Its process id.
+    /// Returns the process id.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.child.as_ref().and_then(Child::id)
     }
 
-    /// How it ended, if it did so by itself; from then on it does not run.
+    /// Reaps the process if it has exited on its own, and returns its status.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         let status = self.child.as_mut()?.try_wait().ok()??;
         (self.child, self.exit) = (None, Some(status));
         Some(status)
     }
 
-    /// Whether it has ended as a member does that has left: with code 0, or refused by its directory at a later start.
-    pub(crate) fn has_ended_well(&mut self) -> bool {
+    /// Returns whether the process exited like a member that has left: with code 0, or because its data
+    /// directory refused a later start.
+    pub(crate) fn has_exited_after_leaving(&mut self) -> bool {
         let status = self.child.as_mut().and_then(|child| child.try_wait().ok()?).or(self.exit);
         let is_refused =
             |status: ExitStatus| status.code().is_some() && self.disk.data().join("LEFT").exists();
@@ -102,15 +102,15 @@ impl Node {
         is_well
     }
 
-    /// Sends a signal, if it runs.
+    /// Sends a signal to the process, if there is one.
     pub(crate) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.pid().and_then(|pid| Pid::from_raw(pid as i32)) {
-            // Only an ended process cannot be signalled, and that is noticed elsewhere.
+            // This fails only if the process has exited, which is detected elsewhere.
             kill_process(pid, signal).ok();
         }
     }
 
-    /// SIGKILL: nothing is flushed, nobody is told.
+    /// Kills the process with SIGKILL, so that it flushes nothing and notifies no peer.
     pub(crate) async fn kill(&mut self) -> anyhow::Result<()> {
         match self.child.take() {
             Some(mut child) => child.kill().await.context("failed to kill a node"),
@@ -118,7 +118,7 @@ impl Node {
         }
     }
 
-    /// As an operator would. False: it had to be killed in the end.
+    /// Stops the process with SIGTERM. Returns false if it timed out and had to be killed.
     pub(crate) async fn stop(&mut self) -> anyhow::Result<bool> {
         self.signal(Signal::CONT);
         self.signal(Signal::TERM);
@@ -132,7 +132,7 @@ impl Node {
         Ok(true)
     }
 
-    /// Memory that its process holds.
+    /// Returns the resident memory of the process.
     pub(crate) fn resident_bytes(&self) -> Option<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid()?)).ok()?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
@@ -140,7 +140,7 @@ impl Node {
         Some(kib << 10)
     }
 
-    /// Lines of its log that tell of a panic.
+    /// Returns the log lines that report a panic.
     pub(crate) fn panics(&self) -> Vec<String> {
         let Ok(log) = File::open(self.log()) else { return Vec::new() };
         let lines = BufReader::new(log).split(b'\n').map_while(Result::ok);
@@ -148,15 +148,15 @@ impl Node {
         lines.filter(|line| line.contains("panicked at")).take(20).collect()
     }
 
-    /// The end of its log.
-    pub(crate) fn last_words(&self, lines: usize) -> Vec<String> {
+    /// Returns the last lines of the log.
+    pub(crate) fn log_tail(&self, lines: usize) -> Vec<String> {
         let text = std::fs::read(self.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let all: Vec<&str> = text.lines().collect();
         all[all.len().saturating_sub(lines)..].iter().map(|line| (*line).to_owned()).collect()
     }
 
-    /// Copies its log, if it has ever run.
+    /// Copies the log to `directory`, if the node has ever run.
     pub(crate) fn keep_log(&self, directory: &Path) -> anyhow::Result<()> {
         if self.log().exists() {
             std::fs::copy(self.log(), directory.join(format!("{}.log", self.name)))?;
@@ -165,8 +165,8 @@ impl Node {
     }
 }
 
-/// For people.
-pub(crate) fn told(status: ExitStatus) -> String {
+/// Describes an exit status.
+pub(crate) fn describe_exit(status: ExitStatus) -> String {
     match (status.code(), status.signal()) {
         (Some(code), _) => format!("exit code {code}"),
         (None, Some(signal)) => format!("signal {signal}"),

@@ -1,18 +1,16 @@
-//! The system's own programs: `ip`, `nft`, `mount`, `strace`.
-//!
-//! In: a program and its arguments. Out: what it printed, or what it complained about.
+//! Runs system programs such as `ip`, `nft`, `mount` and `strace`.
 
 use anyhow::{Context as _, bail};
 use std::{ffi::OsStr, process::Command};
 
-/// Runs a program to its end.
+/// Runs a program to completion. Returns its stdout, or an error with its stderr.
 pub(crate) fn run<I>(program: &str, arguments: I) -> anyhow::Result<String>
 where
     I: IntoIterator,
     I::Item: AsRef<OsStr>,
 {
     let mut command = Command::new(program);
-    // Root's programs, also where PATH is a user's.
+    // Find administrative programs even with an ordinary user's PATH.
     let path = std::env::var("PATH").unwrap_or_default();
     command.env("PATH", format!("{path}:/usr/sbin:/sbin")).args(arguments);
     let output = command.output().with_context(|| format!("failed to run {program}"))?;
@@ -24,7 +22,7 @@ where
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The same with the words in one text.
-pub(crate) fn say(program: &str, words: &str) -> anyhow::Result<String> {
+/// Like [`run`], with the arguments in one whitespace-separated string.
+pub(crate) fn run_words(program: &str, words: &str) -> anyhow::Result<String> {
     run(program, words.split_whitespace())
 }

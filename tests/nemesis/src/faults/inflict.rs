@@ -1,13 +1,12 @@
-//! Doing it: one fault after another, each taken back before the next.
+//! Injects the planned faults one after another, undoing each before the next.
 //!
-//! In: the plan, the cluster. Out: a log of faults with begin and end, and what nodes did that
-//! they must not: ended by themselves, survived a failed sync, did not come back. Absent: judging
-//! what clients were told.
+//! It logs the start and end of each fault, and reports nodes that exit on their own, survive a failed sync
+//! or do not restart. The replies to clients are checked in `check`.
 
-use super::{Deed, Fault, Kind, Plan, members::MEMBERS_MIN, refill::Refill};
+use super::{Action, Fault, Kind, Plan, members::MEMBERS_MIN, rebuild::Rebuild};
 use crate::{
     check::Violation,
-    cluster::{Cluster, Standing, network, told},
+    cluster::{Cluster, MachineRole, describe_exit, network},
     history::{Clock, Micros, locked},
 };
 use rustix::process::Signal;
@@ -22,13 +21,13 @@ use std::{
 };
 use tokio::{process::Command, time::sleep};
 
-/// How long a process may live on when its syncs fail, with writes going on.
-const DEATH: Duration = Duration::from_secs(30);
+/// How long a process may keep running under write load while its syncs fail.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An old disk that is whole again may still be noticed to be old for so long.
+/// For how long after its repair a rolled-back disk may still be detected as old.
 const SET_ASIDE_US_MAX: Micros = 10_000_000;
 
-/// A fault that was inflicted.
+/// A log entry for an injected fault.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Entry {
     pub(crate) number: u32,
@@ -36,24 +35,24 @@ pub(crate) struct Entry {
     pub(crate) node: String,
     pub(crate) what: String,
     pub(crate) begin_us: Micros,
-    /// None while it lasts.
+    /// When the fault ended, or `None` while it lasts.
     pub(crate) end_us: Option<Micros>,
-    /// What happened meanwhile.
+    /// Events during the fault.
     pub(crate) notes: Vec<String>,
-    /// When a disk was whole again.
+    /// When the affected disk was fully rebuilt.
     pub(crate) refilled_us: Option<Micros>,
 }
 
-/// What has been done so far.
+/// The faults injected so far, and the violations found while injecting them.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     pub(crate) entries: Mutex<Vec<Entry>>,
     pub(crate) violations: Mutex<Vec<Violation>>,
-    /// Times when a node had no process, or one that was stopped.
+    /// The periods in which a node had no process or was paused.
     pub(crate) down: Mutex<Vec<Down>>,
 }
 
-/// A time when a node did not run.
+/// A period in which a node was not running.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub(crate) struct Down {
     pub(crate) node: usize,
@@ -92,7 +91,7 @@ impl Log {
         locked(&self.entries)[entry].notes.push(note);
     }
 
-    pub(crate) fn refilled(&self, entry: usize, now: Micros) {
+    pub(crate) fn rebuilt(&self, entry: usize, now: Micros) {
         locked(&self.entries)[entry].refilled_us = Some(now);
     }
 
@@ -101,7 +100,7 @@ impl Log {
         locked(&self.violations).push(violation);
     }
 
-    /// A node goes down; if it is down already, nothing changes.
+    /// Records that a node is down, unless it already is.
     pub(crate) fn goes_down(&self, node: usize, now: Micros) {
         let mut down = locked(&self.down);
         if !down.iter().any(|down| down.node == node && down.end_us.is_none()) {
@@ -109,7 +108,7 @@ impl Log {
         }
     }
 
-    /// It answers again.
+    /// Records that a node answers again.
     pub(crate) fn comes_up(&self, node: usize, now: Micros) {
         let mut down = locked(&self.down);
         for down in down.iter_mut().filter(|down| down.node == node && down.end_us.is_none()) {
@@ -118,24 +117,26 @@ impl Log {
     }
 }
 
-/// Everything that faults need.
+/// The fault injector.
 pub(crate) struct Nemesis {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) log: Arc<Log>,
     pub(crate) clock: Clock,
-    pub(crate) refill: Arc<Refill>,
+    pub(crate) rebuild: Arc<Rebuild>,
     pub(crate) stop: Arc<AtomicBool>,
 }
 
 impl Nemesis {
-    /// Inflicts the plan until told to stop; the fault that is under way is taken back first.
+    /// Injects the plan's faults until `stop` is set. The current fault is undone before returning.
     pub(crate) async fn run(&self, plan: Plan) {
         self.quiet(Duration::from_secs(3)).await;
-        // After a change that has failed, this program does not know the members for sure, and begins no other.
+        // After a failed membership change the members are not known for certain, so no further change is
+        // started.
         let mut knows_members = true;
         for fault in plan {
             if fault.kind.loses_data() && !self.may_lose_data().await {
-                // What was lost before is not back, or members are few: one more loss would be no bug of the cluster.
+                // An earlier loss is not repaired or there are too few members, so another loss could
+                // legitimately lose data.
                 self.quiet(fault.pause).await;
                 if self.stop.load(Ordering::Relaxed) {
                     break;
@@ -146,25 +147,25 @@ impl Nemesis {
                 break;
             }
             let fault = fault.among(&self.cluster.members());
-            if let Deed::Members(change) = &fault.deed {
+            if let Action::Members(change) = &fault.action {
                 if knows_members && let Err(error) = self.change_members(change, fault.length).await {
                     knows_members = false;
-                    self.log.violate("C32", "a change of members", format!("{error:#}"));
+                    self.log.violate("C32", "a membership change", format!("{error:#}"));
                 }
-            } else if let Err(error) = self.one(&fault).await {
-                // What this program could not do or undo; the rest is still worth seeing.
+            } else if let Err(error) = self.inject(&fault).await {
+                // The nemesis failed to inject or undo the fault. The rest of the run is still useful.
                 self.log.violate("nemesis", &network::name(fault.node), format!("{error:#}"));
             }
             self.quiet(fault.pause).await;
         }
     }
 
-    /// Waits until every disk is whole; whether the loss of one is within the atlas then.
+    /// Waits until all disks are rebuilt, and returns whether the cluster can then tolerate losing one.
     pub(super) async fn may_lose_data(&self) -> bool {
-        self.cluster.members().len() >= MEMBERS_MIN && self.refill.wait(&self.stop).await
+        self.cluster.members().len() >= MEMBERS_MIN && self.rebuild.wait(&self.stop).await
     }
 
-    /// A time, or until it is enough.
+    /// Sleeps for `time`, or until `stop` is set.
     pub(super) async fn quiet(&self, time: Duration) {
         let end = self.clock.now() + time.as_micros() as Micros;
         while self.clock.now() < end && !self.stop.load(Ordering::Relaxed) {
@@ -172,7 +173,7 @@ impl Nemesis {
         }
     }
 
-    pub(super) async fn one(&self, fault: &Fault) -> anyhow::Result<()> {
+    pub(super) async fn inject(&self, fault: &Fault) -> anyhow::Result<()> {
         let entry = self.log.begin(fault.kind, fault.node, describe(fault), self.clock.now());
         let done = self.inflict(fault, entry).await;
         self.log.end(entry, self.clock.now());
@@ -181,63 +182,63 @@ impl Nemesis {
 
     async fn inflict(&self, fault: &Fault, entry: usize) -> anyhow::Result<()> {
         let (node, begin) = (fault.node, self.clock.now());
-        match &fault.deed {
-            Deed::Kill => {
+        match &fault.action {
+            Action::Kill => {
                 self.kill(node).await?;
                 self.quiet(fault.length).await;
                 self.start(node, entry).await?;
             }
-            Deed::Pause => {
+            Action::Pause => {
                 self.cluster.node(node).lock().await.signal(Signal::STOP);
                 self.log.goes_down(node, begin);
                 self.quiet(fault.length).await;
                 self.cluster.node(node).lock().await.signal(Signal::CONT);
                 self.ready(node, entry).await?;
             }
-            Deed::Cut { peers, direction } => {
-                self.cluster.network.cut(node, peers, *direction)?;
+            Action::Cut { peers, direction } => {
+                self.cluster.network.block(node, peers, *direction)?;
                 self.quiet(fault.length).await;
                 self.cluster.network.heal(node)?;
             }
-            Deed::Part { minority } => {
+            Action::Part { minority } => {
                 let others: Vec<usize> =
                     (0..self.cluster.len()).filter(|other| !minority.contains(other)).collect();
                 for member in minority {
-                    self.cluster.network.cut(*member, &others, network::Direction::Both)?;
+                    self.cluster.network.block(*member, &others, network::Direction::Both)?;
                 }
                 self.quiet(fault.length).await;
                 for member in minority {
                     self.cluster.network.heal(*member)?;
                 }
             }
-            Deed::Members(_) => anyhow::bail!("a change of members comes beside no other one"),
-            Deed::FailedSync => self.fail_syncs(fault, entry).await?,
-            Deed::FullDisk => self.fill(fault, entry).await?,
-            Deed::LostDisk => {
-                self.refill.lost(node, entry, begin);
+            Action::Members(_) => anyhow::bail!("membership changes cannot be nested"),
+            Action::FailedSync => self.fail_syncs(fault, entry).await?,
+            Action::FullDisk => self.fill(fault, entry).await?,
+            Action::LostDisk => {
+                self.rebuild.lost(node, entry, begin);
                 self.kill(node).await?;
                 self.cluster.node(node).lock().await.disk.lose()?;
                 self.quiet(fault.length).await;
                 self.start(node, entry).await?;
-                self.refill.back(self.clock.now());
+                self.rebuild.back(self.clock.now());
             }
-            Deed::Rot { dice } => {
-                self.refill.lost(node, entry, begin);
+            Action::Rot { random } => {
+                self.rebuild.lost(node, entry, begin);
                 self.kill(node).await?;
-                match self.cluster.node(node).lock().await.disk.rot(*dice)? {
+                match self.cluster.node(node).lock().await.disk.rot(*random)? {
                     Some(rotten) => self.log.note(entry, rotten),
                     None => {
-                        self.refill.nothing_lost();
+                        self.rebuild.nothing_lost();
                         self.log.note(entry, "it has no table yet".into());
                     }
                 }
                 self.quiet(fault.length).await;
                 self.start(node, entry).await?;
-                self.refill.back(self.clock.now());
+                self.rebuild.back(self.clock.now());
             }
-            Deed::OldDisk { clean } => self.roll_back(fault, *clean, entry).await?,
-            Deed::Clock { offset_ms } => {
-                let key = self.cluster.rights.clock.clone().unwrap_or_default();
+            Action::OldDisk { clean } => self.roll_back(fault, *clean, entry).await?,
+            Action::Clock { offset_ms } => {
+                let key = self.cluster.capabilities.clock.clone().unwrap_or_default();
                 let setting = vec![format!("{key}={offset_ms}")];
                 self.restart_with(node, entry, setting).await?;
                 self.quiet(fault.length).await;
@@ -275,7 +276,7 @@ impl Nemesis {
             }
             Err(error) => {
                 let mut what = format!("{error:#}");
-                for line in self.cluster.node(node).lock().await.last_words(5) {
+                for line in self.cluster.node(node).lock().await.log_tail(5) {
                     what += &format!("\n{line}");
                 }
                 self.log.violate("C14", &network::name(node), what);
@@ -290,7 +291,8 @@ impl Nemesis {
         self.start(node, entry).await
     }
 
-    /// The process is not reaped by the guard meanwhile: the node is held until it runs again.
+    /// Makes a node's syncs fail until it exits. Holds the node's lock meanwhile, so that `guard` does not
+    /// reap the process.
     async fn fail_syncs(&self, fault: &Fault, entry: usize) -> anyhow::Result<()> {
         let mut node = self.cluster.node(fault.node).lock().await;
         let Some(pid) = node.pid() else { return Ok(()) };
@@ -308,7 +310,7 @@ impl Nemesis {
             if let Some(status) = node.ended() {
                 break Some(status);
             }
-            if self.clock.now() - began > DEATH.as_micros() as Micros {
+            if self.clock.now() - began > EXIT_TIMEOUT.as_micros() as Micros {
                 break None;
             }
             sleep(Duration::from_millis(20)).await;
@@ -318,10 +320,10 @@ impl Nemesis {
         match ended {
             Some(status) => {
                 self.log.goes_down(fault.node, self.clock.now());
-                self.log.note(entry, format!("died of it after {took:.2} s, {}", told(status)));
+                self.log.note(entry, format!("exited after {took:.2} s, {}", describe_exit(status)));
             }
             None => {
-                let what = format!("its syncs failed for {took:.0} s, and it lives on");
+                let what = format!("its syncs failed for {took:.0} s, but it is still running");
                 self.log.violate("P1", &node.name, what);
                 self.log.goes_down(fault.node, self.clock.now());
                 node.kill().await?;
@@ -343,7 +345,7 @@ impl Nemesis {
         }
         if let Some(status) = died {
             self.log.goes_down(index, self.clock.now());
-            self.log.note(entry, format!("ended with {} when its disk was full", told(status)));
+            self.log.note(entry, format!("exited with {} when its disk was full", describe_exit(status)));
             self.quiet(Duration::from_micros(end.saturating_sub(self.clock.now()))).await;
         }
         let node = self.cluster.node(index).lock().await;
@@ -362,55 +364,59 @@ impl Nemesis {
             true => self.stop_cleanly(node, entry).await?,
             false => self.kill(node).await?,
         }
-        self.cluster.node(node).lock().await.disk.set_aside()?;
+        self.cluster.node(node).lock().await.disk.save_copy()?;
         self.start(node, entry).await?;
-        // What is acknowledged from here on is what the old disk lacks.
-        self.refill.lost(node, entry, self.clock.now());
+        // The old copy lacks everything that is acknowledged from here on.
+        self.rebuild.lost(node, entry, self.clock.now());
         self.quiet(fault.length).await;
         self.kill(node).await?;
         self.cluster.node(node).lock().await.disk.roll_back()?;
         self.start(node, entry).await?;
-        self.refill.back(self.clock.now());
+        self.rebuild.back(self.clock.now());
         Ok(())
     }
 
-    /// A node that sets its data aside must have been given a disk that it may not use.
-    fn set_aside(&self, node: usize, name: &str) {
+    /// Checks that a node that set its data aside had really been given an old disk.
+    fn check_set_aside(&self, node: usize, name: &str) {
         let now = self.clock.now();
-        let at = format!("at {:.1} s it set its data aside as {name} and began anew", now as f64 / 1e6);
+        let at = format!("at {:.1} s it set its data aside as {name} and restarted empty", now as f64 / 1e6);
         let mut entries = locked(&self.log.entries);
         let unusable = |entry: &&mut Entry| {
             entry.node == network::name(node)
                 && entry.kind == Kind::OldDisk.name()
-                && entry.refilled_us.is_none_or(|refilled| now < refilled + SET_ASIDE_US_MAX)
+                && entry.refilled_us.is_none_or(|rebuilt| now < rebuilt + SET_ASIDE_US_MAX)
         };
         match entries.iter_mut().rev().find(unusable) {
             Some(entry) => entry.notes.push(at),
-            None => self.log.violate("C14", &network::name(node), format!("{at}, and its disk was not old")),
+            None => {
+                self.log.violate("C14", &network::name(node), format!("{at}, although its disk was not old"))
+            }
         }
     }
 
-    /// Notices nodes that end by themselves, and starts them again. Runs for ever.
+    /// Detects nodes that exit on their own, and restarts them. Never returns.
     pub(crate) async fn guard(&self) {
         loop {
             sleep(Duration::from_millis(200)).await;
             for index in 0..self.cluster.len() {
-                // A node that somebody does something to is not ours now.
+                // Skip a node that a fault is acting on.
                 let Ok(mut node) = self.cluster.node(index).try_lock() else { continue };
-                // A member that was given up may set its disk aside before it hears that it has left.
-                let is_leaving = self.cluster.standing(index) != Standing::Inside;
+                // A member that was declared lost may set its data aside before it learns that it has left.
+                let is_leaving = self.cluster.role(index) != MachineRole::Inside;
                 node.disk
-                    .left_behind()
+                    .remove_set_aside()
                     .iter()
                     .filter(|_| !is_leaving)
-                    .for_each(|name| self.set_aside(index, name));
-                let Some(status) = node.ended().filter(|_| !is_leaving || !node.has_ended_well()) else {
+                    .for_each(|name| self.check_set_aside(index, name));
+                let Some(status) = node.ended().filter(|_| !is_leaving || !node.has_exited_after_leaving())
+                else {
                     continue;
                 };
                 let now = self.clock.now();
                 self.log.goes_down(index, now);
-                let mut what = format!("ended by itself at {:.1} s with {}", now as f64 / 1e6, told(status));
-                for line in node.last_words(5) {
+                let mut what =
+                    format!("exited on its own at {:.1} s with {}", now as f64 / 1e6, describe_exit(status));
+                for line in node.log_tail(5) {
                     what += &format!("\n{line}");
                 }
                 let full = |entry: &Entry| {
@@ -434,33 +440,33 @@ impl Nemesis {
 
 fn describe(fault: &Fault) -> String {
     let length = format!("{:.1} s", fault.length.as_secs_f64());
-    match &fault.deed {
-        Deed::Members(_) => "a change of members".into(),
-        Deed::Kill => format!("kill -9, started again after {length}"),
-        Deed::Pause => format!("SIGSTOP, SIGCONT after {length}"),
-        Deed::Cut { peers, direction } => {
+    match &fault.action {
+        Action::Members(_) => "a membership change".into(),
+        Action::Kill => format!("kill -9, started again after {length}"),
+        Action::Pause => format!("SIGSTOP, SIGCONT after {length}"),
+        Action::Cut { peers, direction } => {
             let peers: Vec<String> = peers.iter().map(|peer| network::name(*peer)).collect();
             let arrow = match direction {
-                network::Direction::Inbound => "hears nothing from",
-                network::Direction::Outbound => "is not heard by",
-                network::Direction::Both => "is cut off from",
+                network::Direction::Inbound => "receives nothing from",
+                network::Direction::Outbound => "cannot send to",
+                network::Direction::Both => "is partitioned from",
             };
             format!("{arrow} {} for {length}", peers.join(" and "))
         }
-        Deed::Part { minority } => {
+        Action::Part { minority } => {
             let names: Vec<String> = minority.iter().map(|member| network::name(*member)).collect();
-            format!("{} cut off from all others for {length}", names.join(" and "))
+            format!("{} partitioned from all others for {length}", names.join(" and "))
         }
-        Deed::FailedSync => {
-            format!("fsync and fdatasync fail with EIO; started again {length} after its death")
+        Action::FailedSync => {
+            format!("fsync and fdatasync fail with EIO; started again {length} after it exits")
         }
-        Deed::FullDisk => format!("no byte free on its disk for {length}"),
-        Deed::LostDisk => format!("kill -9, data directory removed, started again after {length}"),
-        Deed::OldDisk { clean } => {
+        Action::FullDisk => format!("disk full for {length}"),
+        Action::LostDisk => format!("kill -9, data directory removed, started again after {length}"),
+        Action::OldDisk { clean } => {
             let how = if *clean { "a clean stop" } else { "a kill -9" };
             format!("copy after {how}, put back after {length} of writes")
         }
-        Deed::Rot { .. } => format!("kill -9, bytes of a table changed, started again after {length}"),
-        Deed::Clock { offset_ms } => format!("clock {offset_ms:+} ms for {length}"),
+        Action::Rot { .. } => format!("kill -9, bytes of a table changed, started again after {length}"),
+        Action::Clock { offset_ms } => format!("clock {offset_ms:+} ms for {length}"),
     }
 }

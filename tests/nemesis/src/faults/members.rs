@@ -1,15 +1,15 @@
-//! Changes of members, each with some trouble in one of its phases.
+//! Membership changes, each with a disturbance in one of its phases.
 //!
 //! ```text
-//!   invite, start ─▶ preview ─▶ commit ─▶ the drawn phase ─▶ trouble ─▶ the end at all members ─▶ leavers end by themselves
+//!   invite, start ─▶ preview ─▶ commit ─▶ chosen phase ─▶ disturbance ─▶ ended on all members ─▶ leavers exit
 //! ```
 //!
-//! In: a drawn change. Out: another set of members, and what the cluster did that it must not: a change that does not end, a leaver that
-//! stays, two commits that both hold. Absent: how an operator asks (`operator`); the faults themselves (`inflict`).
+//! It is a violation if a change does not end, a leaving member keeps running, or two competing commits both
+//! succeed. `operator` sends the requests, and `inflict` injects the faults.
 
-use super::{Deed, Fault, Kind, inflict::Nemesis, operator::Operator};
+use super::{Action, Fault, Kind, inflict::Nemesis, operator::Operator};
 use crate::cluster::{
-    Standing,
+    MachineRole,
     network::{self, Direction},
 };
 use anyhow::{Context as _, ensure};
@@ -25,59 +25,59 @@ pub(super) const MEMBERS_MIN: usize = 3;
 /// The phases of a change that is not aborted.
 pub(super) const PHASES: [Phase; 4] = [Phase::Copy, Phase::Join, Phase::Switch, Phase::Settled];
 
-/// A change to come. Whom it concerns is drawn when the members are known.
+/// A planned change. The affected nodes are chosen once the members are known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
-    /// How many members there are afterwards; None: an edit is drawn.
+    /// The number of members afterwards, or `None` for a random edit.
     pub(super) size: Option<usize>,
-    pub(super) trouble: Trouble,
-    pub(super) dice: u64,
+    pub(super) disturbance: Disturbance,
+    pub(super) seed: u64,
 }
 
-/// What happens beside a change.
+/// What happens during a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum Disturbance {
     None,
-    /// Another fault strikes whoever has this role, in this phase.
+    /// Another fault hits the node with this role, in this phase.
     Fault(Role, Phase, Box<Fault>),
     /// The change is aborted in this phase, and then committed again.
     Abort(Phase),
-    /// A member is cut off, and another change is committed there at the same time.
+    /// A member is partitioned from the others, and a competing change is committed there at the same time.
     Rival,
-    /// Another change is queued behind it.
+    /// Another change is queued behind this one.
     Queue,
-    /// A member dies for good and is replaced. Its disk comes back afterwards.
+    /// A member is killed, declared lost and replaced. It is then restarted on its old disk.
     Death,
 }
 
-/// What a member is to a change.
+/// A member's role in a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
     Joiner,
     Donor,
     /// The voter that proposes the next phase.
-    Steward,
+    Rebalancer,
 }
 
 impl Role {
-    pub(super) const ALL: [Role; 3] = [Role::Joiner, Role::Donor, Role::Steward];
+    pub(super) const ALL: [Role; 3] = [Role::Joiner, Role::Donor, Role::Rebalancer];
 
     fn name(self) -> &'static str {
         match self {
             Role::Joiner => "joiner",
             Role::Donor => "donor",
-            Role::Steward => "steward",
+            Role::Rebalancer => "rebalancer",
         }
     }
 }
 
-/// A change among the present members.
+/// The edits of a change, for the current members.
 #[derive(Debug, Default)]
 struct Edits {
     list: Vec<Edit>,
     joiners: Vec<usize>,
     leavers: Vec<usize>,
-    /// Who gets another weight.
+    /// The member whose weight changes.
     weighed: Option<usize>,
 }
 
@@ -103,60 +103,61 @@ impl Edits {
         edits
     }
 
-    /// The weight is one that the member does not have yet.
-    fn weigh(node: usize, dice: &mut StdRng) -> Edits {
+    /// Gives a member a new random weight.
+    fn weigh(node: usize, rng: &mut StdRng) -> Edits {
         let mut edits = Edits { weighed: Some(node), ..Edits::default() };
-        edits.push(node, edit::Change::Weight(dice.random_range(0.5..2.0)));
+        edits.push(node, edit::Change::Weight(rng.random_range(0.5..2.0)));
         edits
     }
 
-    /// `members` and `spares` are shuffled.
-    fn draw(change: &Change, members: &[usize], spares: &[usize], dice: &mut StdRng) -> Edits {
+    /// Chooses the edits of a change. `members` and `spares` must be shuffled.
+    fn draw(change: &Change, members: &[usize], spares: &[usize], rng: &mut StdRng) -> Edits {
         let count = members.len();
-        let needs_joiner = matches!(change.trouble, Trouble::Fault(Role::Joiner, ..) | Trouble::Death);
-        match (change.size, spares.first(), dice.random_range(u8::from(needs_joiner) * 2..4)) {
+        let needs_joiner =
+            matches!(change.disturbance, Disturbance::Fault(Role::Joiner, ..) | Disturbance::Death);
+        match (change.size, spares.first(), rng.random_range(u8::from(needs_joiner) * 2..4)) {
             (Some(size), ..) if size != count => Edits::resize(members, spares, size),
-            (Some(_), ..) | (None, _, 0) => Edits::weigh(members[0], dice),
+            (Some(_), ..) | (None, _, 0) => Edits::weigh(members[0], rng),
             (None, None, _) => Edits::resize(members, spares, count - 1),
             (None, Some(_), 1) if count > MEMBERS_MIN => Edits::resize(members, spares, count - 1),
             // The last spare machine is kept for a replacement.
-            (None, Some(_), 1 | 2) if spares.len() > 1 && change.trouble != Trouble::Death => {
+            (None, Some(_), 1 | 2) if spares.len() > 1 && change.disturbance != Disturbance::Death => {
                 Edits::resize(members, spares, count + 1)
             }
             (None, Some(spare), _) => Edits::replace(members[0], *spare),
         }
     }
 
-    /// In whose row of the report the change is drawn.
+    /// Returns the node in whose row the report draws the change.
     fn subject(&self) -> Option<usize> {
         self.joiners.first().or(self.leavers.first()).copied().or(self.weighed)
     }
 }
 
 impl Nemesis {
-    /// One change, from the invitations to the exit of the last leaver.
+    /// Carries out one change, from the invitations to the exit of the last leaver.
     pub(super) async fn change_members(&self, change: &Change, length: Duration) -> anyhow::Result<()> {
-        let mut dice = StdRng::seed_from_u64(change.dice);
+        let mut rng = StdRng::seed_from_u64(change.seed);
         let mut members = self.cluster.members();
         let mut spares: Vec<usize> = (0..self.cluster.len()).filter(|node| !members.contains(node)).collect();
-        members.shuffle(&mut dice);
-        spares.shuffle(&mut dice);
-        let mut edits = Edits::draw(change, &members, &spares, &mut dice);
-        let subject = edits.subject().context("a change concerns somebody")?;
+        members.shuffle(&mut rng);
+        spares.shuffle(&mut rng);
+        let mut edits = Edits::draw(change, &members, &spares, &mut rng);
+        let subject = edits.subject().context("a change affects at least one node")?;
         let entry = self.log.begin(Kind::Members, subject, "a change is prepared".into(), self.clock.now());
         let done = async {
-            let operator = Operator::new(&self.cluster, self.refill.patience);
+            let operator = Operator::new(&self.cluster, self.rebuild.timeout);
             for joiner in &edits.joiners {
                 operator.invite(*joiner).await?;
                 self.log.comes_up(*joiner, self.clock.now());
             }
-            let dead = self.dies(change, &mut edits).await?;
+            let dead = self.kill_replaced(change, &mut edits).await?;
             let death = dead.map(|dead| {
                 self.log.begin(Kind::Kill, dead, "kill -9, to be replaced".into(), self.clock.now())
             });
-            edits.leavers.iter().for_each(|leaver| self.cluster.stands(*leaver, Standing::Leaving));
-            let plan = self.commit_beside(&operator, change, &edits, &members, (entry, length)).await?;
-            self.trouble(&operator, change, &edits, (&plan, entry), &mut dice).await?;
+            edits.leavers.iter().for_each(|leaver| self.cluster.set_role(*leaver, MachineRole::Leaving));
+            let plan = self.commit_with_rival(&operator, change, &edits, &members, (entry, length)).await?;
+            self.disturb(&operator, change, &edits, (&plan, entry), &mut rng).await?;
             operator.ended(&plan).await?;
             if let Some((dead, death)) = dead.zip(death) {
                 self.log.end(death, self.clock.now());
@@ -174,11 +175,12 @@ impl Nemesis {
         done
     }
 
-    /// Kills the member that is replaced, where the change says so and the atlas allows it. The edits lose its disk then.
-    async fn dies(&self, change: &Change, edits: &mut Edits) -> anyhow::Result<Option<usize>> {
+    /// Kills the member that is being replaced, if the change calls for that and a disk loss is tolerable.
+    /// Adds an edit that declares its disk lost.
+    async fn kill_replaced(&self, change: &Change, edits: &mut Edits) -> anyhow::Result<Option<usize>> {
         let ([dead], [_]) = (edits.leavers.as_slice(), edits.joiners.as_slice()) else { return Ok(None) };
         let dead = *dead;
-        if change.trouble != Trouble::Death || !self.may_lose_data().await {
+        if change.disturbance != Disturbance::Death || !self.may_lose_data().await {
             return Ok(None);
         }
         self.kill(dead).await?;
@@ -187,8 +189,9 @@ impl Nemesis {
         Ok(Some(dead))
     }
 
-    /// Commits the edits, and answers their plan. A rival commits other edits at the same time, at a member that is cut off.
-    async fn commit_beside(
+    /// Commits the edits and returns their plan. With `Disturbance::Rival`, it also commits other edits
+    /// concurrently at a partitioned member.
+    async fn commit_with_rival(
         &self,
         operator: &Operator<'_>,
         change: &Change,
@@ -198,93 +201,100 @@ impl Nemesis {
     ) -> anyhow::Result<String> {
         let preview = operator.preview(&edits.list).await?;
         self.log.describe(entry, preview.edits.join(", "));
-        let has_rival =
-            change.trouble == Trouble::Rival && self.cluster.rights.cut && members.len() >= MEMBERS_MIN;
+        let has_rival = change.disturbance == Disturbance::Rival
+            && self.cluster.capabilities.partition
+            && members.len() >= MEMBERS_MIN;
         let Some(&alone) = members.last().filter(|_| has_rival) else {
             return operator.commit(&edits.list, &preview.plan).await.map(|()| preview.plan);
         };
-        let rival = Edits::weigh(alone, &mut StdRng::seed_from_u64(!change.dice)).list;
+        let rival = Edits::weigh(alone, &mut StdRng::seed_from_u64(!change.seed)).list;
         let rival_plan = operator.preview(&rival).await?.plan;
         let others: Vec<usize> = (0..self.cluster.len()).filter(|other| *other != alone).collect();
-        let cut = self.log.begin(Kind::Part, alone, "cut off for a rival commit".into(), self.clock.now());
-        self.cluster.network.cut(alone, &others, Direction::Both)?;
+        let partition_entry =
+            self.log.begin(Kind::Part, alone, "partitioned for a competing commit".into(), self.clock.now());
+        self.cluster.network.block(alone, &others, Direction::Both)?;
         let (own, theirs) = tokio::join!(
             operator.commit(&edits.list, &preview.plan),
             operator.commit_once(alone, &rival, &rival_plan)
         );
         self.quiet(length).await;
         self.cluster.network.heal(alone)?;
-        self.log.end(cut, self.clock.now());
+        self.log.end(partition_entry, self.clock.now());
         let name = network::name(alone);
         match theirs {
-            Ok(()) => self.log.violate("C31", &name, "it has committed a change while it was cut off".into()),
-            Err(error) => {
-                self.log.note(entry, format!("{name}, cut off, says to a rival commit: {}", error.what()))
-            }
+            Ok(()) => self.log.violate(
+                "C31",
+                &name,
+                "it committed a change while partitioned from the others".into(),
+            ),
+            Err(error) => self
+                .log
+                .note(entry, format!("{name}, partitioned, rejects a competing commit: {}", error.what())),
         }
         own.map(|()| preview.plan)
     }
 
-    /// What happens once the change has come to the drawn phase. A phase may be over before anybody has seen it: then the next one counts.
-    async fn trouble(
+    /// Applies the disturbance once the change has reached the chosen phase. If that phase ends unobserved,
+    /// the next one is used.
+    async fn disturb(
         &self,
         operator: &Operator<'_>,
         change: &Change,
         edits: &Edits,
         (plan, entry): (&str, usize),
-        dice: &mut StdRng,
+        rng: &mut StdRng,
     ) -> anyhow::Result<()> {
-        match &change.trouble {
-            Trouble::Fault(role, phase, fault) => {
-                if fault.kind.loses_data() && !self.is_whole_with(edits) {
+        match &change.disturbance {
+            Disturbance::Fault(role, phase, fault) => {
+                if fault.kind.loses_data() && !self.is_fully_replicated_with(edits) {
                     return Ok(());
                 }
-                let Some((phase, steward)) = operator.reached(plan, *phase).await? else { return Ok(()) };
+                let Some((phase, rebalancer)) = operator.reached(plan, *phase).await? else { return Ok(()) };
                 let mut old = self.cluster.members();
                 old.retain(|node| !edits.joiners.contains(node));
                 let donors = if edits.leavers.is_empty() { &old } else { &edits.leavers };
-                let (role, victim) = match (role, edits.joiners.choose(dice)) {
-                    (Role::Steward, _) => (Role::Steward, steward),
+                let (role, victim) = match (role, edits.joiners.choose(rng)) {
+                    (Role::Rebalancer, _) => (Role::Rebalancer, rebalancer),
                     (Role::Joiner, Some(joiner)) => (Role::Joiner, *joiner),
-                    _ => (Role::Donor, *donors.choose(dice).context("a cluster has members")?),
+                    _ => (Role::Donor, *donors.choose(rng).context("a cluster has members")?),
                 };
                 self.log.note(
                     entry,
                     format!("{} of the {} in {}", fault.kind.name(), role.name(), name_of(phase)),
                 );
-                self.one(&fault.aimed_at(victim, &self.cluster.members())).await
+                self.inject(&fault.aimed_at(victim, &self.cluster.members())).await
             }
-            Trouble::Abort(phase) => {
+            Disturbance::Abort(phase) => {
                 let Some((phase, _)) = operator.reached(plan, *phase).await? else { return Ok(()) };
                 let refusal = operator.abort().await.err();
                 if !operator.ended(plan).await?.aborted {
-                    let refusal = refusal.context("an abort was acknowledged, and the change went on")?;
+                    let refusal = refusal.context("an abort was acknowledged, but the change continued")?;
                     self.log.note(entry, format!("not aborted in {}: {}", name_of(phase), refusal.what()));
                     return Ok(());
                 }
                 self.log.note(entry, format!("aborted in {}, and committed again", name_of(phase)));
                 let again = operator.preview(&edits.list).await?.plan;
                 operator.commit(&edits.list, &again).await?;
-                ensure!(!operator.ended(&again).await?.aborted, "a change was aborted by nobody");
+                ensure!(!operator.ended(&again).await?.aborted, "a change was aborted without a request");
                 Ok(())
             }
-            Trouble::Queue => {
+            Disturbance::Queue => {
                 let stays = |node: &usize| !edits.leavers.contains(node);
                 let weighed = self.cluster.members().into_iter().rfind(stays).context("a member stays")?;
-                let queued = operator.queue(&Edits::weigh(weighed, dice).list).await?;
+                let queued = operator.queue(&Edits::weigh(weighed, rng).list).await?;
                 let ended = operator.ended(&queued).await?;
-                ensure!(!ended.aborted, "a change that has waited never began: {}", ended.refusal);
+                ensure!(!ended.aborted, "a queued change never began: {}", ended.refusal);
                 self.log.note(entry, format!("queued behind it: {}", ended.summary));
                 Ok(())
             }
-            Trouble::None | Trouble::Rival | Trouble::Death => Ok(()),
+            Disturbance::None | Disturbance::Rival | Disturbance::Death => Ok(()),
         }
     }
 
-    /// Whether every key has three whole copies before the edits and after them.
-    fn is_whole_with(&self, edits: &Edits) -> bool {
-        let apart = edits.joiners.len().max(edits.leavers.len());
-        self.refill.is_idle() && self.cluster.members().len() >= MEMBERS_MIN + apart
+    /// Returns whether every key has three complete copies both before and after the edits.
+    fn is_fully_replicated_with(&self, edits: &Edits) -> bool {
+        let changing = edits.joiners.len().max(edits.leavers.len());
+        self.rebuild.is_idle() && self.cluster.members().len() >= MEMBERS_MIN + changing
     }
 }
 
@@ -293,33 +303,33 @@ fn name_of(phase: Phase) -> String {
 }
 
 impl Fault {
-    /// The same fault among the present members. The plan has drawn places in a list of a fixed length.
+    /// Maps a planned fault, whose nodes are indexes into a fixed-length list, onto the current members.
     pub(super) fn among(&self, members: &[usize]) -> Fault {
         self.aimed_at(members[self.node % members.len()], members)
     }
 
     fn aimed_at(&self, node: usize, members: &[usize]) -> Fault {
         let others: Vec<usize> = members.iter().copied().filter(|other| *other != node).collect();
-        // Of the drawn places, as many others as there are.
+        // Map the planned indexes onto the other members, as far as there are any.
         let others_at = |places: &[usize]| {
             let places = places.iter().filter(|place| **place != self.node && !others.is_empty());
             let at = |place: &usize| others[(place - usize::from(*place > self.node)) % others.len()];
             places.map(at).collect::<std::collections::BTreeSet<usize>>()
         };
-        let deed = match &self.deed {
-            Deed::Cut { peers, direction } => {
+        let action = match &self.action {
+            Action::Cut { peers, direction } => {
                 let peers =
                     if peers.len() > 1 { others.clone() } else { others_at(peers).into_iter().collect() };
-                Deed::Cut { peers, direction: *direction }
+                Action::Cut { peers, direction: *direction }
             }
-            Deed::Part { minority } => {
+            Action::Part { minority } => {
                 let mut minority = others_at(minority);
                 minority.insert(node);
-                Deed::Part { minority: minority.into_iter().collect() }
+                Action::Part { minority: minority.into_iter().collect() }
             }
-            deed => deed.clone(),
+            action => action.clone(),
         };
-        Fault { node, deed, ..*self }
+        Fault { node, action, ..*self }
     }
 }
 
@@ -333,10 +343,10 @@ mod tests {
         for fault in Plan::new(3, vec![Kind::Cut, Kind::Part, Kind::Kill], 5, false).take(60) {
             assert_eq!(fault.among(&[0, 1, 2, 3, 4]), fault);
             for members in [&[6][..], &[1, 4, 6]] {
-                let Fault { node, deed, .. } = fault.among(members);
-                let named = match deed {
-                    Deed::Cut { peers, .. } => peers,
-                    Deed::Part { minority } => minority,
+                let Fault { node, action, .. } = fault.among(members);
+                let named = match action {
+                    Action::Cut { peers, .. } => peers,
+                    Action::Part { minority } => minority,
                     _ => Vec::new(),
                 };
                 assert!(named.iter().chain([&node]).all(|named| members.contains(named)), "{fault:?}");
@@ -346,11 +356,11 @@ mod tests {
 
     #[test]
     fn drawn_edits_keep_three_members_and_a_spare_machine() {
-        let (mut dice, mut count) = (StdRng::seed_from_u64(1), 3);
+        let (mut rng, mut count) = (StdRng::seed_from_u64(1), 3);
         for fault in Plan::new(1, vec![Kind::Members], 3, false).take(500) {
-            let Deed::Members(change) = fault.deed else { panic!("{fault:?}") };
+            let Action::Members(change) = fault.action else { panic!("{fault:?}") };
             let (members, spares): (Vec<usize>, Vec<usize>) = (0..6).partition(|node| *node < count);
-            let edits = Edits::draw(&change, &members, &spares, &mut dice);
+            let edits = Edits::draw(&change, &members, &spares, &mut rng);
             count = count + edits.joiners.len() - edits.leavers.len();
             assert!((MEMBERS_MIN..6).contains(&count) && !edits.list.is_empty(), "{edits:?}");
         }

@@ -1,25 +1,23 @@
-//! What is done to the nodes, and in which order: the atlas.
+//! The fault plan: an endless sequence of faults, each with its target, its duration and the pause after it.
 //!
-//! In: a seed, the kinds that may happen, the number of nodes. Out: a plan without end, each
-//! fault with its victim, its length, and the pause after it; all drawn beforehand, so that a seed
-//! is a plan, however the cluster behaves. Absent: doing it; that is `inflict`.
+//! The plan depends only on the seed, not on how the cluster behaves. `inflict` carries it out.
 //!
-//! The atlas stays within what N = 3 and W = 2 survive, beyond which a loss is no bug: one fault at
-//! a time and so one node at a time (or a minority that goes on among itself), and no disk is lost or rolled back before the last one that
-//! was is whole again. What is repaired is still broken by others meanwhile. A change of members is no fault of a node: one
-//! other fault may come beside it.
+//! Faults stay within what N = 3 and W = 2 tolerate, because data loss beyond that is not a bug. There is one
+//! fault at a time, so it affects one node, or a minority that stays connected internally. No disk is lost or
+//! rolled back until the previous one is rebuilt, although other faults continue during the rebuild. A
+//! membership change does not count as a node fault, so one other fault may accompany it.
 
 pub(crate) mod inflict;
 mod members;
 mod operator;
-pub(crate) mod refill;
+pub(crate) mod rebuild;
 
 use crate::{
-    cluster::{Rights, network::Direction},
+    cluster::{Capabilities, network::Direction},
     history::Micros,
 };
 use clap::ValueEnum;
-use members::{Change, PHASES, Role, Trouble};
+use members::{Change, Disturbance, PHASES, Role};
 use merganser_client::proto::Phase;
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom, seq::SliceRandom};
 use std::time::Duration;
@@ -33,21 +31,22 @@ pub(crate) enum Kind {
     Pause,
     /// Packets between a node and one or all peers are dropped, in one direction or both.
     Cut,
-    /// A minority of the nodes is cut off from the others, in both directions.
+    /// A minority of the nodes is partitioned from the others, in both directions.
     Part,
-    /// Syncs fail with EIO; the process must die of it, and is restarted.
+    /// Syncs fail with EIO. The process must exit, and is restarted.
     FailedSync,
-    /// No byte is free.
+    /// The node's disk is filled completely.
     FullDisk,
-    /// The data directory is removed while the node does not run.
+    /// The data directory is removed while the node is stopped.
     LostDisk,
-    /// An old copy of the data directory is put back.
+    /// The data directory is restored from an old copy.
     OldDisk,
-    /// Bytes of a table change on the disk while the node does not run.
+    /// Bytes of a table are corrupted while the node is stopped.
     Rot,
     /// The node's clock is shifted.
     Clock,
-    /// A member comes, leaves, is replaced or gets another weight; mostly with another fault, an abort or a rival beside the change.
+    /// A member joins, leaves, is replaced or changes its weight, usually together with another fault, an
+    /// abort or a competing change.
     Members,
 }
 
@@ -66,7 +65,7 @@ impl Kind {
         Kind::Members,
     ];
 
-    /// As on the command line.
+    /// Returns the name used on the command line.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Kind::Kill => "kill",
@@ -83,34 +82,34 @@ impl Kind {
         }
     }
 
-    /// What acknowledged writes may be missing on the victim afterwards.
+    /// Returns whether the target may lack acknowledged writes afterwards.
     pub(crate) fn loses_data(self) -> bool {
         matches!(self, Kind::LostDisk | Kind::OldDisk | Kind::Rot)
     }
 
-    fn possible(self, rights: &Rights) -> bool {
+    fn possible(self, capabilities: &Capabilities) -> bool {
         match self {
             Kind::Kill | Kind::Pause | Kind::LostDisk | Kind::OldDisk | Kind::Rot | Kind::Members => true,
-            Kind::Cut | Kind::Part => rights.cut,
-            Kind::FailedSync => rights.trace,
-            Kind::FullDisk => rights.fill,
-            Kind::Clock => rights.clock.is_some(),
+            Kind::Cut | Kind::Part => capabilities.partition,
+            Kind::FailedSync => capabilities.trace,
+            Kind::FullDisk => capabilities.fill,
+            Kind::Clock => capabilities.clock.is_some(),
         }
     }
 }
 
-/// Of the kinds that are wanted, those that this machine lets us do.
-pub(crate) fn possible(wanted: &[Kind], rights: &Rights) -> Vec<Kind> {
+/// Returns the `wanted` kinds that are possible on this machine. An empty list means all kinds.
+pub(crate) fn possible(wanted: &[Kind], capabilities: &Capabilities) -> Vec<Kind> {
     let wanted = if wanted.is_empty() { Kind::ALL.as_slice() } else { wanted };
-    let mut kinds: Vec<Kind> = wanted.iter().copied().filter(|kind| kind.possible(rights)).collect();
+    let mut kinds: Vec<Kind> = wanted.iter().copied().filter(|kind| kind.possible(capabilities)).collect();
     kinds.sort();
     kinds.dedup();
     kinds
 }
 
-/// What exactly is done.
+/// A fault's kind together with its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Deed {
+pub(crate) enum Action {
     Kill,
     Pause,
     Cut {
@@ -118,19 +117,19 @@ pub(crate) enum Deed {
         direction: Direction,
     },
     Part {
-        /// The victim among them.
+        /// The nodes of the minority, including the target.
         minority: Vec<usize>,
     },
     FailedSync,
     FullDisk,
     LostDisk,
-    /// The copy is of a node that was stopped cleanly, or killed.
+    /// The copy is taken after a clean shutdown, or after a kill.
     OldDisk {
         clean: bool,
     },
-    /// Where the bytes are follows from the dice.
+    /// `random` determines which bytes are corrupted.
     Rot {
-        dice: u64,
+        random: u64,
     },
     Clock {
         offset_ms: i64,
@@ -138,54 +137,56 @@ pub(crate) enum Deed {
     Members(Change),
 }
 
-/// One fault to come.
+/// One planned fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Fault {
     pub(crate) kind: Kind,
-    /// In the plan, a place in the list of members.
+    /// The target. In the plan, it is an index into the list of members.
     pub(crate) node: usize,
-    pub(crate) deed: Deed,
+    pub(crate) action: Action,
     pub(crate) length: Duration,
-    /// Quiet time after it.
+    /// The time without faults that follows.
     pub(crate) pause: Duration,
 }
 
-/// Largest shift of a clock, in both directions.
+/// The largest clock offset, in either direction.
 const CLOCK_OFFSET_MS_MAX: i64 = 2_000;
 
-/// So far apart may two clocks be then, and a second more.
-pub(crate) const CLOCKS_APART_US_MAX: Micros = CLOCK_OFFSET_MS_MAX as Micros * 2_000 + 1_000_000;
+/// The largest resulting skew between two clocks, plus one second.
+pub(crate) const CLOCK_SKEW_US_MAX: Micros = CLOCK_OFFSET_MS_MAX as Micros * 2_000 + 1_000_000;
 
-/// Faults without end.
+/// An endless iterator of faults.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    dice: StdRng,
+    rng: StdRng,
     kinds: Vec<Kind>,
     nodes: usize,
-    /// Of the present round: each kind comes once in each, and changes of members half as often as all others together.
+    /// The kinds left in the current round. Each kind occurs once per round, and membership changes half as
+    /// often as all others together.
     round: Vec<Kind>,
-    /// Of the present round of changes: each role is struck once in each phase.
+    /// The targets left in the current round of membership changes. Each role gets a fault once in each
+    /// phase.
     targets: Vec<(Role, Phase)>,
-    /// How many members there are, and will be after each change.
+    /// The current number of members, followed by the number after each change.
     sizes: Vec<usize>,
-    hurried: bool,
+    short_run: bool,
 }
 
 impl Plan {
-    /// `hurried`: a run so short that faults must be, too.
-    pub(crate) fn new(seed: u64, kinds: Vec<Kind>, nodes: usize, hurried: bool) -> Plan {
+    /// Creates a plan. `short_run` shortens all faults and pauses.
+    pub(crate) fn new(seed: u64, kinds: Vec<Kind>, nodes: usize, short_run: bool) -> Plan {
         Plan {
-            dice: StdRng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             kinds,
             nodes,
             round: Vec::new(),
             targets: Vec::new(),
             sizes: Vec::new(),
-            hurried,
+            short_run,
         }
     }
 
-    /// Changes lead from each of these numbers of members to the next.
+    /// Makes membership changes cycle through these cluster sizes.
     pub(crate) fn through(self, sizes: &[u8]) -> Plan {
         Plan { sizes: sizes.iter().copied().map(usize::from).collect(), ..self }
     }
@@ -193,34 +194,34 @@ impl Plan {
     fn change(&mut self) -> Change {
         let turned = self.sizes.len().min(1);
         self.sizes.rotate_left(turned);
-        let trouble = match self.dice.random_range(0..11) {
-            0 => Trouble::None,
-            1 => Trouble::Abort(PHASES[self.dice.random_range(0..PHASES.len())]),
-            2 => Trouble::Rival,
-            3 => Trouble::Death,
-            4 => Trouble::Queue,
+        let disturbance = match self.rng.random_range(0..11) {
+            0 => Disturbance::None,
+            1 => Disturbance::Abort(PHASES[self.rng.random_range(0..PHASES.len())]),
+            2 => Disturbance::Rival,
+            3 => Disturbance::Death,
+            4 => Disturbance::Queue,
             _ => {
                 if self.targets.is_empty() {
                     self.targets =
                         Role::ALL.iter().flat_map(|role| PHASES.map(|phase| (*role, phase))).collect();
-                    self.targets.shuffle(&mut self.dice);
+                    self.targets.shuffle(&mut self.rng);
                 }
                 let (role, phase) = self.targets.swap_remove(0);
                 let others: Vec<Kind> =
                     self.kinds.iter().copied().filter(|kind| *kind != Kind::Members).collect();
-                let kind = others.choose(&mut self.dice).copied().unwrap_or(Kind::Kill);
-                Trouble::Fault(role, phase, Box::new(self.fault(kind)))
+                let kind = others.choose(&mut self.rng).copied().unwrap_or(Kind::Kill);
+                Disturbance::Fault(role, phase, Box::new(self.fault(kind)))
             }
         };
-        Change { size: self.sizes.first().copied(), trouble, dice: self.dice.random() }
+        Change { size: self.sizes.first().copied(), disturbance, seed: self.rng.random() }
     }
 
     fn fault(&mut self, kind: Kind) -> Fault {
-        let node = self.dice.random_range(0..self.nodes);
-        let deed = self.deed(kind, node);
-        let (shortest, longest) = match (kind, self.hurried) {
+        let node = self.rng.random_range(0..self.nodes);
+        let action = self.action(kind, node);
+        let (shortest, longest) = match (kind, self.short_run) {
             (_, true) => (1_000, 3_000),
-            // Some restarts are quicker than anybody notices.
+            // Some restarts are too quick for the failure detector.
             (Kind::Kill, _) => (0, 12_000),
             (Kind::Pause, _) => (500, 15_000),
             (Kind::Cut | Kind::Part | Kind::FullDisk, _) => (3_000, 25_000),
@@ -228,42 +229,42 @@ impl Plan {
             (Kind::FailedSync | Kind::Rot | Kind::Members, _) => (0, 5_000),
             (Kind::LostDisk | Kind::OldDisk, _) => (2_000, 12_000),
         };
-        let length = Duration::from_millis(self.dice.random_range(shortest..=longest));
-        let pauses = if self.hurried { 500..=2_000 } else { 2_000..=10_000 };
-        let pause = Duration::from_millis(self.dice.random_range(pauses));
-        Fault { kind, node, deed, length, pause }
+        let length = Duration::from_millis(self.rng.random_range(shortest..=longest));
+        let pauses = if self.short_run { 500..=2_000 } else { 2_000..=10_000 };
+        let pause = Duration::from_millis(self.rng.random_range(pauses));
+        Fault { kind, node, action, length, pause }
     }
 
-    fn deed(&mut self, kind: Kind, node: usize) -> Deed {
-        let dice = &mut self.dice;
+    fn action(&mut self, kind: Kind, node: usize) -> Action {
+        let rng = &mut self.rng;
         match kind {
-            Kind::Members => Deed::Members(self.change()),
-            Kind::Kill => Deed::Kill,
-            Kind::Pause => Deed::Pause,
-            Kind::FailedSync => Deed::FailedSync,
-            Kind::FullDisk => Deed::FullDisk,
-            Kind::LostDisk => Deed::LostDisk,
-            Kind::OldDisk => Deed::OldDisk { clean: dice.random() },
-            Kind::Rot => Deed::Rot { dice: dice.random() },
+            Kind::Members => Action::Members(self.change()),
+            Kind::Kill => Action::Kill,
+            Kind::Pause => Action::Pause,
+            Kind::FailedSync => Action::FailedSync,
+            Kind::FullDisk => Action::FullDisk,
+            Kind::LostDisk => Action::LostDisk,
+            Kind::OldDisk => Action::OldDisk { clean: rng.random() },
+            Kind::Rot => Action::Rot { random: rng.random() },
             Kind::Cut => {
                 let mut peers: Vec<usize> = (0..self.nodes).filter(|peer| *peer != node).collect();
-                if dice.random_bool(0.4) {
-                    peers = vec![peers[dice.random_range(0..peers.len())]];
+                if rng.random_bool(0.4) {
+                    peers = vec![peers[rng.random_range(0..peers.len())]];
                 }
                 let directions = [Direction::Inbound, Direction::Outbound, Direction::Both];
-                Deed::Cut { peers, direction: directions[dice.random_range(0..directions.len())] }
+                Action::Cut { peers, direction: directions[rng.random_range(0..directions.len())] }
             }
             Kind::Part => {
                 let mut others: Vec<usize> = (0..self.nodes).filter(|other| *other != node).collect();
-                others.shuffle(dice);
+                others.shuffle(rng);
                 others.truncate((self.nodes - 1) / 2 - 1);
                 others.push(node);
                 others.sort_unstable();
-                Deed::Part { minority: others }
+                Action::Part { minority: others }
             }
             Kind::Clock => {
-                let size = dice.random_range(100..=CLOCK_OFFSET_MS_MAX);
-                Deed::Clock { offset_ms: if dice.random() { size } else { -size } }
+                let size = rng.random_range(100..=CLOCK_OFFSET_MS_MAX);
+                Action::Clock { offset_ms: if rng.random() { size } else { -size } }
             }
         }
     }
@@ -272,14 +273,14 @@ impl Plan {
 impl Iterator for Plan {
     type Item = Fault;
 
-    /// None only where no kind of fault is possible.
+    /// Returns `None` only if no kind of fault is possible.
     fn next(&mut self) -> Option<Fault> {
         if self.round.is_empty() {
             self.round.clone_from(&self.kinds);
             if self.kinds.contains(&Kind::Members) {
                 self.round.extend(vec![Kind::Members; (self.kinds.len() / 2).saturating_sub(1)]);
             }
-            self.round.shuffle(&mut self.dice);
+            self.round.shuffle(&mut self.rng);
         }
         let kind = self.round.pop()?;
         Some(self.fault(kind))
@@ -307,23 +308,29 @@ mod tests {
         }
         for fault in plan {
             assert!(fault.node < 5);
-            if let Deed::Cut { peers, .. } = &fault.deed {
+            if let Action::Cut { peers, .. } = &fault.action {
                 assert!(!peers.is_empty() && !peers.contains(&fault.node), "{fault:?}");
             }
-            if let Deed::Part { minority } = &fault.deed {
+            if let Action::Part { minority } = &fault.action {
                 assert!(minority.len() == 2 && minority.contains(&fault.node), "{fault:?}");
             }
         }
     }
 
     #[test]
-    fn what_the_machine_lacks_the_right_to_is_left_out() {
-        let none = possible(&[], &Rights::default());
+    fn faults_without_the_needed_privileges_are_skipped() {
+        let none = possible(&[], &Capabilities::default());
         assert_eq!(none, [Kind::Kill, Kind::Pause, Kind::LostDisk, Kind::OldDisk, Kind::Rot, Kind::Members]);
-        let all = Rights { cut: true, fill: true, trace: true, clock: Some("x".into()), missing: Vec::new() };
+        let all = Capabilities {
+            partition: true,
+            fill: true,
+            trace: true,
+            clock: Some("x".into()),
+            missing: Vec::new(),
+        };
         assert_eq!(possible(&[], &all), Kind::ALL);
         assert_eq!(possible(&[Kind::Cut, Kind::Cut], &all), [Kind::Cut]);
-        assert!(possible(&[Kind::Cut], &Rights::default()).is_empty());
+        assert!(possible(&[Kind::Cut], &Capabilities::default()).is_empty());
         assert_eq!(Plan::new(1, Vec::new(), 3, false).next(), None);
     }
 }

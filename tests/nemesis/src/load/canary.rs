@@ -1,13 +1,13 @@
-//! How stale a node is: a key written each second, and each node asked alone until it shows it.
+//! Measures staleness: writes a canary key each second, and reads it from each node alone until that node
+//! returns it.
 //!
-//! In: a client that writes, and one for each node. Out: for each acknowledged canary and node, how
-//! long after the acknowledgement a read at level ONE there still missed it. A node that does not
-//! answer misses nothing.
+//! For each acknowledged canary and node, it records how long after the acknowledgement a read at level ONE
+//! still missed it. A read that fails does not count as a miss.
 
-use super::{Look, Shared, keyspaces::CANARY, look, outcome};
+use super::{KeyRead, Shared, keyspaces::CANARY, outcome, read_key};
 use crate::{
-    cluster::{Cluster, Standing, network},
-    history::{Act, Holds, Micros, Saw, Write, value},
+    cluster::{Cluster, MachineRole, network},
+    history::{Holds, Micros, Saw, Write, WriteKind, value},
     measure::{Op, Stale},
 };
 use merganser_client::{Client, Quorum};
@@ -17,10 +17,10 @@ use std::{
 };
 use tokio::{task::JoinSet, time::sleep};
 
-/// So many answers of others mean that a node is no replica.
+/// After this many replies from other nodes, a node is assumed not to be a replica of the key.
 const ELSEWHERE_MAX: u32 = 5;
 
-/// Writes canaries until told to stop, and watches for each until it is seen everywhere.
+/// Writes canaries until `stop` is set, and watches each until all nodes return it.
 pub(crate) async fn run(shared: Arc<Shared>, client: Client, cluster: Arc<Cluster>) -> anyhow::Result<()> {
     let mut nodes = Vec::new();
     for address in cluster.addresses() {
@@ -55,12 +55,12 @@ pub(crate) async fn run(shared: Arc<Shared>, client: Client, cluster: Arc<Cluste
 }
 
 async fn has_left(cluster: &Cluster, node: usize) {
-    while cluster.standing(node) != Standing::Outside {
+    while cluster.role(node) != MachineRole::Outside {
         sleep(Duration::from_millis(500)).await;
     }
 }
 
-/// Returns its id and when it was acknowledged.
+/// Writes a canary. Returns its id and the time of its acknowledgement, if it succeeded.
 async fn write(shared: &Shared, client: &Client, key: &str) -> Option<(u64, Micros)> {
     let id = shared.ids.fetch_add(1, Ordering::Relaxed);
     let begin = shared.clock.now();
@@ -69,7 +69,7 @@ async fn write(shared: &Shared, client: &Client, key: &str) -> Option<(u64, Micr
     shared.measures.done(Op::Put, begin, end, written.as_ref().err());
     let outcome = outcome(&written);
     let sloppy = written.as_ref().is_ok_and(|written| written.acks.sloppy);
-    let write = Write { id, act: Act::Put, seen: Vec::new(), begin, end, outcome, sloppy, ttl: None };
+    let write = Write { id, act: WriteKind::Put, seen: Vec::new(), begin, end, outcome, sloppy, ttl: None };
     shared.history.write(CANARY.name, key, write);
     outcome.acked().then_some((id, end))
 }
@@ -80,15 +80,15 @@ async fn watch(shared: Arc<Shared>, client: Client, node: usize, key: String, id
     let mut pause = Duration::from_millis(3);
     let mut elsewhere = 0;
     loop {
-        match look(&client, &CANARY, &key, Quorum::One).await {
-            // Another replica answered: this one is late, or holds none of the key.
-            Ok(Look { replicas, .. }) if replicas != [name.as_str()] => {
+        match read_key(&client, &CANARY, &key, Quorum::One).await {
+            // Another replica answered, so this node is slow or is not a replica of the key.
+            Ok(KeyRead { replicas, .. }) if replicas != [name.as_str()] => {
                 elsewhere += 1;
                 if elsewhere == ELSEWHERE_MAX {
                     return shared.measures.forget_canary(slot);
                 }
             }
-            Ok(Look { saw: Saw::Versions(shown), .. })
+            Ok(KeyRead { saw: Saw::Versions(shown), .. })
                 if shown.iter().any(|version| version.holds == Holds::Value(id)) =>
             {
                 return shared.measures.canary_seen(slot);

@@ -1,7 +1,4 @@
-//! The keyspaces that are loaded: one of each policy.
-//!
-//! In: nothing. Out: their names and settings, made in a cluster that is up. Absent: what is done
-//! to their keys.
+//! The keyspaces under load, which cover every policy, and their creation.
 
 use crate::{check::Kind, options::Load};
 use anyhow::{Context as _, bail};
@@ -14,16 +11,16 @@ pub(crate) struct Space {
     pub(crate) name: &'static str,
     pub(crate) policy: &'static str,
     pub(crate) kind: Kind,
-    /// How much of the load it gets.
+    /// The keyspace's relative share of the load.
     pub(crate) weight: u32,
-    /// Keys that are used throughout, beside those that are used for a while only.
+    /// The number of keys that are used throughout the run, in addition to those of each epoch.
     pub(crate) hot_keys: u32,
-    /// Its values end by themselves after 5 to 40 seconds.
-    pub(crate) fleeting: bool,
+    /// Whether values expire after 5 to 40 seconds.
+    pub(crate) expires: bool,
 }
 
 impl Space {
-    /// How much it gets of that load.
+    /// Returns the keyspace's weight under this kind of load.
     pub(crate) fn weight_in(&self, load: Load) -> u32 {
         match (load, self.kind) {
             (Load::Exact, Kind::Set | Kind::Counter) => 1,
@@ -33,17 +30,17 @@ impl Space {
     }
 }
 
-/// All of them. Sets have no hot keys: they would grow without end.
+/// All keyspaces. Sets have no hot keys, which would grow without bound.
 pub(crate) const SPACES: &[Space] = &[
-    Space { name: "plain", policy: "siblings", kind: Kind::Causal, weight: 34, hot_keys: 8, fleeting: false },
-    Space { name: "register", policy: "lww", kind: Kind::Lww, weight: 20, hot_keys: 8, fleeting: false },
+    Space { name: "plain", policy: "siblings", kind: Kind::Causal, weight: 34, hot_keys: 8, expires: false },
+    Space { name: "register", policy: "lww", kind: Kind::Lww, weight: 20, hot_keys: 8, expires: false },
     Space {
         name: "settled",
         policy: "resolver:lww",
-        kind: Kind::Settled,
+        kind: Kind::Resolved,
         weight: 14,
         hot_keys: 4,
-        fleeting: false,
+        expires: false,
     },
     Space {
         name: "fleeting",
@@ -51,37 +48,30 @@ pub(crate) const SPACES: &[Space] = &[
         kind: Kind::Causal,
         weight: 10,
         hot_keys: 4,
-        fleeting: true,
+        expires: true,
     },
-    Space {
-        name: "set",
-        policy: "lattice:or-set",
-        kind: Kind::Set,
-        weight: 12,
-        hot_keys: 0,
-        fleeting: false,
-    },
+    Space { name: "set", policy: "lattice:or-set", kind: Kind::Set, weight: 12, hot_keys: 0, expires: false },
     Space {
         name: "count",
         policy: "lattice:pn-counter",
         kind: Kind::Counter,
         weight: 12,
         hot_keys: 4,
-        fleeting: false,
+        expires: false,
     },
     CANARY,
 ];
 
-/// One key a second, written once and watched for at every node.
+/// The keyspace of the canaries: one key per second, written once and watched at every node.
 pub(crate) const CANARY: Space =
-    Space { name: "canary", policy: "siblings", kind: Kind::Causal, weight: 0, hot_keys: 0, fleeting: false };
+    Space { name: "canary", policy: "siblings", kind: Kind::Causal, weight: 0, hot_keys: 0, expires: false };
 
-/// The one with this name.
+/// Returns the keyspace with this name.
 pub(crate) fn find(name: &str) -> Option<&'static Space> {
     SPACES.iter().find(|space| space.name == name)
 }
 
-/// Creates them and waits until all nodes are ready for them.
+/// Creates all keyspaces, and waits until all nodes are ready for them.
 pub(crate) async fn create(client: &Client) -> anyhow::Result<()> {
     let admin = client.admin();
     for space in SPACES {

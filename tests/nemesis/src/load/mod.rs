@@ -1,13 +1,12 @@
-//! The clients: what they ask, and how they write it down.
+//! The clients that generate load and record their requests.
 //!
 //! ```text
 //!   clients, paced ──▶ one operation each (causal · register · lattice) ──▶ history, measures
-//!   canary, each second ──▶ is it seen at every node?                   ──▶ staleness
+//!   canary, each second ──▶ is it visible at every node?                ──▶ staleness
 //! ```
 //!
-//! In: a client library connected to the cluster. Out: histories and measures. Each client waits
-//! for its answer before it asks again, and does not hurry to make up for what it missed.
-//! Absent: judging.
+//! Each client waits for a reply before it sends its next request, and does not catch up on requests that it
+//! missed.
 
 pub(crate) mod canary;
 mod causal;
@@ -16,7 +15,7 @@ mod lattice;
 
 use crate::{
     check::Kind,
-    history::{Act, Clock, History, Micros, Outcome, Read, Saw, Write, versions},
+    history::{Clock, History, Micros, Outcome, Read, Saw, Write, WriteKind, versions},
     measure::{Measures, Op},
     options::Load,
 };
@@ -32,11 +31,11 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// Keys are new ones each so often, so that most of them are at rest when they are repaired.
+/// How often clients move on to new keys, so that most keys are idle while they are repaired.
 const EPOCH: Duration = Duration::from_secs(30);
-/// Keys of a keyspace in that time.
+/// The number of keys per keyspace in one epoch.
 const EPOCH_KEYS: u32 = 24;
-/// Keys of a keyspace whose operations are counted one by one.
+/// The number of keys per keyspace under `Load::Exact`.
 const EXACT_KEYS: u32 = 3;
 
 /// What all clients share.
@@ -49,24 +48,29 @@ pub(crate) struct Shared {
     pub(crate) load: Load,
 }
 
-/// What one read of a key told.
+/// The result of one read of a key.
 #[derive(Clone, Debug)]
-pub(crate) struct Look {
+pub(crate) struct KeyRead {
     pub(crate) saw: Saw,
-    /// Of the cluster, as it was given: equal bytes are equal causality.
+    /// The context token that the cluster returned. Equal bytes mean equal causality.
     pub(crate) context: Vec<u8>,
-    /// Who answered.
+    /// The replicas that answered.
     pub(crate) replicas: Vec<String>,
     pub(crate) sloppy: bool,
 }
 
 /// Reads all versions of a key, or the whole of a replicated type.
-pub(crate) async fn look(client: &Client, space: &Space, key: &str, read: Quorum) -> Result<Look, Error> {
+pub(crate) async fn read_key(
+    client: &Client,
+    space: &Space,
+    key: &str,
+    read: Quorum,
+) -> Result<KeyRead, Error> {
     let keys = client.keyspace(space.name).with_read(read);
     match space.kind {
-        Kind::Causal | Kind::Settled | Kind::Lww => {
+        Kind::Causal | Kind::Resolved | Kind::Lww => {
             let entry = keys.get_siblings(key).await?;
-            Ok(Look {
+            Ok(KeyRead {
                 saw: Saw::Versions(versions(&entry, space.name, key)),
                 context: entry.context().as_bytes().to_vec(),
                 replicas: entry.acks().replicas.clone(),
@@ -81,7 +85,7 @@ pub(crate) async fn look(client: &Client, space: &Space, key: &str, read: Quorum
                 (_, State::Found) => Saw::Count(lattice::count(&queried.result)?),
                 _ => Saw::Count(0),
             };
-            Ok(Look {
+            Ok(KeyRead {
                 saw,
                 context: queried.context.as_bytes().to_vec(),
                 replicas: queried.acks.replicas,
@@ -95,31 +99,31 @@ pub(crate) async fn look(client: &Client, space: &Space, key: &str, read: Quorum
 struct Worker {
     shared: Arc<Shared>,
     client: Client,
-    dice: StdRng,
+    rng: StdRng,
 }
 
-/// Runs a client until told to stop, with an operation each `every`.
+/// Runs a client that sends one request per `every`, until `stop` is set.
 pub(crate) async fn run(shared: Arc<Shared>, client: Client, seed: u64, every: Duration) {
-    let mut worker = Worker { shared, client, dice: StdRng::seed_from_u64(seed) };
+    let mut worker = Worker { shared, client, rng: StdRng::seed_from_u64(seed) };
     let every = every.as_micros() as Micros;
-    let mut next = worker.shared.clock.now() + worker.dice.random_range(0..=every);
+    let mut next = worker.shared.clock.now() + worker.rng.random_range(0..=every);
     while !worker.shared.stop.load(Ordering::Relaxed) {
         let now = worker.shared.clock.now();
         if now < next {
             sleep(Duration::from_micros((next - now).min(200_000))).await;
             continue;
         }
-        let asked = worker.step().await;
-        next = (next + every * asked).max(worker.shared.clock.now().saturating_sub(every));
+        let requests = worker.step().await;
+        next = (next + every * requests).max(worker.shared.clock.now().saturating_sub(every));
     }
 }
 
 impl Worker {
-    /// One thing that a client wants; returns how many requests it took.
+    /// Performs one random operation, and returns how many requests it took.
     async fn step(&mut self) -> u64 {
         let load = self.shared.load;
         let whole: u32 = SPACES.iter().map(|space| space.weight_in(load)).sum();
-        let mut drawn = self.dice.random_range(0..whole);
+        let mut drawn = self.rng.random_range(0..whole);
         let space = SPACES.iter().find(|space| match drawn.checked_sub(space.weight_in(load)) {
             None => true,
             Some(rest) => {
@@ -130,7 +134,7 @@ impl Worker {
         let space = space.expect("what is drawn is below the sum");
         let key = self.key(space);
         match space.kind {
-            Kind::Causal | Kind::Settled | Kind::Lww => self.versioned(space, &key).await,
+            Kind::Causal | Kind::Resolved | Kind::Lww => self.versioned(space, &key).await,
             Kind::Set => self.set(space, &key).await,
             Kind::Counter => self.counter(space, &key).await,
         }
@@ -138,16 +142,16 @@ impl Worker {
 
     fn key(&mut self, space: &Space) -> String {
         if self.shared.load == Load::Exact {
-            return format!("exact-{}", self.dice.random_range(0..EXACT_KEYS));
+            return format!("exact-{}", self.rng.random_range(0..EXACT_KEYS));
         }
-        if space.hot_keys > 0 && self.dice.random_bool(0.25) {
-            return format!("hot-{}", self.dice.random_range(0..space.hot_keys));
+        if space.hot_keys > 0 && self.rng.random_bool(0.25) {
+            return format!("hot-{}", self.rng.random_range(0..space.hot_keys));
         }
         let mut epoch = self.shared.clock.now() / EPOCH.as_micros() as Micros;
-        if self.dice.random_bool(0.02) {
-            epoch = self.dice.random_range(0..=epoch);
+        if self.rng.random_bool(0.02) {
+            epoch = self.rng.random_range(0..=epoch);
         }
-        format!("{epoch}-{}", self.dice.random_range(0..EPOCH_KEYS))
+        format!("{epoch}-{}", self.rng.random_range(0..EPOCH_KEYS))
     }
 
     fn keys(&self, space: &Space, ttl: Option<Micros>) -> Keyspace {
@@ -158,37 +162,37 @@ impl Worker {
         }
     }
 
-    /// How long the next value lasts, where values end by themselves.
+    /// Returns a time to live for the next value, if the keyspace's values expire.
     fn ttl(&mut self, space: &Space) -> Option<Micros> {
-        space.fleeting.then(|| self.dice.random_range(5..40) * 1_000_000)
+        space.expires.then(|| self.rng.random_range(5..40) * 1_000_000)
     }
 
     fn id(&self) -> u64 {
         self.shared.ids.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A read at the keyspace's quorum, written down.
-    async fn read(&self, space: &'static Space, key: &str) -> Option<Look> {
+    /// Reads a key at the keyspace's quorum, and records the result.
+    async fn read(&self, space: &'static Space, key: &str) -> Option<KeyRead> {
         let begin = self.shared.clock.now();
-        let look = look(&self.client, space, key, Quorum::Keyspace).await;
+        let result = read_key(&self.client, space, key, Quorum::Keyspace).await;
         let end = self.shared.clock.now();
-        self.shared.measures.done(Op::Read, begin, end, look.as_ref().err());
-        let look = look.ok()?;
-        let read = Read { begin, end, saw: look.saw.clone(), sloppy: look.sloppy };
+        self.shared.measures.done(Op::Read, begin, end, result.as_ref().err());
+        let result = result.ok()?;
+        let read = Read { begin, end, saw: result.saw.clone(), sloppy: result.sloppy };
         self.shared.history.read(space.name, key, read);
-        Some(look)
+        Some(result)
     }
 
-    /// A write, written down.
+    /// Awaits a write, and records its outcome.
     async fn write<F>(&self, space: &'static Space, key: &str, intent: Intent, request: F) -> Option<Written>
     where
         F: Future<Output = Result<Written, Error>>,
     {
         let Intent { id, act, seen, ttl } = intent;
         let op = match act {
-            Act::Put => Op::Put,
-            Act::Delete => Op::Delete,
-            Act::Add | Act::Remove(_) | Act::Increment(_) => Op::Apply,
+            WriteKind::Put => Op::Put,
+            WriteKind::Delete => Op::Delete,
+            WriteKind::Add | WriteKind::Remove(_) | WriteKind::Increment(_) => Op::Apply,
         };
         let begin = self.shared.clock.now();
         let written = request.await;
@@ -202,22 +206,22 @@ impl Worker {
     }
 }
 
-/// What a write is for.
+/// The description of a write before it is sent.
 struct Intent {
     id: u64,
-    act: Act,
+    act: WriteKind,
     seen: Vec<Dot>,
     ttl: Option<Micros>,
 }
 
 impl Intent {
-    fn new(id: u64, act: Act, seen: Vec<Dot>) -> Intent {
+    fn new(id: u64, act: WriteKind, seen: Vec<Dot>) -> Intent {
         Intent { id, act, seen, ttl: None }
     }
 }
 
-/// What an answer says about the fate of a write. What the library does not call uncertain had no
-/// effect, except where a node failed in a way that it has no word for.
+/// Classifies the result of a write. An error that the client library does not report as uncertain had no
+/// effect, except for unclassified server errors.
 pub(crate) fn outcome(written: &Result<Written, Error>) -> Outcome {
     match written {
         Ok(written) => Outcome::Acked(written.dot),
@@ -227,6 +231,6 @@ pub(crate) fn outcome(written: &Result<Written, Error>) -> Outcome {
     }
 }
 
-fn context(look: &Look) -> Context {
-    Context::from_bytes(look.context.clone())
+fn context(read: &KeyRead) -> Context {
+    Context::from_bytes(read.context.clone())
 }

@@ -1,16 +1,14 @@
-//! What a person looks at, and the same for programs.
-//!
-//! In: everything that was found and measured. Out: one HTML file with plots that needs nothing
-//! else, a JSON file beside it, a few lines on the terminal.
+//! The report of a run: a self-contained HTML file with plots, a JSON file next to it, and a summary on the
+//! terminal.
 
-mod beside;
+mod impact;
 mod page;
 mod plots;
 
-pub(crate) use beside::{Beside, beside};
+pub(crate) use impact::{ClientImpact, client_impact};
 
 use crate::{
-    check::{Looked, Violation},
+    check::{CheckCounts, Violation},
     cluster::{Cluster, network},
     faults::{
         Kind,
@@ -23,7 +21,7 @@ use crate::{
 use anyhow::Context as _;
 use serde::Serialize;
 
-/// What was run.
+/// The parameters of a run.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Run {
     pub(crate) command: String,
@@ -62,14 +60,14 @@ impl Run {
             rate: options.rate,
             disks: cluster.disks.name(),
             faults: kinds.iter().map(|kind| kind.name()).collect(),
-            skipped: cluster.rights.skipped(),
+            skipped: cluster.capabilities.skipped(),
             load_end_us,
             slot_us,
         }
     }
 }
 
-/// The words that run the same faults again.
+/// Returns the command that repeats the same faults.
 fn command(options: &Options, seed: u64) -> String {
     let mut words = vec!["nemesis".to_owned()];
     match options.smoke {
@@ -96,22 +94,22 @@ fn command(options: &Options, seed: u64) -> String {
     words.join(" ")
 }
 
-/// Whether it holds.
+/// The result of the checks.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Verdict {
     pub(crate) violations: Vec<Violation>,
-    pub(crate) looked: Looked,
-    /// After the last fault was taken back.
+    pub(crate) looked: CheckCounts,
+    /// The time from the end of the last fault until all replicas were equal.
     pub(crate) equal_after_s: Option<f64>,
     pub(crate) hints_drained_after_s: Option<f64>,
 }
 
-/// Everything.
+/// The complete report.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Report {
     pub(crate) run: Run,
     pub(crate) verdict: Verdict,
-    pub(crate) beside: Vec<Beside>,
+    pub(crate) beside: Vec<ClientImpact>,
     pub(crate) faults: Vec<Entry>,
     pub(crate) down: Vec<Down>,
     pub(crate) points: Vec<Point>,
@@ -120,14 +118,15 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// To files and to the terminal.
+    /// Writes the HTML and JSON files, and prints the summary or the JSON.
     pub(crate) fn write(&self, options: &Options) -> anyhow::Result<()> {
         let page = page::page(self)?;
         let path = &options.report;
         std::fs::write(path, page).with_context(|| format!("failed to write {}", path.display()))?;
-        let beside = path.with_extension("json");
+        let json_path = path.with_extension("json");
         let json = serde_json::to_string(self)?;
-        std::fs::write(&beside, &json).with_context(|| format!("failed to write {}", beside.display()))?;
+        std::fs::write(&json_path, &json)
+            .with_context(|| format!("failed to write {}", json_path.display()))?;
         match options.json {
             true => println!("{json}"),
             false => println!("{}\nreport: {}", self.summary(), path.display()),
@@ -135,41 +134,41 @@ impl Report {
         Ok(())
     }
 
-    /// For a terminal.
+    /// Returns the summary for the terminal.
     fn summary(&self) -> String {
         let Verdict { violations, looked, .. } = &self.verdict;
         let mut lines = vec![
             format!("{} · seed {} · {} faults", self.run.merganser, self.run.seed, self.faults.len()),
             self.counts(),
-            self.rest(),
+            self.convergence(),
         ];
-        lines.extend(self.beside.iter().map(Beside::to_string));
+        lines.extend(self.beside.iter().map(ClientImpact::to_string));
         if looked.undecided > 0 {
             lines.push(format!(
-                "{} reads or writes undecided: behind a resolution that nobody saw",
+                "{} reads or writes undecided: a resolution that no client saw may cover them",
                 looked.undecided
             ));
         }
-        let told = violations.iter().take(20);
-        lines.extend(told.map(|v| format!("VIOLATED {} at {}: {}", v.property, v.at, v.what)));
+        let shown = violations.iter().take(20);
+        lines.extend(shown.map(|v| format!("VIOLATED {} at {}: {}", v.property, v.at, v.what)));
         lines.push(match violations.len() {
-            0 => "everything holds".into(),
-            count => format!("{count} violations; the same again: {}", self.run.command),
+            0 => "no violations found".into(),
+            count => format!("{count} violations; to reproduce: {}", self.run.command),
         });
         lines.join("\n")
     }
 
-    /// What was asked and judged, in a sentence.
+    /// Describes how many requests and keys were checked.
     fn counts(&self) -> String {
-        let Looked { keys, acked, uncertain, refused, reads, reads_fresh, .. } = self.verdict.looked;
+        let CheckCounts { keys, acked, uncertain, refused, reads, reads_fresh, .. } = self.verdict.looked;
         format!(
-            "{acked} writes acknowledged, {uncertain} uncertain, {refused} refused; {reads} reads, {reads_fresh} of \
-             them held to freshness; {keys} keys"
+            "{acked} writes acknowledged, {uncertain} uncertain, {refused} refused; {reads} reads, \
+                 {reads_fresh} of them checked for freshness; {keys} keys"
         )
     }
 
-    /// How it came to rest, in a sentence.
-    fn rest(&self) -> String {
+    /// Describes how long convergence took.
+    fn convergence(&self) -> String {
         let after =
             |time: Option<f64>| time.map_or("never".into(), |time| format!("{time:.1} s after the end"));
         format!(
@@ -179,7 +178,7 @@ impl Report {
         )
     }
 
-    /// Answers by kind of request, over all.
+    /// Returns the total number of successful requests of each kind.
     fn answered(&self) -> [u64; Op::NAMES.len()] {
         let mut all = [0; Op::NAMES.len()];
         for point in &self.points {

@@ -1,8 +1,8 @@
-//! The page: verdict, plots, faults, and how to do the same again.
+//! Renders the report as one HTML page: the verdict, plots, faults, and the command that reproduces the run.
 //!
-//! In: a report. Out: one HTML text that needs nothing else: no script, no font, no link.
+//! The page is self-contained, with no scripts, fonts or links.
 
-use super::{Beside, Report, plots};
+use super::{ClientImpact, Report, plots};
 use crate::{
     check::Violation,
     faults::{Kind, inflict::Entry},
@@ -10,7 +10,7 @@ use crate::{
 };
 use std::{collections::BTreeMap, fmt::Write as _};
 
-/// More would not be read.
+/// The maximum number of violations listed on the page.
 const VIOLATIONS_MAX: usize = 200;
 
 const STYLE: &str = "body{font:15px/1.45 system-ui,sans-serif;color:#222;max-width:1120px;margin:24px auto;padding:0 16px}\
@@ -24,7 +24,7 @@ code{background:#f3f3f3;padding:2px 5px;border-radius:3px;font-size:13px}svg{wid
 .legend i{display:inline-block;width:12px;height:12px;border-radius:2px;margin-right:5px;vertical-align:-1px}\
 pre{white-space:pre-wrap;margin:0;font-size:12.5px}";
 
-/// The whole page.
+/// Renders the whole page.
 pub(super) fn page(report: &Report) -> anyhow::Result<String> {
     let mut html = format!(
         "<!doctype html><html lang=\"en\"><meta charset=\"utf-8\"><title>Merganser under a nemesis</title>\
@@ -38,8 +38,8 @@ pub(super) fn page(report: &Report) -> anyhow::Result<String> {
         kinds(report).map(|(kind, _)| (kind.to_owned(), plots::css(plots::fault_color(kind)))).collect();
     write!(
         html,
-        "<h2>Over time</h2><p class=\"note\">Behind each plot, what is done to some node; paler, a lost or \
-        old disk that is being refilled.</p>"
+        "<h2>Over time</h2><p class=\"note\">Shaded bands mark faults. Paler bands mark the rebuild \
+             of a lost or old disk.</p>"
     )?;
     legend(&mut html, &bands)?;
     for plot in plots::plots(report)? {
@@ -55,7 +55,7 @@ pub(super) fn page(report: &Report) -> anyhow::Result<String> {
 fn verdict(html: &mut String, report: &Report) -> std::fmt::Result {
     let count = report.verdict.violations.len();
     let (class, words) = match count {
-        0 => ("holds", "Everything holds.".to_owned()),
+        0 => ("holds", "No violations.".to_owned()),
         1 => ("violated", "1 violation.".to_owned()),
         _ => ("violated", format!("{count} violations.")),
     };
@@ -63,16 +63,16 @@ fn verdict(html: &mut String, report: &Report) -> std::fmt::Result {
         html,
         "<div class=\"verdict {class}\"><b>{words}</b> {}. {}.</div>",
         escaped(&report.counts()),
-        escaped(&report.rest()),
+        escaped(&report.convergence()),
     )
 }
 
 fn latencies(html: &mut String, report: &Report) -> std::fmt::Result {
     html.push_str(
-        "<h2>What clients felt</h2><table><tr><th></th><th>p99 of reads</th><th>p99 of writes</th>",
+        "<h2>Impact on clients</h2><table><tr><th></th><th>p99 of reads</th><th>p99 of writes</th>",
     );
     html.push_str("<th>answered</th><th>errors</th></tr>");
-    for Beside { circumstance, answered, errors, read_p99_us, write_p99_us } in &report.beside {
+    for ClientImpact { circumstance, answered, errors, read_p99_us, write_p99_us } in &report.beside {
         let [reads, writes] = [read_p99_us, write_p99_us].map(|us| *us as f64 / 1_000.0);
         write!(html, "<tr><td>{circumstance}</td><td>{reads:.1} ms</td><td>{writes:.1} ms</td>")?;
         write!(html, "<td>{answered}</td><td>{errors}</td></tr>")?;
@@ -97,19 +97,19 @@ fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
     };
     let missed = report.stale.iter().filter(|stale| stale.missed_us.is_some()).count();
     let mut rows = vec![
-        ("the same again", format!("<code>{}</code>", escaped(&run.command))),
+        ("to reproduce", format!("<code>{}</code>", escaped(&run.command))),
         ("what ran", escaped(&format!("{}, driven by nemesis {}", run.merganser, run.nemesis))),
         ("seed", run.seed.to_string()),
         ("began", escaped(&run.began)),
         ("cluster", format!("{} machines, N=3 R=2 W=2, data on {}", run.nodes.len(), escaped(run.disks))),
-        ("load", format!("{} requests/s asked for, for {} s", run.rate, run.duration_s)),
+        ("load", format!("{} requests/s targeted, for {} s", run.rate, run.duration_s)),
         ("answered", answered.join(", ")),
         ("errors", errors),
         ("faults", by_kind(report)),
-        ("canaries", format!("{} looked for, {missed} of them missed at first", report.stale.len())),
+        ("canaries", format!("{} watched, {missed} of them missed at first", report.stale.len())),
     ];
-    if let Some(refills) = refills(report) {
-        rows.push(("disks whole again", refills));
+    if let Some(rebuilds) = rebuilds(report) {
+        rows.push(("disks rebuilt", rebuilds));
     }
     if !run.skipped.is_empty() {
         rows.push(("skipped", escaped(&run.skipped.join("; "))));
@@ -117,7 +117,10 @@ fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
     if report.verdict.looked.undecided > 0 {
         rows.push((
             "undecided",
-            format!("{} (behind a stored resolution that no client saw)", report.verdict.looked.undecided),
+            format!(
+                "{} (possibly covered by a stored resolution that no client saw)",
+                report.verdict.looked.undecided
+            ),
         ));
     }
     html.push_str("<table>");
@@ -128,7 +131,8 @@ fn facts(html: &mut String, report: &Report) -> std::fmt::Result {
     Ok(())
 }
 
-/// The kinds that were asked for or inflicted, each with its count. A change of members brings kills and cuts of its own.
+/// Returns the kinds of faults that were requested or injected, each with its count. Membership changes add
+/// kills and network partitions of their own.
 fn kinds(report: &Report) -> impl Iterator<Item = (&'static str, usize)> {
     let counted = |kind| (kind, report.faults.iter().filter(|entry| entry.kind == kind).count());
     Kind::ALL
@@ -138,14 +142,14 @@ fn kinds(report: &Report) -> impl Iterator<Item = (&'static str, usize)> {
         .filter(|(kind, count)| *count > 0 || report.run.faults.contains(kind))
 }
 
-/// `18: 4 × kill, …`
+/// Formats the fault counts, as in `18: 4 × kill, …`.
 fn by_kind(report: &Report) -> String {
     let kinds = kinds(report).map(|(kind, count)| format!("{count} × {kind}"));
     format!("{}: {}", report.faults.len(), kinds.collect::<Vec<_>>().join(", "))
 }
 
-/// How long disks that had lost something took to be refilled, if there were any.
-fn refills(report: &Report) -> Option<String> {
+/// Describes how long the rebuilds of disks took, if any disk lost data.
+fn rebuilds(report: &Report) -> Option<String> {
     let loses = |entry: &&Entry| Kind::ALL.iter().any(|kind| kind.name() == entry.kind && kind.loses_data());
     let lost: Vec<_> = report.faults.iter().filter(loses).collect();
     let took = |entry: &&Entry| Some(entry.refilled_us?.saturating_sub(entry.end_us?) as f64 / 1e6);
@@ -201,7 +205,7 @@ fn faults(html: &mut String, report: &Report) -> std::fmt::Result {
         let time = |us: u64| format!("{:.1} s", us as f64 / 1e6);
         let mut what = escaped(&entry.what);
         if let (Some(whole), Some(end)) = (entry.refilled_us, entry.end_us) {
-            write!(what, "; whole again {} after", time(whole.saturating_sub(end)))?;
+            write!(what, "; rebuilt {} after", time(whole.saturating_sub(end)))?;
         }
         for note in &entry.notes {
             write!(what, "<br><span class=\"note\">{}</span>", escaped(note))?;

@@ -1,7 +1,7 @@
-//! Plots over time, with what was done to the nodes behind them.
+//! SVG plots over time, with the faults as shaded bands in the background.
 //!
-//! In: a report. Out: SVG texts. A series has one colour, a kind of fault another one of a paler
-//! sort; the legend is the page's, so that nothing ever lies over anything.
+//! Each series has its own colour, and each kind of fault a paler one. The page draws the legend outside the
+//! plot, so that it never covers data.
 
 use super::Report;
 use crate::{faults::Kind, history::Micros, measure::Op, settle::HINTS};
@@ -25,7 +25,7 @@ const INK: RGBColor = RGBColor(60, 60, 60);
 pub(super) struct Plot {
     pub(super) title: &'static str,
     pub(super) explained: &'static str,
-    /// Name and colour.
+    /// The name and colour of each series.
     pub(super) legend: Vec<(String, String)>,
     pub(super) svg: String,
 }
@@ -35,7 +35,7 @@ struct Series {
     points: Vec<(f64, f64)>,
 }
 
-/// How the values of a plot are told.
+/// How a plot's values are displayed.
 #[derive(Clone, Copy)]
 struct Axis {
     title: &'static str,
@@ -44,7 +44,7 @@ struct Axis {
     dots: bool,
 }
 
-/// The colour of a kind of fault, for pages.
+/// Returns the colour of a kind of fault.
 pub(super) fn fault_color(kind: &str) -> RGBColor {
     match Kind::ALL.iter().find(|known| known.name() == kind) {
         Some(Kind::Kill) => RGBColor(214, 39, 40),
@@ -61,12 +61,12 @@ pub(super) fn fault_color(kind: &str) -> RGBColor {
     }
 }
 
-/// As a page writes it.
+/// Formats a colour for CSS.
 pub(super) fn css(color: RGBColor) -> String {
     format!("#{:02x}{:02x}{:02x}", color.0, color.1, color.2)
 }
 
-/// All plots.
+/// Renders all plots.
 pub(super) fn plots(report: &Report) -> anyhow::Result<Vec<Plot>> {
     let (unit, _) = unit(report);
     let time = |us: Micros| us as f64 / unit;
@@ -142,15 +142,16 @@ pub(super) fn plots(report: &Report) -> anyhow::Result<Vec<Plot>> {
         plot(
             report,
             "Latency",
-            "Of answered requests, retries included.",
+            "Latency of successful requests, including retries.",
             Axis { title: "latency", log_ms: true, dots: false },
             latencies,
         )?,
         plot(
             report,
             "Staleness",
-            "A key is written each second; so long after its acknowledgement a read at level ONE at that node \
-             still missed it. At the bottom: never missed. A node that does not answer misses nothing.",
+            "A key is written each second. Each dot shows how long after its acknowledgement a read \
+                 at level ONE at that node still missed it; dots at the bottom were never missed. A \
+                 failed read is not a miss.",
             Axis { title: "staleness", log_ms: true, dots: true },
             staleness.collect(),
         )?,
@@ -159,21 +160,21 @@ pub(super) fn plots(report: &Report) -> anyhow::Result<Vec<Plot>> {
         plots.push(plot(
             report,
             "Hints",
-            "Writes kept for a node that was away.",
+            "Writes stored for an unreachable node.",
             plain("hints held"),
             hints,
         )?);
     }
-    plots.push(plot(report, "Memory", "Resident, of each node's process.", plain("MiB"), memory)?);
+    plots.push(plot(report, "Memory", "Resident memory of each node's process.", plain("MiB"), memory)?);
     Ok(plots)
 }
 
-/// Below a tenth of a millisecond nothing is told apart.
+/// Converts microseconds to the logarithm of milliseconds, clamped at a tenth of a millisecond.
 fn log_ms(us: u64) -> f64 {
     (us as f64 / 1e3).max(0.1).log10()
 }
 
-fn told_ms(log: f64) -> String {
+fn format_ms(log: f64) -> String {
     let ms = 10f64.powf(log);
     match ms {
         _ if ms >= 999.0 => format!("{:.0} s", ms / 1e3),
@@ -182,16 +183,16 @@ fn told_ms(log: f64) -> String {
     }
 }
 
-fn told_time(time: f64, unit: &str) -> String {
+fn format_time(time: f64, unit: &str) -> String {
     format!("{time:.0} {unit}")
 }
 
-/// The unit of the time axis in microseconds, and its name: minutes where seconds would be many.
+/// Returns the unit of the time axis in microseconds, and its name. Long runs use minutes.
 fn unit(report: &Report) -> (f64, &'static str) {
     if report.run.load_end_us > 600_000_000 { (6e7, "min") } else { (1e6, "s") }
 }
 
-/// Where the time axis ends, and how many parts of a round length it has.
+/// Returns the end of the time axis, its number of ticks, and the name of its unit.
 fn time_axis(report: &Report) -> (f64, usize, &'static str) {
     let (unit, name) = unit(report);
     let end = (report.run.load_end_us as f64 / unit).max(1.0);
@@ -235,11 +236,11 @@ fn plot(
                 [(begin, low), (over.max(begin + width).min(end), high)],
                 color.mix(0.22).filled(),
             );
-            // A disk that is being refilled.
+            // A disk that is being rebuilt.
             let whole = entry.refilled_us.map(|us| time(us).min(end)).filter(|whole| *whole > over);
-            let refill =
+            let rebuild =
                 whole.map(|whole| Rectangle::new([(over, low), (whole, high)], color.mix(0.08).filled()));
-            std::iter::once(fault).chain(refill)
+            std::iter::once(fault).chain(rebuild)
         });
         chart.draw_series(bands).map_err(drawing)?;
         let grid = if axis.log_ms { (high - low) as usize + 1 } else { 6 };
@@ -251,9 +252,9 @@ fn plot(
             .axis_style(INK)
             .x_labels(ticks)
             .y_labels(grid)
-            .x_label_formatter(&|x| told_time(*x, name))
+            .x_label_formatter(&|x| format_time(*x, name))
             .y_label_formatter(&|y| match axis.log_ms {
-                true => told_ms(*y),
+                true => format_ms(*y),
                 false if high >= 10.0 => format!("{y:.0}"),
                 false => format!("{y:.1}"),
             })
@@ -278,7 +279,7 @@ fn plot(
     Ok(Plot { title, explained, legend, svg })
 }
 
-/// Which node is up, and what is done to it.
+/// Plots when each node is up, and which faults hit it.
 fn nodes_plot(report: &Report) -> anyhow::Result<Plot> {
     let count = report.run.nodes.len();
     let (end, ticks, name) = time_axis(report);
@@ -299,7 +300,7 @@ fn nodes_plot(report: &Report) -> anyhow::Result<Plot> {
             .axis_style(INK)
             .x_labels(ticks)
             .y_labels(0)
-            .x_label_formatter(&|x| told_time(*x, name))
+            .x_label_formatter(&|x| format_time(*x, name))
             .label_style(("sans-serif", 13).into_font().color(&INK))
             .draw()
             .map_err(drawing)?;
@@ -330,7 +331,7 @@ fn nodes_plot(report: &Report) -> anyhow::Result<Plot> {
         root.present().map_err(drawing)?;
     }
     let legend = vec![("up".into(), css(up)), ("no process, or stopped".into(), css(INK))];
-    let explained = "Above, what is done to a node; below, whether it runs.";
+    let explained = "For each node, the upper bar shows its faults and the lower bar whether it is running.";
     Ok(Plot { title: "Nodes", explained, legend, svg })
 }
 
@@ -344,8 +345,8 @@ mod tests {
 
     #[test]
     fn labels_have_units() {
-        assert_eq!([-1.0, 0.0, 1.0, 3.0, 4.0].map(told_ms), ["0.1 ms", "1 ms", "10 ms", "1 s", "10 s"]);
-        assert_eq!((told_time(90.0, "s"), told_time(2.0, "min")), ("90 s".into(), "2 min".into()));
+        assert_eq!([-1.0, 0.0, 1.0, 3.0, 4.0].map(format_ms), ["0.1 ms", "1 ms", "10 ms", "1 s", "10 s"]);
+        assert_eq!((format_time(90.0, "s"), format_time(2.0, "min")), ("90 s".into(), "2 min".into()));
         assert_eq!(css(RGBColor(1, 16, 255)), "#0110ff");
     }
 }

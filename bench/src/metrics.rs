@@ -1,0 +1,166 @@
+//! Benchmark results. Combines latency histograms, process resource usage and node counters into
+//! per-operation [`Metrics`]. `report` interprets and formats them.
+
+use crate::{
+    point::Point,
+    process::{Machine, Usage},
+};
+use hdrhistogram::Histogram;
+use merganser_client::proto::Metric;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// Latency quantiles, in milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct Latency {
+    pub(crate) p50_ms: f64,
+    pub(crate) p99_ms: f64,
+    pub(crate) p999_ms: f64,
+    pub(crate) max_ms: f64,
+}
+
+impl Latency {
+    /// Returns an empty histogram that covers one nanosecond to one minute, with three significant digits.
+    pub(crate) fn histogram() -> Histogram<u64> {
+        Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are in order")
+    }
+
+    pub(crate) fn of(histogram: &Histogram<u64>) -> Latency {
+        let ms = |quantile| histogram.value_at_quantile(quantile) as f64 / 1e6;
+        Latency {
+            p50_ms: ms(0.5),
+            p99_ms: ms(0.99),
+            p999_ms: ms(0.999),
+            max_ms: histogram.max() as f64 / 1e6,
+        }
+    }
+}
+
+/// One measurement's results.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Metrics {
+    pub(crate) point: Point,
+    pub(crate) seconds: f64,
+    pub(crate) operations: u64,
+    pub(crate) errors: u64,
+    /// The first error, if any.
+    pub(crate) error: Option<String>,
+    pub(crate) per_second: f64,
+    pub(crate) latency: Latency,
+    /// Latency of gets only. `gets` and `puts` are set when the workload has both.
+    pub(crate) gets: Option<Latency>,
+    pub(crate) puts: Option<Latency>,
+    /// Resource usage, or `None` if the servers run elsewhere.
+    #[serde(flatten)]
+    pub(crate) costs: Option<Costs>,
+    /// Ratios from the nodes' own counters, or `None` for the baseline server.
+    pub(crate) nodes: Option<NodeCounters>,
+}
+
+/// Resource usage of the servers and the load generator, as reported by the kernel.
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Costs {
+    /// CPU time of all servers per operation.
+    pub(crate) server_us: f64,
+    /// CPU time of the load generator per operation.
+    pub(crate) client_us: f64,
+    /// Server CPU time by thread name.
+    pub(crate) threads_us: BTreeMap<String, f64>,
+    /// Bytes that all servers wrote to disk, as accounted by the kernel. For overwrites of a file with large
+    /// pages, this exceeds what reaches the disk.
+    pub(crate) accounted_bytes: f64,
+    /// Share of the machine's CPU time that other processes used.
+    pub(crate) others_share: f64,
+}
+
+/// Ratios computed from the counters of all nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
+pub(crate) struct NodeCounters {
+    /// Events handled per event loop iteration. A peer frame counts as one event.
+    pub(crate) events_per_turn: f64,
+    /// Writes per WAL sync.
+    pub(crate) appends_per_sync: f64,
+    /// Messages per peer frame.
+    pub(crate) messages_per_frame: f64,
+    /// Bytes sent between nodes per operation.
+    pub(crate) peer_bytes: f64,
+    /// Event loop iterations per operation.
+    pub(crate) turns: f64,
+    /// WAL syncs per operation.
+    pub(crate) syncs: f64,
+    /// Bytes written by the WAL, flushes and compactions per operation.
+    pub(crate) written_bytes: f64,
+}
+
+impl NodeCounters {
+    /// Computes the ratios from two samples of all nodes' metrics.
+    pub(crate) fn between(before: &[Vec<Metric>], after: &[Vec<Metric>], operations: u64) -> NodeCounters {
+        let sum = |samples: &[Vec<Metric>], name: &str| -> f64 {
+            samples.iter().flatten().filter(|metric| metric.name == name).map(|metric| metric.value).sum()
+        };
+        let grown = |name: &str| sum(after, name) - sum(before, name);
+        let operations = operations as f64;
+        let files = ["storage_log_bytes", "storage_flushed_bytes", "storage_compacted_bytes"];
+        let written = files.into_iter().map(grown).sum();
+        NodeCounters {
+            events_per_turn: ratio(grown("driver_events"), grown("driver_turns")),
+            appends_per_sync: ratio(grown("storage_writes"), grown("storage_log_syncs")),
+            messages_per_frame: ratio(grown("peer_messages_sent"), grown("peer_frames_sent")),
+            peer_bytes: ratio(grown("peer_bytes_sent"), operations),
+            turns: ratio(grown("driver_turns"), operations),
+            syncs: ratio(grown("storage_log_syncs"), operations),
+            written_bytes: ratio(written, operations),
+        }
+    }
+}
+
+/// A sample of the resource usage of the servers, the load generator and the machine.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct UsageSample {
+    pub(crate) servers: Usage,
+    pub(crate) client: Usage,
+    pub(crate) machine: Machine,
+}
+
+impl UsageSample {
+    /// Returns the share of the machine's CPU time that other processes used since `earlier`.
+    pub(crate) fn others_share(&self, earlier: &UsageSample) -> f64 {
+        let ours = self.servers.since(&earlier.servers).cpu_us + self.client.since(&earlier.client).cpu_us;
+        let busy = self.machine.busy_us - earlier.machine.busy_us;
+        ratio(busy - ours, self.machine.total_us - earlier.machine.total_us).max(0.0)
+    }
+}
+
+/// Returns `part / whole`, or 0 if `whole` is not positive.
+pub(crate) fn ratio(part: f64, whole: f64) -> f64 {
+    if whole > 0.0 { part / whole } else { 0.0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counters_of_all_nodes_are_added_before_they_are_divided() {
+        let sample = |turns: f64, events: f64| {
+            let metric = |name: &str, value| Metric { name: name.into(), help: String::new(), value };
+            vec![metric("driver_turns", turns), metric("driver_events", events)]
+        };
+        let before = [sample(10.0, 10.0), sample(0.0, 0.0)];
+        let after = [sample(20.0, 50.0), sample(10.0, 20.0)];
+        let counted = NodeCounters::between(&before, &after, 10);
+        assert_eq!(counted.events_per_turn, 3.0);
+        assert_eq!(counted.turns, 2.0);
+        assert_eq!(counted.appends_per_sync, 0.0, "nothing was counted");
+    }
+
+    #[test]
+    fn quantiles_come_out_in_milliseconds() {
+        let mut histogram = Latency::histogram();
+        for ms in 1..=1_000_u64 {
+            histogram.saturating_record(ms * 1_000_000);
+        }
+        let latency = Latency::of(&histogram);
+        assert!((latency.p50_ms - 500.0).abs() < 1.0 && (latency.p999_ms - 999.0).abs() < 1.5, "{latency:?}");
+    }
+}

@@ -1,0 +1,86 @@
+//! `cluster outcome`, `cluster recover`, and the lines of `cluster status` that describe the metadata log
+//! (`Chain` in the API).
+//!
+//! The cluster, not the CLI, decides whether a recovery is allowed.
+
+use crate::{
+    args::Global,
+    failure::{Exit, Failure},
+    output::Output,
+};
+use anyhow::Result;
+use clap::Args;
+use merganser_client::proto::Chain;
+use serde_json::{Value, json};
+
+#[derive(Debug, Args)]
+pub(super) struct RecoverArgs {
+    /// Stopped nodes whose disks are permanently lost. Leave out nodes that are running again on a new disk.
+    #[arg(long, value_delimiter = ',', value_name = "NAMES", value_parser = crate::args::list_item)]
+    lost: Vec<String>,
+    /// Confirm the recovery. Keys and metadata changes that existed only on the lost disks are lost.
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(super) async fn recover(args: &RecoverArgs, global: &Global, output: Output) -> Result<Exit> {
+    if !args.yes {
+        let what = "a recovery loses the keys and metadata changes that existed only on the lost disks";
+        return Err(Failure::usage(
+            what,
+            "restart the nodes if their disks still exist; otherwise add --yes",
+        )
+        .into());
+    }
+    let chain = global.admin().await?.recover(args.lost.clone()).await?;
+    output.result(|| format!("Recovered; {}", text(&chain)), || to_json(&chain))?;
+    if !args.lost.is_empty() {
+        output.note(format!(
+            "Start {} on an empty data directory to restore all replicas and voters.",
+            args.lost.join(", ")
+        ));
+    }
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn outcome(change: &str, global: &Global, output: Output) -> Result<Exit> {
+    let holds = global.admin().await?.change_holds(change).await?;
+    let text = if holds {
+        "The change was made."
+    } else {
+        "The change was not made, and never will be: submit it again."
+    };
+    output.result(|| text.to_owned(), || json!({ "change": change, "holds": holds }))?;
+    Ok(if holds { Exit::Ok } else { Exit::NotFound })
+}
+
+/// Returns whether a majority of the voters still have the disks that are registered for voting.
+fn has_majority(chain: &Chain) -> bool {
+    2 * chain.unlisted.len() < chain.voters.len()
+}
+
+pub(super) fn text(chain: &Chain) -> String {
+    let Chain { generation, version, voters, unlisted, forked } = chain;
+    let mut text =
+        format!("settings: version {version} of generation {generation}; voters: {}", voters.join(", "));
+    if !unlisted.is_empty() {
+        let until = match has_majority(chain) {
+            true => "a majority of the voters has registered the new disk",
+            false => "`merganser cluster recover` is run",
+        };
+        text += &format!("\nnot voting: {}, until {until}", unlisted.join(", "));
+    }
+    if !forked.is_empty() {
+        text += &format!(
+            "\nFORKED: the metadata on {} has diverged; run `merganser cluster recover` through a \
+                 node on the side that you want to keep",
+            forked.join(", ")
+        );
+    }
+    text
+}
+
+pub(super) fn to_json(chain: &Chain) -> Value {
+    let Chain { generation, version, voters, unlisted, forked } = chain;
+    json!({ "generation": generation, "version": version, "voters": voters, "unlisted": unlisted, "forked": forked })
+}

@@ -1,0 +1,228 @@
+//! Creates a node's directory for its first start, so that no configuration has to be written by hand.
+//!
+//! ```text
+//!   a new cluster of one node ─────────┐           merganser-NAME/node.toml, cluster.secret, tls/, data/
+//!   `cluster invite` ─▶ token ─────────┴▶ Charter ─▶
+//! ```
+//!
+//! A `Charter` is the join bundle: the cluster's name, secret and members, and the node's certificates. A
+//! founder generates it, and an invited node fetches it with its invitation token
+//! (`merganser_server::InviteToken`). Later starts use the same directory.
+
+use crate::cert::{Authority, Certificates, new_secret};
+use crate::failure::Failure;
+use crate::whole_file::{self, ReadableBy};
+use anyhow::{Context as _, Result};
+use merganser_client::proto::{Charter, InvitedTo};
+use merganser_core::catalog::{FIRST_OPERATOR, KeyspaceEntry};
+use merganser_server::{Holder, InviteToken, Member, NotRedeemed};
+use serde_json::json;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+/// The default port for clients.
+pub(crate) const PORT_DEFAULT: u16 = 7401;
+/// The offset from the client port to the default peer port.
+pub(crate) const PEER_PORT_OFFSET: u16 = 100;
+const CLUSTER: &str = "merganser";
+const CONFIG: &str = "node.toml";
+/// The file that records the id of the invitation token from which the directory was created.
+const INVITATION: &str = "invitation";
+
+/// A node's advertised addresses, each as HOST:PORT.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Addresses {
+    pub(crate) client: String,
+    pub(crate) peer: String,
+}
+
+impl Addresses {
+    /// Parses addresses of the form HOST or HOST:PORT, and fills in the default ports.
+    pub(crate) fn new(client: &str, peer: Option<&str>) -> Result<Addresses, Failure> {
+        let wrong = |address: &str| {
+            Failure::usage(
+                format!("{address:?} is not a valid address"),
+                "write HOST or HOST:PORT, and an IPv6 address in brackets",
+            )
+        };
+        let (host, port) = split(client).ok_or_else(|| wrong(client))?;
+        let port = port.unwrap_or(PORT_DEFAULT);
+        let (peer_host, peer_port) =
+            peer.map_or(Ok((host, None)), |peer| split(peer).ok_or_else(|| wrong(peer)))?;
+        let peer_port = peer_port.or(port.checked_add(PEER_PORT_OFFSET)).ok_or_else(|| wrong(client))?;
+        Ok(Addresses { client: format!("{host}:{port}"), peer: format!("{peer_host}:{peer_port}") })
+    }
+}
+
+pub(super) fn split(address: &str) -> Option<(&str, Option<u16>)> {
+    let (host, port) = match address.rsplit_once(':').filter(|_| !address.ends_with(']')) {
+        Some((host, port)) => (host, Some(port.parse().ok().filter(|port| *port != 0)?)),
+        None => (address, None),
+    };
+    (!host.is_empty() && host.contains(':') == host.starts_with('[')).then_some((host, port))
+}
+
+/// Returns the address to bind for an advertised address. A host name does not identify an interface, so it
+/// binds all interfaces, except for `localhost`.
+pub(super) fn bind_address(address: &str) -> SocketAddr {
+    let port = split(address).and_then(|(_, port)| port).unwrap_or(PORT_DEFAULT);
+    let ip = if address.starts_with("localhost:") { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+    address.parse().unwrap_or(SocketAddr::from((ip, port)))
+}
+
+/// Validates the node's name, and returns its directory: `given`, or `merganser-NAME`.
+pub(super) fn resolve_dir(name: &str, given: Option<&Path>) -> Result<PathBuf, Failure> {
+    KeyspaceEntry::check_name(name)
+        .map_err(|why| Failure::usage(format!("the name {name:?} {why}"), "choose another"))?;
+    Ok(given.map_or_else(|| format!("merganser-{name}").into(), Path::to_owned))
+}
+
+/// Returns the path of the configuration file in a node's directory.
+pub(super) fn config_in(node_dir: &Path) -> PathBuf {
+    node_dir.join(CONFIG)
+}
+
+/// Writes the files of a new single-node cluster.
+///
+/// A node that other machines can reach uses TLS. In that case, this also creates a certificate authority if
+/// there is none, issues an operator's certificate, and returns the directory of that certificate.
+pub(super) fn create_cluster(name: &str, addresses: Addresses, node_dir: &Path) -> Result<Option<PathBuf>> {
+    let (mut cluster, mut secret, mut certificates, mut operator_dir) =
+        (CLUSTER.to_owned(), new_secret(), None, None);
+    if !bind_address(&addresses.client).ip().is_loopback() {
+        let dir = Path::new(Authority::DIR_DEFAULT);
+        if !dir.join("ca.key").exists() {
+            crate::cert::create(dir, CLUSTER, Authority::DAYS_DEFAULT)?;
+        }
+        let (authority, days) = (Authority::open(dir)?, Certificates::DAYS_DEFAULT);
+        certificates = Some(authority.certify_node(name, &addresses.client)?.0);
+        let operator = dir.join("clients").join(FIRST_OPERATOR);
+        authority.issue(Holder::Client(FIRST_OPERATOR.into()), &[], days, &operator)?;
+        (cluster, secret, operator_dir) =
+            (authority.cluster().to_owned(), crate::cert::secret_in(dir)?, Some(operator));
+    }
+    let Addresses { client: client_address, peer: peer_address } = addresses;
+    let members =
+        vec![InvitedTo { name: name.into(), client_address, peer_address, zone: String::new(), weight: 1.0 }];
+    write(Charter { cluster, name: name.into(), invited_at: None, secret, members, certificates }, node_dir)?;
+    Ok(operator_dir)
+}
+
+/// Redeems an invitation token, and writes the files of its node. Returns false, and changes nothing, if
+/// `node_dir` was already created from this token.
+pub(super) fn join(token: &InviteToken, node_dir: &Path) -> Result<bool> {
+    let (id, noted) = (token.id().to_string(), node_dir.join(INVITATION));
+    if config_in(node_dir).exists() {
+        if std::fs::read_to_string(&noted).is_ok_and(|noted| noted == id) {
+            return Ok(false);
+        }
+        let what =
+            format!("{} is the directory of another node, or of another invitation", node_dir.display());
+        return Err(Failure::new(
+            "config",
+            what,
+            format!(
+                "the token was not consumed by this attempt: join with another --dir; to start the \
+                     node that is there, run `merganser serve --dir {}`",
+                node_dir.display()
+            ),
+        )
+        .into());
+    }
+    // Make sure that the directory is writable before the token is consumed.
+    std::fs::create_dir_all(node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
+    whole_file::replace(&noted, id.as_bytes(), ReadableBy::All)?;
+    write(token.redeem().map_err(refusal)?, node_dir).map(|()| true)
+}
+
+pub(super) fn refusal(error: NotRedeemed) -> Failure {
+    let hint = match error {
+        NotRedeemed::Malformed => {
+            return Failure::usage(
+                error.to_string(),
+                "pass the whole token that `merganser cluster invite` printed",
+            );
+        }
+        NotRedeemed::Unreachable(..) => {
+            "check that this machine can reach that port and try again, or invite through another node"
+        }
+        NotRedeemed::Unknown | NotRedeemed::Forged(_) => {
+            "create another token with `merganser cluster invite NAME`, adding --again for a member \
+                 that has lost its directory; if someone else may have used this token, rotate the \
+                 cluster secret first"
+        }
+    };
+    Failure::new("token", error.to_string(), hint)
+}
+
+/// Writes the node's files. The configuration comes last, so that a directory that has one is complete.
+fn write(join_bundle: Charter, node_dir: &Path) -> Result<()> {
+    let Charter { cluster, name, invited_at, secret, members, certificates } = join_bundle;
+    let member = |InvitedTo { name, client_address, peer_address, zone, weight }| Member {
+        name,
+        client_address,
+        peer_address,
+        zone,
+        weight,
+    };
+    let members: Vec<Member> = members.into_iter().map(member).collect();
+    let own = members
+        .iter()
+        .find(|member| member.name == name)
+        .context("the join bundle has no address for this node")?;
+    let (client, peer) = (bind_address(&own.client_address), bind_address(&own.peer_address));
+    let mut config = json!({
+        "node": { "name": name },
+        "cluster": { "name": cluster, "secret_file": "cluster.secret", "members": members },
+        "listen": { "client": client, "peer": peer },
+        "storage": { "dir": "data" },
+    });
+    if let Some(version) = invited_at {
+        config["node"]["invited_at"] = json!(version);
+    }
+    std::fs::create_dir_all(node_dir).with_context(|| format!("failed to create {}", node_dir.display()))?;
+    match certificates {
+        Some(certificates) => {
+            Certificates(certificates).write(&node_dir.join("tls"))?;
+            config["tls"] = json!({ "dir": "tls" });
+        }
+        None if client.ip().is_loopback() && peer.ip().is_loopback() => {}
+        None => config["tls"] = json!({ "insecure": true }),
+    }
+    whole_file::replace(&node_dir.join("cluster.secret"), secret.as_bytes(), ReadableBy::Owner)?;
+    whole_file::replace(&config_in(node_dir), toml::to_string(&config)?.as_bytes(), ReadableBy::All)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_founder_has_a_configuration_that_loads_and_that_no_token_replaces() {
+        let node_dir = tempfile::tempdir().unwrap();
+        create_cluster("a", Addresses::new("127.0.0.1", None).unwrap(), node_dir.path()).unwrap();
+        let load = || merganser_server::Config::load(Some(&config_in(node_dir.path())), &[]).unwrap();
+        let secret = load().cluster.secret.0;
+        let token = format!("merganser2/a/127.0.0.1:1/{}", "0".repeat(64)).parse().unwrap();
+        assert!(join(&token, node_dir.path()).unwrap_err().to_string().contains("of another node"));
+        assert_eq!((load().node.invited_at, load().cluster.secret.0), (None, secret));
+    }
+
+    #[test]
+    fn an_address_needs_no_port() {
+        let rows = [
+            ("db1", None, Some(("db1:7401", "db1:7501"))),
+            ("10.0.0.1:8000", None, Some(("10.0.0.1:8000", "10.0.0.1:8100"))),
+            ("[::1]", Some("inner"), Some(("[::1]:7401", "inner:7501"))),
+            ("db1", Some("inner:9"), Some(("db1:7401", "inner:9"))),
+            ("::1", None, None),
+            ("db1:0", None, None),
+            ("db1:65535", None, None),
+            ("", None, None),
+        ];
+        for (client, peer, wanted) in rows {
+            let wanted = wanted.map(|(client, peer)| Addresses { client: client.into(), peer: peer.into() });
+            assert_eq!(Addresses::new(client, peer).ok(), wanted, "{client}");
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Connects tombstone garbage collection to the node and runs its follow-up actions.
+
+use super::Node;
+use crate::event::{Effect, Effects};
+use crate::id::{Millis, NodeId};
+use crate::message::Message;
+use crate::placement::Placement;
+use crate::replica::Replica;
+use crate::step::StepContext;
+use crate::tombstone_gc::{self, Action, CollectionView, GcView, TombstoneGc, TombstoneGcMessage};
+use crate::writes::Writes;
+use bytes::Bytes;
+use std::collections::BTreeSet;
+
+/// Tells tombstone GC which keys have writes in flight.
+struct WritesInFlight<'a>(&'a Replica, &'a Writes);
+
+impl tombstone_gc::Writes for WritesInFlight<'_> {
+    fn among(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
+        self.0.keys().chain(self.1.keys()).filter(|object| objects.contains(*object)).cloned().collect()
+    }
+
+    fn any_within(&self, from: &Bytes, to: &Bytes) -> bool {
+        self.0.is_busy_within(from, to)
+    }
+
+    fn own(&self) -> Vec<Bytes> {
+        self.0.own_keys().cloned().collect()
+    }
+}
+
+impl Node {
+    /// Calls a tombstone GC handler, then runs the actions that it queued.
+    pub(crate) fn enter_tombstone_gc<T>(
+        &mut self,
+        now: Millis,
+        effects: &mut Effects,
+        handler: impl FnOnce(&mut TombstoneGc, &mut StepContext, &GcView) -> T,
+    ) -> T {
+        let members = self.members_now();
+        let (ring, keyspaces, copies) = (self.keyspaces.ring(), &self.keyspaces, &self.replica);
+        let writes = WritesInFlight(&self.replica, &self.writes);
+        let mut ctx = self.node_services.step_context(now, effects);
+        let cluster_view = GcView {
+            config: ctx.config,
+            place: Placement { own: ctx.config.node, ring, keyspaces, copies, members },
+            membership: &self.membership,
+            identity: self.membership.identity(),
+            hints: &self.hints,
+            writes: &writes,
+            is_settled: keyspaces.layout().moving.is_none() && self.transfers.is_swept(ctx.plan),
+        };
+        let result = handler(&mut self.tombstone_gc, &mut ctx, &cluster_view);
+        self.run_tombstone_gc_actions(now, effects);
+        result
+    }
+
+    fn run_tombstone_gc_actions(&mut self, now: Millis, effects: &mut Effects) {
+        for action in self.tombstone_gc.take_actions() {
+            match action {
+                Action::Send(to, message) if to == self.node_services.config.node => {
+                    self.tombstone_gc_message(now, to, message, effects);
+                }
+                Action::Send(to, message) => effects.push(Effect::Send {
+                    to,
+                    message: Message::TombstoneGc(self.node_services.plan, message),
+                }),
+                Action::Tick(behind) => {
+                    let tick = self.enter_membership(now, effects, |component, ctx| component.bump_tick(ctx));
+                    self.tombstone_gc.ticked(behind, tick);
+                }
+                Action::PersistMembers(ticket) => {
+                    self.enter_membership(now, effects, |component, ctx| component.sync_members(ctx, ticket))
+                }
+                Action::Close(target, round) => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.close(ctx, components, target, round)
+                    })
+                }
+                Action::Checkpoint { target, actors, did } => {
+                    self.enter_writes(now, effects, |component, ctx, cluster_view| {
+                        component.checkpoint(ctx, cluster_view, target, actors, did)
+                    })
+                }
+                Action::Damaged(ranges) => self.on_damage(now, ranges, effects),
+                Action::Found(target, state) => {
+                    self.enter_replica(now, effects, |component, ctx, components| {
+                        component.found_on_disk(ctx, components, &target, &state)
+                    })
+                }
+                Action::Forget(actors) => self
+                    .enter_membership(now, effects, |component, ctx| component.forget_actors(ctx, &actors)),
+            }
+        }
+    }
+
+    /// Handles a tombstone GC message from a member.
+    pub(super) fn tombstone_gc_message(
+        &mut self,
+        now: Millis,
+        from: NodeId,
+        message: TombstoneGcMessage,
+        effects: &mut Effects,
+    ) {
+        self.enter_tombstone_gc(now, effects, |tombstone_gc, ctx, cluster_view| {
+            tombstone_gc.message(ctx, cluster_view, from, message)
+        });
+    }
+
+    /// Runs the periodic work of tombstone GC.
+    pub(super) fn collect_period(&mut self, now: Millis, effects: &mut Effects) {
+        if self.enter_tombstone_gc(now, effects, TombstoneGc::period) {
+            self.enter_tombstone_gc(now, effects, |tombstone_gc, _, _| tombstone_gc.close_again());
+            self.enter_tombstone_gc(now, effects, TombstoneGc::own_period);
+            self.enter_tombstone_gc(now, effects, TombstoneGc::poll_roll_call);
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn walk_all(&mut self) {
+        self.enter_tombstone_gc(Millis(0), &mut Effects::new(), |tombstone_gc, _, cluster_view| {
+            tombstone_gc.walk_all(cluster_view)
+        });
+    }
+
+    #[cfg(test)]
+    pub(crate) fn writes_in_flight(&self, objects: &BTreeSet<Bytes>) -> BTreeSet<Bytes> {
+        tombstone_gc::Writes::among(&WritesInFlight(&self.replica, &self.writes), objects)
+    }
+
+    /// Returns the status of tombstone GC.
+    pub fn collection(&self, now: Millis) -> CollectionView {
+        self.tombstone_gc.view(now, &self.node_services.config, &self.keyspaces)
+    }
+}

@@ -1,0 +1,638 @@
+//! One iteration of the event loop: turns inputs into events, and performs the resulting effects in batches.
+//!
+//! Reads that storage can serve without blocking are answered at once, and their events are handled in the
+//! same iteration until none is left. Writes are submitted in the order in which core decided them.
+
+use super::{Drain, Driver, Input, Link, LoopState, PRESSURE_PERIOD_MS, Rearmed, ReplyTo, Snapshot};
+use crate::metrics::{self, metric};
+use crate::restored;
+use crate::store;
+use crate::traces::envelope;
+use bytes::{Bytes, BytesMut};
+use merganser_core::admin::{AdminProblem, AdminReply};
+use merganser_core::catalog::Protocol;
+use merganser_core::chunk::{ChunkFailure, ChunkId, StagedChunk};
+use merganser_core::event::{Effect, Event, Notice, StorageFailure};
+use merganser_core::id::{ClientTicket, Millis, NodeId, Ticket};
+use merganser_core::maintenance::Order;
+use merganser_core::message::Message;
+use merganser_core::request::{Outcome, Problem};
+use merganser_core::uptime::Uptime;
+use merganser_proto::internal::v1::{Messages, frame};
+use merganser_storage::KeySpan;
+use std::sync::Arc;
+use std::time::Instant;
+
+/// Storage pressure above which client writes are refused, to leave capacity for replication.
+const PRESSURE_MAX: f32 = 0.95;
+const SHED_RETRY_MS: u32 = 50;
+/// The first protocol version that supports the envelope that carries a parent span.
+const TRACED_SINCE: Protocol = Protocol::V4;
+
+impl Driver {
+    /// Turns an input into events for core.
+    pub(super) fn handle_input(&mut self, now: Millis, input: Input) {
+        match input {
+            Input::Client { mut request, reply, at, trace, fails_over } => {
+                self.metrics.requests.add(1);
+                let keyspaces = &self.node.catalog().keyspaces;
+                let exists = |name: &str| keyspaces.contains_key(name);
+                let all = &self.metrics.requests_by_keyspace;
+                let asked = self.state.requests.start(&request, at, all, exists);
+                let is_drained = self.node.is_drained();
+                if request.operation.is_write() && reply.is_gone() {
+                    // A write that was delayed in the network often arrives together with its cancellation.
+                    // Treat it as expired.
+                    request.until = Some(Uptime { running_ms: 0, ..self.node.uptime() });
+                }
+                let refusal = if is_drained && fails_over {
+                    Some(Problem::NotServing { node: self.directory.name(self.directory.this) })
+                } else if request.operation.brings_value() && self.db.is_full() {
+                    Some(Problem::DiskFull { node: self.directory.name(self.directory.this) })
+                } else if self.is_unverified(at)
+                    || (request.operation.is_write() && self.storage_is_behind(now))
+                {
+                    Some(Problem::Overloaded { retry_after_ms: SHED_RETRY_MS })
+                } else {
+                    None
+                };
+                if let Some(problem) = refusal {
+                    let is_shed = !matches!(problem, Problem::NotServing { .. });
+                    self.metrics.requests_shed.add(is_shed.into());
+                    let outcome = Outcome::Failed(problem);
+                    asked.finish(&outcome, Instant::now());
+                    return self.reply(reply, outcome);
+                }
+                let ticket = self.next_ticket();
+                if !is_drained {
+                    self.state.last_before_drain = ticket.0;
+                }
+                self.spans.on_request(ticket, &asked, trace.as_ref());
+                self.state.clients.insert(ticket, (reply, asked));
+                self.handle(now, Event::Client { ticket, request });
+            }
+            Input::Admin { reply, since, .. } if self.is_unverified(since) => {
+                // The requester may have disconnected.
+                let _ = reply.send(AdminReply::Failed(AdminProblem::Unverified));
+            }
+            Input::Admin { request, reply, .. } => {
+                let ticket = self.next_ticket();
+                self.state.operators.insert(ticket, reply);
+                self.handle(now, Event::Admin { ticket, request });
+            }
+            Input::Order(order) => {
+                tracing::info!(?order, "order");
+                if let (Order::Pace { scrub_bytes_per_s, .. }, Some(verifier)) = (&order, &self.verifier) {
+                    verifier.set_pace(*scrub_bytes_per_s);
+                }
+                self.handle(now, Event::Order(order));
+                self.publish_health(now);
+            }
+            Input::Drain(reply) => {
+                // Forwarded requests keep arriving for as long as the node runs.
+                let LoopState { clients, last_before_drain, .. } = &self.state;
+                let requests = clients.keys().filter(|ticket| ticket.0 <= *last_before_drain).count() as u64;
+                let drain = self.node.drain(now).map(|view| Drain { requests, view });
+                let _ = reply.send(drain);
+            }
+            Input::Rearm { keyspace, reply } => {
+                let breakers = self.plugins.rearm(&keyspace);
+                let keys = self.node.stopped_resolutions(&keyspace) as u64;
+                tracing::info!(keyspace, breakers, keys, "rearmed");
+                self.handle(now, Event::Order(Order::Rearm { keyspace }));
+                let _ = reply.send(Rearmed { breakers, keys });
+            }
+            Input::Now(reply) => {
+                let _ = reply.send(self.node.uptime());
+            }
+            Input::Snapshot(reply) => {
+                let _ = reply.send(self.snapshot(now));
+            }
+            Input::LinkUp { peer, session: boot_id, protocol, link, outbox } => {
+                let link = Link { number: link, boot_id, protocol, outbox, messages: Vec::new() };
+                self.link_up(now, peer, link);
+            }
+            Input::LinkDown { peer, link } => self.link_down(now, peer, link),
+            Input::Announced { from, link, addresses } => {
+                // A duplicate process, whose link was refused, must not redirect peers and clients to itself.
+                let counts = self.state.links.get(&from).is_some_and(|current| current.number == link);
+                if counts && self.directory.addresses.learn(addresses) {
+                    self.directory.follow(&self.node);
+                    self.state.topology_changed = true;
+                }
+            }
+            Input::AddressInDoubt => self.state.topology_changed = true,
+            Input::Frame { from, link, messages, parents, permit } => {
+                drop(permit);
+                // Ignore frames from a link that was refused or replaced.
+                let counts = self.state.links.get(&from).is_some_and(|current| current.number == link);
+                let mut parents = parents.into_iter().peekable();
+                for (place, message) in messages.into_iter().enumerate().filter(|_| counts) {
+                    if let Some((_, parent)) = parents.next_if(|(of, _)| *of == place) {
+                        self.spans.on_peer_request(from, &message, &parent);
+                    }
+                    self.handle(now, Event::Message { from, message });
+                }
+            }
+            Input::Committed { tickets, result } => self.handle(now, Event::WritesDone { tickets, result }),
+            Input::ReadDone { ticket, result } => self.handle(now, Event::ReadDone { ticket, result }),
+            Input::ScanDone { ticket, result } => self.handle(now, Event::ScanDone { ticket, result }),
+            Input::Exported { ticket, result } => self.handle(now, Event::Exported { ticket, result }),
+            Input::ChunkStaged { from, boot_id, placed, survey, verdict } => {
+                if self.state.links.get(&from).is_some_and(|link| link.boot_id == boot_id) {
+                    let id = ChunkId(self.next_ticket().0);
+                    self.state.chunks.insert(id, verdict);
+                    self.handle(now, Event::ChunkStaged(Box::new(StagedChunk { id, from, placed, survey })));
+                } else {
+                    // The requester may have disconnected.
+                    let _ = verdict.send(Err(ChunkFailure::Failed(
+                        "the receiver has no connection to this process".into(),
+                    )));
+                }
+            }
+            Input::Damaged { ranges } => self.handle(now, Event::Damaged { ranges }),
+            Input::PluginDone { ticket, answer } => self.handle(now, Event::PluginDone { ticket, answer }),
+            Input::PluginLoaded { hash, result } => self.handle(now, Event::PluginLoaded { hash, result }),
+            Input::StorageStopped(error) => self.storage_stopped(error),
+            Input::Stop { drain_ms } => self.begin_stop(now, drain_ms),
+        }
+    }
+
+    /// Publishes whether the node is drained and serving. An operator can drain a node, and a leaving node
+    /// drains itself.
+    pub(super) fn publish_health(&self, now: Millis) {
+        for (told, is_so) in
+            [(&self.drained, self.node.drain(now).is_some()), (&self.serving, self.node.accepts_requests())]
+        {
+            told.send_if_modified(|was| std::mem::replace(was, is_so) != is_so);
+        }
+    }
+
+    /// Returns whether a request was admitted at time `at` only because this node did not yet know of any
+    /// principal.
+    fn is_unverified(&self, at: Instant) -> bool {
+        self.node.catalog().principals.is_some() && self.access.was_open(at)
+    }
+
+    /// Performs the pending effects.
+    pub(super) fn apply(&mut self, now: Millis) {
+        let mut effects = std::mem::take(&mut self.state.effects);
+        let mut again = std::mem::take(&mut self.state.pending_events);
+        // Read the clock once for all replies of an iteration.
+        let mut replied_at = None;
+        let mut sent = MessageEncoder { last: None, buffer: std::mem::take(&mut self.state.encoding) };
+        loop {
+            for (place, effect) in effects.drain(..).enumerate() {
+                let within = self.spans.of_effect(place);
+                match effect {
+                    Effect::Read { ticket, key } => {
+                        self.spans.storage(within, ticket, "read");
+                        again.extend(self.read(ticket, key));
+                    }
+                    Effect::Scan { ticket, page } => {
+                        self.spans.storage(within, ticket, "scan");
+                        if !self.readers.scan(ticket, page) {
+                            let result = Err(StorageFailure::Overloaded);
+                            again.push(Event::ScanDone { ticket, result });
+                        }
+                    }
+                    Effect::Excise { from, to, seen } => self.readers.excise(KeySpan { from, to }, seen),
+                    Effect::RemoveSpans { ticket, spans } => {
+                        if !self.readers.remove(ticket, store::spans(spans)) {
+                            again.push(not_written(ticket));
+                        }
+                    }
+                    Effect::Export { ticket, order } => {
+                        // The receiver is gone once the node is stopping.
+                        let _ = self.exports.send((ticket, *order));
+                    }
+                    Effect::Import { chunk, verdict } => {
+                        let told = self.state.chunks.remove(&chunk).map(|to| to.send(verdict));
+                        if let Some(Err(Ok(ticket))) = told {
+                            again.push(not_written(ticket));
+                        }
+                    }
+                    Effect::Write { ticket, ops, durability } => {
+                        self.metrics.effects_write.add(1);
+                        self.spans.storage(within, ticket, "write");
+                        self.state.writes.push(store::write(ticket, ops, durability));
+                    }
+                    Effect::Send { to, message } => match self.state.links.get_mut(&to) {
+                        Some(link) => {
+                            let peer = || self.directory.name(to);
+                            let parent = self.spans.sent(within, to, &message, peer);
+                            let bytes = sent.bytes(message);
+                            link.messages.push(match parent {
+                                Some(parent) if link.protocol >= TRACED_SINCE => envelope(&parent, &bytes),
+                                _ => bytes,
+                            });
+                        }
+                        None => self.metrics.peer_messages_dropped.add(1),
+                    },
+                    Effect::Reply { ticket, outcome } => {
+                        if let Some((reply, asked)) = self.state.clients.remove(&ticket) {
+                            let now = *replied_at.get_or_insert_with(Instant::now);
+                            asked.finish(&outcome, now);
+                            self.spans.on_reply(ticket, &asked, &outcome, now);
+                            self.reply(reply, outcome);
+                        }
+                    }
+                    Effect::AdminReply { ticket, reply } => {
+                        if let Some(operator) = self.state.operators.remove(&ticket)
+                            && operator.send(reply).is_err()
+                        {
+                            self.metrics.replies_dropped.add(1);
+                        }
+                    }
+                    Effect::Plugin { ticket, plugin, call } => {
+                        self.spans.plugin(within, ticket, &plugin, &call);
+                        again.extend(self.plugins.call(ticket, plugin, call));
+                    }
+                    Effect::LoadPlugin { hash, module } => self.plugins.load(hash, module),
+                    Effect::KeepPlugins { hashes } => self.plugins.keep(hashes),
+                    Effect::RejoinEmpty { reason } => {
+                        tracing::error!(?reason, "rejoin_empty");
+                        self.state.rejoin_empty = Some(reason);
+                    }
+                    Effect::StandDown(why) => self.state.stand_down = Some(why),
+                    Effect::Left => self.state.has_left = true,
+                    Effect::Notice(notice) => self.notice(notice),
+                }
+            }
+            self.spans.all_done();
+            if again.is_empty() {
+                break;
+            }
+            for event in again.drain(..) {
+                let (within, first) = (self.spans.on_event(&event), effects.len());
+                self.node.handle(now, event, &mut effects);
+                self.spans.assign_effects(within, first..effects.len());
+            }
+        }
+        self.spans.sweep();
+        self.state.effects = effects;
+        self.state.pending_events = again;
+        self.state.encoding = sent.buffer;
+        for link in self.state.links.values_mut() {
+            if !link.messages.is_empty() {
+                link.outbox.push(&mut link.messages);
+            }
+        }
+        if !self.state.writes.is_empty() {
+            self.db.submit(std::mem::take(&mut self.state.writes));
+        }
+        if std::mem::take(&mut self.state.topology_changed) {
+            let keyspaces = self.node.catalog().keyspaces.values();
+            for plugin in keyspaces.filter_map(|entry| entry.settings.policy.plugin()) {
+                self.plugins.prepare(plugin.hash);
+            }
+            self.plugins.follow(self.node.catalog());
+            let keyspaces = &self.node.catalog().keyspaces;
+            let all = &self.metrics.requests_by_keyspace;
+            self.state.requests.keep(all, |name| keyspaces.contains_key(name));
+            let topology = self.directory.topology(&self.node, |id| self.state.links.contains_key(&id));
+            self.topology.send_replace(Arc::new(topology));
+        }
+    }
+
+    /// Starts a read, and returns its event if it completes or is refused at once.
+    fn read(&mut self, ticket: Ticket, key: Bytes) -> Option<Event> {
+        self.metrics.effects_read.add(1);
+        if let Some(result) = store::try_get(&self.db, &key) {
+            return Some(Event::ReadDone { ticket, result });
+        }
+        self.metrics.reads_blocked.add(1);
+        if self.readers.read(ticket, key) {
+            return None;
+        }
+        self.metrics.reads_refused.add(1);
+        Some(Event::ReadDone { ticket, result: Err(StorageFailure::Overloaded) })
+    }
+
+    pub(super) fn reply(&self, to: ReplyTo, outcome: Outcome) {
+        let gone = match to {
+            ReplyTo::Call(reply) => reply.send(outcome).is_err(),
+            ReplyTo::Pipeline { id, outcomes } => outcomes.send((id, outcome)).is_err(),
+        };
+        self.metrics.replies_dropped.add(gone.into());
+    }
+
+    fn next_ticket(&mut self) -> ClientTicket {
+        self.state.tickets += 1;
+        ClientTicket(self.state.tickets)
+    }
+
+    fn storage_is_behind(&mut self, now: Millis) -> bool {
+        if now.since(self.state.pressure_at) >= PRESSURE_PERIOD_MS {
+            self.state.pressure_at = now;
+            self.state.pressure = self.db.pressure();
+        }
+        self.state.pressure >= PRESSURE_MAX
+    }
+
+    fn link_up(&mut self, now: Millis, peer: NodeId, link: Link) {
+        let session = link.boot_id;
+        if self.state.stopping.as_ref().is_some_and(|stopping| stopping.links_closed) {
+            return link.outbox.close(None);
+        }
+        if let Err(told) = self.node.may_link(peer, session, link.protocol) {
+            self.metrics.links_refused_in_use.add(1);
+            let reason =
+                "another process is running under that name; two nodes must not share a name".to_owned();
+            if self.directory.refusals.note(Some(peer), &reason) {
+                let peer = self.directory.name(peer);
+                tracing::error!(peer, session, reason, "second_process");
+            }
+            let messages = Messages { messages: vec![told.encode()], announcements: None };
+            link.outbox.push_first(frame::Frame::Messages(messages));
+            return link.outbox.close(Some(reason));
+        }
+        self.directory.refusals.linked(peer);
+        if let Some(older) = self.state.links.insert(peer, link) {
+            older.outbox.close(None);
+            self.handle(now, Event::Link { peer, up: false });
+        }
+        self.state.topology_changed = true;
+        self.handle(now, Event::Link { peer, up: true });
+    }
+
+    /// Closes links to peers that support only protocols older than the finalized one. They were offline
+    /// during finalization.
+    fn finalized(&self) {
+        let protocol = self.node.catalog().protocol();
+        self.directory.finalized.set(protocol);
+        for (peer, link) in self.state.links.iter().filter(|(_, link)| link.protocol < protocol) {
+            let peer = self.directory.name(*peer);
+            tracing::warn!(peer, speaks = %link.protocol, finalized = %protocol, "peer_too_old");
+            link.outbox.close(None);
+        }
+    }
+
+    /// Updates links and views after the layout has changed.
+    fn follow_layout(&mut self) {
+        let layout = &self.node.metadata().layout;
+        if self.state.layout.as_ref() != Some(layout) {
+            if let Some(moving) = &layout.moving {
+                tracing::info!(plan = %moving.record.digest, edits = moving.record.summary, phase = ?moving.phase, arrived = moving.arrived().share(), "members_change");
+            }
+            // Report disk usage soon, because a new change is divided into arcs by current usage.
+            (self.state.layout, self.state.disk_reported_at) = (Some(layout.clone()), Millis(0));
+            self.directory.follow(&self.node);
+        }
+    }
+
+    fn link_down(&mut self, now: Millis, peer: NodeId, number: u64) {
+        // Ignore the closing of a link that has already been replaced.
+        if self.state.links.get(&peer).is_some_and(|link| link.number == number) {
+            self.state.links.remove(&peer);
+            self.state.topology_changed = true;
+            self.handle(now, Event::Link { peer, up: false });
+        }
+    }
+
+    fn notice(&mut self, notice: Notice) {
+        let m = &self.metrics;
+        match &notice {
+            Notice::CatalogChanged => {
+                self.state.topology_changed = true;
+                self.access.follow(self.node.catalog());
+                self.finalized();
+                self.follow_layout();
+                tracing::info!(version = self.node.metadata().head.version, "catalog_changed");
+            }
+            Notice::Forked { node, version } => tracing::error!(
+                peer = self.directory.name(*node),
+                version,
+                "the metadata log has forked; run `merganser cluster recover` through a node on the \
+                     side that you want to keep"
+            ),
+            Notice::HintsReplayed { target } => tracing::info!(target = ?target, "hints_home"),
+            Notice::ReadRepair { .. } => m.notices_read_repair.add(1),
+            Notice::Joined { recognised } => {
+                self.serving.send_replace(self.node.accepts_requests());
+                tracing::info!(recognised, "joined");
+            }
+            Notice::Rebuilt => tracing::info!("refilled"),
+            Notice::NameInUse { by, rival } => {
+                self.serving.send_replace(false);
+                let (by, address) = (self.directory.name(*by), &rival.address);
+                tracing::error!(
+                    by,
+                    address,
+                    session = rival.boot_id,
+                    heard_ms_ago = rival.heard_ms_ago,
+                    "another process is running under this node's name; this process has stopped \
+                         serving and will exit if that continues"
+                );
+            }
+            Notice::ReportedOutdated { by, said, needed } => {
+                let by = self.directory.name(*by);
+                tracing::error!(
+                    by,
+                    said,
+                    needed,
+                    "a member knows a later state of this node than its data directory holds; if the directory was restored \
+                     from a copy, stop the node, create the empty file RESTORED in it and start the node again"
+                );
+            }
+            Notice::Outlived { disk } => {
+                tracing::warn!(
+                    ?disk,
+                    "another process temporarily ran under this node's name; this process continues, \
+                         and its data is being rebuilt"
+                );
+            }
+            Notice::ClockOff { ahead_ms } => {
+                tracing::warn!(
+                    ahead_ms,
+                    "this node's clock is skewed from the other members' clocks; it refuses writes \
+                         that are ordered or expired by time"
+                );
+            }
+            Notice::ClockRight => tracing::info!("this node's clock is in sync again"),
+            Notice::Member { node, state } => tracing::info!(?node, ?state, "member"),
+            Notice::AddressChanged { node, address } => {
+                tracing::warn!(?node, address, "member_address_changed");
+            }
+            Notice::EmptyDisk { node, disk } => tracing::warn!(?node, ?disk, "member_disk_is_empty"),
+            Notice::AllReplicasEmpty { nodes, keyspaces } => {
+                m.notices_range_lost.add(1);
+                let nodes: Vec<String> = nodes.iter().map(|node| self.directory.name(*node)).collect();
+                let cause = "all replicas of some keys came back with empty data directories";
+                tracing::error!(?nodes, ?keyspaces, cause, "keys_may_be_lost");
+            }
+            Notice::OutdatedDiskKept { reason, waits_for, has_single_copies } => {
+                let members: Vec<String> = waits_for.iter().map(|node| self.directory.name(*node)).collect();
+                tracing::error!("{}", restored::advice(*reason, &members, *has_single_copies, self.db.dir()));
+            }
+            Notice::OldDisk { node, disk } => tracing::error!(?node, ?disk, "member_disk_is_old"),
+            Notice::Forgotten { node, disk } => tracing::warn!(?node, ?disk, "member_disk_is_forgotten"),
+            Notice::WroteBack { keyspace, key } => {
+                m.notices_wrote_back.add(1);
+                tracing::debug!(keyspace, key = %key.escape_ascii(), "resolution_stored");
+            }
+            Notice::PluginFailed { plugin, keyspace, reason } => {
+                tracing::warn!(%plugin, keyspace, reason, "plugin_failed");
+            }
+            Notice::Quarantined { keyspace, key, reason } => {
+                tracing::warn!(keyspace, key = %key.escape_ascii(), reason, "operand_set_aside");
+            }
+            Notice::BreakerTripped { keyspace, key } => {
+                m.notices_breaker.add(1);
+                tracing::warn!(keyspace, key = %key.escape_ascii(), "resolutions_stopped");
+            }
+            Notice::LargeContext { keyspace, key, spans } => {
+                m.notices_large_context.add(1);
+                tracing::warn!(keyspace, key = %key.escape_ascii(), spans, "large_context");
+            }
+            Notice::KeyTooLarge { keyspace, key, size_bytes } => {
+                m.notices_key_too_large.add(1);
+                tracing::warn!(keyspace, key = %key.escape_ascii(), size_bytes, "key_too_large");
+            }
+            Notice::CorruptRecord { key, reason } => {
+                m.notices_corrupt_record.add(1);
+                tracing::error!(storage_key = %key.escape_ascii(), reason, "corrupt_record");
+            }
+            Notice::RangeLost { keyspace, from, to, peers } => {
+                m.notices_range_lost.add(1);
+                let (from, to) = (from.escape_ascii(), to.escape_ascii());
+                tracing::error!(keyspace, %from, %to, ?peers, "keys_may_be_lost");
+            }
+            Notice::Amnesia { seen, issued } => {
+                m.notices_amnesia.add(1);
+                tracing::error!(%seen, issued, "amnesia");
+            }
+            Notice::Divergence { keyspace, key, mine, theirs, peer, suspect } => {
+                let key = key.escape_ascii();
+                tracing::error!(keyspace, %key, ?mine, ?theirs, ?peer, ?suspect, "replicas_diverge");
+            }
+            Notice::LeafCorrected { keyspace, slot } => {
+                tracing::error!(keyspace = keyspace.0, slot = slot.0, "leaf_corrected");
+            }
+            Notice::DotReused { dot, key } => {
+                m.notices_dot_reused.add(1);
+                tracing::error!(%dot, storage_key = %key.escape_ascii(), "dot_reused");
+            }
+        }
+    }
+
+    fn snapshot(&mut self, now: Millis) -> Snapshot {
+        let status = self.node.status();
+        let m = &self.metrics;
+        let iterations = m.driver_turns.get().max(1) as f64;
+        let breakers = self.plugins.breakers();
+        let mut metrics = vec![
+            metric(
+                "events_per_turn",
+                "Average number of events handled per event loop iteration.",
+                m.driver_events.get() as f64 / iterations,
+            ),
+            metric("in_flight", "Client requests in flight.", status.in_flight as f64),
+            metric("links", "Open peer connections.", self.state.links.len() as f64),
+            metric(
+                "plugin_queue_bytes",
+                "Total input size of queued plugin calls, in bytes.",
+                self.plugins.waiting_bytes() as f64,
+            ),
+            metric(
+                "plugin_breakers_open",
+                "Open plugin circuit breakers. There is one breaker per keyspace and plugin.",
+                breakers.iter().filter(|(_, open)| *open).count() as f64,
+            ),
+        ];
+        metrics.extend(m.list());
+        let of_storage = self.db.metrics();
+        metrics.extend(metrics::of_storage(&of_storage, self.db.pressure()));
+        metrics.extend(status.metrics.iter().map(|(name, help, value)| metric(name, help, *value)));
+        metrics::add_deprecated(&mut metrics);
+        let (layout, mut members) = (self.node.metadata().layout.clone(), self.node.members(now));
+        members.retain(|member| !layout.is_invited(member.node) || member.node == self.directory.this);
+        Snapshot {
+            layout,
+            transfer: self.node.transfer(now),
+            unreported: self.node.awaited().unwrap_or_default(),
+            stored_bytes: of_storage.table_bytes + of_storage.memtable_bytes,
+            actor: status.incarnation.actor.0,
+            drained: self.node.drain(now).is_some(),
+            members,
+            metadata_log: self.node.metadata_log(),
+            hints: self.node.hints(now),
+            repair: self.node.repair_views(now),
+            scrub: self.node.scrub(),
+            collection: self.node.collection(now),
+            hot_keys: self.node.hot_keys(now),
+            metrics,
+            damaged_pieces: of_storage.damaged_pieces,
+            syncs: of_storage.sync_times,
+            breakers,
+        }
+    }
+
+    /// Closes all links, so that peers notice at once and continue without this node.
+    pub(super) fn close_links(&mut self, now: Millis) {
+        let links = std::mem::take(&mut self.state.links);
+        for (peer, link) in links {
+            link.outbox.close(None);
+            self.handle(now, Event::Link { peer, up: false });
+        }
+    }
+}
+
+fn not_written(ticket: Ticket) -> Event {
+    Event::WritesDone { tickets: vec![ticket], result: Err(StorageFailure::Overloaded) }
+}
+
+/// Size of the buffers that encoded messages share.
+const BUFFER_BYTES: usize = 64 << 10;
+/// Larger messages get their own buffer, because a message that is queued for a slow peer pins the whole
+/// buffer that it shares.
+const SHARING_BYTES_MAX: usize = 4 << 10;
+
+/// Encodes messages. A message that is sent to several peers in a row is encoded once.
+struct MessageEncoder {
+    last: Option<(Message, Bytes)>,
+    buffer: BytesMut,
+}
+
+impl MessageEncoder {
+    fn bytes(&mut self, message: Message) -> Bytes {
+        match &self.last {
+            Some((last, bytes)) if same(last, &message) => bytes.clone(),
+            _ => {
+                let bytes = self.encode(&message);
+                self.last = Some((message, bytes.clone()));
+                bytes
+            }
+        }
+    }
+
+    fn encode(&mut self, message: &Message) -> Bytes {
+        if message.size_hint_bytes() > SHARING_BYTES_MAX {
+            return message.encode();
+        }
+        if self.buffer.capacity() == 0 {
+            self.buffer = BytesMut::with_capacity(BUFFER_BYTES);
+        }
+        message.encode_into(&mut self.buffer)
+    }
+}
+
+/// Returns whether two messages are known to be identical, without comparing their values. May return false
+/// for equal messages.
+fn same(a: &Message, b: &Message) -> bool {
+    let shared = |a: &Bytes, b: &Bytes| a.as_ptr() == b.as_ptr() && a.len() == b.len();
+    match (a, b) {
+        (
+            Message::Replicate { plan, op, keyspace, key, record },
+            Message::Replicate { plan: plan_b, op: op_b, keyspace: keyspace_b, key: key_b, record: record_b },
+        ) => {
+            (plan, op) == (plan_b, op_b)
+                && keyspace == keyspace_b
+                && shared(key, key_b)
+                && shared(&record.head, &record_b.head)
+                && shared(&record.body, &record_b.body)
+        }
+        (Message::Read { .. }, Message::Read { .. }) => a == b,
+        _ => false,
+    }
+}

@@ -1,0 +1,500 @@
+//! The metrics that call for action: their healthy values, advice, and Prometheus alerts.
+//!
+//! ```text
+//!   this table ─▶ docs/reference/alerts.md, ops/alarms.yaml, ops/dashboard.json
+//! ```
+//!
+//! A test checks that these files match the table. `docs/reference/metrics.md` lists all metrics.
+
+/// Operator guidance for one metric or a group of related metrics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetricGuide {
+    /// The metric names, in Markdown, as in `Cluster.Status` or, for Prometheus-only metrics, as in
+    /// `/metrics`.
+    pub names: &'static str,
+    /// The healthy values.
+    pub good: &'static str,
+    /// What other values mean, and what to do.
+    pub if_not: &'static str,
+    /// The alert, if there is one.
+    pub alert: Option<Alert>,
+}
+
+/// A Prometheus alerting rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Alert {
+    /// The alert's name, without the common prefix.
+    pub name: &'static str,
+    /// The condition, in PromQL.
+    pub expression: &'static str,
+    /// How long the condition must hold before the alert fires.
+    pub lasts: &'static str,
+    /// `critical` (act now) or `warning` (act today).
+    pub severity: &'static str,
+    /// The summary, as a Prometheus template.
+    pub summary: &'static str,
+}
+
+const fn guide(
+    names: &'static str,
+    good: &'static str,
+    if_not: &'static str,
+    alert: Option<Alert>,
+) -> MetricGuide {
+    MetricGuide { names, good, if_not, alert }
+}
+
+const fn alert(
+    name: &'static str,
+    expression: &'static str,
+    lasts: &'static str,
+    severity: &'static str,
+    summary: &'static str,
+) -> Alert {
+    Alert { name, expression, lasts, severity, summary }
+}
+
+/// All guidance, most important first.
+pub const METRIC_GUIDES: &[MetricGuide] = &[
+    guide(
+        "`ready`",
+        "1",
+        "The node is starting, stopping, drained or waiting for other nodes. `/readyz` and the log \
+             give the reason.",
+        Some(alert(
+            "NotReady",
+            "merganser_ready == 0",
+            "5m",
+            "warning",
+            "{{ $labels.node }} is running but not ready. See `/readyz` and its log.",
+        )),
+    ),
+    guide(
+        "`member_up`",
+        "1",
+        "The member is not responding. Restart it, or see \"A node is down\" in the troubleshooting \
+             guide.",
+        Some(alert(
+            "NodeDown",
+            "min by (cluster, member) (merganser_member_up) == 0",
+            "1m",
+            "critical",
+            "{{ $labels.member }} is down. Fallback replicas are taking its place.",
+        )),
+    ),
+    guide(
+        "`uptime_seconds`",
+        "reported by every node",
+        "Prometheus cannot reach any node: all are down, or the network is. Start them, and check \
+             that the scrape targets are their `listen.admin` addresses.",
+        Some(alert(
+            "ClusterDown",
+            // A failed scrape leaves no series with a `cluster` label, so the names of clusters come from the past day.
+            "group by (cluster) (last_over_time(merganser_ready[1d])) unless group by (cluster) (merganser_ready) or absent_over_time(merganser_ready[1d])",
+            "1m",
+            "critical",
+            "Prometheus cannot reach any node{{ with $labels.cluster }} of the cluster {{ . }}{{ end }}.",
+        )),
+    ),
+    guide(
+        "`storage_full`",
+        "0",
+        "The disk is full. Reads and deletes still work, but puts are refused. See \"The disk is \
+             full\" in the troubleshooting guide.",
+        Some(alert(
+            "DiskFull",
+            "merganser_storage_full == 1",
+            "0m",
+            "critical",
+            "The disk of {{ $labels.node }} is full. The node accepts deletes but no puts.",
+        )),
+    ),
+    guide(
+        "`disk_free_bytes`",
+        "> 15 % of `disk_size_bytes`",
+        "Free up disk space before the disk is full. Compaction also needs space.",
+        Some(alert(
+            "DiskFilling",
+            "merganser_disk_free_bytes / merganser_disk_size_bytes < 0.1 unless merganser_storage_full == 1",
+            "10m",
+            "warning",
+            "Only {{ $value | humanizePercentage }} of the disk of {{ $labels.node }} is free.",
+        )),
+    ),
+    guide(
+        "`repair_behind_seconds`",
+        "minutes",
+        "Anti-entropy has not proven the replicas equal for a long time. `cluster repair` shows \
+             which keyspace is furthest behind. Raise `repair.mb_per_s`, or look for a slow member.",
+        Some(alert(
+            "RepairBehind",
+            "merganser_repair_behind_seconds > 3600 and merganser_member_up == 1 unless on (cluster) merganser_storage_full == 1",
+            "30m",
+            "warning",
+            "{{ $labels.node }} and {{ $labels.member }} were last proven equal {{ $value | humanizeDuration }} ago.",
+        )),
+    ),
+    guide(
+        "`request_duration_seconds`",
+        "`outcome` is `ok` or `refused`",
+        "`unavailable`: too few replicas are reachable. `uncertain`: replicas were lost during the \
+             request. `elsewhere`: the request must go to another node, for example because of a full \
+             disk or clock skew.",
+        Some(alert(
+            "RequestsFail",
+            "sum by (cluster, node) (rate(merganser_request_duration_seconds_count{outcome=~\"unavailable|uncertain|failed\"}[5m])) / sum by (cluster, node) (rate(merganser_request_duration_seconds_count[5m])) > 0.05",
+            "5m",
+            "critical",
+            "{{ $value | humanizePercentage }} of the requests to {{ $labels.node }} are failing.",
+        )),
+    ),
+    guide(
+        "`open_files`",
+        "< 80 % of `open_files_max`",
+        "The node is running out of file descriptors. Raise the hard limit (`ulimit -Hn`), or lower \
+             `limits.connections`.",
+        Some(alert(
+            "FilesRunOut",
+            "merganser_open_files / merganser_open_files_max > 0.8",
+            "5m",
+            "warning",
+            "{{ $labels.node }} is using {{ $value | humanizePercentage }} of its open file limit.",
+        )),
+    ),
+    guide(
+        "`events_per_turn`",
+        "≥ 3 under load",
+        "The event loop handles events one by one, which raises the CPU time per request. Check \
+             whether another process is using its CPU core.",
+        None,
+    ),
+    guide(
+        "`appends_per_sync`",
+        "rises with load: about 15 with 64 writers",
+        "Writes are not sharing syncs. Check whether another process is using the event loop's CPU \
+             core. With a single writer, 1 is normal.",
+        None,
+    ),
+    guide(
+        "`storage_pressure`",
+        "< 0.5",
+        "The disk or compaction cannot keep up. At 0.95, client writes fail with `OVERLOADED` (see \
+             `requests_shed`).",
+        Some(alert(
+            "StorageBehind",
+            "merganser_storage_pressure > 0.8",
+            "5m",
+            "warning",
+            "The disk or compaction of {{ $labels.node }} cannot keep up. At a pressure of 0.95, \
+                 client writes are refused.",
+        )),
+    ),
+    guide(
+        "`requests_late`",
+        "0, or a few after a pause or a network partition",
+        "Requests are delayed by seconds before the node reads them: its CPU is busy, its machine \
+             was suspended, or the network is delaying them.",
+        None,
+    ),
+    guide(
+        "`reads_blocked` / `effects_read`",
+        "low",
+        "The working set does not fit in `storage.cache_mb` and the page cache.",
+        None,
+    ),
+    guide(
+        "`reads_refused`",
+        "0",
+        "Too many reads are waiting for the disk. Raise `storage.read_threads`.",
+        None,
+    ),
+    guide(
+        "`links`",
+        "members − 1",
+        "A peer connection is down. The log events `link_failed` and `link_refused` give the reason.",
+        None,
+    ),
+    guide(
+        "`certificate_remaining_seconds`",
+        "> 14 days",
+        "A certificate in the node's chain expires soon. `merganser doctor` names it and explains \
+             how to renew it. No restart is needed.",
+        Some(alert(
+            "CertificateExpires",
+            "merganser_certificate_remaining_seconds < 1209600",
+            "0m",
+            "warning",
+            "On {{ $labels.node }}, {{ $labels.certificate }} expires in {{ $value | humanizeDuration }}.",
+        )),
+    ),
+    guide(
+        "`connections_refused_tls`",
+        "0",
+        "A certificate is invalid, expired or missing, or one side uses plaintext. The log event \
+             `connection_refused` gives the reason and the address.",
+        None,
+    ),
+    guide(
+        "`connections_refused_stranger`",
+        "0",
+        "Something connects without authenticating: a TCP-only health check, a port scan or an attack.",
+        None,
+    ),
+    guide(
+        "`connections_refused_full`",
+        "0",
+        "More clients are connecting than `limits.connections` allows.",
+        None,
+    ),
+    guide(
+        "`links_refused_*`",
+        "0",
+        "A peer has a different secret, cluster name or release, or is not a member. For \
+             `links_refused_layout`, its members, zones, weights or `cluster.vnodes` differ. `cluster \
+             status` shows the nodes and the difference.",
+        Some(alert(
+            "LinksRefused",
+            "increase(merganser_links_refused_secret_total[10m]) + increase(merganser_links_refused_cluster_total[10m]) + increase(merganser_links_refused_node_total[10m]) + increase(merganser_links_refused_in_use_total[10m]) + increase(merganser_links_refused_layout_total[10m]) + increase(merganser_links_refused_protocol_total[10m]) > 0",
+            "5m",
+            "warning",
+            "{{ $labels.node }} is refusing peer connections. `merganser cluster status` shows from \
+                 which nodes and why.",
+        )),
+    ),
+    guide(
+        "`members_suspect`, `members_down_now`",
+        "0",
+        "A member is slow or down. `cluster status` shows which one and since when.",
+        None,
+    ),
+    guide(
+        "`chain_voters_unlisted`, `chain_forked`",
+        "0",
+        "A voter with a new disk is waiting for a majority of the voters, or the metadata log has \
+             forked. `cluster status` shows which. Start the other voters, or see `cluster recover \
+             --help`.",
+        Some(alert(
+            "ChainNeedsOperator",
+            "merganser_chain_voters_unlisted + merganser_chain_forked > 0",
+            "10m",
+            "warning",
+            "{{ $labels.node }} reports a voter that cannot vote, or a fork of the metadata log. See \
+                 `merganser cluster status`.",
+        )),
+    ),
+    guide(
+        "`move_phase`, `transfer_keys`",
+        "0, or keys are being sent during a membership change",
+        "Rebalancing is paused or is waiting for a member. `cluster status` names the member and how \
+             to proceed.",
+        Some(alert(
+            "ChangeStalled",
+            "max by (cluster) (merganser_move_phase) > 0 and \
+             sum by (cluster) (increase(merganser_transfer_keys_total[15m]) + increase(merganser_keys_swept_total[15m])) == 0",
+            "15m",
+            "warning",
+            "A membership change is not moving any keys. `merganser cluster status` shows what it is \
+                 waiting for.",
+        )),
+    ),
+    guide(
+        "`clock_offset_ms`",
+        "within ± 100",
+        "This node's clock differs from most members' clocks. Beyond 500 ms it refuses writes (see \
+             `requests_clock_refused`). Synchronize it with NTP.",
+        Some(alert(
+            "ClockOff",
+            "abs(merganser_clock_offset_seconds) > 0.5",
+            "1m",
+            "critical",
+            "The clock of {{ $labels.node }} differs from most members' clocks by {{ $value | humanizeDuration }}, so it refuses writes that are ordered by time. Synchronize it with NTP.",
+        )),
+    ),
+    guide(
+        "`requests_clock_refused`",
+        "0",
+        "The node has refused writes because of clock skew. Synchronize its clock with NTP.",
+        None,
+    ),
+    guide(
+        "`health_multiplier`",
+        "1",
+        "This node was paused or slow, so it waits longer before it considers others down. Its CPU \
+             is busy, its machine was suspended, or its clock is jumping.",
+        None,
+    ),
+    guide(
+        "`old_disks`",
+        "0",
+        "A member started from an outdated copy of its disk. It moves that data aside and is rebuilt.",
+        None,
+    ),
+    guide(
+        "`peer_messages_dropped`",
+        "0, or briefly while a node is down",
+        "A peer cannot keep up. Check its disk and network, or raise `limits.peer_queue_mb`.",
+        None,
+    ),
+    guide(
+        "`peer_messages_malformed`",
+        "0",
+        "Nodes are running releases with incompatible message formats.",
+        None,
+    ),
+    guide(
+        "`plugin_calls_failed`, `plugin_breakers_open`",
+        "0",
+        "A plugin traps, loops or is missing. Reads return siblings meanwhile. The log names the \
+             keyspace and the plugin's hash.",
+        Some(alert(
+            "PluginStopped",
+            "max_over_time(merganser_plugin_breaker_open[2m]) == 1",
+            "0m",
+            "warning",
+            "Plugin {{ $labels.plugin }} of keyspace {{ $labels.keyspace }} is failing on {{ $labels.node }} and is suspended. Reads return siblings meanwhile.",
+        )),
+    ),
+    guide(
+        "`plugin_host_failures`",
+        "0",
+        "This node could not run or load a plugin because it ran out of memory or the Wasm engine \
+             panicked. See the log. The node retries automatically.",
+        Some(alert(
+            "PluginHostFails",
+            "increase(merganser_plugin_host_failures_total[10m]) > 0",
+            "5m",
+            "warning",
+            "{{ $labels.node }} cannot run plugins. See its log.",
+        )),
+    ),
+    guide(
+        "`plugin_calls_refused`",
+        "0",
+        "A key is backing off after a failed plugin call, there are more conflicts than \
+             `limits.plugin_threads` can resolve, or a circuit breaker is open.",
+        None,
+    ),
+    guide(
+        "`notices_large_context`",
+        "0",
+        "A key's causal context has grown to 32 spans, one per actor that wrote it. Look for nodes \
+             that repeatedly restart without a clean shutdown while a member is down.",
+        Some(alert(
+            "LargeContext",
+            "increase(merganser_notices_large_context_total[1h]) > 0",
+            "0m",
+            "warning",
+            "A key on {{ $labels.node }} was written by many actors. The log names it.",
+        )),
+    ),
+    guide(
+        "`notices_range_lost`",
+        "0",
+        "All replicas of some keys were damaged or came back empty. The log event `keys_may_be_lost` \
+             names the keyspaces. Restore a copy of a data directory, or write the keys again.",
+        Some(alert(
+            "KeysLost",
+            "increase(merganser_notices_range_lost_total[1d]) > 0",
+            "0m",
+            "critical",
+            "All replicas of some keys were damaged or came back empty; the log of {{ $labels.node }} names the keyspaces.",
+        )),
+    ),
+    guide(
+        "`notices_corrupt_record`, `storage_folds_refused`",
+        "0",
+        "The disk is returning corrupt data. Replace it; the other replicas hold the data.",
+        Some(alert(
+            "DiskLies",
+            "increase(merganser_notices_corrupt_record_total[1d]) > 0 or increase(merganser_storage_folds_refused_total[1d]) > 0",
+            "0m",
+            "critical",
+            "The disk of {{ $labels.node }} returned corrupt data. Replace it; the other replicas \
+                 hold the data.",
+        )),
+    ),
+    guide(
+        "`notices_key_too_large`",
+        "0",
+        "The siblings of a key on different replicas exceed 64 MiB in total and cannot be combined. \
+             Get the siblings, then put one value with their context.",
+        Some(alert(
+            "KeyTooLarge",
+            "increase(merganser_notices_key_too_large_total[1h]) > 0",
+            "0m",
+            "warning",
+            "The siblings of a key are too large to be combined. The log of {{ $labels.node }} names \
+                 the key.",
+        )),
+    ),
+    guide(
+        "`notices_amnesia`",
+        "0",
+        "This node's data is older than writes that it had already sent, which indicates a restored \
+             or cloned directory. It switched to a new actor automatically.",
+        Some(alert(
+            "OldData",
+            "increase(merganser_notices_amnesia_total[1h]) > 0",
+            "0m",
+            "warning",
+            "The data of {{ $labels.node }} was older than writes that it had already sent, which \
+                 indicates a restored or cloned directory.",
+        )),
+    ),
+    guide(
+        "`notices_dot_reused`",
+        "0",
+        "Two nodes wrote as the same actor, because a cloned data directory was used twice at the \
+             same time.",
+        Some(alert(
+            "ActorUsedTwice",
+            "increase(merganser_notices_dot_reused_total[1d]) > 0",
+            "0m",
+            "critical",
+            "Two nodes wrote as the same actor, because a cloned data directory was used twice at \
+                 the same time.",
+        )),
+    ),
+    guide(
+        "`notices_breaker`",
+        "0",
+        "A resolver does not converge. Its automatic write-back was stopped for the keys that the \
+             log names.",
+        Some(alert(
+            "ResolverNeverSettles",
+            "increase(merganser_notices_breaker_total[1h]) > 0",
+            "0m",
+            "warning",
+            "A resolver does not converge. The log of {{ $labels.node }} names the keys whose \
+                 write-back was stopped.",
+        )),
+    ),
+    guide(
+        "`tombstones`",
+        "falls while all members are up",
+        "Tombstone garbage collection is blocked by a member that is down or is not collecting. \
+             `cluster collection` names it.",
+        None,
+    ),
+    guide(
+        "`collected_refused`",
+        "low",
+        "Versions older than collected tombstones are still arriving and being rejected, from a \
+             member that was offline or over a slow connection.",
+        None,
+    ),
+    guide(
+        "`leaves_stale`",
+        "falls between rounds",
+        "This does not reach 0 while `lww` keyspaces are being written, because their Merkle leaves \
+             are recomputed just before each comparison.",
+        None,
+    ),
+    guide(
+        "`exchange_differences`",
+        "falls after an outage",
+        "If this rises without an outage, messages are being dropped (see `limits.peer_queue_mb`) or \
+             a disk is losing data.",
+        None,
+    ),
+];

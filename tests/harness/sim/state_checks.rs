@@ -1,0 +1,244 @@
+//! Passes every state that a node writes or sends to the checkers in `properties`, and records in the history
+//! what each node knew.
+
+use super::faults::FaultKind;
+use super::trace::hash_bytes;
+use super::world::World;
+use crate::history::KeyIndex;
+use crate::properties::{self, Check, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves, violated};
+use bytes::Bytes;
+use merganser_core::event::{Record, WriteOp};
+use merganser_core::id::Dot;
+use merganser_core::message::{Message, ReadAnswer};
+use merganser_core::transfer::Transfer;
+use merganser_core::version::{DotSet, KeyState, codec};
+use merganser_core::{handoff, storage_key};
+
+impl World {
+    pub(super) fn check_ops(&mut self, node: usize, ops: &[WriteOp]) -> Check {
+        for op in ops {
+            match op {
+                WriteOp::Put { key, record } | WriteOp::Merge { key, record } => {
+                    self.check_record(node, key, record)?;
+                }
+                WriteOp::Remove { key } => {
+                    if let Some(index) = self.key_of_storage.get(key).copied() {
+                        self.check_collected(node, index, key)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_record(&mut self, node: usize, key: &Bytes, record: &Record) -> Check {
+        if let Some(index) = self.key_of_storage.get(key).copied() {
+            self.check_state(node, index, record)?;
+            if let Ok(state) = codec::state(record) {
+                c4_no_resurrection::on_written(&self.history, index, &state, self.latest_clock)?;
+                self.context_written(node, index, &state)?;
+            }
+        } else if let Some((_, object)) = storage_key::parse_hint(key) {
+            let (hint, index) = (handoff::hint(record), self.key_of_storage.get(&object).copied());
+            let (Ok(hint), Some(index)) = (hint, index) else {
+                return violated("C9", format!("a hint for a key that no client used: {key:?}"));
+            };
+            self.count(if hint.state.is_some() { "hint kept" } else { "marker kept" });
+            if let Some(state) = hint.state {
+                self.check_state(node, index, &state)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks a chunk's record before it is merged into the disk's state. The next put of the key must cover
+    /// both.
+    pub(super) fn check_ingested(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+        self.check_state(node, key, record)?;
+        self.last_seen.remove(&(node, key));
+        self.ingested.insert((node, key));
+        let Ok(state) = codec::state(record) else { return Ok(()) };
+        c4_no_resurrection::on_written(&self.history, key, &state, self.latest_clock)
+    }
+
+    /// Checks that the context of siblings, or the claim of a lattice, only grows, except when dead actors
+    /// are retired.
+    fn context_written(&mut self, node: usize, index: KeyIndex, state: &KeyState) -> Check {
+        let what = match state {
+            KeyState::Causal(_) => "a context was retired",
+            KeyState::Lattice(_) => "a claim was retired",
+            KeyState::Lww(_) => return Ok(()),
+        };
+        let seen = state.seen();
+        let before = match self.last_seen.insert((node, index), seen.clone()) {
+            Some(before) => Some(before),
+            None => self.seen_on_disk(node, index),
+        };
+        let replaces_chunk = self.ingested.remove(&(node, index));
+        let may_shrink = self.options.collect_period_ms > 0 || self.options.allows(FaultKind::BitRot);
+        match before.filter(|before| !before.within(&seen)) {
+            Some(before) if replaces_chunk && !may_shrink => {
+                c32_moves::on_chunk_hidden(&self.machines[node].name, index, &before.minus(&seen))
+            }
+            Some(before) => {
+                self.count(what);
+                let boot = self.boot_of(node);
+                self.retired_by.entry((node, boot, index)).or_default().join(&before.minus(&seen));
+                c4_no_resurrection::on_retired(&mut self.history, index, &before, state)
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether `seen` has a dot that was retired from the key's context, and whose retirement no
+    /// running primary has seen.
+    pub(super) fn names_forgotten_dot(&self, key: KeyIndex, seen: &DotSet) -> bool {
+        let all = self.retired_by.iter().filter(|((.., of), _)| *of == key).map(|(_, dots)| dots);
+        let primaries = self.primaries(key).into_iter().filter_map(|id| self.node_of(id));
+        let known = primaries.filter_map(|node| self.retired_by.get(&(node, self.boot_of(node), key)));
+        seen.minus(&DotSet::union(all).minus(&DotSet::union(known))) != *seen
+    }
+
+    fn seen_on_disk(&self, node: usize, index: KeyIndex) -> Option<DotSet> {
+        let record = self.read_now(node, &self.history.keys[index].storage_key).ok()??;
+        codec::state(&record).ok().map(|state| state.seen())
+    }
+
+    /// Checks a node's state of a key before the node removes it.
+    fn check_collected(&mut self, node: usize, index: KeyIndex, key: &Bytes) -> Check {
+        let Ok(Some(record)) = self.read_now(node, key) else { return Ok(()) };
+        let Ok(state) = codec::state(&record) else { return Ok(()) };
+        self.last_seen.remove(&(node, index));
+        self.ingested.remove(&(node, index));
+        self.count("a replica let go of a key");
+        // Each node decided on expiry by its own clock, which may have been set back since.
+        c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)
+    }
+
+    pub(super) fn check_message(&mut self, node: usize, peer: usize, message: &Message) -> Check {
+        match message {
+            Message::Replicate { keyspace, key, record, .. }
+            | Message::Hint { keyspace, key, record, .. } => {
+                match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
+                    Some(index) => self.check_state(node, index, record),
+                    None => violated("C9", format!("a state of a key that no client used: {key:?}")),
+                }
+            }
+            Message::Read { op, keyspace, key, .. } => {
+                if let Some(index) = self.key_of_name.get(&(*keyspace, key.clone())).copied() {
+                    self.reads.insert((node, *op), index);
+                }
+                Ok(())
+            }
+            Message::ReadReply { op, answer: ReadAnswer::State(Some(record)), .. } => {
+                // The reply may go to the other process with the requester's name, even after the duplicate
+                // has exited.
+                let asked = |peer: usize| self.reads.get(&(peer, *op)).copied();
+                match asked(peer).or_else(|| asked(self.namesake(peer).unwrap_or(self.machines.spare()))) {
+                    Some(index) => self.check_state(node, index, record),
+                    None => violated("C9", format!("a reply to a read that was never sent: {op:?}")),
+                }
+            }
+            Message::Transfer(_, Transfer::Give { keyspace, states, .. }) => {
+                states.iter().try_for_each(|(key, record)| {
+                    self.count("state given to a new replica");
+                    match self.key_of_name.get(&(*keyspace, key.clone())).copied() {
+                        Some(index) => self.check_state(node, index, record),
+                        None => violated("C9", format!("a state of a key that no client used: {key:?}")),
+                    }
+                })
+            }
+            Message::Tree(_, exchange) => {
+                let Some((keyspace, states)) = exchange.states() else { return Ok(()) };
+                for (key, record) in states {
+                    self.count("state sent by an exchange");
+                    match self.key_of_name.get(&(keyspace, key.clone())).copied() {
+                        Some(index) => self.check_state(node, index, record)?,
+                        None => {
+                            return violated("C9", format!("a state of a key that no client used: {key:?}"));
+                        }
+                    }
+                }
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn check_scope(&self, node: usize, key: KeyIndex) -> Check {
+        let machine = &self.machines[node];
+        let Some(process) = &machine.process else { return Ok(()) };
+        // A node that could not store the metadata that began a change may restart with copies but without
+        // that metadata. The change waits for the node's report, and tombstone GC is paused meanwhile.
+        let chosen = &self.moves.layout;
+        if chosen.moving.is_some() && process.node.metadata().layout.placed < chosen.placed {
+            return Ok(());
+        }
+        c24_scope::on_state(&self.history, (&machine.name, machine.id), &process.node, key)
+    }
+
+    /// Checks the scope of every key on a member's disk. A disk that was declared lost may hold anything,
+    /// because its data is ignored.
+    pub(super) fn check_scope_of_disk(&self, node: usize) -> Check {
+        let machine = &self.machines[node];
+        if machine.was_declared_lost || self.moves.layout.lost.contains_key(&machine.id) {
+            return Ok(());
+        }
+        let object = |key: Bytes| storage_key::parse_hint(&key).map_or(key, |(_, object)| object);
+        let mut keys =
+            machine.keys_on_disk().into_iter().filter_map(|key| self.key_of_storage.get(&object(key)));
+        keys.try_for_each(|key| self.check_scope(node, *key))
+    }
+
+    /// Checks a state that a node writes or sends. Each distinct state is checked once: the head includes the
+    /// digests of the values, so equal heads mean equal states.
+    pub(super) fn check_state(&mut self, node: usize, key: KeyIndex, record: &Record) -> Check {
+        self.check_scope(node, key)?;
+        if !self.checked.insert((key, hash_bytes(&record.head))) {
+            return Ok(());
+        }
+        let name = &self.machines[node].name;
+        let state = match codec::state(record) {
+            Ok(state) => state,
+            Err(error) => {
+                return violated("C9", format!("{name} produced an undecodable state of key {key}: {error}"));
+            }
+        };
+        if codec::record(&state) != *record {
+            return violated("C9", format!("{name} produced a non-canonical state of key {key}: {state:?}"));
+        }
+        if let Some(ended) = self.moves.ended.get(&key) {
+            c32_moves::on_state(&self.history, key, &state, ended)?;
+        }
+        self.check_stamp(node, key, &state)?;
+        self.check_owner(node, key, &state)?;
+        let name = &self.machines[node].name;
+        properties::on_state(&mut self.history, key, &state).map_err(|mut violation| {
+            violation.text = format!("{} (at {name}, key {key})", violation.text);
+            violation
+        })
+    }
+
+    /// Checks C21 for a new resolution, which always appears first on the node that stores it.
+    fn check_owner(&mut self, node: usize, key: KeyIndex, state: &KeyState) -> Check {
+        let (KeyState::Causal(siblings), Some(process)) = (state, &self.machines[node].process) else {
+            return Ok(());
+        };
+        let own = process.node.last_dot().actor;
+        let is_new = |dot: &Dot| dot.actor == own && !self.history.dots.contains_key(dot);
+        if !siblings.iter().any(|(dot, version)| version.receipt.is_some() && is_new(dot)) {
+            return Ok(());
+        }
+        let machine = &self.machines[node];
+        let primaries: Vec<_> =
+            self.primaries_at(node, key).into_iter().map(|id| (id, process.node.state_of(id))).collect();
+        let is_first = primaries.first().is_some_and(|(first, _)| *first == machine.id);
+        c21_one_owner::on_stored(&machine.name, machine.id, &primaries)?;
+        self.count(if is_first {
+            "resolution by the first primary"
+        } else {
+            "resolution by a later primary"
+        });
+        Ok(())
+    }
+}
