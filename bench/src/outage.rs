@@ -140,7 +140,7 @@ fn text(document: &Value) -> String {
     }
     lines.push(format!(
         "{} keys of {} bytes missed in {:.0} s; repaired {:.0} s after the restart; {} of {} sampled \
-             keys missing on the node",
+         keys missing on the node",
         document["keys"],
         document["value_bytes"],
         document["written_in_s"].as_f64().unwrap_or_default(),

@@ -135,8 +135,8 @@ impl Report {
         let _ = writeln!(
             text,
             "{}. {} s per row after 1 s of warm-up; 5,000 records, zipf 0.99, incompressible values, \
-                 unless noted.\nA 1 KiB overwrite and its fdatasync, p50 / p99: {} with one writer, {} \
-                 with three.\n",
+             unless noted.\nA 1 KiB overwrite and its fdatasync, p50 / p99: {} with one writer, {} \
+             with three.\n",
             self.machine,
             self.seconds,
             disk(&self.disk_one_writer),
@@ -247,7 +247,7 @@ pub(crate) fn format_point(metrics: &Metrics) -> String {
         let _ = writeln!(
             text,
             "  events per iteration {:.1}, appends per sync {:.1}, messages per frame {:.1}; per op: \
-                 iterations {:.2}, syncs {:.2}, bytes between nodes {}",
+             iterations {:.2}, syncs {:.2}, bytes between nodes {}",
             counted.events_per_turn,
             counted.appends_per_sync,
             counted.messages_per_frame,

@@ -10,7 +10,7 @@ use merganser_bench::Running;
 #[derive(Debug, Args)]
 #[command(
     after_help = "The keyspaces bench-siblings and bench-lww remain afterwards; their values expire within two \
-         hours."
+        hours."
 )]
 pub(crate) struct BenchArgs {
     #[command(flatten)]

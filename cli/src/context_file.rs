@@ -6,7 +6,7 @@
 
 use crate::{
     failure::Failure,
-    output::{from_hex, hex},
+    hex::{from_hex, hex},
 };
 use anyhow::{Context as _, Result};
 use merganser_client::Context;

@@ -7,7 +7,7 @@
 //! |---|---|---|---|---|---|---|
 //! | success | error | invalid arguments | not found | unresolved siblings | write outcome unknown | write condition not met |
 
-use crate::output::hex;
+use crate::hex::hex;
 use merganser_client::Error;
 use serde_json::{Value, json};
 use std::fmt;
@@ -150,7 +150,7 @@ fn facts(error: &Error) -> Value {
         }
         Error::Uncertain(write) => json!({
             "dot": write.dot.map(|dot| dot.to_string()),
-            "request_id": write.request_id().map(|id| crate::output::hex(&id.0)),
+            "request_id": write.request_id().map(|id| hex(&id.0)),
             "replicas": write.replicas,
             "needed": write.needed,
         }),

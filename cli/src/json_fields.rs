@@ -1,7 +1,8 @@
 //! The JSON fields that `batch` and export lines share: bytes are either text in `NAME`, or hexadecimal
 //! digits in `NAME_hex`.
 
-use crate::output::{from_hex, hex};
+use crate::hex::{from_hex, hex};
+
 use bytes::Bytes;
 use merganser_client::Error;
 

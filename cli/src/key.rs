@@ -6,7 +6,8 @@
 
 use crate::{
     failure::Failure,
-    output::{clean, from_hex, hex},
+    hex::{from_hex, hex},
+    output::clean,
 };
 use anyhow::Result;
 use clap::Args;

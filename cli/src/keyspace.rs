@@ -6,7 +6,8 @@
 use crate::{
     args::Global,
     failure::{Exit, Failure},
-    output::{Output, hex, table},
+    hex::hex,
+    output::{Output, table},
     watch::Watch,
 };
 use anyhow::Result;
@@ -275,7 +276,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
             if attaches_resolver {
                 output.note(
                     "Reads now resolve existing conflicts, but the siblings can stay stored, and \
-                         counted, until the key is written again.",
+                     counted, until the key is written again.",
                 );
             }
             keyspace
@@ -303,7 +304,7 @@ pub(crate) async fn run(args: KeyspaceArgs, global: &Global, output: Output) -> 
                 true => format!("{name} is dropped, and its keys are being deleted"),
                 false => format!(
                     "{name} is dropped; `merganser keyspace restore {name}` brings it back until its \
-                         keys are deleted"
+                     keys are deleted"
                 ),
             });
             keyspace

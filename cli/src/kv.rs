@@ -9,8 +9,9 @@ use crate::{
     connect::{reader, writer},
     context_file,
     failure::{Exit, Failure},
+    hex::hex,
     key::KeyArgs,
-    output::{Output, bytes_json, hex, size},
+    output::{Output, bytes_json, size},
 };
 use anyhow::Result;
 use bytes::Bytes;
@@ -384,11 +385,11 @@ fn explain(error: Error, verb: &str) -> anyhow::Error {
                 // it deletes.
                 "delete" => {
                     "add --read-first to delete the current value, or --context-file FILE from an \
-                         earlier get"
+                     earlier get"
                 }
                 _ => {
                     "add --read-first to replace the current value, --context-file FILE from an \
-                         earlier get, or --blind"
+                     earlier get, or --blind"
                 }
             };
             Failure::new("context_required", what, hint).into()

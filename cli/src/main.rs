@@ -1,6 +1,6 @@
 //! The `merganser` program: a node, a client, and the tools around them.
 //!
-//! `args` defines the command line, and `failure` the exit codes. Most commands have a module of the same
+//! `command_line` defines the command line, and `failure` the exit codes. Most commands have a module of the same
 //! name. The exceptions are `kv` (get, put, del, apply, query), `scan` (scan, keys, count), `tree` (import,
 //! export) and `reference` (completions, manual). A node's logic is not here, but in the `core` and `server`
 //! crates.
@@ -10,12 +10,14 @@ mod batch;
 mod bench;
 mod cert;
 mod cluster;
+mod command_line;
 mod config;
 mod connect;
 mod context_file;
 mod dev;
 mod doctor;
 mod failure;
+mod hex;
 mod input;
 mod inspect;
 mod json_fields;
@@ -38,8 +40,8 @@ mod user;
 mod watch;
 mod whole_file;
 
-use args::{Cli, Command};
-use clap::FromArgMatches as _;
+use clap::{CommandFactory as _, FromArgMatches as _};
+use command_line::{Cli, Command};
 use failure::Exit;
 use output::Output;
 use std::process::ExitCode;
@@ -56,7 +58,7 @@ fn main() -> ExitCode {
         return merganser_plugin_host::child_main().into();
     }
     // Invalid arguments exit here, with code 2.
-    let matches = args::matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
+    let matches = command_line::matches(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let output = Output { json: cli.global.json, ..Output::default() };
     let unused = unused_flags::of(&matches);
@@ -101,7 +103,7 @@ fn run(cli: Cli, output: Output) -> anyhow::Result<Exit> {
         Command::Import(args) => connect::block_on(tree::import(args, global, output)),
         Command::Export(args) => connect::block_on(tree::export(args, global, output)),
         Command::Bench(args) => connect::block_on(bench::run(args, global, output)),
-        Command::Completions(args) => reference::completions(&args, output),
-        Command::Manual(args) => reference::manual(&args, output),
+        Command::Completions(args) => reference::completions(Cli::command(), &args, output),
+        Command::Manual(args) => reference::manual(Cli::command(), &args, output),
     }
 }

@@ -7,8 +7,9 @@ use crate::{
     args::{Global, Read},
     connect::reader,
     failure::Exit,
+    hex::from_hex,
     key::KeyArgs,
-    output::{Output, from_hex},
+    output::Output,
 };
 use anyhow::Result;
 use clap::Args;

@@ -8,6 +8,7 @@
 //! macros, which would panic.
 
 use crate::failure::{Exit, Failure};
+use crate::hex::hex;
 use serde_json::Value;
 use std::{
     io::{self, IsTerminal, Write},
@@ -128,7 +129,7 @@ fn print(parts: &[&[u8]]) -> io::Result<()> {
         kind => {
             let what = format!(
                 "failed to write to standard output: {error}; any change that was made remains in \
-                     effect"
+                 effect"
             );
             Err(io::Error::new(kind, what))
         }
@@ -163,21 +164,6 @@ pub(crate) fn bytes_json(bytes: &[u8]) -> Value {
     }
 }
 
-/// Encodes bytes as lower-case hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.map(|digit| char::from(b"0123456789abcdef"[usize::from(digit)])).collect()
-}
-
-/// Decodes hex. Returns `None` if the text is not valid hex.
-pub(crate) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    if !text.is_ascii() || !text.len().is_multiple_of(2) {
-        return None;
-    }
-    let digits = |at: usize| text.get(at..at + 2).filter(|pair| !pair.starts_with('+'));
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(digits(at)?, 16).ok()).collect()
-}
-
 /// Formats a byte count with a binary unit, such as KiB.
 pub(crate) fn size(bytes: u64) -> String {
     indicatif::BinaryBytes(bytes).to_string()
@@ -195,15 +181,6 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn hex_goes_there_and_back_and_anything_else_is_refused() {
-        assert_eq!(from_hex(&hex(&[0, 255, 16])), Some(vec![0, 255, 16]));
-        assert_eq!(from_hex(""), Some(Vec::new()));
-        for wrong in ["0", "0g", "+1", "ä0", "0 "] {
-            assert_eq!(from_hex(wrong), None, "{wrong}");
-        }
-    }
 
     #[test]
     fn nothing_that_a_terminal_would_obey_is_printed() {

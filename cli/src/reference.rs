@@ -3,9 +3,9 @@
 //! Both come from the clap definition that parses the arguments and have no text of their own, so they always
 //! match the program.
 
-use crate::{args::Cli, failure::Exit, output::Output};
+use crate::{failure::Exit, output::Output};
 use anyhow::{Context, Result};
-use clap::{Args, CommandFactory};
+use clap::{Args, Command};
 use clap_complete::Shell;
 use serde_json::json;
 use std::{fs, path::PathBuf};
@@ -26,17 +26,17 @@ pub(crate) struct ManualArgs {
     dir: PathBuf,
 }
 
-pub(crate) fn completions(args: &CompletionsArgs, output: Output) -> Result<Exit> {
+pub(crate) fn completions(mut program: Command, args: &CompletionsArgs, output: Output) -> Result<Exit> {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut Cli::command(), "merganser", &mut script);
+    clap_complete::generate(args.shell, &mut program, "merganser", &mut script);
     output.raw(&script)?;
     Ok(Exit::Ok)
 }
 
-pub(crate) fn manual(args: &ManualArgs, output: Output) -> Result<Exit> {
+pub(crate) fn manual(program: Command, args: &ManualArgs, output: Output) -> Result<Exit> {
     let dir = args.dir.display();
     fs::create_dir_all(&args.dir).with_context(|| format!("failed to create {dir}"))?;
-    clap_mangen::generate_to(Cli::command(), &args.dir)
+    clap_mangen::generate_to(program, &args.dir)
         .with_context(|| format!("failed to write man pages to {dir}"))?;
     output.result(|| format!("man pages are in {dir}"), || json!({ "dir": dir.to_string() }))?;
     Ok(Exit::Ok)

@@ -1,6 +1,6 @@
 //! Generates the manual's command reference from the argument definitions. `MERGANSER_BLESS=1` rewrites the page.
 
-use crate::args::Cli;
+use crate::command_line::Cli;
 use clap::{Arg, Command, CommandFactory, Id};
 use std::fmt::Write as _;
 

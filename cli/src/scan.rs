@@ -6,9 +6,10 @@
 use crate::{
     args::Global,
     failure::{self, Exit},
+    hex::{from_hex, hex},
     key::{self, bytes},
     kv::entry_json,
-    output::{Output, bytes_json, clean, from_hex, hex, size},
+    output::{Output, bytes_json, clean, size},
 };
 use anyhow::Result;
 use bytes::Bytes;

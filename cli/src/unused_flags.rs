@@ -47,7 +47,7 @@ pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::args::Cli;
+    use crate::command_line::Cli;
     use clap::CommandFactory as _;
 
     #[test]

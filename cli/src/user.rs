@@ -14,7 +14,7 @@ use merganser_client::{
     Admin,
     proto::{AddPrincipalRequest, Principal, PrincipalReply, RenewTokenRequest, UpdatePrincipalRequest},
 };
-use merganser_core::catalog::Grant;
+use merganser_core::model::catalog::Grant;
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

@@ -17,8 +17,8 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use merganser_core::id::RequestId;
-use merganser_core::key;
+use merganser_primitives::id::RequestId;
+use merganser_primitives::key;
 use merganser_proto::v1::{pipeline_reply::Outcome, pipeline_request::Request};
 use parking_lot::{Mutex, RwLock};
 use rand::{Rng, SeedableRng, rngs::StdRng};

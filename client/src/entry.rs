@@ -11,7 +11,7 @@ use crate::{
     keyspace::check_session,
 };
 use bytes::Bytes;
-use merganser_core::id::Dot;
+use merganser_primitives::id::Dot;
 use merganser_proto::v1;
 
 /// Whether a key has a value.

@@ -10,7 +10,7 @@ use crate::{
     entry::{Entry, Written},
     tls,
 };
-use merganser_core::id::{ActorId, Dot};
+use merganser_primitives::id::{ActorId, Dot};
 use merganser_proto::v1::{self, problem::Detail};
 use prost::Message;
 use std::{fmt, time::Duration};
@@ -304,7 +304,7 @@ impl Error {
             Error::NotEnoughReplicas { needed, reachable, refilling: rebuilding } => {
                 format!(
                     "not enough replicas: {needed} required, {reachable} available, {rebuilding} \
-                         more rebuilding a replaced disk"
+                     more rebuilding a replaced disk"
                 )
             }
             Error::NoMajority { needed, reachable } => {
@@ -314,7 +314,7 @@ impl Error {
             }
             Error::UncertainChange { change: None } => {
                 "the node received the change but did not respond; the change may or may not take \
-                     effect"
+                 effect"
                     .to_owned()
             }
             Error::UncertainChange { change: Some(change) } => {
@@ -332,7 +332,7 @@ impl Error {
             Error::SiblingLimit { siblings, size_bytes, limit_bytes, .. } if size_bytes > limit_bytes => {
                 format!(
                     "sibling size limit exceeded: the key has {siblings} siblings, which would total \
-                         {size_bytes} bytes with this put; the limit is {limit_bytes}"
+                     {size_bytes} bytes with this put; the limit is {limit_bytes}"
                 )
             }
             Error::SiblingLimit { siblings, limit, .. } => {
@@ -340,11 +340,11 @@ impl Error {
             }
             Error::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, .. } => format!(
                 "too many unmerged operands: the key has {operands} totaling {size_bytes} bytes; the \
-                     limit is {operands_max} totaling {size_bytes_max} bytes"
+                 limit is {operands_max} totaling {size_bytes_max} bytes"
             ),
             Error::Changed { .. } => {
                 "write condition failed: the key has changed or already has a value; nothing was \
-                     changed"
+                 changed"
                     .into()
             }
             Error::Stale { .. } => {
@@ -363,7 +363,7 @@ impl Error {
             Error::InvalidContext { forged: false } => "malformed causal context".into(),
             Error::UnknownSeal => {
                 "the context or page token was signed with a key that the node does not know; \
-                     nothing was changed"
+                 nothing was changed"
                     .into()
             }
             Error::UnknownKeyspace { keyspace } => format!("keyspace `{keyspace}` does not exist"),
@@ -378,7 +378,7 @@ impl Error {
             }
             Error::RequestIdReused => {
                 "the request id was already used for a different request on this key; nothing was \
-                     changed"
+                 changed"
                     .into()
             }
             Error::Late => "the write reached the node too late; nothing was changed".into(),
@@ -386,7 +386,7 @@ impl Error {
             Error::Unresolved { reason } => format!("the key is unresolved: {reason}"),
             Error::ClockSkew { node, ahead_ms } => format!(
                 "clock skew: node {node} is {} ms {} the majority of members, so it rejects lww \
-                     writes and writes with a TTL; nothing was changed",
+                 writes and writes with a TTL; nothing was changed",
                 ahead_ms.unsigned_abs(),
                 if *ahead_ms < 0 { "behind" } else { "ahead of" }
             ),
@@ -428,29 +428,29 @@ impl Error {
         match self {
             Error::Unavailable { reason, .. } => tls::advice(reason).unwrap_or(
                 "check that a node is running at that address and whether it uses TLS, or specify \
-                     other addresses",
+                 other addresses",
             ),
             Error::NotEnoughReplicas { .. } => "wait for nodes to come back, or use a smaller quorum",
             Error::NoMajority { .. } => {
                 "key reads and writes are not affected; start the other voters, or if they are \
-                     permanently lost, see `merganser cluster recover --help`"
+                 permanently lost, see `merganser cluster recover --help`"
             }
             Error::UncertainChange { change: None } => {
                 "check with `merganser cluster status` that a majority of the voters is running, and \
-                     check whether the change was applied before retrying"
+                 check whether the change was applied before retrying"
             }
             Error::UncertainChange { .. } => {
                 "run `merganser cluster outcome CHANGE` to find out, once a majority of the voters \
-                     is available"
+                 is available"
             }
             Error::Uncertain(_) => {
                 "check the write's outcome, or retry the same write: a node that knows of it does \
-                     not apply it again"
+                 not apply it again"
             }
             Error::SiblingLimit { .. } => "get the key, resolve its siblings, and put with that context",
             Error::OperandLimit { .. } => {
                 "retry once the plugin has merged them, or get the siblings to see why it has not, \
-                     and delete them"
+                 and delete them"
             }
             Error::Changed { .. } => "get the key again and decide whether to repeat the write",
             Error::Stale { .. } => "try again, or get the key again and use the context of that reply",
@@ -466,7 +466,7 @@ impl Error {
             },
             Error::InvalidValue { .. } => {
                 "for a write, send a value that the keyspace's plugin accepts; for a read, use a \
-                     query that it accepts, or inspect the stored value"
+                 query that it accepts, or inspect the stored value"
             }
             Error::ContextRequired => {
                 "get the key and write with its context, or explicitly request a blind write"
@@ -477,12 +477,12 @@ impl Error {
             }
             Error::UnknownKeyspace { .. } => {
                 "create it with `merganser keyspace create NAME`; if it was dropped, restore it with \
-                     `merganser keyspace restore NAME`"
+                 `merganser keyspace restore NAME`"
             }
             Error::Overloaded { .. } => "try again later, or send fewer concurrent requests",
             Error::DiskFull { .. } => {
                 "free up disk space on that node, or delete unneeded keys; it resumes accepting \
-                     writes automatically"
+                 writes automatically"
             }
             Error::KeyTooHot { .. } => "request the key less often, or raise the keyspace's key_rate_max",
             Error::RequestIdReused => {
@@ -494,13 +494,13 @@ impl Error {
             Error::InvalidArgument { .. } => "correct the request; retrying it unchanged will not succeed",
             Error::Unresolved { .. } => {
                 "get the siblings: the plugin may resolve them later; otherwise delete the ones that \
-                     it rejects, or put one value with their context"
+                 it rejects, or put one value with their context"
             }
             Error::ClockSkew { .. } => "use another node, and correct the clock of that machine (NTP)",
             Error::NotServing { .. } => "use another node",
             Error::MissingRight { principal, .. } if principal.is_empty() => {
                 "provide an access token for this cluster (MERGANSER_TOKEN, --token-file), or a \
-                     client certificate (--tls) issued to a user's name"
+                 client certificate (--tls) issued to a user's name"
             }
             Error::MissingRight { .. } => {
                 "ask an operator to grant it with `merganser user grant`, or use another access token"

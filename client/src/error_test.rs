@@ -86,7 +86,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             ),
             "operand_limit",
             "too many unmerged operands: the key has 64 totaling 70 bytes; the limit is 64 totaling \
-                 100 bytes",
+             100 bytes",
         ),
         (
             problem(Code::ResourceExhausted, Detail::DiskFull(v1::DiskFull { node: "b".into() })),
@@ -128,7 +128,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             problem(Code::FailedPrecondition, Detail::InvalidContext(v1::InvalidContext { reason: 3 })),
             "unknown_seal",
             "the context or page token was signed with a key that the node does not know; nothing \
-                 was changed",
+             was changed",
         ),
         (
             problem(Code::InvalidArgument, Detail::InvalidContext(v1::InvalidContext { reason: 2 })),
@@ -165,7 +165,7 @@ fn every_detail_becomes_its_own_variant_with_its_facts() {
             problem(Code::Unavailable, Detail::ClockSkew(v1::ClockSkew { ahead_ms: -900, node: "b".into() })),
             "clock_skew",
             "clock skew: node b is 900 ms behind the majority of members, so it rejects lww writes \
-                 and writes with a TTL; nothing was changed",
+             and writes with a TTL; nothing was changed",
         ),
         (
             problem(Code::Unavailable, Detail::NotServing(v1::NotServing { node: "b".into() })),

@@ -14,7 +14,7 @@ use crate::{
     session::Session,
 };
 use bytes::Bytes;
-use merganser_core::request::AT_LEAST_MAX;
+use merganser_primitives::id::AT_LEAST_MAX;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request, quorum::Level};
 use std::{fmt, sync::Arc, time::Duration};
 

@@ -65,8 +65,8 @@ pub use context::Context;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
 pub use error::{Error, Uncertain};
 pub use keyspace::{Keyspace, Queried, Quorum, Strictness};
-pub use merganser_core::id::{ActorId, Dot, RequestId};
-pub use merganser_core::request::{WriteEffect, WriteId};
+pub use merganser_primitives::id::{ActorId, Dot, RequestId};
+pub use merganser_primitives::id::{WriteEffect, WriteId};
 /// The generated gRPC messages. Admin calls take and return them as plain data.
 pub use merganser_proto::v1 as proto;
 pub use routing::{Member, Topology};

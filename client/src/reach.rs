@@ -102,7 +102,7 @@ impl Inner {
 fn warn_unreachable(link: &Link, reason: &str) {
     tracing::warn!(
         "a node advertises the address {}, but is unreachable there ({reason}); using other nodes \
-             instead",
+         instead",
         link.address
     );
 }

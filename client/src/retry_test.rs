@@ -1,7 +1,7 @@
 //! Table-driven tests of the retry policy.
 
 use super::*;
-use merganser_core::id::{ActorId, Dot};
+use merganser_primitives::id::{ActorId, Dot};
 
 fn unavailable(sent: bool) -> Error {
     Error::Unavailable { node: "a".into(), reason: "refused".into(), sent }

@@ -7,10 +7,8 @@
 //! unreachable address.
 
 use crate::reach::Reach;
-use merganser_core::{
-    id::{KeyspaceId, NodeId},
-    ring::{self, Arcs, Ring, RingNode, Transition},
-};
+use merganser_primitives::id::{KeyspaceId, NodeId};
+use merganser_primitives::ring::{self, Arcs, Ring, RingNode, Transition};
 use merganser_proto::v1;
 use std::{
     collections::{BTreeMap, HashMap},

@@ -22,7 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
-use merganser_core::key::{self, SortRange};
+use merganser_primitives::key::{self, SortRange};
 use merganser_proto::v1::{
     self, pipeline_reply::Outcome, pipeline_request::Request, scan_item, scan_request::Show,
 };

@@ -11,7 +11,7 @@
 
 use crate::Context;
 use bytes::Bytes;
-use merganser_core::request::AT_LEAST_MAX;
+use merganser_primitives::id::AT_LEAST_MAX;
 use parking_lot::Mutex;
 use std::{collections::HashMap, fmt, mem};
 

@@ -20,7 +20,7 @@ pub(crate) const NO_PLAINTEXT: &str =
 const NO_CERTIFICATE: &str = "it requires a client certificate, and this client has none";
 const REFUSED: &str = "it rejected this client's certificate";
 const NEW_CERTIFICATE: &str = "create a certificate with `merganser cert client NAME` on the machine that has the cluster's \
-     certificate authority, and use it (--tls DIR)";
+    certificate authority, and use it (--tls DIR)";
 
 /// The TLS configuration for connecting to a cluster.
 #[derive(Clone, Debug)]

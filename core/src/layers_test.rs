@@ -1,5 +1,5 @@
-//! Checks the structure of `core`: modules have no cycles, no component depends on [`Node`](crate::Node), and
-//! the node stays small.
+//! Checks the structure of `core`: no module uses a higher layer or is part of a cycle, no component depends
+//! on [`Node`](crate::Node), and the node stays small.
 //!
 //! A reader of a module then needs to know only the layers below it, and a component can be tested without a
 //! node. The sources are read as text: a module uses another if it names a path into it outside comments and
@@ -8,10 +8,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+/// The folders of `core/src`, lowest first.
+const LAYERS: [&str; 8] =
+    ["base", "model", "protocol", "runtime", "cluster", "services", "request_path", "node"];
+/// The modules that `base` re-exports from `merganser-primitives`.
+const PRIMITIVES: [&str; 4] = ["id", "key", "ring", "wire"];
 /// `NodeServices`, plus one field for each of the fourteen components.
 const NODE_FIELDS_MAX: usize = 15;
 /// The crate root and test-only files.
-const LEFT_OUT: [&str; 4] = ["/lib.rs", "/story.rs", "/fixture.rs", "_test.rs"];
+const LEFT_OUT: [&str; 4] = ["/lib.rs", "/scenario.rs", "/fixture.rs", "_test.rs"];
 
 /// Each module, and the modules that it uses.
 type Graph = BTreeMap<String, BTreeSet<String>>;
@@ -39,100 +44,119 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && c != '_')
 }
 
-fn first_word(text: &str) -> String {
-    words(text).next().unwrap_or_default().to_owned()
-}
-
 /// Returns the lines of a source file before its tests, without comments.
 fn code(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.lines().take_while(|line| !line.ends_with("mod tests {"));
     lines.filter(|line| !line.trim_start().starts_with("//"))
 }
 
-/// Returns the top-level modules that a source file names, through `crate::` or a chain of `super::`.
+/// Returns the module that a path from the crate root leads into: `layer::module`, or `node`.
+fn module_of(path: &str) -> String {
+    let mut words = words(path).filter(|word| !word.is_empty());
+    match words.next().unwrap_or_default() {
+        layer if layer != "node" => format!("{layer}::{}", words.next().unwrap_or_default()),
+        node => node.to_owned(),
+    }
+}
+
+fn layer_of(module: &str) -> usize {
+    let layer = LAYERS.iter().position(|layer| words(module).next() == Some(layer));
+    layer.unwrap_or_else(|| panic!("{module} is in no layer"))
+}
+
+/// Returns the modules that a source file names, through `crate::` or a chain of `super::`.
 fn used_by(source: &str, text: &str) -> BTreeSet<String> {
-    let up = "super::".repeat(source.trim_end_matches("/mod.rs").split('/').count());
-    let paths = code(text).flat_map(|line| line.split("crate::").skip(1).chain(line.split(&up).skip(1)));
-    paths.map(first_word).collect()
+    let depth = source.trim_end_matches("/mod.rs").split('/').count();
+    let (to_root, to_layer) = ("super::".repeat(depth), "super::".repeat(depth - 1));
+    let mut text = code(text).collect::<Vec<_>>().join("\n").replace(&to_root, "crate::");
+    if depth > 1 && !source.starts_with("node/") {
+        text = text.replace(&to_layer, &format!("crate::{}::", words(source).next().unwrap_or_default()));
+    }
+    text.split("crate::").skip(1).map(module_of).collect()
 }
 
 fn graph() -> Graph {
-    let sources = sources(&root());
-    let mut graph: Graph = sources.iter().map(|source| (first_word(source), BTreeSet::new())).collect();
+    let sources = sources(&root()).into_iter().filter(|source| !module_of(source).ends_with("::mod"));
+    let mut graph: Graph = PRIMITIVES.map(|module| (format!("base::{module}"), BTreeSet::new())).into();
     for source in sources {
-        let (module, mut used) = (first_word(&source), used_by(&source, &read(&source)));
-        assert!(
-            used.iter().all(|other| graph.contains_key(other)),
-            "{source}: begin each path with `crate::<module>`"
-        );
+        let (module, mut used) = (module_of(&source), used_by(&source, &read(&source)));
         used.remove(&module);
         graph.entry(module).or_default().extend(used);
+    }
+    for (module, used) in &graph {
+        let unknown = used.iter().find(|other| !graph.contains_key(*other));
+        assert_eq!(unknown, None, "{module}: begin each path with `crate::<layer>::<module>`");
     }
     graph
 }
 
-/// Assigns each module to the lowest layer above all that it uses, and returns the layers bottom up. On a
-/// cycle, returns its modules as the error.
-fn layers(graph: &Graph) -> Result<Vec<Vec<&str>>, Vec<&str>> {
+/// Returns the modules of a cycle, if there is one.
+fn cycle(graph: &Graph) -> Option<Vec<&str>> {
     let mut left: BTreeSet<&str> = graph.keys().map(String::as_str).collect();
-    let mut layers = Vec::new();
     while let Some(&first) = left.first() {
         let waits_for =
             |module: &str| graph[module].iter().map(String::as_str).find(|used| left.contains(used));
-        let layer: Vec<&str> = left.iter().copied().filter(|module| waits_for(module).is_none()).collect();
-        if layer.is_empty() {
+        let leaves: Vec<&str> = left.iter().copied().filter(|module| waits_for(module).is_none()).collect();
+        if leaves.is_empty() {
             // A walk with as many steps as there are modules must have entered the cycle.
             let walk = std::iter::successors(Some(first), |module| waits_for(module));
             let mut seen = BTreeSet::new();
-            return Err(walk.skip(left.len()).take_while(|module| seen.insert(*module)).collect());
+            return Some(walk.skip(left.len()).take_while(|module| seen.insert(*module)).collect());
         }
-        left.retain(|module| !layer.contains(module));
-        layers.push(layer);
+        left.retain(|module| !leaves.contains(module));
     }
-    Ok(layers)
+    None
 }
 
-/// Draws the layers from the top, with components in brackets, followed by the dependencies between
+/// Lists the layers from the top, with components in brackets, followed by the dependencies between
 /// components. A component is a module that uses the step context and has a file in `node/`.
-fn picture(graph: &Graph) -> String {
-    let layers = layers(graph).unwrap_or_else(|cycle| panic!("a cycle: {}", cycle.join(" → ")));
-    let is_component =
-        |module: &str| graph[module].contains("turn") && root().join(format!("node/{module}.rs")).exists();
-    let shown =
-        |module: &&str| if is_component(module) { format!("[{module}]") } else { (*module).to_owned() };
-    let mut lines = Vec::new();
-    for (number, layer) in layers.iter().enumerate().rev() {
-        lines.push(format!("{number:>2} │ {}", layer.iter().map(shown).collect::<Vec<_>>().join("  ")));
-    }
-    lines.push(String::new());
-    for component in layers.iter().rev().flatten().filter(|module| is_component(module)) {
-        let below: Vec<&str> =
-            graph[*component].iter().map(String::as_str).filter(|used| is_component(used)).collect();
-        if !below.is_empty() {
-            lines.push(format!("{component:>12} ──► {}", below.join(", ")));
+fn diagram(graph: &Graph) -> String {
+    let name = |module: &String| words(module).last().unwrap_or_default().to_owned();
+    let is_component = |module: &&String| {
+        graph[*module].contains("runtime::step") && root().join(format!("node/{}.rs", name(module))).exists()
+    };
+    let (mut layers, mut arrows) = (String::new(), String::new());
+    for (index, layer) in LAYERS.iter().enumerate().rev().skip(1) {
+        let modules = graph.keys().filter(|module| layer_of(module) == index);
+        let shown = |module| if is_component(&module) { format!("[{}]", name(module)) } else { name(module) };
+        for (row, modules) in modules.clone().map(shown).collect::<Vec<_>>().chunks(9).enumerate() {
+            layers += &format!("{:>12} │ {}\n", if row == 0 { layer } else { "" }, modules.join("  "));
+        }
+        for component in modules.filter(is_component) {
+            let used: Vec<String> = graph[component].iter().filter(is_component).map(name).collect();
+            if !used.is_empty() {
+                arrows += &format!("{:>12} ──► {}\n", name(component), used.join(", "));
+            }
         }
     }
-    format!("```\n{}\n```", lines.join("\n"))
+    format!("```\n{layers}\n{arrows}```")
+}
+
+#[test]
+fn no_module_uses_a_higher_layer() {
+    for (module, used) in &graph() {
+        assert_eq!(used.iter().find(|other| layer_of(other) > layer_of(module)), None, "used by {module}");
+    }
 }
 
 #[test]
 fn no_modules_use_one_another_in_a_cycle() {
     assert_eq!(
-        layers(&graph()).err(),
+        cycle(&graph()),
         None,
         "move what these modules share to a lower layer, or let the node run an `Action`"
     );
 }
 
 #[test]
-fn the_picture_in_the_architecture_is_that_of_the_code() {
-    let picture = picture(&graph());
-    assert!(read("../../ARCHITECTURE.md").contains(&picture), "ARCHITECTURE.md must contain:\n{picture}");
+fn the_diagram_in_the_architecture_matches_the_code() {
+    let diagram = diagram(&graph());
+    assert!(read("../../ARCHITECTURE.md").contains(&diagram), "ARCHITECTURE.md must contain:\n{diagram}");
 }
 
 #[test]
 fn nothing_outside_of_the_node_names_the_node() {
-    for source in sources(&root()).iter().filter(|source| first_word(source) != "node") {
+    for source in sources(&root()).iter().filter(|source| module_of(source) != "node") {
         let text = read(source);
         let names_it = |line: &&str| words(line).any(|word| word == "Node") || line.contains("crate::node");
         assert_eq!(code(&text).find(names_it), None, "{source}");
@@ -141,7 +165,7 @@ fn nothing_outside_of_the_node_names_the_node() {
 
 #[test]
 fn the_node_has_few_fields() {
-    let text = read("node.rs");
+    let text = read("node/mod.rs");
     let from_head = code(&text).skip_while(|line| *line != "pub struct Node {").skip(1);
     let fields: Vec<&str> =
         from_head.take_while(|line| *line != "}").filter(|line| line.contains(": ")).collect();
@@ -151,12 +175,12 @@ fn the_node_has_few_fields() {
 #[test]
 fn a_module_is_used_by_a_path_in_code() {
     for (source, text, expected) in [
-        ("a.rs", "use crate::id::{Millis, NodeId};", "id"),
-        ("a.rs", "fn f(a: crate::ring::Slot) -> crate::id::Dot", "id ring"),
-        ("a/mod.rs", "use super::ring::Slot;", "ring"),
-        ("a/b.rs", "use super::c::C;\nuse super::super::id::Dot;", "id"),
-        ("a.rs", "    /// See [`crate::node`].", ""),
-        ("a.rs", "mod tests {\n    use crate::story::Cluster;", ""),
+        ("model/a.rs", "use crate::base::id::{Millis, NodeId};", "base::id"),
+        ("model/a.rs", "fn f(a: crate::base::ring::Slot) -> crate::base::id::Dot", "base::id base::ring"),
+        ("model/a/mod.rs", "use super::leaf::Leaf;", "model::leaf"),
+        ("model/a/b.rs", "use super::c::C;\nuse super::super::super::node::Node;", "node"),
+        ("model/a.rs", "    /// See [`crate::node`].", ""),
+        ("model/a.rs", "mod tests {\n    use crate::scenario::Cluster;", ""),
     ] {
         assert_eq!(Vec::from_iter(used_by(source, text)).join(" "), expected, "{text}");
     }
@@ -166,6 +190,6 @@ fn a_module_is_used_by_a_path_in_code() {
 fn a_cycle_is_reported_without_the_modules_that_only_depend_on_it() {
     let uses = |(module, used): (&str, &str)| (module.to_owned(), used.chars().map(String::from).collect());
     let (sound, unsound) = ([("a", "bc"), ("b", "c"), ("c", "")], [("a", "b"), ("b", "c"), ("c", "b")]);
-    assert_eq!(layers(&sound.map(uses).into()), Ok(vec![vec!["c"], vec!["b"], vec!["a"]]));
-    assert_eq!(layers(&unsound.map(uses).into()), Err(vec!["b", "c"]));
+    assert_eq!(cycle(&sound.map(uses).into()), None);
+    assert_eq!(cycle(&unsound.map(uses).into()), Some(vec!["b", "c"]));
 }

@@ -5,15 +5,15 @@
 //! the number of keyspaces. The tests run two production nodes with one key in each keyspace, and measure
 //! every message and write. They do not measure CPU time or memory.
 
-use crate::anti_entropy::{AntiEntropy, Exchange};
-use crate::catalog::{KeyspaceEntry, Policy, Protocol};
-use crate::event::{Effect, Event, WriteOp};
-use crate::message::Message;
-use crate::ring::PlanVersion;
+use crate::base::ring::PlanVersion;
+use crate::model::catalog::{KeyspaceEntry, Policy, Protocol};
+use crate::model::storage_key;
+use crate::model::version::codec;
+use crate::protocol::event::{Effect, Event, WriteOp};
+use crate::protocol::message::Message;
+use crate::runtime::step::Fixture;
 use crate::scenario::Cluster;
-use crate::step::Fixture;
-use crate::storage_key;
-use crate::version::codec;
+use crate::services::anti_entropy::{AntiEntropy, Exchange};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -5,24 +5,26 @@
 //! outcomes, disks and notices. Nothing happens at random; random faults are left to the simulator.
 
 use crate::Node;
-use crate::admin::{AdminReply, AdminRequest, Invitation};
-use crate::anti_entropy::Exchange;
-use crate::boot;
-use crate::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
-use crate::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
-use crate::config::{Config, Member};
-use crate::event::{Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure, WriteOp};
-use crate::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
-use crate::layout::{Decree, Ledger};
-use crate::message::{ConsensusMessage, Message};
-use crate::plugin::{PluginAnswer, PluginCall, PluginFacts, World};
-use crate::request::{
+use crate::base::id::{ClientTicket, DiskId, Millis, NodeId, PluginHash, RequestId, Ticket};
+use crate::base::ring::{RingNode, VNODES_DEFAULT};
+use crate::model::boot;
+use crate::model::catalog::{PluginEntry, PluginRef, Policy, Revision, Settings};
+use crate::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
+use crate::model::config::{Config, Member};
+use crate::model::layout::{Decree, Ledger};
+use crate::model::plugin::{PluginAnswer, PluginCall, PluginFacts, World};
+use crate::model::request::{
     Basis, GetReply, Item, Level, Operation, Outcome, Problem, Request, Scan, Sloppiness, Want, WriteReply,
 };
-use crate::ring::{RingNode, VNODES_DEFAULT};
-use crate::scrub::Check;
-use crate::storage_key;
-use crate::version::Stamp;
+use crate::model::storage_key;
+use crate::model::version::Stamp;
+use crate::protocol::admin::{AdminReply, AdminRequest, Invitation};
+use crate::protocol::event::{
+    Effect, Effects, Event, Notice, PageWanted, Record, ScanPage, StorageFailure, WriteOp,
+};
+use crate::protocol::message::{ConsensusMessage, Message};
+use crate::services::anti_entropy::Exchange;
+use crate::services::scrub::Check;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -63,11 +65,11 @@ pub(crate) struct Cluster {
     pub(crate) admin: Vec<AdminReply>,
     pub(crate) notices: Vec<Notice>,
     /// Nodes whose disk may not be used again.
-    pub(crate) empty: Vec<(usize, crate::membership::RejoinReason)>,
+    pub(crate) empty: Vec<(usize, crate::cluster::membership::RejoinReason)>,
     /// Nodes whose next boot is told that its directory is a restored copy.
     pub(crate) restored: BTreeSet<usize>,
     /// Processes that exited because another process has their name.
-    pub(crate) stood_down: Vec<(usize, crate::membership::StandDown)>,
+    pub(crate) stood_down: Vec<(usize, crate::cluster::membership::StandDown)>,
     /// Nodes that have left the cluster and exited.
     pub(crate) left: Vec<usize>,
     /// The metadata version that invited each node that is not a founder.
@@ -290,7 +292,7 @@ impl Cluster {
     pub(crate) fn boot_without_catalog(&mut self, node: usize) {
         self.crash(node, true);
         self.stopped.remove(&node);
-        self.disks[node].remove(&crate::storage_key::metadata());
+        self.disks[node].remove(&crate::model::storage_key::metadata());
         self.nodes[node] = self.process(node);
         self.nodes[node].lacks_catalog();
         self.start(node);
@@ -525,7 +527,7 @@ impl Cluster {
     fn merge(&mut self, at: usize, key: Bytes, record: Record) {
         let fragments: Vec<Record> =
             [Some(record), self.disks[at].get(&key).cloned()].into_iter().flatten().collect();
-        let folded = crate::fold::fold(&key, &fragments).unwrap();
+        let folded = crate::services::fold::fold(&key, &fragments).unwrap();
         self.disks[at].insert(key, folded);
     }
 

@@ -4,16 +4,16 @@
 //! progress while a member is down. The tests run production nodes with 256 virtual nodes each and production
 //! periods, and measure every message and write. They do not model links, faults or CPU time.
 
-use crate::catalog::Policy;
-use crate::event::{Effect, WriteOp};
-use crate::id::{NodeId, RequestId};
-use crate::membership::Gossip;
-use crate::message::Message;
-use crate::request::{Basis, Level, Operation, Outcome};
-use crate::ring::token;
+use crate::base::id::{NodeId, RequestId};
+use crate::base::ring::token;
+use crate::cluster::membership::Gossip;
+use crate::model::catalog::Policy;
+use crate::model::request::{Basis, Level, Operation, Outcome};
+use crate::model::storage_key;
+use crate::protocol::event::{Effect, WriteOp};
+use crate::protocol::message::Message;
 use crate::scenario::Cluster;
-use crate::storage_key;
-use crate::tombstone_gc::TombstoneGcMessage;
+use crate::services::tombstone_gc::TombstoneGcMessage;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -76,7 +76,7 @@ fn merganser_executable() -> anyhow::Result<PathBuf> {
     if !executable.is_file() {
         bail!(
             "{} does not exist; build it with `cargo build`, or set MERGANSER_NODE to the address of \
-                 a running cluster",
+             a running cluster",
             executable.display()
         );
     }

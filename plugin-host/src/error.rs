@@ -30,7 +30,7 @@ pub enum Error {
     /// This node crashed twice while it compiled or first ran the plugin.
     #[error(
         "plugin is quarantined: the node crashed {attempts} times while loading it; to try again, \
-             remove {mark}"
+         remove {mark}"
     )]
     Quarantined {
         /// The number of attempts that crashed.

@@ -8,8 +8,8 @@
 
 use crate::config::{Config, Member, is_address};
 use crate::owner::sync_dir;
-use merganser_core::id::NodeId;
-use merganser_core::layout::{Layout, MEMBERS_MAX};
+use merganser_core::base::id::NodeId;
+use merganser_core::model::layout::{Layout, MEMBERS_MAX};
 use merganser_proto::internal::v1 as wire;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};

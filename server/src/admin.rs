@@ -25,7 +25,7 @@ use hyper::header::{ALLOW, CONTENT_TYPE as CONTENT_TYPE_HEADER, WWW_AUTHENTICATE
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use merganser_core::catalog::Right;
+use merganser_core::model::catalog::Right;
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::PathBuf;

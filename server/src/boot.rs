@@ -5,12 +5,14 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::{migrate, owner, resolve, restored, store};
 use bytes::Bytes;
-use merganser_core::config::Config as CoreConfig;
-use merganser_core::event::Record;
-use merganser_core::id::{DiskId, NodeId};
-use merganser_core::layout::{Layout, Ledger};
-use merganser_core::ring::PlanVersion;
-use merganser_core::{Node, boot, storage_key};
+use merganser_core::Node;
+use merganser_core::base::id::{DiskId, NodeId};
+use merganser_core::base::ring::PlanVersion;
+use merganser_core::model::boot;
+use merganser_core::model::config::Config as CoreConfig;
+use merganser_core::model::layout::{Layout, Ledger};
+use merganser_core::model::storage_key;
+use merganser_core::protocol::event::Record;
 use merganser_storage::{Db, Durability};
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -91,7 +93,7 @@ pub(crate) fn boot(config: &mut Config, db: &Db, random: &mut StdRng) -> Result<
     };
     let mut node = Node::new(core, identity, ledger, random.random());
     if let (Some(record), _) = own_record(config, db, storage_key::inherited(), "the catalog")? {
-        let inherited = merganser_core::migrate::inherited(record);
+        let inherited = merganser_core::protocol::migrate::inherited(record);
         node.inherit(inherited.map_err(|error| migrate::unknown_format(config, error))?);
     }
     if catalog_is_lost {

@@ -4,7 +4,7 @@
 //! wall time catches up, so that deadlines still expire. Core detects a wrong wall clock by comparing it with
 //! the other nodes' clocks.
 
-use merganser_core::id::Millis;
+use merganser_core::base::id::Millis;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -43,7 +43,7 @@ pub(crate) fn cap_client_connections(config: &mut Config, limit: u64) {
         asked = config.limits.connections,
         connections,
         "the open file limit is too low for `limits.connections`, so fewer clients can connect; \
-             raise `ulimit -n` (LimitNOFILE), or lower `limits.connections`"
+         raise `ulimit -n` (LimitNOFILE), or lower `limits.connections`"
     );
     config.limits.connections = u32::try_from(connections).unwrap_or(u32::MAX);
     config.origins.note("limits.connections", Origin::System);

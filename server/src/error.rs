@@ -2,9 +2,9 @@
 
 use crate::config::ConfigError;
 use crate::set_aside::NotSetAside;
-use merganser_core::boot::UnusableDisk;
-use merganser_core::catalog::Protocol;
-use merganser_core::membership::{RejoinReason, StandDown};
+use merganser_core::cluster::membership::{RejoinReason, StandDown};
+use merganser_core::model::boot::UnusableDisk;
+use merganser_core::model::catalog::Protocol;
 use merganser_storage::Error as Storage;
 use std::io;
 use std::net::SocketAddr;
@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 
 /// Advice after disk damage. Peers can rebuild only the keys that they hold, so it states that condition.
 const AFTER_DAMAGE: &str = "if the other nodes are healthy and hold copies of this node's keys, move the contents of \
-     `storage.dir` elsewhere, keep them, and restart the node under the same name, so that it is rebuilt \
-     from its peers; otherwise restore the directory from a backup";
+    `storage.dir` elsewhere, keep them, and restart the node under the same name, so that it is rebuilt \
+    from its peers; otherwise restore the directory from a backup";
 
 /// Why a node could not start or had to stop. Each variant calls for a different action by the operator.
 #[derive(Debug, thiserror::Error)]
@@ -55,8 +55,8 @@ pub enum Error {
     /// The configuration does not match a directory of release 7e2c27e. Its records were left as they are.
     #[error(
         "{} was written by release 7e2c27e with a different `node.name` or `cluster.members`, and \
-             was not migrated; start the node with the name and the members that it had under that \
-             release", dir.display()
+         was not migrated; start the node with the name and the members that it had under that \
+         release", dir.display()
     )]
     NotMigrated {
         /// `storage.dir`.
@@ -65,8 +65,8 @@ pub enum Error {
     /// The data directory belongs to another node or cluster. Nothing was changed.
     #[error(
         "`storage.dir` {} does not belong to node {node:?} of cluster {cluster:?}: {reason}; nothing \
-             was changed; give this node its own directory, or an empty one, which is rebuilt from its \
-             peers", dir.display()
+         was changed; give this node its own directory, or an empty one, which is rebuilt from its \
+         peers", dir.display()
     )]
     NotThisNodes {
         /// The data directory.
@@ -87,7 +87,7 @@ pub enum Error {
     /// The cluster was finalized for a protocol version that this node does not support. Nothing was changed.
     #[error(
         "this cluster was finalized for protocol {finalized}, but this node supports at most \
-             {speaks}; run a later release, or remove `node.protocol_max`"
+         {speaks}; run a later release, or remove `node.protocol_max`"
     )]
     TooOld {
         /// The cluster's protocol version.
@@ -97,7 +97,7 @@ pub enum Error {
     },
     /// The configured members differ from those of the stored layout. Nothing was changed.
     #[error("this node's keys were placed for the members {}, but `cluster.members` lists others; restore \
-         that list, and change members with `merganser cluster invite` and `commit`", stored.join(", "))]
+        that list, and change members with `merganser cluster invite` and `commit`", stored.join(", "))]
     OtherMembers {
         /// The names of the stored members.
         stored: Vec<String>,
@@ -152,7 +152,7 @@ impl Error {
             Error::Damaged { .. } => AFTER_DAMAGE,
             Error::Left { .. } => {
                 "delete the directory; use `merganser cluster invite` to add the machine again as a \
-                     new member"
+                 new member"
             }
             Error::Storage(error) => match error {
                 Storage::Locked { .. } => "stop that process, or give this node its own `storage.dir`",
@@ -166,7 +166,7 @@ impl Error {
                 }
                 Storage::UnsupportedVersion { .. } | Storage::UnknownFormat { .. } => {
                     "keep the directory, which is unchanged, and run the release that wrote it, or a \
-                         newer one"
+                     newer one"
                 }
                 _ => "see the node's log",
             },
@@ -198,8 +198,8 @@ fn name_in_use_message(why: &StandDown) -> String {
     };
     format!(
         "{what}: it is at {}, has boot id {:016x}, and was last seen {} ms ago; `storage.dir` is \
-             unchanged; stop the other process before restarting this one, or give this node a different \
-             name",
+         unchanged; stop the other process before restarting this one, or give this node a different \
+         name",
         rival.address, rival.boot_id, rival.heard_ms_ago
     )
 }

@@ -12,7 +12,7 @@
 //! therefore as safe on a plaintext network as under TLS, and a new node needs no certificate to fetch its
 //! own. Invitations are not persisted: if this node restarts, the operator must invite again.
 
-use merganser_core::layout::MEMBERS_MAX;
+use merganser_core::model::layout::MEMBERS_MAX;
 use merganser_proto::v1::Charter;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -56,7 +56,7 @@ pub enum NotRedeemed {
     /// The inviting node has no join bundle for the token.
     #[error(
         "the invitation token was already used, has expired or was replaced by a later one, or the \
-             inviting node has restarted"
+         inviting node has restarted"
     )]
     Unknown,
     /// The reply failed authentication.

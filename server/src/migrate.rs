@@ -1,17 +1,17 @@
 //! Runs the migration of a data directory of release 7e2c27e, and refuses formats that this release does not know.
 //!
-//! [`merganser_core::migrate`] decides what to write. This module reads the records and writes the batches.
+//! [`merganser_core::protocol::migrate`] decides what to write. This module reads the records and writes the batches.
 
 use crate::config::Config;
 use crate::error::Error;
 use crate::{resolve, store};
 use bytes::Bytes;
-use merganser_core::boot::Identity;
-use merganser_core::catalog::{PluginEntry, Revision};
-use merganser_core::id::{NodeId, PluginHash};
-use merganser_core::migrate::{self, Migration, Stored};
-use merganser_core::storage_key;
-use merganser_core::version::Stamp;
+use merganser_core::base::id::{NodeId, PluginHash};
+use merganser_core::model::boot::Identity;
+use merganser_core::model::catalog::{PluginEntry, Revision};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::Stamp;
+use merganser_core::protocol::migrate::{self, Migration, Stored};
 use merganser_plugin_host::BuiltIn;
 use merganser_storage::{Db, Durability, FormatCheck, PageRequest};
 
@@ -59,7 +59,7 @@ pub(crate) fn run(config: &Config, db: &Db, renewed: &Identity) -> Result<(), Er
 }
 
 /// Reads a record, and returns whether it is damaged. The boot that follows reports the damage.
-fn read(db: &Db, key: Bytes) -> Result<(Option<merganser_core::event::Record>, bool), Error> {
+fn read(db: &Db, key: Bytes) -> Result<(Option<merganser_core::protocol::event::Record>, bool), Error> {
     match db.get(&key) {
         Ok(record) => Ok((record.map(store::to_core), false)),
         Err(merganser_storage::Error::Corruption { .. }) => Ok((None, true)),

@@ -5,9 +5,9 @@ use crate::config::Config;
 use crate::error::Error;
 use crate::store::CoreFold;
 use bytes::Bytes;
-use merganser_core::layout::Metadata;
-use merganser_core::leaf::LeafRecord;
-use merganser_core::storage_key;
+use merganser_core::model::layout::Metadata;
+use merganser_core::model::leaf::LeafRecord;
+use merganser_core::model::storage_key;
 use merganser_storage::fs::sim::SimFs;
 use merganser_storage::{Db, NoSink, Options, PageRequest, Record};
 use rand::SeedableRng;
@@ -96,7 +96,7 @@ fn keys_and_hints_stay_as_they_are_and_only_leaves_of_lattices_turn_stale() {
     let (db, metadata) = start(&config, &fs).expect("the migration");
     assert!(before.iter().all(|records| !records.is_empty()) && kept(&db) == before);
     for (_, record) in &before[0] {
-        assert!(merganser_core::version::codec::is_sound(&crate::store::to_core(record.clone())));
+        assert!(merganser_core::model::version::codec::is_sound(&crate::store::to_core(record.clone())));
     }
     for keyspace in metadata.catalog.keyspaces.values() {
         let leaves = records(&db, storage_key::leaves_of(keyspace.id)).into_iter();

@@ -12,7 +12,7 @@
 
 use crate::config::Config;
 use crate::error::Error;
-use merganser_core::boot::{DiskOwner, UnusableDisk};
+use merganser_core::model::boot::{DiskOwner, UnusableDisk};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;

@@ -5,7 +5,7 @@
 //! links. The wait is bounded and happens once per start.
 
 use crate::grpc::Directory;
-use merganser_core::layout::Admission;
+use merganser_core::model::layout::Admission;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -6,7 +6,7 @@
 
 use crate::error::Error;
 use crate::owner::sync_dir;
-use merganser_core::membership::RejoinReason;
+use merganser_core::cluster::membership::RejoinReason;
 use std::fs;
 use std::path::Path;
 
@@ -44,9 +44,9 @@ pub(crate) fn advice(
     };
     format!(
         "{outdated}, so the node is not serving. The directory is kept, because it may hold the last \
-             copy of some keys ({danger}). {wait}To keep its data, as after a restore, stop the node, \
-             create the empty file {}, and start the node again; values that were deleted since may come \
-             back. To discard its data, stop the node and move the directory's contents elsewhere",
+         copy of some keys ({danger}). {wait}To keep its data, as after a restore, stop the node, \
+         create the empty file {}, and start the node again; values that were deleted since may come \
+         back. To discard its data, stop the node and move the directory's contents elsewhere",
         dir.join(MARKER).display()
     )
 }

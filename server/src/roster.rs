@@ -7,9 +7,9 @@
 
 use crate::addresses::Announcements;
 use crate::config::{Config, Member};
-use merganser_core::id::NodeId;
-use merganser_core::layout::{Admission, Layout};
-use merganser_core::ring::{PlanVersion, Ring};
+use merganser_core::base::id::NodeId;
+use merganser_core::base::ring::{PlanVersion, Ring};
+use merganser_core::model::layout::{Admission, Layout};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ impl Roster {
             None if have_changed && layout.has(this) => 0,
             None => invited_at,
         };
-        let entry = |member: &merganser_core::config::Member| {
+        let entry = |member: &merganser_core::model::config::Member| {
             let (id, name) = (member.ring.id, member.name.clone());
             let newcomer = layout.newcomers.get(&id);
             // A later member may reuse the name of a former member that is still in the configuration.
@@ -122,8 +122,8 @@ impl Roster {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use merganser_core::layout::Newcomer;
-    use merganser_core::ring::TokenFunction;
+    use merganser_core::base::ring::TokenFunction;
+    use merganser_core::model::layout::Newcomer;
 
     /// Returns the roster of a node with an empty disk.
     pub(crate) fn configured(config: &Config) -> Roster {

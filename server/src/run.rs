@@ -37,8 +37,8 @@ use crate::telemetry;
 use crate::tls::Tls;
 use crate::traces::Traces;
 use crate::verify::Verifier;
-use merganser_core::chunk::ChunkOrder;
-use merganser_core::id::Ticket;
+use merganser_core::base::id::Ticket;
+use merganser_core::model::chunk::ChunkOrder;
 use merganser_proto::v1::TopologyReply;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Background, Db, Durability};
@@ -425,7 +425,7 @@ impl<N: Network> Parts<N> {
             Some(tls) => drop(tokio::spawn(Arc::clone(tls).follow())),
             None => tracing::warn!(
                 "insecure: the client and peer ports use plaintext; anyone who can reach them can \
-                     read and write all data"
+                 read and write all data"
             ),
         }
 

@@ -38,9 +38,9 @@ pub enum NotSetAside {
     /// The rate limit was reached.
     #[error(
         "the data was moved aside {count} times within a day, most recently {last_s} s ago (the \
-             limit is {MOST_IN_A_DAY} a day, a minute apart); find the cause, such as two nodes with the \
-             same name or a directory that is restored repeatedly, before you move the directory's \
-             contents away by hand"
+         limit is {MOST_IN_A_DAY} a day, a minute apart); find the cause, such as two nodes with the \
+         same name or a directory that is restored repeatedly, before you move the directory's \
+         contents away by hand"
     )]
     TooOften {
         /// Number of moves within the last day.
@@ -51,7 +51,7 @@ pub enum NotSetAside {
     /// Too many earlier set-aside directories remain.
     #[error(
         "{count} `{PREFIX}…` directories already exist (the limit is {MOST_KEPT}); delete or move \
-             those that you do not need, and start the node again"
+         those that you do not need, and start the node again"
     )]
     TooMany {
         /// Number of set-aside directories, of any age.
@@ -60,8 +60,8 @@ pub enum NotSetAside {
     /// There is not enough disk space to rebuild the data next to the old copy.
     #[error(
         "not enough disk space to keep its {bytes} bytes and rebuild as much from the peers: \
-             {free_bytes} bytes are free; move the directory's contents to another disk by hand and start \
-             the node again"
+         {free_bytes} bytes are free; move the directory's contents to another disk by hand and start \
+         the node again"
     )]
     NoSpace {
         /// Size of the database.

@@ -15,8 +15,8 @@ use crate::driver::{DriverHandle, Input};
 use crate::metrics::Metrics;
 use crate::niceness;
 use bytes::Bytes;
-use merganser_core::event::{self, PageWanted, StorageFailure};
-use merganser_core::id::Ticket;
+use merganser_core::base::id::Ticket;
+use merganser_core::protocol::event::{self, PageWanted, StorageFailure};
 use merganser_storage::{
     Background, CommitSink, Db, Durability, Error, Expiry, Fold, FoldError, KeySpan, Lookup, Op, Options,
     Page, PageRequest, Record, Step, Winner, Write,
@@ -64,21 +64,21 @@ pub(crate) struct CoreFold;
 impl Fold for CoreFold {
     fn fold(&self, key: &[u8], fragments_newest_first: &[Record]) -> Result<Record, FoldError> {
         let fragments: Vec<_> = fragments_newest_first.iter().cloned().map(to_core).collect();
-        let folded = merganser_core::fold::fold(key, &fragments);
+        let folded = merganser_core::services::fold::fold(key, &fragments);
         folded.map(from_core).map_err(|error| FoldError(error.to_string()))
     }
 
     fn fold_eagerly(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Bytes> {
-        merganser_core::fold::fold_at_once(key, newer_head, older_head)
+        merganser_core::services::fold::fold_at_once(key, newer_head, older_head)
     }
 
     fn wins(&self, key: &[u8], newer_head: &Bytes, older_head: &Bytes) -> Option<Winner> {
-        let newer_wins = merganser_core::fold::newer_wins(key, newer_head, older_head)?;
+        let newer_wins = merganser_core::services::fold::newer_wins(key, newer_head, older_head)?;
         Some(if newer_wins { Winner::Newer } else { Winner::Older })
     }
 
     fn expiry(&self, key: &[u8], head: &Bytes) -> Option<Expiry> {
-        let (at, head) = merganser_core::fold::expiry(key, head)?;
+        let (at, head) = merganser_core::services::fold::expiry(key, head)?;
         Some(Expiry { at_ms: at.0, head })
     }
 }
@@ -329,8 +329,8 @@ impl Drop for Threads {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use merganser_core::id::{ActorId, Dot, KeyspaceId};
-    use merganser_core::version::{Content, KeyState, Register, Stamp, Version, codec};
+    use merganser_core::base::id::{ActorId, Dot, KeyspaceId};
+    use merganser_core::model::version::{Content, KeyState, Register, Stamp, Version, codec};
     use merganser_storage::NoSink;
     use merganser_storage::fs::sim::SimFs;
 
@@ -355,7 +355,7 @@ mod tests {
         let opened =
             Db::open(Arc::new(SimFs::new()), "/db".as_ref(), options, Arc::new(CoreFold), Arc::new(NoSink));
         let (db, _) = opened.expect("an empty disk");
-        let key = merganser_core::storage_key::object(KeyspaceId(1), b"k");
+        let key = merganser_core::model::storage_key::object(KeyspaceId(1), b"k");
         // The highest stamp is written neither first nor last.
         for millis in [3, 9, 4, 1, 7] {
             for millis in [millis * 10, millis * 10 + 1] {

@@ -4,9 +4,9 @@
 use crate::cluster::{Cluster, SECRET, metric, put};
 use crate::links::{receive, send};
 use bytes::Bytes;
-use merganser_core::catalog::{KeyspaceEntry, Protocol};
-use merganser_core::storage_key;
-use merganser_core::version::{KeyState, Kind, codec};
+use merganser_core::model::catalog::{KeyspaceEntry, Protocol};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{KeyState, Kind, codec};
 use merganser_proto::internal::v1::{ChunkEnd, Hello, Proof, frame::Frame};
 use prost::encoding::encode_varint;
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 /// Returns the dialing and the dialed node of a two-node cluster.
 fn dialler(cluster: &Cluster) -> (usize, usize) {
-    let id = |node: usize| merganser_core::id::NodeId::from_name(&cluster.members[node].name);
+    let id = |node: usize| merganser_core::base::id::NodeId::from_name(&cluster.members[node].name);
     if id(0) < id(1) { (0, 1) } else { (1, 0) }
 }
 

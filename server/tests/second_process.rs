@@ -2,7 +2,7 @@
 //! or cluster.
 
 use crate::cluster::{Cluster, free_address, metric, put};
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
 use merganser_proto::v1::cluster_client::ClusterClient;
 use merganser_proto::v1::{GetRequest, StatusReply, StatusRequest};
 use merganser_server::{Error, start};

@@ -3,7 +3,7 @@
 //! `record-data.sh` creates the fixtures with the released programs, and describes their contents.
 
 use crate::release::{Release, program, releases_dir};
-use merganser_core::storage_key;
+use merganser_core::model::storage_key;
 use merganser_storage::fs::os::OsFs;
 use merganser_storage::{Db, Durability, NewestWins, NoSink, Op, Options, Record};
 use serde_json::Value;

@@ -5,17 +5,19 @@
 //! and the time spent in `Node::handle` and in message encoding. Disk and network latency are not modelled.
 
 use bytes::Bytes;
-use merganser_core::anti_entropy::leaf::{LeafRecord, Share, Sum, Total};
-use merganser_core::boot;
-use merganser_core::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings};
-use merganser_core::config::{Config, Member};
-use merganser_core::event::{Effect, Effects, Event, PageWanted, Record, ScanPage, WriteOp};
-use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
-use merganser_core::layout::{Layout, Ledger, Metadata};
-use merganser_core::message::Message;
-use merganser_core::ring::{PlanVersion, RingNode, RingToken, TokenFunction, VNODES_DEFAULT, token};
-use merganser_core::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
-use merganser_core::{Node, fold, storage_key};
+use merganser_core::Node;
+use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, Ticket};
+use merganser_core::base::ring::{PlanVersion, RingNode, RingToken, TokenFunction, VNODES_DEFAULT, token};
+use merganser_core::model::boot;
+use merganser_core::model::catalog::{Catalog, KeyspaceEntry, Policy, Revision, Settings};
+use merganser_core::model::config::{Config, Member};
+use merganser_core::model::layout::{Layout, Ledger, Metadata};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{Content, DotSet, KeyState, Siblings, Stamp, Version, codec};
+use merganser_core::protocol::event::{Effect, Effects, Event, PageWanted, Record, ScanPage, WriteOp};
+use merganser_core::protocol::message::Message;
+use merganser_core::services::anti_entropy::leaf::{LeafRecord, Share, Sum, Total};
+use merganser_core::services::fold;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 

@@ -13,10 +13,10 @@
 use crate::losses::Losses;
 use crate::models::{Models, TypeOp};
 use bytes::Bytes;
-use merganser_core::catalog::{DeleteSemantics, Policy};
-use merganser_core::event::Durability;
-use merganser_core::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
-use merganser_core::version::{DotSet, KeyState, RequestMark, Stamp};
+use merganser_core::base::id::{ActorId, Dot, KeyspaceId, Millis, NodeId, RequestId};
+use merganser_core::model::catalog::{DeleteSemantics, Policy};
+use merganser_core::model::version::{DotSet, KeyState, RequestMark, Stamp};
+use merganser_core::protocol::event::Durability;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Index of a key.

@@ -8,7 +8,7 @@
 //! The losses are injected in `sim/faults.rs`.
 
 use crate::history::Key;
-use merganser_core::event::Durability;
+use merganser_core::protocol::event::Durability;
 use std::collections::BTreeSet;
 
 /// All losses of a run.

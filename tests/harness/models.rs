@@ -12,8 +12,8 @@
 
 use crate::history::OpIndex;
 use bytes::Bytes;
-use merganser_core::id::Dot;
-use merganser_core::version::DotSet;
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::DotSet;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::rc::Rc;
 

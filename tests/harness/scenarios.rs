@@ -8,8 +8,8 @@ use crate::sim::Options;
 use crate::sim::bug::Bug;
 use crate::sim::run::catch_panic;
 use crate::sim::script::Script;
-use merganser_core::mutant::Mutant;
-use merganser_core::request::{Level, Outcome, Problem};
+use merganser_core::base::mutant::Mutant;
+use merganser_core::model::request::{Level, Outcome, Problem};
 
 /// Bits of the keyspace mask in `Options`.
 const SIBLINGS: u64 = 1;
@@ -35,7 +35,7 @@ pub const SCENARIOS: [Scenario; 6] = [
     Scenario {
         report: "riak_kv#679",
         seen: "a coordinator that lost its disk issues a dot again that others have seen, and an \
-                 acknowledged write vanishes under the old one (doomstone)",
+            acknowledged write vanishes under the old one (doomstone)",
         nodes: 3,
         keyspaces: SIBLINGS,
         collect_period_ms: 0,

@@ -211,7 +211,7 @@ fn the_chart_installs_three_nodes_grows_to_four_and_shrinks_to_three() {
     }
     let mut release = Release::new();
     let values = "cluster: shop\nsettings: {repair.arc_mb: 4096, repair.period_ms: 3600000, traces.ratio: 0.25, \
-                  storage.ballast_mb: 1, storage.log_file_mb: 4, log.level: info, tls.anonymous_clients: false}\n";
+        storage.ballast_mb: 1, storage.log_file_mb: 4, log.level: info, tls.anonymous_clients: false}\n";
     release.render(&format!("{values}nodes: 3"));
     let founders = release.objects["config"].clone();
     assert_eq!(founders["immutable"], true);

@@ -6,8 +6,8 @@
 //! round-trips. Quorums and time are not modelled.
 
 use bytes::Bytes;
-use merganser_core::id::{ActorId, Dot, Millis};
-use merganser_core::version::{
+use merganser_core::base::id::{ActorId, Dot, Millis};
+use merganser_core::model::version::{
     Content, DotSet, Fragments, KeyState, Kind, Register, Siblings, Stamp, ValidationStatus, Version, codec,
 };
 use std::collections::{BTreeMap, BTreeSet};

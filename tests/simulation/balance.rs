@@ -4,8 +4,8 @@
 //! Each cluster follows from the previous one by one change: a node joins, leaves or changes its weight.
 //! Shares are measured in slots on the production ring.
 
-use merganser_core::id::NodeId;
-use merganser_core::ring::{Overlap, Ring, RingArc, RingNode, Transition, VNODES_DEFAULT, balance};
+use merganser_core::base::id::NodeId;
+use merganser_core::base::ring::{Overlap, Ring, RingArc, RingNode, Transition, VNODES_DEFAULT, balance};
 use merganser_tests::sim::rng::SeededRng;
 use std::collections::BTreeMap;
 

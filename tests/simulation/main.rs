@@ -36,7 +36,7 @@ fn describe_failures(reports: &[Report]) -> String {
             report.violation.as_ref().map_or(("", ""), |violation| (violation.property, &violation.text));
         format!(
             "{property} violated by seed {}: {text}\n  cargo run -p merganser-tests --bin sim -- \
-                 --trace --options '{}'\n",
+             --trace --options '{}'\n",
             report.options.seed, report.options
         )
     };

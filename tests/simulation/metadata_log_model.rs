@@ -11,16 +11,16 @@
 //! proposer that gets it early may wait. Time, change requests and recovery are not modelled.
 
 use bytes::Bytes;
-use merganser_core::catalog::Catalog;
-use merganser_core::config::Member;
-use merganser_core::event::WriteOp;
-use merganser_core::id::{DiskId, Millis, NodeId};
-use merganser_core::layout::{
+use merganser_core::base::id::{DiskId, Millis, NodeId};
+use merganser_core::base::mutant::Mutant;
+use merganser_core::base::ring::{RingNode, TokenFunction};
+use merganser_core::model::catalog::Catalog;
+use merganser_core::model::config::Member;
+use merganser_core::model::layout::{
     Ballot, Decree, Electorate, Layout, Ledger, Metadata, Progress, Proposer, VoteRequest,
 };
-use merganser_core::mutant::Mutant;
-use merganser_core::ring::{RingNode, TokenFunction};
-use merganser_core::storage_key;
+use merganser_core::model::storage_key;
+use merganser_core::protocol::event::WriteOp;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt::Debug;
 use std::sync::Arc;

@@ -1,8 +1,10 @@
 //! Parsers for durations, addresses and list items, in the forms in which people type them.
 
-use crate::serve::PORT_DEFAULT;
-use merganser_core::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
+use merganser_core::model::catalog::{TTL_MS_MAX, WRITE_BACK_DELAY_MS_MAX};
 use std::{convert::Infallible, time::Duration};
+
+/// The default port for clients.
+pub(crate) const PORT_DEFAULT: u16 = 7401;
 
 /// One year: a limit far below the durations that could overflow when added to the clock.
 const YEAR_MS: u64 = 365 * DAY_MS;

@@ -91,7 +91,7 @@ pub(crate) fn run(args: CertArgs, output: Output) -> Result<Exit> {
                 whole_file::replace(&client_dir.join(SECRET), secret.as_bytes(), ReadableBy::Owner)?;
             }
             let next = "copy each directory to its node, and set `tls.dir` to it and `cluster.secret_file` to \
-                 the secret in it";
+                the secret in it";
             (node_dirs, next.to_owned())
         }
         Command::Client { name, days } => {
@@ -140,7 +140,7 @@ fn replace_secret(dir: &Path, forget_former: bool) -> Result<(Vec<PathBuf>, Stri
         (false, None) => (
             format!("{}\n{newest}", new_secret()),
             "copy each file to its node, which reloads it within 10 s (`secret_read`); then: \
-                 merganser cert secret --forget-former",
+             merganser cert secret --forget-former",
         ),
         (true, Some(_)) => {
             (newest.to_owned(), "copy each file to its node; the previous secret is then no longer accepted")

@@ -60,7 +60,7 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
         Some(timeout) => tokio::time::timeout(timeout, drained).await.map_err(|_| {
             let what = format!("{name} has not finished draining after {}", age(timeout.as_millis() as u64));
             let hint = "the drain continues and the node accepts no requests; run the command again, or cancel \
-                 it with --undo";
+                it with --undo";
             Failure::new("timeout", what, hint)
         })?,
         None => drained.await,
@@ -76,7 +76,7 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
             let (hints, whom) = (reply.hints, reply.hints_for.join(", "));
             text += &format!(
                 "\n{hints} hints for {whom} stay on its disk because no node could accept them now; \
-                     they are replayed after its next start"
+                 they are replayed after its next start"
             );
         }
         text

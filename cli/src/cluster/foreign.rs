@@ -33,8 +33,8 @@ pub(crate) fn at_address(asked: &StatusReply, member: &NodeStatus, answer: &Stat
     };
     let advice = format!(
         "start {name} with its own data directory, at this address or at another one (`serve \
-             --address`); if that directory is lost, stop the other node, run `merganser cluster invite \
-             {name} --again`, and join with a new --dir"
+         --address`); if that directory is lost, stop the other node, run `merganser cluster invite \
+         {name} --again`, and join with a new --dir"
     );
     Some(Foreign { what, advice })
 }
@@ -49,8 +49,8 @@ pub(crate) fn of_asked(asked: &StatusReply) -> Option<Foreign> {
         ),
         advice: format!(
             "if {name} has lost its data directory, stop it, run `merganser cluster invite {name} \
-                 --again` with --node set to {caller:?}'s address, and join with a new --dir; otherwise \
-                 give it another --address"
+             --again` with --node set to {caller:?}'s address, and join with a new --dir; otherwise \
+             give it another --address"
         ),
     })
 }

@@ -114,7 +114,7 @@ pub(super) async fn run(args: &InviteArgs, global: &Global, output: Output) -> R
     )?;
     output.note(format!(
         "Start {name} with `merganser serve --join TOKEN`, or `--join @FILE`. The token can be used \
-             once, within {}, while {} is running; keep it secret until then.",
+         once, within {}, while {} is running; keep it secret until then.",
         super::age(ttl_ms),
         status.node
     ));
@@ -129,7 +129,7 @@ fn certify(args: &InviteArgs, addresses: &Addresses) -> Result<Certificates> {
         let what =
             format!("the cluster uses TLS, but {} holds no certificate authority", args.authority.display());
         let hint = "pass the directory of `merganser cert ca` with --authority, or the node's certificate with \
-             --certificate";
+            --certificate";
         return Err(Failure::new("certificate", what, hint).into());
     }
     Authority::open(&args.authority)?.certify_node(&args.name, &addresses.client)

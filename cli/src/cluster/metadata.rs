@@ -73,7 +73,7 @@ pub(super) fn text(chain: &Chain) -> String {
     if !forked.is_empty() {
         text += &format!(
             "\nFORKED: the metadata on {} has diverged; run `merganser cluster recover` through a \
-                 node on the side that you want to keep",
+             node on the side that you want to keep",
             forked.join(", ")
         );
     }

@@ -149,7 +149,7 @@ impl Estimate {
             ));
             lines.push(format!(
                 "about {} to move, which takes at least {}; under client load, the rate drops to an \
-                     eighth",
+                 eighth",
                 size(self.sum(|_| true)),
                 age(self.least_ms().max(1_000))
             ));
@@ -166,7 +166,7 @@ impl Estimate {
         if !reply.away.is_empty() {
             lines.push(format!(
                 "UNREACHABLE: {}; the change would stall until they are back, or are declared lost \
-                     with --lose",
+                 with --lose",
                 reply.away.join(", ")
             ));
         }

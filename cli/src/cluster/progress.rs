@@ -186,7 +186,7 @@ impl<'a> Progress<'a> {
         if let stalled @ [_, ..] = self.stalled().as_slice() {
             text += &format!(
                 "\nSTALLED at {}: start the nodes that are down, or run `merganser cluster abort`; \
-                     if a disk is permanently lost, run `merganser cluster preview --lose NAME`",
+                 if a disk is permanently lost, run `merganser cluster preview --lose NAME`",
                 stalled.join(", ")
             );
         }

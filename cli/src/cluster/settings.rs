@@ -64,7 +64,7 @@ pub(super) fn protocol_line<'a>(nodes: impl Iterator<Item = &'a StatusReply> + C
         _ if finalized == 0 || newest <= finalized => None,
         true => Some(format!(
             "\nprotocol {finalized}, and all nodes support {newest}: run `merganser cluster \
-                 finalize` once you no longer need to roll back"
+             finalize` once you no longer need to roll back"
         )),
         false => Some(format!("\nprotocol {finalized}; to be upgraded: {}", older.join(", "))),
     }

@@ -16,12 +16,13 @@
 //!
 //! [`Directory::open`] locks the directory, assigns ports and saves the result. It starts no processes.
 
+use crate::args::PORT_DEFAULT;
 use crate::cert::{Authority, Certificates, local_addresses, new_secret};
 use crate::failure::Failure;
-use crate::serve::{PEER_PORT_OFFSET, PORT_DEFAULT};
+use crate::serve::PEER_PORT_OFFSET;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, bail};
-use merganser_core::catalog::FIRST_OPERATOR;
+use merganser_core::model::catalog::FIRST_OPERATOR;
 use merganser_server::Holder;
 use rand::Rng as _;
 use serde::{Deserialize, Serialize};

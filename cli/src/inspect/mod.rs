@@ -7,8 +7,9 @@ mod state;
 
 use crate::{
     failure::{Exit, Failure},
+    hex::hex,
     key::KeyArgs,
-    output::{Output, hex, size, table},
+    output::{Output, size, table},
 };
 use anyhow::Result;
 use bytes::Bytes;

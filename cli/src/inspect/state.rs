@@ -3,15 +3,14 @@
 //! The output has names, dots and contexts, but no values. Decoding therefore needs only the length of a
 //! record's body, not its bytes.
 
-use crate::output::{hex, size};
+use crate::hex::hex;
+use crate::output::size;
 use bytes::Bytes;
-use merganser_core::{
-    catalog::KeyspaceEntry,
-    event::Record,
-    id::PluginHash,
-    storage_key,
-    version::{Content, DotSet, Fragment, KeyState, ValidationStatus, Version, codec},
-};
+use merganser_core::base::id::PluginHash;
+use merganser_core::model::catalog::KeyspaceEntry;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{Content, DotSet, Fragment, KeyState, ValidationStatus, Version, codec};
+use merganser_core::protocol::event::Record;
 use merganser_storage::inspect::Entry;
 use serde_json::{Value, json};
 
@@ -185,10 +184,8 @@ fn version_json(dot: &str, version: &Version) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use merganser_core::{
-        id::{ActorId, Dot},
-        version::{Siblings, Stamp},
-    };
+    use merganser_core::base::id::{ActorId, Dot};
+    use merganser_core::model::version::{Siblings, Stamp};
 
     fn entry(state: &KeyState, key: Bytes) -> Entry {
         let record = codec::record(state);
@@ -238,7 +235,7 @@ mod tests {
         assert!(name(&storage_key("carts", b"a\nb")).ends_with("/--key-hex 610a62"));
         assert_eq!(name(&storage_key::identity()), "(identity)");
         assert_eq!(name(&storage_key::metadata()), "(document)");
-        let member = name(&storage_key::member(merganser_core::id::NodeId(7)));
+        let member = name(&storage_key::member(merganser_core::base::id::NodeId(7)));
         assert_eq!(member, "(member 0000000000000007)");
         let module = name(&storage_key::module(PluginHash([7; 32])));
         assert_eq!(module, format!("(module {})", "07".repeat(32)));

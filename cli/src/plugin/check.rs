@@ -84,7 +84,7 @@ fn note_revision(loaded: &Loaded, output: Output) {
     if loaded.revision == Revision::First {
         output.note(format!(
             "the plugin was built for the plugin contract of release 7e2c27e, or has no WIT metadata \
-                 that says otherwise: its budget is {}, and it declares no content types",
+             that says otherwise: its budget is {}, and it declares no content types",
             loaded.description.budget
         ));
     }
@@ -111,7 +111,7 @@ pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
     if has < needs {
         output.note(format!(
             "the plugin's budget is {has}, but the test cases need {needs}: see `merganser plugin \
-                 check`"
+             check`"
         ));
     }
     Ok(())

@@ -16,8 +16,9 @@ use crate::{
     args::Global,
     connect,
     failure::{Exit, Failure},
+    hex::hex,
     members,
-    output::{Output, hex, size, table},
+    output::{Output, size, table},
     watch::Watch,
 };
 use anyhow::{Context as _, Result};
@@ -106,7 +107,7 @@ pub(crate) fn read_input(path: &Path, output: Output) -> Result<Vec<u8>> {
     if let Some(note) = merganser_text::encoding_note(&bytes) {
         output.note(format!(
             "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it \
-                 as UTF-8 without a byte order mark",
+             as UTF-8 without a byte order mark",
             path.display()
         ));
     }
@@ -212,7 +213,7 @@ async fn rearm(keyspace: &str, global: &Global, output: Output) -> Result<Exit> 
     let text = || {
         let mut text = format!(
             "the plugin of {keyspace} is enabled again ({breakers} nodes had disabled it); {keys} \
-                 stopped resolutions are retried, and other conflicts stay as they are"
+             stopped resolutions are retried, and other conflicts stay as they are"
         );
         if !away.is_empty() {
             text +=

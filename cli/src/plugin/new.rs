@@ -92,8 +92,8 @@ pub(super) fn run(args: NewArgs, output: Output) -> Result<Exit> {
         || {
             format!(
                 "created {shown}\nnext:  cd {shown} && cargo test\n       merganser plugin build \
-                     {shown}\n       merganser plugin check {shown}\n       merganser plugin push \
-                     {shown}"
+                 {shown}\n       merganser plugin check {shown}\n       merganser plugin push \
+                 {shown}"
             )
         },
         || json!({ "directory": directory.to_string_lossy(), "name": args.name }),

@@ -9,19 +9,18 @@
 //! founder generates it, and an invited node fetches it with its invitation token
 //! (`merganser_server::InviteToken`). Later starts use the same directory.
 
+use crate::args::PORT_DEFAULT;
 use crate::cert::{Authority, Certificates, new_secret};
 use crate::failure::Failure;
 use crate::whole_file::{self, ReadableBy};
 use anyhow::{Context as _, Result};
 use merganser_client::proto::{Charter, InvitedTo};
-use merganser_core::catalog::{FIRST_OPERATOR, KeyspaceEntry};
+use merganser_core::model::catalog::{FIRST_OPERATOR, KeyspaceEntry};
 use merganser_server::{Holder, InviteToken, Member, NotRedeemed};
 use serde_json::json;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// The default port for clients.
-pub(crate) const PORT_DEFAULT: u16 = 7401;
 /// The offset from the client port to the default peer port.
 pub(crate) const PEER_PORT_OFFSET: u16 = 100;
 const CLUSTER: &str = "merganser";
@@ -123,7 +122,7 @@ pub(super) fn join(token: &InviteToken, node_dir: &Path) -> Result<bool> {
             what,
             format!(
                 "the token was not consumed by this attempt: join with another --dir; to start the \
-                     node that is there, run `merganser serve --dir {}`",
+                 node that is there, run `merganser serve --dir {}`",
                 node_dir.display()
             ),
         )
@@ -148,8 +147,8 @@ pub(super) fn refusal(error: NotRedeemed) -> Failure {
         }
         NotRedeemed::Unknown | NotRedeemed::Forged(_) => {
             "create another token with `merganser cluster invite NAME`, adding --again for a member \
-                 that has lost its directory; if someone else may have used this token, rotate the \
-                 cluster secret first"
+             that has lost its directory; if someone else may have used this token, rotate the \
+             cluster secret first"
         }
     };
     Failure::new("token", error.to_string(), hint)

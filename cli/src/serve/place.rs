@@ -108,11 +108,11 @@ fn check_certificate(config: &Config, host: &str) -> Result<(), Failure> {
         "certificate",
         format!(
             "the certificate in {dir} is not valid for {host}, so clients would reject the node \
-                 there; nothing was changed"
+             there; nothing was changed"
         ),
         format!(
             "run `merganser cert node {name} --address {host}` on the machine with the certificate \
-                 authority, copy the new tls.crt and tls.key to {dir}, and start the node again"
+             authority, copy the new tls.crt and tls.key to {dir}, and start the node again"
         ),
     ))
 }

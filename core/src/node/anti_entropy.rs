@@ -1,14 +1,14 @@
 //! Connects the anti-entropy component to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::anti_entropy::{Action, AntiEntropy, RepairView};
-use crate::catalog::Protocol;
-use crate::event::Effects;
-use crate::id::{KeyspaceId, Millis, NodeId};
-use crate::placement::{Members, Placement};
-use crate::replica::{Completion, Neighbours, Replica};
-use crate::ring::Slot;
-use crate::step::StepContext;
+use crate::base::id::{KeyspaceId, Millis, NodeId};
+use crate::base::ring::Slot;
+use crate::cluster::placement::{Members, Placement};
+use crate::model::catalog::Protocol;
+use crate::protocol::event::Effects;
+use crate::request_path::replica::{Completion, Neighbours, Replica};
+use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::{Action, AntiEntropy, RepairView};
 
 impl Node {
     /// Returns this node's current view of the members.
@@ -87,12 +87,12 @@ impl Node {
     }
 
     /// Returns the Merkle leaf of a slot, or `None` if it is not currently known. Used by checkers.
-    pub fn leaf(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::leaf::Sum> {
+    pub fn leaf(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::model::leaf::Sum> {
         self.anti_entropy.leaf(keyspace, slot)
     }
 
     /// Like [`Node::leaf`], but returns the slot's counts.
-    pub fn slot_counts(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::leaf::SlotCounts> {
+    pub fn slot_counts(&self, keyspace: KeyspaceId, slot: Slot) -> Option<crate::model::leaf::SlotCounts> {
         self.anti_entropy.slot_counts(keyspace, slot)
     }
 }

@@ -1,11 +1,11 @@
 //! Connects the census (key counts) to the node, and passes its finished pages to the coordinator.
 
 use super::Node;
-use crate::census::Census;
-use crate::event::Effects;
-use crate::id::Millis;
-use crate::placement::Placement;
-use crate::step::StepContext;
+use crate::base::id::Millis;
+use crate::cluster::placement::Placement;
+use crate::protocol::event::Effects;
+use crate::runtime::step::StepContext;
+use crate::services::census::Census;
 
 impl Node {
     /// Calls a census handler, then passes finished pages to the coordinator.

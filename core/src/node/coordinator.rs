@@ -2,12 +2,12 @@
 //! `census`.
 
 use super::Node;
-use crate::cluster_view::ClusterView;
-use crate::coordinator::{Action, Coordinator};
-use crate::event::Effects;
-use crate::id::Millis;
-use crate::request::Show;
-use crate::step::StepContext;
+use crate::base::id::Millis;
+use crate::model::request::Show;
+use crate::protocol::event::Effects;
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::coordinator::{Action, Coordinator};
+use crate::runtime::step::StepContext;
 
 impl Node {
     /// Calls a coordinator handler, then runs the actions that it queued.

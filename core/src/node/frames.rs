@@ -2,14 +2,14 @@
 //!
 //! A rejected frame closes the link between two nodes, which affects all of their keys. An oversized message
 //! is therefore dropped, and any request that waits for it gets an error. The limits are in
-//! [`crate::limits`].
+//! [`crate::base::limits`].
 
 use super::Node;
-use crate::event::{Effect, Effects};
-use crate::id::{Millis, OpId};
-use crate::limits::MESSAGE_BYTES_MAX;
-use crate::message::{Message, ReadAnswer, Refusal};
-use crate::request::{Outcome, Problem};
+use crate::base::id::{Millis, OpId};
+use crate::base::limits::MESSAGE_BYTES_MAX;
+use crate::model::request::{Outcome, Problem};
+use crate::protocol::event::{Effect, Effects};
+use crate::protocol::message::{Message, ReadAnswer, Refusal};
 
 impl Node {
     /// Drops or replaces the oversized messages in `effects[first..]`, and fails the requests that wait for

@@ -1,13 +1,13 @@
 //! Connects hinted handoff to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::event::{Effect, Effects};
-use crate::handoff::{Action, HintView, Hints, Recipient};
-use crate::id::Millis;
-use crate::message::{Message, ReadAnswer, Refusal};
-use crate::placement::Placement;
-use crate::step::StepContext;
-use crate::version::{KeyState, codec};
+use crate::base::id::Millis;
+use crate::cluster::placement::Placement;
+use crate::model::version::{KeyState, codec};
+use crate::protocol::event::{Effect, Effects};
+use crate::protocol::message::{Message, ReadAnswer, Refusal};
+use crate::runtime::step::StepContext;
+use crate::services::handoff::{Action, HintView, Hints, Recipient};
 
 impl Node {
     /// Returns the status of this node's hints, by target.

@@ -1,9 +1,9 @@
 //! Dispatches an operator's commands for this node, and reports the progress of a drain. The commands are
-//! defined in [`crate::maintenance`].
+//! defined in [`crate::base::maintenance`].
 
 use super::Node;
-use crate::id::Millis;
-use crate::maintenance::{DrainView, Order};
+use crate::base::id::Millis;
+use crate::base::maintenance::{DrainView, Order};
 
 impl Node {
     pub(crate) fn on_order(&mut self, now: Millis, order: Order) {

@@ -2,15 +2,15 @@
 //! driver.
 
 use super::Node;
-use crate::catalog::Protocol;
-use crate::event::{Effect, Effects, Notice, WriteOp};
-use crate::id::{ActorId, Dot, Millis, NodeId};
-use crate::keyspaces::MetadataService;
-use crate::membership::{Action, BootInfo, MemberState, MemberView, Membership};
-use crate::message::Message;
-use crate::step::StepContext;
-use crate::tombstone_gc::TombstoneGc;
-use crate::uptime::Uptime;
+use crate::base::id::{ActorId, Dot, Millis, NodeId};
+use crate::base::uptime::Uptime;
+use crate::cluster::membership::{Action, BootInfo, MemberState, MemberView, Membership};
+use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::Protocol;
+use crate::protocol::event::{Effect, Effects, Notice, WriteOp};
+use crate::protocol::message::Message;
+use crate::runtime::step::StepContext;
+use crate::services::tombstone_gc::TombstoneGc;
 use std::collections::BTreeSet;
 
 /// The maximum number of keyspaces that one notice lists.
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Decides whether to accept a link from a process that authenticated as `peer`. Call this before sending
-    /// [`crate::event::Event::Link`]. On error, send the returned message, close the new connection and keep
+    /// [`crate::protocol::event::Event::Link`]. On error, send the returned message, close the new connection and keep
     /// any existing link.
     pub fn may_link(&mut self, peer: NodeId, boot_id: u64, protocol: Protocol) -> Result<(), Box<Message>> {
         self.membership.may_link(peer, boot_id, protocol)

@@ -1,13 +1,13 @@
 //! Tests of the whole node, driven through `Node::handle`.
 
 use super::*;
-use crate::catalog::{DeleteSemantics, Policy, Settings};
-use crate::event::Notice;
-use crate::id::{ClientTicket, RequestId};
-use crate::membership::MemberState;
-use crate::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Resolution, Want};
+use crate::base::id::{ClientTicket, RequestId};
+use crate::cluster::membership::MemberState;
+use crate::model::catalog::{DeleteSemantics, Policy, Settings};
+use crate::model::request::{Basis, Level, Operation, Outcome, Presence, Problem, Request, Resolution, Want};
+use crate::model::target::Target;
+use crate::protocol::event::Notice;
 use crate::scenario::*;
-use crate::target::Target;
 use bytes::Bytes;
 
 #[test]
@@ -104,7 +104,7 @@ fn one_request_id_for_two_keys_means_two_writes() {
         keyspace: "k".to_owned(),
         key: Bytes::from_static(key.as_bytes()),
         level: Level::All,
-        sloppiness: crate::request::Sloppiness::Keyspace,
+        sloppiness: crate::model::request::Sloppiness::Keyspace,
         timeout_ms: None,
         until: None,
         retry_of_ms_ago: None,
@@ -257,7 +257,7 @@ fn bad_requests_get_a_typed_problem_and_store_nothing() {
     let mut cluster = Cluster::new(3);
     cluster
         .keyspace_with("k", Settings { siblings_max: 2, ..Settings::new(Policy::Resolver(named("union"))) });
-    let large = "x".repeat(crate::request::VALUE_BYTES_MAX + 1);
+    let large = "x".repeat(crate::model::request::VALUE_BYTES_MAX + 1);
     let problem = cluster.put(0, Level::Keyspace, &large, Basis::Blind);
     assert!(matches!(problem, Outcome::Failed(Problem::TooLarge { what: "value", .. })));
     let unsaid = cluster.put(0, Level::Keyspace, "v", Basis::Unsaid);

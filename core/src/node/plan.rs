@@ -8,12 +8,12 @@
 //! ```
 
 use super::Node;
-use crate::event::Effects;
-use crate::id::{Millis, NodeId};
-use crate::message::Message;
-use crate::mutant::Mutant;
-use crate::ring::PlanVersion;
-use crate::writes::Displaced;
+use crate::base::id::{Millis, NodeId};
+use crate::base::mutant::mutant;
+use crate::base::ring::PlanVersion;
+use crate::protocol::event::Effects;
+use crate::protocol::message::Message;
+use crate::request_path::writes::Displaced;
 
 impl Node {
     /// Returns the message if it is valid under the current plan. Otherwise parks or drops it.
@@ -47,7 +47,7 @@ impl Node {
         // A forwarded request is routed by the receiver's plan.
         let counts = theirs == own || matches!(message, Message::Forward { .. });
         self.node_services.counters.other_plan += u64::from(!counts);
-        (counts || self.node_services.config.has(Mutant::OldStampCounted)).then_some(message)
+        (counts || mutant!(self.node_services.config, OldStampCounted)).then_some(message)
     }
 
     /// Delivers the messages that this node sent to itself, and parked messages whose plan has arrived.
@@ -69,7 +69,7 @@ impl Node {
         if self.membership.is_member() {
             self.node_services.config.members.clone_from(&self.keyspaces.layout().members);
         }
-        if has_other_holders && !self.node_services.config.has(Mutant::DropKeepsActor) {
+        if has_other_holders && !mutant!(self.node_services.config, DropKeepsActor) {
             // An actor is either a primary or a fallback replica for a key, never both. Otherwise a later
             // span could claim dots that are stored elsewhere.
             self.membership.renew(&mut self.node_services.step_context(now, effects));

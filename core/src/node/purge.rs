@@ -1,10 +1,10 @@
 //! Connects the purge component, which deletes the data of dropped keyspaces, to the node.
 
 use super::Node;
-use crate::event::Effects;
-use crate::id::Millis;
-use crate::purge::Purge;
-use crate::step::StepContext;
+use crate::base::id::Millis;
+use crate::cluster::purge::Purge;
+use crate::protocol::event::Effects;
+use crate::runtime::step::StepContext;
 
 impl Node {
     /// Calls a purge handler.

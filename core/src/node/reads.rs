@@ -1,13 +1,13 @@
 //! Connects the read component to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::cluster_view::ClusterView;
-use crate::event::Effects;
-use crate::handoff::Recipient;
-use crate::id::Millis;
-use crate::placement::Copies;
-use crate::reads::{Action, Reads};
-use crate::step::StepContext;
+use crate::base::id::Millis;
+use crate::cluster::placement::Copies;
+use crate::protocol::event::Effects;
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::reads::{Action, Reads};
+use crate::runtime::step::StepContext;
+use crate::services::handoff::Recipient;
 
 impl Node {
     /// Calls a read handler, then runs the actions that it queued.

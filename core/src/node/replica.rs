@@ -1,27 +1,27 @@
 //! Connects the replica to the node: implements [`Neighbours`] for it and runs its follow-up actions.
 
 use super::Node;
-use crate::anti_entropy::{AntiEntropy, TreeWrite};
-use crate::cluster_view::ClusterView;
-use crate::config::Config;
-use crate::draft::{Applied, Applying, Attempt, Draft};
-use crate::event::{Effects, Record, WriteOp};
-use crate::handoff::{Hints, Kept};
-use crate::id::{Millis, NodeId, OpId};
-use crate::keyspaces::MetadataService;
-use crate::leaf::Share;
-use crate::membership::Membership;
-use crate::message::{Message, Refusal};
-use crate::plugin::PluginAnswer;
-use crate::replica::{Action, Completion, Neighbours, Replica};
-use crate::request::Problem;
-use crate::ring::Ring;
-use crate::step::StepContext;
-use crate::target::Target;
-use crate::tombstone_gc::{CloseOutcome, GcMarkers, TombstoneGc, TombstoneGcMessage, collector};
-use crate::transfer::Transfers;
-use crate::version::KeyState;
-use crate::writes::{DotIssuer, Writes};
+use crate::base::id::{Millis, NodeId, OpId};
+use crate::base::ring::Ring;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::config::Config;
+use crate::model::leaf::Share;
+use crate::model::plugin::PluginAnswer;
+use crate::model::request::Problem;
+use crate::model::target::Target;
+use crate::model::version::KeyState;
+use crate::protocol::event::{Effects, Record, WriteOp};
+use crate::protocol::message::{Message, Refusal};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::replica::{Action, Completion, Neighbours, Replica};
+use crate::request_path::writes::{DotIssuer, Writes};
+use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
+use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::{AntiEntropy, TreeWrite};
+use crate::services::handoff::{Hints, Kept};
+use crate::services::tombstone_gc::{CloseOutcome, GcMarkers, TombstoneGc, TombstoneGcMessage, collector};
+use crate::services::transfer::Transfers;
 
 /// The components behind [`Neighbours`]. The replica sees only the trait, not these fields.
 pub(super) struct ReplicaNeighbours<'a> {

@@ -1,11 +1,11 @@
 //! Connects the scan component to the node, and passes its finished pages to the coordinator.
 
 use super::Node;
-use crate::event::Effects;
-use crate::id::{Millis, OpId};
-use crate::placement::Placement;
-use crate::scan::Scans;
-use crate::step::StepContext;
+use crate::base::id::{Millis, OpId};
+use crate::cluster::placement::Placement;
+use crate::protocol::event::Effects;
+use crate::runtime::step::StepContext;
+use crate::services::scan::Scans;
 
 impl Node {
     /// Calls a scan handler, then passes finished pages to the coordinator.

@@ -7,15 +7,15 @@
 //! memory, the server refuses to start.
 
 use super::Node;
-use crate::anti_entropy::TreeWrite;
-use crate::event::{Durability, Effect, Effects, WriteOp};
-use crate::handoff::report_damaged;
-use crate::id::Millis;
-use crate::leaf::LeafRecord;
-use crate::placement::Placement;
-use crate::scrub::{Action, Scrub, ScrubView};
-use crate::step::StepContext;
-use crate::storage_key;
+use crate::base::id::Millis;
+use crate::cluster::placement::Placement;
+use crate::model::leaf::LeafRecord;
+use crate::model::storage_key;
+use crate::protocol::event::{Durability, Effect, Effects, WriteOp};
+use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::TreeWrite;
+use crate::services::handoff::report_damaged;
+use crate::services::scrub::{Action, Scrub, ScrubView};
 use bytes::Bytes;
 
 /// The maximum number of system records in one write.

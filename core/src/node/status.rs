@@ -1,8 +1,8 @@
 //! The node's status and metrics: counters since startup, and gauges of current work.
 
-use crate::boot::Incarnation;
-use crate::hot_keys::HotKeyView;
-use crate::id::Millis;
+use crate::base::id::Millis;
+use crate::model::boot::Incarnation;
+use crate::model::hot_keys::HotKeyView;
 use crate::node::Node;
 
 /// A snapshot of the node's status.
@@ -121,7 +121,7 @@ impl Node {
             (
                 "health_multiplier",
                 "factor by which this node extends failure detection timeouts because it suspects \
-                     its own health",
+                 its own health",
                 multiplier,
             ),
             ("members_suspect", "members that are slow to respond or whose link is down", suspect),
@@ -140,7 +140,7 @@ impl Node {
             (
                 "tombstones",
                 "approximate number of keys without a live value in the slots that this node garbage \
-                     collects",
+                 collects",
                 collection.tombstones_known,
             ),
             ("collection_rounds", "tombstone GC rounds started by this node", collection.rounds),

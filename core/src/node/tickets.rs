@@ -2,10 +2,10 @@
 //! the ticket is for.
 
 use super::Node;
-use crate::event::{Effects, Record, ScanPage, StorageFailure};
-use crate::id::{Millis, Ticket};
-use crate::plugin::PluginAnswer;
-use crate::step::Component;
+use crate::base::id::{Millis, Ticket};
+use crate::model::plugin::PluginAnswer;
+use crate::protocol::event::{Effects, Record, ScanPage, StorageFailure};
+use crate::runtime::step::Component;
 
 impl Node {
     /// Routes the result of a plugin call.

@@ -3,11 +3,11 @@
 //! The node has no clock. The driver sends [`Event::TimerFired`] at [`Node::next_deadline`].
 
 use super::Node;
-use crate::anti_entropy::AntiEntropy;
-use crate::event::Effects;
-use crate::handoff::Hints;
-use crate::id::Millis;
-use crate::step::Timer;
+use crate::base::id::Millis;
+use crate::protocol::event::Effects;
+use crate::runtime::step::Timer;
+use crate::services::anti_entropy::AntiEntropy;
+use crate::services::handoff::Hints;
 
 impl Node {
     /// Returns when the driver should next send [`Event::TimerFired`]. Always `None` once the node has

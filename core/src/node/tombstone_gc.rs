@@ -1,14 +1,14 @@
 //! Connects tombstone garbage collection to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::event::{Effect, Effects};
-use crate::id::{Millis, NodeId};
-use crate::message::Message;
-use crate::placement::Placement;
-use crate::replica::Replica;
-use crate::step::StepContext;
-use crate::tombstone_gc::{self, Action, CollectionView, GcView, TombstoneGc, TombstoneGcMessage};
-use crate::writes::Writes;
+use crate::base::id::{Millis, NodeId};
+use crate::cluster::placement::Placement;
+use crate::protocol::event::{Effect, Effects};
+use crate::protocol::message::Message;
+use crate::request_path::replica::Replica;
+use crate::request_path::writes::Writes;
+use crate::runtime::step::StepContext;
+use crate::services::tombstone_gc::{self, Action, CollectionView, GcView, TombstoneGc, TombstoneGcMessage};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 

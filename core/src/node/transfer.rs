@@ -2,15 +2,15 @@
 //! progress to the voters.
 
 use super::Node;
-use crate::chunk::{DiskUse, StagedChunk};
-use crate::event::Effects;
-use crate::id::Millis;
-use crate::layout::Phase;
-use crate::mutant::Mutant;
-use crate::placement::Placement;
-use crate::replica::{Completion, Replica};
-use crate::step::StepContext;
-use crate::transfer::{Action, TransferView, Transfers};
+use crate::base::id::Millis;
+use crate::base::mutant::mutant;
+use crate::cluster::placement::Placement;
+use crate::model::chunk::{DiskUse, StagedChunk};
+use crate::model::layout::Phase;
+use crate::protocol::event::Effects;
+use crate::request_path::replica::{Completion, Replica};
+use crate::runtime::step::StepContext;
+use crate::services::transfer::{Action, TransferView, Transfers};
 use bytes::Bytes;
 
 impl Node {
@@ -159,9 +159,9 @@ impl Node {
             return;
         }
         let written: Vec<Bytes> = self.replica.keys().chain(self.writes.keys()).cloned().collect();
-        let is_blind = [Mutant::HintOutlivesScope, Mutant::HintDiesWithLeaver]
-            .map(|bug| self.node_services.config.has(bug));
-        let keeps_hints = self.hints.keeps_any() && !is_blind.contains(&true);
+        let config = &self.node_services.config;
+        let ignores_hints = mutant!(config, HintOutlivesScope) || mutant!(config, HintDiesWithLeaver);
+        let keeps_hints = self.hints.keeps_any() && !ignores_hints;
         self.enter_transfers(now, effects, |component, ctx, place, _| {
             if written.iter().all(|storage_key| place.is_in_scope(storage_key)) {
                 component.seek_stray_hints(ctx, place, keeps_hints);
@@ -171,8 +171,7 @@ impl Node {
 
     /// Returns whether this node holds nothing that another node may need: no hints and no requests.
     fn is_ready_to_leave(&self) -> bool {
-        let keeps_hints =
-            self.hints.keeps_any() && !self.node_services.config.has(Mutant::HintDiesWithLeaver);
+        let keeps_hints = self.hints.keeps_any() && !mutant!(self.node_services.config, HintDiesWithLeaver);
         !keeps_hints && self.in_flight() == 0 && self.replica.in_flight() == 0
     }
 

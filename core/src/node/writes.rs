@@ -1,15 +1,15 @@
 //! Connects the write component to the node and runs its follow-up actions.
 
 use super::Node;
-use crate::admitted::Goal;
-use crate::cluster_view::ClusterView;
-use crate::event::Effects;
-use crate::id::{Millis, NodeId, OpId};
-use crate::message::Refusal;
-use crate::step::StepContext;
-use crate::target::Target;
-use crate::version::{Context, Stamp};
-use crate::writes::{Action, Writes};
+use crate::base::id::{Millis, NodeId, OpId};
+use crate::model::target::Target;
+use crate::model::version::{Context, Stamp};
+use crate::protocol::event::Effects;
+use crate::protocol::message::Refusal;
+use crate::request_path::admitted::Goal;
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::writes::{Action, Writes};
+use crate::runtime::step::StepContext;
 
 impl Node {
     /// Calls a write handler, then runs the actions that it queued.

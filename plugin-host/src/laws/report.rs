@@ -264,7 +264,7 @@ impl fmt::Display for Report {
                 writeln!(
                     f,
                     "  warn    the budget is {has}, but the tested cases need {needs}: `const \
-                         BUDGET: u32 = {needs};`"
+                     BUDGET: u32 = {needs};`"
                 )?;
             }
             false => writeln!(f, "  budget: {has}; the tested cases need {needs}")?,

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::config;
-use merganser_core::catalog::Grant;
-use merganser_core::id::NodeId;
-use merganser_core::version::Stamp;
+use merganser_core::base::id::NodeId;
+use merganser_core::model::catalog::Grant;
+use merganser_core::model::version::Stamp;
 use serde_json::json;
 use tonic::Code;
 

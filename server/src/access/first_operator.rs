@@ -12,7 +12,7 @@
 use super::Access;
 use crate::error::Error;
 use crate::owner::sync_dir;
-use merganser_core::catalog::{AccessToken, TokenHash};
+use merganser_core::model::catalog::{AccessToken, TokenHash};
 use rand::TryRngCore as _;
 use rand::rngs::OsRng;
 use std::fs::{self, File, OpenOptions};

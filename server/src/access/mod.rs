@@ -30,7 +30,7 @@ use crate::grpc::problem;
 use crate::metrics::Metrics;
 use crate::tls::{Holder, Identity};
 use crate::traces::TraceParent;
-use merganser_core::catalog::{
+use merganser_core::model::catalog::{
     ANYONE, AccessToken, Catalog, MissingRight, Principal, Principals, Revision, Right, TokenHash,
 };
 use parking_lot::RwLock;

@@ -3,7 +3,7 @@
 //! The guard checks cluster-wide rights. The services check per-keyspace rights, because the keyspace is
 //! named in the message.
 
-use merganser_core::catalog::Right;
+use merganser_core::model::catalog::Right;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 

@@ -3,11 +3,11 @@
 //! Validation reports the first error and how to fix it. It does not touch the disk or the network.
 
 use super::{Config, ConfigError, Member, Secret};
-use merganser_core::catalog::Protocol;
-use merganser_core::config::Member as CoreMember;
-use merganser_core::id::NodeId;
-use merganser_core::layout::MEMBERS_MAX;
-use merganser_core::ring::{RingNode, WEIGHT_MAX};
+use merganser_core::base::id::NodeId;
+use merganser_core::base::ring::{RingNode, WEIGHT_MAX};
+use merganser_core::model::catalog::Protocol;
+use merganser_core::model::config::Member as CoreMember;
+use merganser_core::model::layout::MEMBERS_MAX;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tracing_subscriber::EnvFilter;
@@ -124,7 +124,7 @@ impl Config {
                 "tls.dir",
                 format!("is not set, and `{key}` ({address}) is open to other machines"),
                 "create certificates with `merganser cert`, or set `tls.insecure = true` if everyone \
-                     on that network may read and write all data",
+                 on that network may read and write all data",
             ),
             _ if self.tls.dir.is_some() && self.tls.insecure => {
                 invalid("tls.insecure", "is true, and `tls.dir` is set", "set only one of them")
@@ -198,7 +198,7 @@ impl Config {
             key: "cluster.members".into(),
             problem: format!("has no entry named {name:?}, which is this node's `node.name`"),
             fix: "list each founder and its addresses on all nodes, or start a new node with `--join \
-                 --address HOST`"
+                --address HOST`"
                 .into(),
         })
     }

@@ -24,7 +24,7 @@ pub const KEYS: &[Key] = &[
         "node.name",
         "—",
         "Name of this node, which must be listed in `cluster.members`. It determines the node's id \
-             and its positions on the ring.",
+         and its positions on the ring.",
     ),
     key(
         "node.zone",
@@ -40,7 +40,7 @@ pub const KEYS: &[Key] = &[
         "node.invited_at",
         "none",
         "Version of the cluster metadata that invited this node. Written by `serve --join`; founders \
-             have none.",
+         have none.",
     ),
     key(
         "node.clock_offset_ms",
@@ -51,20 +51,20 @@ pub const KEYS: &[Key] = &[
         "node.protocol_max",
         "the newest",
         "Newest protocol version that this node may use. Set it to an earlier release's version to \
-             try out an upgrade.",
+         try out an upgrade.",
     ),
     key("cluster.name", "—", "Name of the cluster. Connections from nodes of other clusters are refused."),
     key(
         "cluster.secret",
         "—",
         "Shared secret with which nodes authenticate each other: at least 16 bytes, the same on all \
-             nodes. Set either this or `cluster.secret_file`.",
+         nodes. Set either this or `cluster.secret_file`.",
     ),
     key(
         "cluster.secret_file",
         "—",
         "File that contains the cluster secret, relative to the configuration file. During a \
-             rotation, its second line holds the previous secret. Reloaded when it changes.",
+         rotation, its second line holds the previous secret. Reloaded when it changes.",
     ),
     key(
         "cluster.vnodes",
@@ -75,7 +75,7 @@ pub const KEYS: &[Key] = &[
         "cluster.members",
         "—",
         "The founding members, listed identically on each of them. An invited node lists itself and \
-             the members that preceded it. See below.",
+         the members that preceded it. See below.",
     ),
     key(
         "listen.client",
@@ -116,13 +116,13 @@ pub const KEYS: &[Key] = &[
         "storage.dir",
         "—",
         "Data directory, relative to the configuration file. It is created if missing, and only one \
-             process can use it at a time.",
+         process can use it at a time.",
     ),
     key(
         "tls.dir",
         "none",
         "Directory with `ca.crt`, `tls.crt` and `tls.key`, as created by `merganser cert node`, \
-             relative to the configuration file. If set, the client and peer ports accept only TLS.",
+         relative to the configuration file. If set, the client and peer ports accept only TLS.",
     ),
     key(
         "tls.anonymous_clients",
@@ -133,7 +133,7 @@ pub const KEYS: &[Key] = &[
         "tls.insecure",
         "false",
         "Allow a node without `tls.dir` to listen on addresses other than loopback. Anyone who can \
-             reach its ports can then read and write all data.",
+         reach its ports can then read and write all data.",
     ),
     key(
         "storage.memtable_mb",
@@ -146,7 +146,7 @@ pub const KEYS: &[Key] = &[
         "storage.ballast_mb",
         "128",
         "Disk space reserved so that reads, deletes and restarts still work when the disk is full, \
-             in MiB. Twice `memtable_mb` is enough; 0 reserves nothing.",
+         in MiB. Twice `memtable_mb` is enough; 0 reserves nothing.",
     ),
     key(
         "storage.sync_interval_ms",
@@ -164,7 +164,7 @@ pub const KEYS: &[Key] = &[
         "limits.in_flight_mb",
         "256",
         "Maximum total cost of client requests in flight, in MiB, estimated from their sizes and \
-             types. Further requests fail with `OVERLOADED`.",
+         types. Further requests fail with `OVERLOADED`.",
     ),
     key(
         "limits.view_cache_mb",
@@ -181,13 +181,13 @@ pub const KEYS: &[Key] = &[
         "limits.pipelined",
         "512",
         "Maximum number of requests in flight on one pipeline stream. At the limit, the node pauses \
-             reading from the stream.",
+         reading from the stream.",
     ),
     key(
         "limits.batch_reply_mb",
         "4",
         "Maximum size of a batch reply, in MiB, unless the call sets its own limit. Most gRPC \
-             libraries accept 4 MiB by default.",
+         libraries accept 4 MiB by default.",
     ),
     key("limits.timeout_ms", "2000", "Default request timeout."),
     key("limits.timeout_ms_max", "60000", "Maximum timeout that a request may set."),
@@ -205,52 +205,52 @@ pub const KEYS: &[Key] = &[
         "limits.peer_queue_mb",
         "32",
         "Maximum size of the messages queued for one peer, in MiB. Further messages are dropped, and \
-             the data is repaired later.",
+         the data is repaired later.",
     ),
     key("limits.plugin_threads", "2", "Maximum number of concurrent plugin calls."),
     key(
         "limits.plugin_queue_mb",
         "64",
         "Maximum total input size of queued plugin calls, in MiB. Further calls fail, and reads \
-             return the unresolved siblings.",
+         return the unresolved siblings.",
     ),
     key("limits.drain_ms", "5000", "How long shutdown waits for requests in flight."),
     key(
         "repair.period_ms",
         "10000",
         "Interval between anti-entropy rounds, in which a node compares its data with one other \
-             node. Rounds are more frequent if it shares data with more than six nodes.",
+         node. Rounds are more frequent if it shares data with more than six nodes.",
     ),
     key(
         "repair.mb_per_s",
         "32",
         "Send rate limit for repair, and separately for hint replay, in MiB/s. Reduced to one eighth \
-             while the node is serving clients.",
+         while the node is serving clients.",
     ),
     key(
         "repair.transfer_mb_per_s",
         "256",
         "Send rate limit for rebalancing during a membership change, in MiB/s. Reduced to one eighth \
-             while the node is serving clients.",
+         while the node is serving clients.",
     ),
     key(
         "repair.arc_mb",
         "4096",
         "Approximate maximum amount of data that a node stores in one arc, in MiB. Rebalancing moves \
-             the ring in at most 1,024 arcs.",
+         the ring in at most 1,024 arcs.",
     ),
     key(
         "repair.hint_mb",
         "256",
         "Maximum size of the hints stored for one unreachable node, in MiB. Further writes reach \
-             that node through anti-entropy.",
+         that node through anti-entropy.",
     ),
     key("repair.hint_h", "3", "Maximum age of a stored hint, in hours."),
     key(
         "repair.scrub_period_h",
         "168",
         "Interval between scrubs, in hours. A scrub rereads all values and compares them with the \
-             other replicas.",
+         other replicas.",
     ),
     key("repair.scrub_mb_per_s", "4", "Read rate limit for the scrub, in MiB/s."),
     key(
@@ -262,26 +262,26 @@ pub const KEYS: &[Key] = &[
         "repair.grave_s",
         "300",
         "Lifetime of a GC marker (`grave`), which rejects late copies of a collected key, in \
-             seconds. Must be at least twice `limits.timeout_ms_max`.",
+         seconds. Must be at least twice `limits.timeout_ms_max`.",
     ),
     key(
         "repair.forget_h",
         "168",
         "Hours that a member may be offline before the cluster forgets it. A forgotten member must \
-             rejoin with an empty disk.",
+         rejoin with an empty disk.",
     ),
     key(
         "log.level",
         "info",
         "Log level: `error`, `warn`, `info`, `debug`, `trace`, or a filter such as \
-             `info,merganser_server=debug`.",
+         `info,merganser_server=debug`.",
     ),
     key("log.format", "text", "Log format: `text` or `json`."),
     key(
         "audit.file",
         "`audit.log` in `storage.dir`",
         "Path of the audit log, relative to the configuration file. It records cluster changes and \
-             refused requests as JSON lines.",
+         refused requests as JSON lines.",
     ),
     key("audit.file_mb", "64", "Size at which the audit log is rotated, in MiB."),
     key("audit.files", "8", "Number of audit log files to keep, including the current one."),
@@ -289,7 +289,7 @@ pub const KEYS: &[Key] = &[
         "traces.endpoint",
         "none",
         "URL of an OpenTelemetry collector (OTLP over gRPC) that receives request traces, such as \
-             `http://HOST:4317`.",
+         `http://HOST:4317`.",
     ),
     key(
         "traces.ca_file",
@@ -300,13 +300,13 @@ pub const KEYS: &[Key] = &[
         "traces.ratio",
         "0.01",
         "Fraction of requests to trace, from 0 to 1. A request that is part of a client's trace \
-             follows the client's sampling decision.",
+         follows the client's sampling decision.",
     ),
     key(
         "traces.slow_ms",
         "250",
         "Always report a request that takes longer than this. If it was not sampled, it has no child \
-             spans.",
+         spans.",
     ),
 ];
 

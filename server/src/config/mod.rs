@@ -116,7 +116,7 @@ pub struct Cluster {
 
 impl Default for Cluster {
     fn default() -> Cluster {
-        let vnodes = merganser_core::ring::VNODES_DEFAULT;
+        let vnodes = merganser_core::base::ring::VNODES_DEFAULT;
         Cluster {
             name: String::new(),
             secret: Secret::default(),

@@ -9,15 +9,15 @@ use crate::restored;
 use crate::store;
 use crate::traces::envelope;
 use bytes::{Bytes, BytesMut};
-use merganser_core::admin::{AdminProblem, AdminReply};
-use merganser_core::catalog::Protocol;
-use merganser_core::chunk::{ChunkFailure, ChunkId, StagedChunk};
-use merganser_core::event::{Effect, Event, Notice, StorageFailure};
-use merganser_core::id::{ClientTicket, Millis, NodeId, Ticket};
-use merganser_core::maintenance::Order;
-use merganser_core::message::Message;
-use merganser_core::request::{Outcome, Problem};
-use merganser_core::uptime::Uptime;
+use merganser_core::base::id::{ClientTicket, Millis, NodeId, Ticket};
+use merganser_core::base::maintenance::Order;
+use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::Protocol;
+use merganser_core::model::chunk::{ChunkFailure, ChunkId, StagedChunk};
+use merganser_core::model::request::{Outcome, Problem};
+use merganser_core::protocol::admin::{AdminProblem, AdminReply};
+use merganser_core::protocol::event::{Effect, Event, Notice, StorageFailure};
+use merganser_core::protocol::message::Message;
 use merganser_proto::internal::v1::{Messages, frame};
 use merganser_storage::KeySpan;
 use std::sync::Arc;
@@ -404,7 +404,7 @@ impl Driver {
                 peer = self.directory.name(*node),
                 version,
                 "the metadata log has forked; run `merganser cluster recover` through a node on the \
-                     side that you want to keep"
+                 side that you want to keep"
             ),
             Notice::HintsReplayed { target } => tracing::info!(target = ?target, "hints_home"),
             Notice::ReadRepair { .. } => m.notices_read_repair.add(1),
@@ -422,7 +422,7 @@ impl Driver {
                     session = rival.boot_id,
                     heard_ms_ago = rival.heard_ms_ago,
                     "another process is running under this node's name; this process has stopped \
-                         serving and will exit if that continues"
+                     serving and will exit if that continues"
                 );
             }
             Notice::ReportedOutdated { by, said, needed } => {
@@ -439,14 +439,14 @@ impl Driver {
                 tracing::warn!(
                     ?disk,
                     "another process temporarily ran under this node's name; this process continues, \
-                         and its data is being rebuilt"
+                     and its data is being rebuilt"
                 );
             }
             Notice::ClockOff { ahead_ms } => {
                 tracing::warn!(
                     ahead_ms,
                     "this node's clock is skewed from the other members' clocks; it refuses writes \
-                         that are ordered or expired by time"
+                     that are ordered or expired by time"
                 );
             }
             Notice::ClockRight => tracing::info!("this node's clock is in sync again"),

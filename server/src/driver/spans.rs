@@ -14,11 +14,11 @@
 
 use crate::metrics::requests::{RequestTimer, failure_label};
 use crate::traces::{Parent, Span, TraceParent, Traces};
-use merganser_core::event::Event;
-use merganser_core::id::{ClientTicket, NodeId, OpId, PluginHash, Ticket};
-use merganser_core::message::Message;
-use merganser_core::plugin::{PluginAnswer, PluginCall};
-use merganser_core::request::Outcome;
+use merganser_core::base::id::{ClientTicket, NodeId, OpId, PluginHash, Ticket};
+use merganser_core::model::plugin::{PluginAnswer, PluginCall};
+use merganser_core::model::request::Outcome;
+use merganser_core::protocol::event::Event;
+use merganser_core::protocol::message::Message;
 use opentelemetry::KeyValue;
 use opentelemetry::trace::SpanKind;
 use std::collections::{HashMap, VecDeque};
@@ -309,7 +309,7 @@ fn refused(answer: &Message) -> Option<&'static str> {
     let refused = matches!(
         answer,
         Message::Replicated { result: Err(_), .. }
-            | Message::ReadReply { answer: merganser_core::message::ReadAnswer::Refused(_), .. }
+            | Message::ReadReply { answer: merganser_core::protocol::message::ReadAnswer::Refused(_), .. }
             | Message::Forwarded { outcome: Outcome::Failed(_), .. }
     );
     refused.then_some("refused")

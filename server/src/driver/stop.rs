@@ -6,9 +6,9 @@
 //! ```
 
 use super::Driver;
-use merganser_core::event::WriteOp;
-use merganser_core::id::Millis;
-use merganser_core::membership::{RejoinReason, StandDown};
+use merganser_core::base::id::Millis;
+use merganser_core::cluster::membership::{RejoinReason, StandDown};
+use merganser_core::protocol::event::WriteOp;
 
 /// A shutdown in progress.
 pub(crate) struct Stopping {

@@ -6,8 +6,8 @@
 use super::convert;
 use super::request_ids::RequestIds;
 use crate::access::Requester;
-use merganser_core::catalog::Right;
-use merganser_core::request::{Problem, Request};
+use merganser_core::model::catalog::Right;
+use merganser_core::model::request::{Problem, Request};
 use merganser_proto::v1::{
     ApplyRequest, DeleteRequest, GetRequest, OutcomeRequest, PutRequest, QueryRequest, ScanRequest,
 };

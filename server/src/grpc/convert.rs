@@ -7,16 +7,16 @@ use super::directory::Directory;
 use super::problem;
 use super::request_ids::{self, RequestIds};
 use bytes::Bytes;
-use merganser_core::event::Durability;
-use merganser_core::id::{ActorId, Dot};
-use merganser_core::key::{self, SortRange};
-use merganser_core::request::{
+use merganser_core::base::id::{ActorId, Dot};
+use merganser_core::base::key::{self, SortRange};
+use merganser_core::base::uptime::Uptime;
+use merganser_core::model::request::{
     Acks, Basis, Counts, GetReply, Item, Level, LoneValues, Operation, OutcomeReply, Piece, Presence,
     Problem, QueryReply, Request, Resolution, Scan, ScanReply, Segment, Show, SiblingView, Sloppiness, Want,
     WriteEffect, WriteId, WriteReply,
 };
-use merganser_core::uptime::Uptime;
-use merganser_core::version::Stamp;
+use merganser_core::model::version::Stamp;
+use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::scan_reply::{self, EncodedItems};
 use merganser_proto::v1::{self, quorum, resolution, scan_item, sibling};
 

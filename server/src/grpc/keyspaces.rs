@@ -7,9 +7,11 @@
 use super::{Shared, node_stopping, problem};
 use crate::access::Requester;
 use bytes::Bytes;
-use merganser_core::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
-use merganser_core::catalog::{Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings};
-use merganser_core::event::Durability;
+use merganser_core::model::catalog::{
+    Change, DeleteSemantics, OnUnvalidated, PluginRef, Policy, Right, Settings,
+};
+use merganser_core::protocol::admin::{AdminReply, AdminRequest, KeyspaceView, PluginView};
+use merganser_core::protocol::event::Durability;
 use merganser_proto::v1::keyspaces_server::Keyspaces;
 use merganser_proto::v1::{self, KeyspaceReply, KeyspaceSettings};
 use serde_json::{Value, json};
@@ -69,7 +71,7 @@ impl KeyspacesService {
             _ => {
                 let reason = match self.plugin(lower.trim()).await.map(|view| view.entry) {
                     Ok(plugin) => {
-                        let is_resolver = plugin.world == merganser_core::plugin::World::Resolver;
+                        let is_resolver = plugin.world == merganser_core::model::plugin::World::Resolver;
                         let kind = if is_resolver { "resolver" } else { "lattice" };
                         format!("{text:?} is a plugin; use {kind}:{}", plugin.name)
                     }
@@ -314,7 +316,7 @@ fn warnings(settings: &Settings, members: usize) -> Vec<String> {
     if n as usize > members {
         return vec![format!(
             "under-replicated: each key has {members} of {n} copies until more members store keys; r \
-                 and w are reduced in proportion"
+             and w are reduced in proportion"
         )];
     }
     let needs_all =

@@ -11,8 +11,8 @@ use super::{Shared, admit, convert, node_stopping, pipeline, problem, shorten};
 use crate::access::Requester;
 use crate::config::Config;
 use crate::driver::ReplyTo;
-use merganser_core::request::{Outcome, Problem, Request};
-use merganser_core::uptime::Uptime;
+use merganser_core::base::uptime::Uptime;
+use merganser_core::model::request::{Outcome, Problem, Request};
 use merganser_proto::metadata;
 use merganser_proto::v1::kv_server::Kv;
 use merganser_proto::v1::{

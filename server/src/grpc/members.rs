@@ -4,9 +4,9 @@
 use super::directory::Directory;
 use super::problem;
 use crate::driver::Snapshot;
-use merganser_core::admin::{Preview, When};
-use merganser_core::id::NodeId;
-use merganser_core::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
+use merganser_core::base::id::NodeId;
+use merganser_core::model::layout::{Admission, Edit, Layout, MEMBERS_MAX, MoveRecord, Phase};
+use merganser_core::protocol::admin::{Preview, When};
 use merganser_proto::v1::{self, edit};
 use tonic::Status;
 

@@ -9,9 +9,9 @@ use crate::config;
 use crate::disk_work::{DiskWork, Job, Progress};
 use crate::doctor;
 use crate::driver::{DriverHandle, Input, Rearmed};
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
-use merganser_core::maintenance::Order;
-use merganser_core::membership::MemberState;
+use merganser_core::base::maintenance::Order;
+use merganser_core::cluster::membership::MemberState;
+use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
 use merganser_proto::v1::operations_server::Operations;
 use merganser_proto::v1::{
     CompactRequest, DamagedPiece, DrainReply, DrainRequest, ExamineReply, ExamineRequest, Finding,

@@ -16,7 +16,7 @@ use super::{admit, sizes};
 use crate::access::Requester;
 use crate::driver::ReplyTo;
 use crate::traces::TraceParent;
-use merganser_core::request::{Outcome, Problem, Request};
+use merganser_core::model::request::{Outcome, Problem, Request};
 use merganser_proto::v1::{PipelineReply, PipelineRequest, pipeline_reply, pipeline_request};
 use std::pin::{Pin, pin};
 use std::sync::Arc;

@@ -6,8 +6,8 @@
 use super::{Shared, node_stopping, problem};
 use crate::access::{FirstOperator, Requester, Who, new_token};
 use crate::error::Error;
-use merganser_core::admin::{AdminReply, AdminRequest, PrincipalChange, PrincipalsView};
-use merganser_core::catalog::{ANYONE, AccessToken, Grant, InvalidGrant, Principal, TokenHash};
+use merganser_core::model::catalog::{ANYONE, AccessToken, Grant, InvalidGrant, Principal, TokenHash};
+use merganser_core::protocol::admin::{AdminReply, AdminRequest, PrincipalChange, PrincipalsView};
 use merganser_proto::v1::principals_server::Principals;
 use merganser_proto::v1::{self, PrincipalReply};
 use serde_json::{Value, json};

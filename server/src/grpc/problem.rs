@@ -7,9 +7,9 @@
 use super::advice::Advice;
 use super::directory::Directory;
 use super::{convert, shorten};
-use merganser_core::admin::AdminProblem;
-use merganser_core::catalog::{MissingRight, Right};
-use merganser_core::request::Problem;
+use merganser_core::model::catalog::{MissingRight, Right};
+use merganser_core::model::request::Problem;
+use merganser_core::protocol::admin::AdminProblem;
 use merganser_proto::v1::{self, invalid_context::Reason, problem::Detail};
 use prost::Message;
 use tonic::{Code, Status};

@@ -1,8 +1,8 @@
 //! Request ids: those that clients choose, and those that the node assigns to writes without one.
 
 use bytes::Bytes;
-use merganser_core::id::RequestId;
-use merganser_core::request::{Operation, Problem, Request};
+use merganser_core::base::id::RequestId;
+use merganser_core::model::request::{Operation, Problem, Request};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +12,8 @@ const SEQUENCE_MAX: u64 = 1 << 48;
 
 /// The warning for a client whose operations carry random ids.
 pub(super) const RANDOM_ID_WARNING: &str = "the request id looks random; each such id adds 20 bytes to the key's state, and only the last 4,096 \
-     or fewer are protected against retries; use an 8-byte client prefix and an 8-byte big-endian \
-     counter";
+    or fewer are protected against retries; use an 8-byte client prefix and an 8-byte big-endian \
+    counter";
 
 /// Assigns ids in sequence from a random start.
 pub(crate) struct RequestIds(AtomicU64);
@@ -37,7 +37,7 @@ pub(super) fn parse(given: &Bytes) -> Result<RequestId, Problem> {
         field: "request_id",
         reason: format!(
             "must have 16 bytes, has {}; use an 8-byte client prefix and an 8-byte big-endian \
-                 counter, not text",
+             counter, not text",
             given.len()
         ),
     })

@@ -5,7 +5,7 @@
 //! Limits on keys and values are in core.
 
 use super::problem;
-use merganser_core::request::SCAN_PAGE_BYTES_MAX;
+use merganser_core::model::request::SCAN_PAGE_BYTES_MAX;
 use merganser_proto::v1::kv_server::{Kv, KvServer};
 use std::convert::Infallible;
 use std::pin::Pin;

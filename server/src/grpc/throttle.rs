@@ -4,7 +4,7 @@
 //! meanwhile. While clients are active, pages are therefore smaller, and each upload and page is followed by
 //! a pause (`docs/decisions/anti-entropy.md`). Scans of one partition count as ordinary requests.
 
-use merganser_core::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show};
+use merganser_core::model::request::{Operation, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, Show};
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};

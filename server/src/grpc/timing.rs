@@ -5,8 +5,8 @@
 //! it may have arrived ([`Pauses`]).
 
 use crate::config::Config;
-use merganser_core::request::Request;
-use merganser_core::uptime::{HEARTBEAT_MS, Pauses, Uptime};
+use merganser_core::base::uptime::{HEARTBEAT_MS, Pauses, Uptime};
+use merganser_core::model::request::Request;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,9 +2,9 @@
 
 use super::directory::Directory;
 use crate::driver::Snapshot;
-use merganser_core::admin::MetadataLogView;
-use merganser_core::handoff::HintState;
-use merganser_core::membership::MemberState;
+use merganser_core::cluster::membership::MemberState;
+use merganser_core::protocol::admin::MetadataLogView;
+use merganser_core::services::handoff::HintState;
 use merganser_proto::v1::{
     Chain, CollectionProgress, CollectionReply, Equality, HintsFor, HintsReply, HotKey, HotKeysReply,
     NodeStatus, RepairReply, Scrub,
@@ -67,7 +67,7 @@ pub(super) fn metadata_log(view: &MetadataLogView, directory: &Directory) -> Cha
 }
 
 pub(super) fn hints(snapshot: Snapshot, directory: &Directory) -> HintsReply {
-    let of = |view: merganser_core::handoff::HintView| HintsFor {
+    let of = |view: merganser_core::services::handoff::HintView| HintsFor {
         target: directory.name(view.target),
         count: view.count,
         bytes: view.bytes,
@@ -80,7 +80,7 @@ pub(super) fn hints(snapshot: Snapshot, directory: &Directory) -> HintsReply {
 
 pub(super) fn collection(snapshot: Snapshot, directory: &Directory) -> CollectionReply {
     let view = snapshot.collection;
-    let of = |progress: merganser_core::tombstone_gc::CollectionProgress| CollectionProgress {
+    let of = |progress: merganser_core::services::tombstone_gc::CollectionProgress| CollectionProgress {
         keyspace: progress.keyspace,
         slots: progress.slots,
         tombstones: progress.keys,
@@ -104,7 +104,7 @@ pub(super) fn collection(snapshot: Snapshot, directory: &Directory) -> Collectio
 }
 
 pub(super) fn hot_keys(snapshot: Snapshot) -> HotKeysReply {
-    let of = |view: merganser_core::hot_keys::HotKeyView| HotKey {
+    let of = |view: merganser_core::model::hot_keys::HotKeyView| HotKey {
         keyspace: view.keyspace,
         key: view.key,
         reads_per_second: view.reads_per_s,
@@ -115,7 +115,7 @@ pub(super) fn hot_keys(snapshot: Snapshot) -> HotKeysReply {
 }
 
 pub(super) fn repair(snapshot: Snapshot, directory: &Directory) -> RepairReply {
-    let of = |view: merganser_core::anti_entropy::RepairView| Equality {
+    let of = |view: merganser_core::services::anti_entropy::RepairView| Equality {
         replicas: view.replicas as u32,
         keyspaces: view.keyspaces as u32,
         keyspace: view.keyspace,

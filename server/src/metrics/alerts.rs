@@ -60,7 +60,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`ready`",
         "1",
         "The node is starting, stopping, drained or waiting for other nodes. `/readyz` and the log \
-             give the reason.",
+         give the reason.",
         Some(alert(
             "NotReady",
             "merganser_ready == 0",
@@ -73,7 +73,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`member_up`",
         "1",
         "The member is not responding. Restart it, or see \"A node is down\" in the troubleshooting \
-             guide.",
+         guide.",
         Some(alert(
             "NodeDown",
             "min by (cluster, member) (merganser_member_up) == 0",
@@ -86,7 +86,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`uptime_seconds`",
         "reported by every node",
         "Prometheus cannot reach any node: all are down, or the network is. Start them, and check \
-             that the scrape targets are their `listen.admin` addresses.",
+         that the scrape targets are their `listen.admin` addresses.",
         Some(alert(
             "ClusterDown",
             // A failed scrape leaves no series with a `cluster` label, so the names of clusters come from the past day.
@@ -100,7 +100,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`storage_full`",
         "0",
         "The disk is full. Reads and deletes still work, but puts are refused. See \"The disk is \
-             full\" in the troubleshooting guide.",
+         full\" in the troubleshooting guide.",
         Some(alert(
             "DiskFull",
             "merganser_storage_full == 1",
@@ -125,7 +125,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`repair_behind_seconds`",
         "minutes",
         "Anti-entropy has not proven the replicas equal for a long time. `cluster repair` shows \
-             which keyspace is furthest behind. Raise `repair.mb_per_s`, or look for a slow member.",
+         which keyspace is furthest behind. Raise `repair.mb_per_s`, or look for a slow member.",
         Some(alert(
             "RepairBehind",
             "merganser_repair_behind_seconds > 3600 and merganser_member_up == 1 unless on (cluster) merganser_storage_full == 1",
@@ -138,8 +138,8 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`request_duration_seconds`",
         "`outcome` is `ok` or `refused`",
         "`unavailable`: too few replicas are reachable. `uncertain`: replicas were lost during the \
-             request. `elsewhere`: the request must go to another node, for example because of a full \
-             disk or clock skew.",
+         request. `elsewhere`: the request must go to another node, for example because of a full \
+         disk or clock skew.",
         Some(alert(
             "RequestsFail",
             "sum by (cluster, node) (rate(merganser_request_duration_seconds_count{outcome=~\"unavailable|uncertain|failed\"}[5m])) / sum by (cluster, node) (rate(merganser_request_duration_seconds_count[5m])) > 0.05",
@@ -152,7 +152,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`open_files`",
         "< 80 % of `open_files_max`",
         "The node is running out of file descriptors. Raise the hard limit (`ulimit -Hn`), or lower \
-             `limits.connections`.",
+         `limits.connections`.",
         Some(alert(
             "FilesRunOut",
             "merganser_open_files / merganser_open_files_max > 0.8",
@@ -165,35 +165,35 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`events_per_turn`",
         "≥ 3 under load",
         "The event loop handles events one by one, which raises the CPU time per request. Check \
-             whether another process is using its CPU core.",
+         whether another process is using its CPU core.",
         None,
     ),
     guide(
         "`appends_per_sync`",
         "rises with load: about 15 with 64 writers",
         "Writes are not sharing syncs. Check whether another process is using the event loop's CPU \
-             core. With a single writer, 1 is normal.",
+         core. With a single writer, 1 is normal.",
         None,
     ),
     guide(
         "`storage_pressure`",
         "< 0.5",
         "The disk or compaction cannot keep up. At 0.95, client writes fail with `OVERLOADED` (see \
-             `requests_shed`).",
+         `requests_shed`).",
         Some(alert(
             "StorageBehind",
             "merganser_storage_pressure > 0.8",
             "5m",
             "warning",
             "The disk or compaction of {{ $labels.node }} cannot keep up. At a pressure of 0.95, \
-                 client writes are refused.",
+             client writes are refused.",
         )),
     ),
     guide(
         "`requests_late`",
         "0, or a few after a pause or a network partition",
         "Requests are delayed by seconds before the node reads them: its CPU is busy, its machine \
-             was suspended, or the network is delaying them.",
+         was suspended, or the network is delaying them.",
         None,
     ),
     guide(
@@ -218,7 +218,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`certificate_remaining_seconds`",
         "> 14 days",
         "A certificate in the node's chain expires soon. `merganser doctor` names it and explains \
-             how to renew it. No restart is needed.",
+         how to renew it. No restart is needed.",
         Some(alert(
             "CertificateExpires",
             "merganser_certificate_remaining_seconds < 1209600",
@@ -231,7 +231,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`connections_refused_tls`",
         "0",
         "A certificate is invalid, expired or missing, or one side uses plaintext. The log event \
-             `connection_refused` gives the reason and the address.",
+         `connection_refused` gives the reason and the address.",
         None,
     ),
     guide(
@@ -250,15 +250,15 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`links_refused_*`",
         "0",
         "A peer has a different secret, cluster name or release, or is not a member. For \
-             `links_refused_layout`, its members, zones, weights or `cluster.vnodes` differ. `cluster \
-             status` shows the nodes and the difference.",
+         `links_refused_layout`, its members, zones, weights or `cluster.vnodes` differ. `cluster \
+         status` shows the nodes and the difference.",
         Some(alert(
             "LinksRefused",
             "increase(merganser_links_refused_secret_total[10m]) + increase(merganser_links_refused_cluster_total[10m]) + increase(merganser_links_refused_node_total[10m]) + increase(merganser_links_refused_in_use_total[10m]) + increase(merganser_links_refused_layout_total[10m]) + increase(merganser_links_refused_protocol_total[10m]) > 0",
             "5m",
             "warning",
             "{{ $labels.node }} is refusing peer connections. `merganser cluster status` shows from \
-                 which nodes and why.",
+             which nodes and why.",
         )),
     ),
     guide(
@@ -271,22 +271,22 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`chain_voters_unlisted`, `chain_forked`",
         "0",
         "A voter with a new disk is waiting for a majority of the voters, or the metadata log has \
-             forked. `cluster status` shows which. Start the other voters, or see `cluster recover \
-             --help`.",
+         forked. `cluster status` shows which. Start the other voters, or see `cluster recover \
+         --help`.",
         Some(alert(
             "ChainNeedsOperator",
             "merganser_chain_voters_unlisted + merganser_chain_forked > 0",
             "10m",
             "warning",
             "{{ $labels.node }} reports a voter that cannot vote, or a fork of the metadata log. See \
-                 `merganser cluster status`.",
+             `merganser cluster status`.",
         )),
     ),
     guide(
         "`move_phase`, `transfer_keys`",
         "0, or keys are being sent during a membership change",
         "Rebalancing is paused or is waiting for a member. `cluster status` names the member and how \
-             to proceed.",
+         to proceed.",
         Some(alert(
             "ChangeStalled",
             "max by (cluster) (merganser_move_phase) > 0 and \
@@ -294,14 +294,14 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
             "15m",
             "warning",
             "A membership change is not moving any keys. `merganser cluster status` shows what it is \
-                 waiting for.",
+             waiting for.",
         )),
     ),
     guide(
         "`clock_offset_ms`",
         "within ± 100",
         "This node's clock differs from most members' clocks. Beyond 500 ms it refuses writes (see \
-             `requests_clock_refused`). Synchronize it with NTP.",
+         `requests_clock_refused`). Synchronize it with NTP.",
         Some(alert(
             "ClockOff",
             "abs(merganser_clock_offset_seconds) > 0.5",
@@ -320,7 +320,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`health_multiplier`",
         "1",
         "This node was paused or slow, so it waits longer before it considers others down. Its CPU \
-             is busy, its machine was suspended, or its clock is jumping.",
+         is busy, its machine was suspended, or its clock is jumping.",
         None,
     ),
     guide(
@@ -345,7 +345,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`plugin_calls_failed`, `plugin_breakers_open`",
         "0",
         "A plugin traps, loops or is missing. Reads return siblings meanwhile. The log names the \
-             keyspace and the plugin's hash.",
+         keyspace and the plugin's hash.",
         Some(alert(
             "PluginStopped",
             "max_over_time(merganser_plugin_breaker_open[2m]) == 1",
@@ -358,7 +358,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`plugin_host_failures`",
         "0",
         "This node could not run or load a plugin because it ran out of memory or the Wasm engine \
-             panicked. See the log. The node retries automatically.",
+         panicked. See the log. The node retries automatically.",
         Some(alert(
             "PluginHostFails",
             "increase(merganser_plugin_host_failures_total[10m]) > 0",
@@ -371,14 +371,14 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`plugin_calls_refused`",
         "0",
         "A key is backing off after a failed plugin call, there are more conflicts than \
-             `limits.plugin_threads` can resolve, or a circuit breaker is open.",
+         `limits.plugin_threads` can resolve, or a circuit breaker is open.",
         None,
     ),
     guide(
         "`notices_large_context`",
         "0",
         "A key's causal context has grown to 32 spans, one per actor that wrote it. Look for nodes \
-             that repeatedly restart without a clean shutdown while a member is down.",
+         that repeatedly restart without a clean shutdown while a member is down.",
         Some(alert(
             "LargeContext",
             "increase(merganser_notices_large_context_total[1h]) > 0",
@@ -391,7 +391,7 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
         "`notices_range_lost`",
         "0",
         "All replicas of some keys were damaged or came back empty. The log event `keys_may_be_lost` \
-             names the keyspaces. Restore a copy of a data directory, or write the keys again.",
+         names the keyspaces. Restore a copy of a data directory, or write the keys again.",
         Some(alert(
             "KeysLost",
             "increase(merganser_notices_range_lost_total[1d]) > 0",
@@ -410,91 +410,91 @@ pub const METRIC_GUIDES: &[MetricGuide] = &[
             "0m",
             "critical",
             "The disk of {{ $labels.node }} returned corrupt data. Replace it; the other replicas \
-                 hold the data.",
+             hold the data.",
         )),
     ),
     guide(
         "`notices_key_too_large`",
         "0",
         "The siblings of a key on different replicas exceed 64 MiB in total and cannot be combined. \
-             Get the siblings, then put one value with their context.",
+         Get the siblings, then put one value with their context.",
         Some(alert(
             "KeyTooLarge",
             "increase(merganser_notices_key_too_large_total[1h]) > 0",
             "0m",
             "warning",
             "The siblings of a key are too large to be combined. The log of {{ $labels.node }} names \
-                 the key.",
+             the key.",
         )),
     ),
     guide(
         "`notices_amnesia`",
         "0",
         "This node's data is older than writes that it had already sent, which indicates a restored \
-             or cloned directory. It switched to a new actor automatically.",
+         or cloned directory. It switched to a new actor automatically.",
         Some(alert(
             "OldData",
             "increase(merganser_notices_amnesia_total[1h]) > 0",
             "0m",
             "warning",
             "The data of {{ $labels.node }} was older than writes that it had already sent, which \
-                 indicates a restored or cloned directory.",
+             indicates a restored or cloned directory.",
         )),
     ),
     guide(
         "`notices_dot_reused`",
         "0",
         "Two nodes wrote as the same actor, because a cloned data directory was used twice at the \
-             same time.",
+         same time.",
         Some(alert(
             "ActorUsedTwice",
             "increase(merganser_notices_dot_reused_total[1d]) > 0",
             "0m",
             "critical",
             "Two nodes wrote as the same actor, because a cloned data directory was used twice at \
-                 the same time.",
+             the same time.",
         )),
     ),
     guide(
         "`notices_breaker`",
         "0",
         "A resolver does not converge. Its automatic write-back was stopped for the keys that the \
-             log names.",
+         log names.",
         Some(alert(
             "ResolverNeverSettles",
             "increase(merganser_notices_breaker_total[1h]) > 0",
             "0m",
             "warning",
             "A resolver does not converge. The log of {{ $labels.node }} names the keys whose \
-                 write-back was stopped.",
+             write-back was stopped.",
         )),
     ),
     guide(
         "`tombstones`",
         "falls while all members are up",
         "Tombstone garbage collection is blocked by a member that is down or is not collecting. \
-             `cluster collection` names it.",
+         `cluster collection` names it.",
         None,
     ),
     guide(
         "`collected_refused`",
         "low",
         "Versions older than collected tombstones are still arriving and being rejected, from a \
-             member that was offline or over a slow connection.",
+         member that was offline or over a slow connection.",
         None,
     ),
     guide(
         "`leaves_stale`",
         "falls between rounds",
         "This does not reach 0 while `lww` keyspaces are being written, because their Merkle leaves \
-             are recomputed just before each comparison.",
+         are recomputed just before each comparison.",
         None,
     ),
     guide(
         "`exchange_differences`",
         "falls after an outage",
         "If this rises without an outage, messages are being dropped (see `limits.peer_queue_mb`) or \
-             a disk is losing data.",
+         a disk is losing data.",
         None,
     ),
 ];

@@ -13,9 +13,9 @@ use super::requests::{KINDS, OUTCOMES};
 use super::{GAUGES, Metrics};
 use crate::driver::Snapshot;
 use crate::grpc::Directory;
-use merganser_core::anti_entropy::RepairView;
-use merganser_core::handoff::HintView;
-use merganser_core::membership::{MemberState, MemberView};
+use merganser_core::cluster::membership::{MemberState, MemberView};
+use merganser_core::services::anti_entropy::RepairView;
+use merganser_core::services::handoff::HintView;
 use merganser_storage::SYNC_BOUNDS_MICROS;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder, text};
@@ -77,7 +77,7 @@ pub(crate) fn render(
     families.gauge(
         "certificate_remaining_seconds",
         "Time until the first certificate in the node's chain expires, including the CA's. The label \
-             `certificate` names it.",
+         `certificate` names it.",
         certificate,
     );
     families.metrics(snapshot);
@@ -181,7 +181,7 @@ impl Families {
         self.gauge(
             "plugin_breaker_open",
             "1 while a plugin is suspended for a keyspace because it failed too often, by keyspace \
-                 and plugin.",
+             and plugin.",
             breakers,
         );
     }
@@ -219,7 +219,7 @@ impl Families {
         self.gauge(
             "member_clock_ahead_seconds",
             "Offset of a member's clock from this node's clock, by member. Positive if the member is \
-                 ahead.",
+             ahead.",
             of_others(|member| Some(member.clock?.ahead_ms as f64 / 1e3)),
         );
         let hints = |value: fn(&HintView) -> f64| {
@@ -251,13 +251,13 @@ impl Families {
         self.gauge(
             "repair_behind_seconds",
             "Time since anti-entropy last proved this node and a member equal, for the keyspace that \
-                 is furthest behind, by member.",
+             is furthest behind, by member.",
             of_member(&|view| view.proven_equal_ms_ago.unwrap_or(up_ms) as f64 / 1e3),
         );
         self.gauge(
             "repair_ranges_differing",
             "Ranges, out of 256 shared with a member, that differed in the last comparison, for the \
-                 keyspace with the most, by member.",
+             keyspace with the most, by member.",
             of_member(&|view| view.branches_differing as f64),
         );
         let scrub = &snapshot.scrub;

@@ -9,7 +9,7 @@
 //! share one series, so that clients cannot exhaust memory.
 
 use super::histogram::{Histogram, MICROS, SIBLINGS};
-use merganser_core::request::{Operation, Outcome, Problem, Request};
+use merganser_core::model::request::{Operation, Outcome, Problem, Request};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -172,7 +172,7 @@ fn class(problem: &Problem) -> usize {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use merganser_core::request::{Level, Sloppiness, Want};
+    use merganser_core::model::request::{Level, Sloppiness, Want};
 
     fn get(keyspace: &str) -> Request {
         Request {

@@ -6,7 +6,7 @@ use super::link::Shared;
 use super::outbox::Outbox;
 use crate::addresses::AddressBook;
 use crate::readiness;
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
 use merganser_proto::internal::v1::{Announcements, Messages, frame};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -18,9 +18,11 @@ use crate::environment::Network;
 use crate::roster::Roster;
 use crate::{niceness, store};
 use bytes::Bytes;
-use merganser_core::chunk::{CHUNK_BYTES_MAX, CHUNK_KEYS_MAX, ChunkFailure, ChunkOrder, ChunkSent, Survey};
-use merganser_core::id::{NodeId, Ticket};
-use merganser_core::ring::PlanVersion;
+use merganser_core::base::id::{NodeId, Ticket};
+use merganser_core::base::ring::PlanVersion;
+use merganser_core::model::chunk::{
+    CHUNK_BYTES_MAX, CHUNK_KEYS_MAX, ChunkFailure, ChunkOrder, ChunkSent, Survey,
+};
 use merganser_proto::internal::v1::{ChunkEnd, frame::Frame};
 use merganser_storage::{Background, Db, Exported, StagedTable};
 use std::fmt::Display;

@@ -12,7 +12,7 @@ use crate::driver::Input;
 use crate::environment::Network;
 use crate::roster::{Entry, Roster};
 use crate::tls;
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
 use rand::Rng;
 use std::collections::BTreeSet;
 use std::io;

@@ -19,8 +19,8 @@ use super::layout;
 use crate::config::{Config, Secret};
 use crate::roster::Roster;
 use crate::tls::{Holder, Identity};
-use merganser_core::catalog::Protocol;
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
+use merganser_core::model::catalog::Protocol;
 use merganser_proto::internal::v1::{Hello, Layout, Proof};
 use parking_lot::RwLock;
 use std::fmt;
@@ -100,12 +100,12 @@ pub(crate) enum Refusal {
     Protocol { theirs: ProtocolRange, ours: ProtocolRange },
     #[error(
         "the peer belongs to cluster {theirs:?}, but this node belongs to {ours:?}; check \
-             `cluster.name` and the addresses"
+         `cluster.name` and the addresses"
     )]
     Cluster { theirs: String, ours: String },
     #[error(
         "node {theirs:?} is not a member; give all founders the same `cluster.members`, and invite \
-             later nodes"
+         later nodes"
     )]
     UnknownNode { theirs: String },
     #[error("dialled {expected:?}, but {theirs:?} answered; check its `peer_address`")]
@@ -118,15 +118,15 @@ pub(crate) enum Refusal {
     NotInvited { theirs: String },
     #[error(
         "node {theirs:?} is configured with different {parts} than this node, so they would disagree \
-             on where keys are stored; use the same settings on all nodes"
+         on where keys are stored; use the same settings on all nodes"
     )]
     Layout { theirs: String, parts: String },
     #[error("the peer claims to be node {theirs:?}, but its certificate belongs to {certificate}")]
     Certificate { theirs: String, certificate: Identity },
     #[error(
         "node {theirs:?} does not have this cluster's secret; give all nodes the same \
-             `cluster.secret`, or, if a member has lost its directory, run `merganser cluster invite NAME \
-             --again`"
+         `cluster.secret`, or, if a member has lost its directory, run `merganser cluster invite NAME \
+         --again`"
     )]
     Secret { theirs: String },
     #[error("protocol violation by the peer: {0}")]

@@ -29,7 +29,7 @@ pub(super) fn of(cluster: &Cluster) -> Layout {
         zones: digest(|member| member.zone.as_bytes().to_vec()),
         weights: digest(|member| member.weight.to_be_bytes().to_vec()),
         vnodes: cluster.vnodes,
-        message_format: merganser_core::message::FORMAT.into(),
+        message_format: merganser_core::protocol::message::FORMAT.into(),
     }
 }
 

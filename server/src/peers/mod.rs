@@ -50,7 +50,7 @@ use tonic::transport::server::Connected as _;
 use wire::Keepalive;
 
 /// Maximum size of a received frame. It must fit the whole state of a key.
-const FRAME_BYTES_MAX: usize = merganser_core::limits::FRAME_BYTES_MAX;
+const FRAME_BYTES_MAX: usize = merganser_core::base::limits::FRAME_BYTES_MAX;
 /// Connections allowed on the peer port in addition to the members', for links that are being replaced and
 /// for non-members.
 pub(crate) const CONNECTIONS_SPARE: usize = 16;
@@ -112,9 +112,11 @@ impl Peers {
 #[cfg(test)]
 mod tests {
     use crate::grpc::sizes::CALL_BYTES_MAX;
-    use merganser_core::limits;
-    use merganser_core::request::{CONTENT_TYPE_BYTES_MAX, KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
-    use merganser_core::version::context::CONTEXT_BYTES_MAX;
+    use merganser_core::base::limits;
+    use merganser_core::model::request::{
+        CONTENT_TYPE_BYTES_MAX, KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX,
+    };
+    use merganser_core::model::version::context::CONTEXT_BYTES_MAX;
     use merganser_storage::limits as storage;
 
     #[test]

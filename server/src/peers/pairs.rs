@@ -1,7 +1,7 @@
 //! What this node knows about its connections with each peer, shared by the tasks that dial and accept.
 
 use super::lookup::Lookups;
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Remembers why links were refused, for the cluster status and to rate-limit repeated log lines.
 
-use merganser_core::id::NodeId;
+use merganser_core::base::id::NodeId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;

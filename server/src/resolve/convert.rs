@@ -1,9 +1,9 @@
 //! Converts plugin calls and results between core's types and the plugin host's.
 
-use merganser_core::catalog::{PluginEntry, Revision};
-use merganser_core::id::{NodeId, PluginHash};
-use merganser_core::plugin::{self as core, PluginAnswer, PluginCall, PluginFacts};
-use merganser_core::version::{Span, Stamp};
+use merganser_core::base::id::{NodeId, PluginHash};
+use merganser_core::model::catalog::{PluginEntry, Revision};
+use merganser_core::model::plugin::{self as core, PluginAnswer, PluginCall, PluginFacts};
+use merganser_core::model::version::{Span, Stamp};
 use merganser_plugin_host::{self as host, Answer, BuiltIn, Call, Failure, Loaded};
 
 pub(super) fn hash(hash: PluginHash) -> host::PluginHash {

@@ -9,7 +9,7 @@
 
 use super::Lane;
 use super::poison::Subject;
-use merganser_core::id::Ticket;
+use merganser_core::base::id::Ticket;
 use merganser_plugin_host::Call;
 use parking_lot::{Condvar, Mutex};
 use std::collections::{BTreeMap, VecDeque};
@@ -178,7 +178,7 @@ fn size(call: &Call) -> usize {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use merganser_core::id::PluginHash;
+    use merganser_core::base::id::PluginHash;
     use merganser_plugin_host::KeyInfo;
 
     fn lane(keyspace: &str) -> Lane {

@@ -4,7 +4,7 @@
 //! transiently is retried later.
 
 use bytes::Bytes;
-use merganser_core::id::PluginHash;
+use merganser_core::base::id::PluginHash;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;

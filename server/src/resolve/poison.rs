@@ -126,7 +126,7 @@ impl Poison {
 mod tests {
     use super::*;
     use bytes::Bytes;
-    use merganser_core::id::PluginHash;
+    use merganser_core::base::id::PluginHash;
     use merganser_plugin_host::KeyInfo;
 
     fn lane() -> Lane {

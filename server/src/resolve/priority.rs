@@ -7,7 +7,7 @@
 //! priority, so each compilation gets a thread of its own, started by a thread that has never lowered its priority.
 
 use crate::niceness;
-use merganser_core::id::PluginHash;
+use merganser_core::base::id::PluginHash;
 use merganser_plugin_host::{Error, Priority};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;

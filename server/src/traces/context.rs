@@ -10,7 +10,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 /// The first byte of a traced message. Core's own messages never start with it.
 const TRACED: u8 = 2;
-const _: () = assert!(TRACED != merganser_core::message::FORMAT);
+const _: () = assert!(TRACED != merganser_core::protocol::message::FORMAT);
 const ENVELOPE_BYTES: usize = 1 + 16 + 8;
 
 /// The ids of a sampled span, by which its children refer to it.

@@ -5,8 +5,8 @@
 
 use super::{Check, Final, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::KeyState;
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::KeyState;
 
 /// Checks that an acknowledged `lww` put or delete has a higher timestamp than its client had seen.
 pub fn on_ack(history: &History, op: OpIndex, dot: Dot) -> Check {

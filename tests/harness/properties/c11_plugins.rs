@@ -13,9 +13,9 @@ use super::{
 };
 use crate::history::{History, KeyIndex};
 use crate::sim::plugins::Plugin;
-use merganser_core::catalog::DeleteSemantics;
-use merganser_core::plugin::{PluginAnswer, PluginCall};
-use merganser_core::version::KeyState;
+use merganser_core::model::catalog::DeleteSemantics;
+use merganser_core::model::plugin::{PluginAnswer, PluginCall};
+use merganser_core::model::version::KeyState;
 
 /// Checks a plugin call and its answer.
 pub fn on_call(plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Check {
@@ -24,7 +24,7 @@ pub fn on_call(plugin: Plugin, call: &PluginCall, answer: &PluginAnswer) -> Chec
         PluginCall::Resolve { siblings, .. } => {
             let ordered = siblings.windows(2).all(|pair| pair[0].dots.first() < pair[1].dots.first());
             let within = siblings.iter().all(|sibling| sibling.dots.windows(2).all(|pair| pair[0] < pair[1]));
-            let distinct = |(index, sibling): (usize, &merganser_core::plugin::PluginSibling)| {
+            let distinct = |(index, sibling): (usize, &merganser_core::model::plugin::PluginSibling)| {
                 siblings[..index].iter().all(|earlier| earlier.content != sibling.content)
             };
             if !ordered || !within || !siblings.iter().enumerate().all(distinct) {

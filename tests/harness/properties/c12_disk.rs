@@ -6,10 +6,11 @@
 
 use super::{Check, violated};
 use bytes::Bytes;
-use merganser_core::event::{Record, WriteOp};
-use merganser_core::membership::RejoinReason;
-use merganser_core::version::{KeyState, codec};
-use merganser_core::{fold, storage_key};
+use merganser_core::cluster::membership::RejoinReason;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{KeyState, codec};
+use merganser_core::protocol::event::{Record, WriteOp};
+use merganser_core::services::fold;
 use std::collections::BTreeMap;
 
 /// The number of fragments per key above which the checker folds them.

@@ -4,8 +4,8 @@
 //! C2 checks that those nodes hold what they acknowledged.
 
 use super::{Check, violated};
-use merganser_core::id::NodeId;
-use merganser_core::request::Acks;
+use merganser_core::base::id::NodeId;
+use merganser_core::model::request::Acks;
 use std::collections::BTreeSet;
 
 /// Checks the receiver of a message. `to` is `None` if the receiver is not a member or is the sender itself.

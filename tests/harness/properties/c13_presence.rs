@@ -5,10 +5,10 @@
 //! The simulator decides whether a node was reachable.
 
 use super::{Check, violated};
-use merganser_core::event::{Effect, Effects};
-use merganser_core::id::NodeId;
-use merganser_core::membership::{MemberState, MemberView, StandDown};
-use merganser_core::message::Message;
+use merganser_core::base::id::NodeId;
+use merganser_core::cluster::membership::{MemberState, MemberView, StandDown};
+use merganser_core::protocol::event::{Effect, Effects};
+use merganser_core::protocol::message::Message;
 
 /// Checks that a node sends data messages only after it has joined.
 pub fn on_send(from: &str, joined: bool, message: &Message) -> Check {
@@ -49,7 +49,7 @@ pub fn on_unverified(node: &str, peer: NodeId, effects: &Effects) -> Check {
 pub fn on_duplicate_accepted(node: &str, second: &str, heard_us: u64) -> Check {
     let text = format!(
         "{node} accepts {second}, although the first process with that name was reachable for the \
-             last {} ms",
+         last {} ms",
         heard_us / 1000
     );
     violated("C13", text)

@@ -4,7 +4,7 @@
 //! bounds are generous, because they detect runs that never end rather than slow ones.
 
 use super::{Check, violated};
-use merganser_core::request::Problem;
+use merganser_core::model::request::Problem;
 
 /// The number of events above which a run counts as livelocked. The longest run known to end has 441,640
 /// (seed 600055803).

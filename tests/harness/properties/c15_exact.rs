@@ -10,8 +10,8 @@ use crate::history::{History, KeyIndex, What};
 use crate::models::Held;
 use crate::sim::plugins::Plugin;
 use bytes::Bytes;
-use merganser_core::id::RequestId;
-use merganser_core::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, World};
+use merganser_core::base::id::RequestId;
+use merganser_core::model::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, World};
 use std::rc::Rc;
 
 /// Records a plugin call in the model and checks its answer.

@@ -9,8 +9,8 @@
 
 use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::KeyState;
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::KeyState;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {
     if history.losses.disks() > 0 || history.losses.any_power_loss_since(0) {

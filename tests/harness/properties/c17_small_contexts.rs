@@ -4,7 +4,7 @@
 //! unmerged lattice operands may remain too. The simulator waits a bounded time for this (`sim/settle.rs`).
 
 use super::{Check, Final, violated};
-use merganser_core::id::ActorId;
+use merganser_core::base::id::ActorId;
 
 /// The number of dead actors that may remain in a context.
 const DEAD_MAX: usize = 1;

@@ -6,7 +6,7 @@
 //! effect in any order.
 
 use super::{Check, violated};
-use merganser_core::catalog::{Catalog, KeyspaceEntry};
+use merganser_core::model::catalog::{Catalog, KeyspaceEntry};
 
 /// A change that an operator requested, and its outcome.
 #[derive(Clone, Debug)]
@@ -110,7 +110,7 @@ pub fn at_end(requests: &[RequestedChange], catalog: &Catalog) -> Check {
             if let Some((later, _)) = done().find(|(_, a)| sets(a.kind) && a.at_us > whose_us) {
                 let text = format!(
                     "{setting:?} of {name} is back at {number}, although change {later} began after \
-                         that one and succeeded"
+                     that one and succeeded"
                 );
                 return violated("C18", text);
             }
@@ -172,9 +172,9 @@ fn confirmed_us(change: &RequestedChange) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use merganser_core::catalog::{Policy, Revision, Settings};
-    use merganser_core::id::NodeId;
-    use merganser_core::version::Stamp;
+    use merganser_core::base::id::NodeId;
+    use merganser_core::model::catalog::{Policy, Revision, Settings};
+    use merganser_core::model::version::Stamp;
 
     fn catalog(siblings_max: u32, key_rate_max: u32) -> Catalog {
         let mut settings = Settings::new(Policy::Siblings);

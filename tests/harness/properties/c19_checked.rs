@@ -8,7 +8,7 @@
 use super::{Check, Final, violated};
 use crate::history::{History, KeyIndex};
 use crate::sim::plugins::{self, Plugin};
-use merganser_core::version::KeyState;
+use merganser_core::model::version::KeyState;
 
 /// Checks that a state that a node writes or sends has no rejected id in a valid fragment.
 pub fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Check {

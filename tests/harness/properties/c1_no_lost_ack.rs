@@ -13,10 +13,10 @@
 use super::{Check, Final, violated};
 use crate::history::{END, History, KeyIndex, Op, What};
 use crate::sim::plugins;
-use merganser_core::catalog::DeleteSemantics;
-use merganser_core::id::Dot;
-use merganser_core::plugin::World;
-use merganser_core::version::KeyState;
+use merganser_core::base::id::Dot;
+use merganser_core::model::catalog::DeleteSemantics;
+use merganser_core::model::plugin::World;
+use merganser_core::model::version::KeyState;
 use std::collections::BTreeSet;
 
 pub(super) fn at_end(history: &History, end: &Final) -> Check {

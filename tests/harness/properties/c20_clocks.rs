@@ -7,8 +7,8 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::SKEW_MS_MAX;
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::SKEW_MS_MAX;
 
 /// Writes this close together count as simultaneous, to allow for the offset between correct clocks and for
 /// message delay.

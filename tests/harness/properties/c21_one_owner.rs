@@ -4,8 +4,8 @@
 //! value.
 
 use super::{Check, violated};
-use merganser_core::id::NodeId;
-use merganser_core::membership::MemberState;
+use merganser_core::base::id::NodeId;
+use merganser_core::cluster::membership::MemberState;
 
 /// Checks a node that stores a resolution. `primaries` is in preference order.
 pub fn on_stored(name: &str, node: NodeId, primaries: &[(NodeId, MemberState)]) -> Check {

@@ -7,8 +7,8 @@
 use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use merganser_core::Node;
-use merganser_core::id::NodeId;
-use merganser_core::ring::token;
+use merganser_core::base::id::NodeId;
+use merganser_core::base::ring::token;
 
 /// Checks that a node that holds a state of `key` is in the key's scope.
 pub fn on_state(history: &History, (name, id): (&str, NodeId), node: &Node, key: KeyIndex) -> Check {

@@ -4,8 +4,8 @@
 //! A keyspace that reuses the name of a dropped one has a different id, and is checked separately.
 
 use super::{Check, violated};
-use merganser_core::catalog::{Catalog, Settings};
-use merganser_core::id::KeyspaceId;
+use merganser_core::base::id::KeyspaceId;
+use merganser_core::model::catalog::{Catalog, Settings};
 use std::collections::BTreeMap;
 
 /// The first settings observed for each keyspace and epoch.

@@ -5,9 +5,9 @@
 //! older release refuses to start on a disk with such data, which C12 detects.
 
 use super::{Check, violated};
-use merganser_core::anti_entropy::Exchange;
-use merganser_core::catalog::{Catalog, Protocol};
-use merganser_core::message::{ConsensusMessage, Message};
+use merganser_core::model::catalog::{Catalog, Protocol};
+use merganser_core::protocol::message::{ConsensusMessage, Message};
+use merganser_core::services::anti_entropy::Exchange;
 
 /// Returns whether a receiver with protocol `speaks` does not know this message, and so ignores it.
 pub fn is_unknown(speaks: Protocol, message: &Message) -> bool {

@@ -7,10 +7,10 @@
 use super::{Check, Final, violated};
 use crate::history::{Acknowledgement, END, History, Key, KeyIndex, What};
 use bytes::Bytes;
-use merganser_core::catalog::{DeleteSemantics, Policy};
-use merganser_core::id::{KeyspaceId, Millis};
-use merganser_core::key::{self, SortRange};
-use merganser_core::storage_key;
+use merganser_core::base::id::{KeyspaceId, Millis};
+use merganser_core::base::key::{self, SortRange};
+use merganser_core::model::catalog::{DeleteSemantics, Policy};
+use merganser_core::model::storage_key;
 
 /// One page of a listing, as returned to a client.
 #[derive(Debug)]

@@ -10,8 +10,8 @@
 
 use super::{Check, c8_freshness, c28_listings, violated};
 use crate::history::{Acknowledgement, DotFact, END, History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::{Context, DotSet};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{Context, DotSet};
 
 /// Checks an acknowledged write whose condition was that the key had nothing beyond `context`. `needed` is R.
 pub fn on_unchanged(history: &History, op: OpIndex, needed: u32, context: &Context) -> Check {

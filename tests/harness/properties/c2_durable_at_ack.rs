@@ -7,8 +7,8 @@
 //! a power loss would leave.
 
 use super::{Check, violated};
-use merganser_core::id::Dot;
-use merganser_core::version::{KeyState, Stamp};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{KeyState, Stamp};
 
 /// Checks that `needed` nodes hold the write. `holders` has each node's name and durable state of the key.
 pub fn on_ack(

@@ -5,7 +5,7 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::version::Context;
+use merganser_core::model::version::Context;
 
 /// Checks that the returned context `shown` covers the context `required` that the read passed.
 pub fn on_read(history: &History, op: OpIndex, required: &Context, shown: &Context) -> Check {

@@ -7,8 +7,10 @@
 //! gone. C18 checks the replies to operators.
 
 use super::{Check, violated};
-use merganser_core::id::{DiskId, NodeId};
-use merganser_core::layout::{Ballot, ChangeId, Head, Layout, Ledger, Metadata, Relation, Vote, VoteRequest};
+use merganser_core::base::id::{DiskId, NodeId};
+use merganser_core::model::layout::{
+    Ballot, ChangeId, Head, Layout, Ledger, Metadata, Relation, Vote, VoteRequest,
+};
 
 /// All metadata versions so far, and which disks have accepted or stored them.
 #[derive(Debug, Default)]

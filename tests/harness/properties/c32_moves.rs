@@ -15,12 +15,12 @@
 use super::{Check, violated};
 use crate::history::{History, KeyIndex};
 use bytes::Bytes;
-use merganser_core::event::{Effect, Effects};
-use merganser_core::id::Dot;
-use merganser_core::layout::Layout;
-use merganser_core::ring::{PlanVersion, Ring};
-use merganser_core::storage_key;
-use merganser_core::version::{DotSet, KeyState, Stamp};
+use merganser_core::base::id::Dot;
+use merganser_core::base::ring::{PlanVersion, Ring};
+use merganser_core::model::layout::Layout;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{DotSet, KeyState, Stamp};
+use merganser_core::protocol::event::{Effect, Effects};
 
 /// Returns whether a state covers a dot, or the dot has been retired or collected.
 fn covers(history: &History, key: KeyIndex, state: Option<&KeyState>, dot: Dot) -> bool {

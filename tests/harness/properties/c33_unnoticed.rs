@@ -6,8 +6,8 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::request::{Acks, Problem};
-use merganser_core::ring::{Ring, token};
+use merganser_core::base::ring::{Ring, token};
+use merganser_core::model::request::{Acks, Problem};
 
 /// Checks an error from a member that is not leaving, in a run without faults. `collects` means that
 /// tombstone GC is enabled.

@@ -6,8 +6,8 @@
 
 use super::{Check, violated};
 use crate::history::{DotFact, History, KeyIndex, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::{KeyState, Version};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{KeyState, Version};
 
 pub(super) fn on_state(history: &mut History, key: KeyIndex, state: &KeyState) -> Check {
     match state {

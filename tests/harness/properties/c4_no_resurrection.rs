@@ -7,8 +7,8 @@
 
 use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{History, KeyIndex, What};
-use merganser_core::id::{Dot, Millis};
-use merganser_core::version::{DotSet, KeyState, Stamp};
+use merganser_core::base::id::{Dot, Millis};
+use merganser_core::model::version::{DotSet, KeyState, Stamp};
 use std::collections::BTreeSet;
 
 pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Check {

@@ -7,8 +7,8 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::{DotSet, KeyState};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{DotSet, KeyState};
 
 pub(super) fn on_state(_history: &History, state: &KeyState) -> Check {
     let KeyState::Causal(siblings) = state else { return Ok(()) };

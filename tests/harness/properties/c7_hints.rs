@@ -3,8 +3,8 @@
 
 use super::{Check, violated};
 use bytes::Bytes;
-use merganser_core::id::{KeyspaceId, NodeId};
-use merganser_core::storage_key;
+use merganser_core::base::id::{KeyspaceId, NodeId};
+use merganser_core::model::storage_key;
 
 /// Checks all storage keys on a node's disk.
 pub fn at_end(

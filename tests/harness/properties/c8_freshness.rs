@@ -9,8 +9,8 @@
 
 use super::{Check, violated};
 use crate::history::{History, OpIndex};
-use merganser_core::id::Dot;
-use merganser_core::version::{Context, Stamp};
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::{Context, Stamp};
 
 /// Checks a read of `needed` replicas that began at `begun_us` and returned `context`.
 pub fn on_read(history: &History, op: OpIndex, begun_us: u64, needed: u32, context: &Context) -> Check {

@@ -6,7 +6,7 @@
 use super::{Check, Final, c1_no_lost_ack::ids_of, violated};
 use crate::history::{DotFact, History, KeyIndex, What};
 use bytes::Bytes;
-use merganser_core::version::KeyState;
+use merganser_core::model::version::KeyState;
 
 pub(super) fn on_state(history: &History, key: KeyIndex, state: &KeyState) -> Check {
     match state {

@@ -6,8 +6,8 @@
 
 use super::{Check, violated};
 use crate::history::History;
-use merganser_core::id::Dot;
-use merganser_core::version::KeyState;
+use merganser_core::base::id::Dot;
+use merganser_core::model::version::KeyState;
 
 /// Slack for rounding. Uptime is sent in whole milliseconds, up to twice per request: by the client and by a
 /// forwarding node.

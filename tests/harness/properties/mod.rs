@@ -53,7 +53,7 @@ pub mod c9_no_phantom;
 pub mod c9_nothing_late;
 
 use crate::history::{History, KeyIndex};
-use merganser_core::version::KeyState;
+use merganser_core::model::version::KeyState;
 
 /// A failed property check.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use super::faults::{FaultKind, Undo};
 use super::machine::{Machine, Process};
 use super::world::{Due, World};
 use crate::properties::{Check, c12_disk};
-use merganser_core::id::NodeId;
-use merganser_core::layout::Layout;
-use merganser_core::membership::RejoinReason;
+use merganser_core::base::id::NodeId;
+use merganser_core::cluster::membership::RejoinReason;
+use merganser_core::model::layout::Layout;
 
 /// Gossip periods after which a healthy node marks a silent member down.
 const DOWN_PERIODS: u64 = 19;

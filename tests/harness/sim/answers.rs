@@ -17,13 +17,13 @@ use crate::properties::{
     c30_sessions, c33_unnoticed, violated,
 };
 use bytes::Bytes;
-use merganser_core::catalog::Policy;
-use merganser_core::event::Durability;
-use merganser_core::id::{ClientTicket, Dot, NodeId};
-use merganser_core::request::{
+use merganser_core::base::id::{ClientTicket, Dot, NodeId};
+use merganser_core::model::catalog::Policy;
+use merganser_core::model::request::{
     Basis, GetReply, Level, Operation, Outcome, Presence, Problem, QueryReply, Resolution, WriteReply,
 };
-use merganser_core::version::{Context, Stamp};
+use merganser_core::model::version::{Context, Stamp};
+use merganser_core::protocol::event::Durability;
 
 impl World {
     /// Handles a node's reply to a request.

@@ -6,10 +6,10 @@
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves};
-use merganser_core::id::NodeId;
-use merganser_core::layout::{Layout, Phase};
-use merganser_core::ring::{Primaries, Ring, token};
-use merganser_core::version::{KeyState, codec};
+use merganser_core::base::id::NodeId;
+use merganser_core::base::ring::{Primaries, Ring, token};
+use merganser_core::model::layout::{Layout, Phase};
+use merganser_core::model::version::{KeyState, codec};
 
 impl World {
     /// Returns the keys whose writes need two different sets of primaries in `ring`, each with the set that

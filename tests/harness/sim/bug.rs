@@ -3,7 +3,7 @@
 //! A run enables at most one. The mutants of `core` are compiled in by its `mutants` feature. Those of the
 //! server are implemented in this simulator, mostly in `machine.rs`.
 
-use merganser_core::mutant::Mutant;
+use merganser_core::base::mutant::Mutant;
 
 /// A mutant: a deliberately injected bug.
 #[derive(Clone, Copy, PartialEq, Eq)]

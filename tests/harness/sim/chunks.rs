@@ -9,11 +9,11 @@ use super::world::{Due, World};
 use crate::history::KeyIndex;
 use crate::properties::{Check, c32_moves, violated};
 use bytes::Bytes;
-use merganser_core::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
-use merganser_core::event::{Event, Record, WriteOp};
-use merganser_core::id::Ticket;
-use merganser_core::ring::PlanVersion;
-use merganser_core::version::codec;
+use merganser_core::base::id::Ticket;
+use merganser_core::base::ring::PlanVersion;
+use merganser_core::model::chunk::{ChunkFailure, ChunkId, ChunkOrder, ChunkSent, StagedChunk, Survey};
+use merganser_core::model::version::codec;
+use merganser_core::protocol::event::{Event, Record, WriteOp};
 use merganser_storage::{Error, Exported, KeySpan, StagedTable};
 
 /// The share of chunks that are delayed by many gossip periods.

@@ -10,11 +10,11 @@ use super::world::{Due, World};
 use crate::history::{History, KeyIndex, Op, OpIndex, What};
 use crate::properties::{Check, c14_progress};
 use bytes::Bytes;
-use merganser_core::catalog::Protocol;
-use merganser_core::event::Event;
-use merganser_core::id::ClientTicket;
-use merganser_core::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
-use merganser_core::uptime::Uptime;
+use merganser_core::base::id::ClientTicket;
+use merganser_core::base::uptime::Uptime;
+use merganser_core::model::catalog::Protocol;
+use merganser_core::model::request::{Basis, Level, Operation, Outcome, Request, Sloppiness, Want};
+use merganser_core::protocol::event::Event;
 
 /// The maximum number of times that a request is sent.
 const ATTEMPTS_MAX: u32 = 6;

@@ -6,10 +6,10 @@ use super::machine::EPOCH_MS;
 use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{Check, c20_clocks};
-use merganser_core::membership::Gossip;
-use merganser_core::message::Message;
-use merganser_core::request::{Outcome, Problem};
-use merganser_core::version::KeyState;
+use merganser_core::cluster::membership::Gossip;
+use merganser_core::model::request::{Outcome, Problem};
+use merganser_core::model::version::KeyState;
+use merganser_core::protocol::message::Message;
 use std::collections::BTreeMap;
 
 /// Slack for rounding to whole milliseconds.

@@ -14,14 +14,14 @@ use crate::properties::{
     self, Check, c11_plugins, c13_members, c13_presence, c15_exact, c27_releases, c32_moves, violated,
 };
 use bytes::Bytes;
-use merganser_core::event::{
+use merganser_core::base::id::{NodeId, Ticket};
+use merganser_core::model::plugin::{PluginAnswer, PluginCall, PluginFacts};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{KeyState, Kind, codec};
+use merganser_core::protocol::event::{
     Durability, Effect, Effects, Event, Notice, PageWanted, Record, RowsBuilder, ScanPage, StorageFailure,
 };
-use merganser_core::id::{NodeId, Ticket};
-use merganser_core::message::Message;
-use merganser_core::plugin::{PluginAnswer, PluginCall, PluginFacts};
-use merganser_core::storage_key;
-use merganser_core::version::{KeyState, Kind, codec};
+use merganser_core::protocol::message::Message;
 use merganser_storage::fs::sim::{Fault, FaultEffect, OpKind};
 use merganser_storage::{Error, KeySpan, PageRequest, Step, Write};
 

@@ -4,10 +4,10 @@
 use super::bug::Bug;
 use super::world::World;
 use crate::properties::Check;
-use merganser_core::event::Event;
-use merganser_core::id::ClientTicket;
-use merganser_core::request::{Outcome, Problem, Request};
-use merganser_core::uptime::{HEARTBEAT_MS, Pauses, Uptime};
+use merganser_core::base::id::ClientTicket;
+use merganser_core::base::uptime::{HEARTBEAT_MS, Pauses, Uptime};
+use merganser_core::model::request::{Outcome, Problem, Request};
+use merganser_core::protocol::event::Event;
 
 /// The server's heartbeat task. Past beats are replayed on demand, so that they need no events.
 #[derive(Default)]

@@ -11,11 +11,11 @@ use crate::history::{END, Key, KeyIndex, Op, Seen, What};
 use crate::properties::c28_listings::{self, Page};
 use crate::properties::{Check, Final, violated};
 use bytes::Bytes;
-use merganser_core::catalog::Protocol;
-use merganser_core::event::Event;
-use merganser_core::id::ClientTicket;
-use merganser_core::request::{Acks, GetReply, Item, Level, Operation, Outcome, Scan, Show};
-use merganser_core::storage_key;
+use merganser_core::base::id::ClientTicket;
+use merganser_core::model::catalog::Protocol;
+use merganser_core::model::request::{Acks, GetReply, Item, Level, Operation, Outcome, Scan, Show};
+use merganser_core::model::storage_key;
+use merganser_core::protocol::event::Event;
 use std::collections::BTreeSet;
 
 /// The bit that distinguishes the tickets of scans from those of other clients.

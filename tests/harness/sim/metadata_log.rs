@@ -4,11 +4,11 @@
 
 use super::world::World;
 use crate::properties::{Check, c31_one_metadata_log};
-use merganser_core::event::WriteOp;
-use merganser_core::id::DiskId;
-use merganser_core::layout::Ledger;
-use merganser_core::message::{ConsensusMessage, Message};
-use merganser_core::storage_key;
+use merganser_core::base::id::DiskId;
+use merganser_core::model::layout::Ledger;
+use merganser_core::model::storage_key;
+use merganser_core::protocol::event::WriteOp;
+use merganser_core::protocol::message::{ConsensusMessage, Message};
 
 impl World {
     /// Records the votes in a batch that a node writes, if there are any.

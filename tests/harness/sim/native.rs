@@ -3,7 +3,7 @@
 //!
 //! Answers have the form that the plugin host would return. Wasm and its resource limits are not involved.
 
-use merganser_core::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, PluginSibling};
+use merganser_core::model::plugin::{KeyInfo, PluginAnswer, PluginCall, PluginOperation, PluginSibling};
 use merganser_plugin_sdk::{
     Content, Dot, Kept, KeyInfo as Key, Operation, Rejection, ReplicatedType, Resolver, Sibling, Span, Stamp,
     Verdict,
@@ -14,7 +14,7 @@ fn key(key: &KeyInfo) -> Key {
 }
 
 fn sibling(sibling: &PluginSibling) -> Sibling {
-    let dot = |dot: &merganser_core::id::Dot| Dot { actor: dot.actor.0, counter: dot.counter };
+    let dot = |dot: &merganser_core::base::id::Dot| Dot { actor: dot.actor.0, counter: dot.counter };
     Sibling {
         dots: sibling.dots.iter().map(dot).collect(),
         at: Stamp { millis: sibling.stamp.millis, logical: sibling.stamp.logical },
@@ -27,7 +27,7 @@ fn sibling(sibling: &PluginSibling) -> Sibling {
 }
 
 fn operation(operation: &PluginOperation) -> Operation {
-    let span = |span: &merganser_core::version::Span| Span {
+    let span = |span: &merganser_core::model::version::Span| Span {
         actor: span.actor.0,
         after: span.after,
         upto: span.upto,

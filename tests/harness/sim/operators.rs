@@ -9,11 +9,11 @@ use super::world::{Due, World};
 use super::{moves, upgrade};
 use crate::properties::c18_operators::{ChangeKind, Outcome, RequestedChange, Setting, at_end};
 use crate::properties::{Check, Violation, violated};
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
-use merganser_core::catalog::{CatalogDigest, Change, Policy, Settings};
-use merganser_core::event::Event;
-use merganser_core::id::ClientTicket;
-use merganser_core::layout::{ChangeId, Head};
+use merganser_core::base::id::ClientTicket;
+use merganser_core::model::catalog::{CatalogDigest, Change, Policy, Settings};
+use merganser_core::model::layout::{ChangeId, Head};
+use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use merganser_core::protocol::event::Event;
 use std::collections::BTreeMap;
 
 /// The keyspaces that operators change concurrently.

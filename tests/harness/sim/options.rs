@@ -7,7 +7,7 @@
 use super::bug::Bug;
 use super::faults::FaultKind;
 use super::rng::SeededRng;
-use merganser_core::ring::FALLBACKS_MAX;
+use merganser_core::base::ring::FALLBACKS_MAX;
 
 macro_rules! options {
     ($($(#[$doc:meta])* $field:ident,)*) => {

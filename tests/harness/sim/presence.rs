@@ -7,11 +7,11 @@
 use super::faults::{FaultKind, Undo};
 use super::world::{Due, World};
 use crate::properties::{Check, c13_presence, c14_progress};
-use merganser_core::catalog::Protocol;
-use merganser_core::event::{Event, Notice};
-use merganser_core::id::NodeId;
-use merganser_core::membership::{Gossip, MemberState, RejoinReason};
-use merganser_core::message::Message;
+use merganser_core::base::id::NodeId;
+use merganser_core::cluster::membership::{Gossip, MemberState, RejoinReason};
+use merganser_core::model::catalog::Protocol;
+use merganser_core::protocol::event::{Event, Notice};
+use merganser_core::protocol::message::Message;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of gossip periods for which a member must have been reachable before marking it down is a

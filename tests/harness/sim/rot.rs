@@ -6,7 +6,7 @@
 use super::faults::{FaultKind, Undo};
 use super::world::{Due, World};
 use crate::properties::Check;
-use merganser_core::event::Event;
+use merganser_core::protocol::event::Event;
 use merganser_storage::VerifyCursor;
 use std::path::PathBuf;
 

@@ -12,7 +12,7 @@ use super::world::{Due, World};
 use crate::history::{History, KeyIndex, Op, Seen, What};
 use crate::properties::{Check, Violation, violated};
 use bytes::Bytes;
-use merganser_core::request::{Basis, Level, Operation, Outcome, Sloppiness, Want};
+use merganser_core::model::request::{Basis, Level, Operation, Outcome, Sloppiness, Want};
 use merganser_storage::fs::sim::SimFs;
 
 /// The longest time that a scenario waits for a reply.

@@ -13,8 +13,8 @@ use super::faults::FaultKind;
 use super::machine::Process;
 use super::world::{Due, World};
 use crate::properties::{Check, c13_presence};
-use merganser_core::event::Event;
-use merganser_core::membership::MemberState;
+use merganser_core::cluster::membership::MemberState;
+use merganser_core::protocol::event::Event;
 use merganser_storage::fs::sim::SimFs;
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use super::options::Options;
 use super::rng::SeededRng;
 use super::run::{Report, run};
 use super::world::Coverage;
-use merganser_core::mutant::Mutant;
+use merganser_core::base::mutant::Mutant;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 

@@ -11,10 +11,10 @@ use crate::properties::{
     self, Check, Final, c6_convergence, c7_hints, c14_progress, c17_small_contexts, c19_checked, violated,
 };
 use bytes::Bytes;
-use merganser_core::id::{ActorId, KeyspaceId, NodeId};
-use merganser_core::ring::token;
-use merganser_core::storage_key;
-use merganser_core::version::KeyState;
+use merganser_core::base::id::{ActorId, KeyspaceId, NodeId};
+use merganser_core::base::ring::token;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::KeyState;
 
 /// The number of anti-entropy periods within which all replicas must agree and all hints must be replayed.
 const PERIODS_MAX: u64 = 120;

@@ -7,12 +7,13 @@ use super::world::World;
 use crate::history::KeyIndex;
 use crate::properties::{self, Check, c4_no_resurrection, c21_one_owner, c24_scope, c32_moves, violated};
 use bytes::Bytes;
-use merganser_core::event::{Record, WriteOp};
-use merganser_core::id::Dot;
-use merganser_core::message::{Message, ReadAnswer};
-use merganser_core::transfer::Transfer;
-use merganser_core::version::{DotSet, KeyState, codec};
-use merganser_core::{handoff, storage_key};
+use merganser_core::base::id::Dot;
+use merganser_core::model::storage_key;
+use merganser_core::model::version::{DotSet, KeyState, codec};
+use merganser_core::protocol::event::{Record, WriteOp};
+use merganser_core::protocol::message::{Message, ReadAnswer};
+use merganser_core::services::handoff;
+use merganser_core::services::transfer::Transfer;
 
 impl World {
     pub(super) fn check_ops(&mut self, node: usize, ops: &[WriteOp]) -> Check {

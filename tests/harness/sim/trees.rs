@@ -4,10 +4,10 @@
 
 use super::world::World;
 use crate::properties::{Check, violated};
-use merganser_core::anti_entropy::leaf::{Change, Share, Total};
-use merganser_core::id::KeyspaceId;
-use merganser_core::ring::{Slot, token};
-use merganser_core::version::codec;
+use merganser_core::base::id::KeyspaceId;
+use merganser_core::base::ring::{Slot, token};
+use merganser_core::model::version::codec;
+use merganser_core::services::anti_entropy::leaf::{Change, Share, Total};
 use std::collections::BTreeMap;
 
 impl World {

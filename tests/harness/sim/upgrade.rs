@@ -14,11 +14,11 @@ use super::options::Options;
 use super::rng::SeededRng;
 use super::world::{Due, SECRET, World};
 use crate::properties::Check;
-use merganser_core::admin::{AdminProblem, AdminReply, AdminRequest};
-use merganser_core::catalog::{Catalog, ClusterSettings, ContextKey, Protocol, Revision};
-use merganser_core::event::Event;
-use merganser_core::id::{ClientTicket, NodeId};
-use merganser_core::version::{Stamp, TokenSigner};
+use merganser_core::base::id::{ClientTicket, NodeId};
+use merganser_core::model::catalog::{Catalog, ClusterSettings, ContextKey, Protocol, Revision};
+use merganser_core::model::version::{Stamp, TokenSigner};
+use merganser_core::protocol::admin::{AdminProblem, AdminReply, AdminRequest};
+use merganser_core::protocol::event::Event;
 
 /// The ticket of all requests of this operator, who waits for each reply before sending the next request.
 pub(super) const TICKET: ClientTicket = ClientTicket((1 << 62) + (1 << 40));

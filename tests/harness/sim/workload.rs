@@ -8,14 +8,14 @@ use super::rng::SeededRng;
 use crate::history::{History, Key, KeyIndex, Seen, What};
 use crate::models::TypeOp;
 use bytes::Bytes;
-use merganser_core::catalog::{Catalog, DeleteSemantics, KeyspaceEntry, Policy, Revision, Settings};
-use merganser_core::event::Durability;
-use merganser_core::id::NodeId;
-use merganser_core::key;
-use merganser_core::plugin::World;
-use merganser_core::request::{Basis, Level, Sloppiness};
-use merganser_core::storage_key;
-use merganser_core::version::Stamp;
+use merganser_core::base::id::NodeId;
+use merganser_core::base::key;
+use merganser_core::model::catalog::{Catalog, DeleteSemantics, KeyspaceEntry, Policy, Revision, Settings};
+use merganser_core::model::plugin::World;
+use merganser_core::model::request::{Basis, Level, Sloppiness};
+use merganser_core::model::storage_key;
+use merganser_core::model::version::Stamp;
+use merganser_core::protocol::event::Durability;
 
 /// The kinds of keyspaces, by their bit in `Options::keyspaces`.
 pub(super) const KEYSPACES: [&str; 11] = [

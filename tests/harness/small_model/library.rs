@@ -4,8 +4,8 @@
 //! Each dot is one bit, determined by its node, the node's incarnation and the counter.
 
 use bytes::Bytes;
-use merganser_core::id::{ActorId, Dot};
-use merganser_core::version::{Content, DotSet, Siblings, Span, Stamp, Version};
+use merganser_core::base::id::{ActorId, Dot};
+use merganser_core::model::version::{Content, DotSet, Siblings, Span, Stamp, Version};
 use std::collections::HashMap;
 
 /// A set of dots of the model.

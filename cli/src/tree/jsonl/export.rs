@@ -130,7 +130,7 @@ async fn record(
 fn versions_of(entry: &Entry) -> Result<Vec<Version>, Failure> {
     Version::all_of(entry).ok_or_else(|| {
         let what = "a node runs an earlier release that does not report expiry times, so the export would lose \
-             them";
+            them";
         Failure::new("node_too_old", what, "upgrade all nodes first, or export to a directory")
     })
 }

@@ -3,7 +3,7 @@
 use crate::json_fields::{decode, decode_key, encode, invalid, invalid_json};
 use bytes::Bytes;
 use merganser_client::{Entry, Error, Expiry, Sibling, key_parts};
-use merganser_core::limits::RECORD_BYTES_MAX;
+use merganser_core::base::limits::RECORD_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
 /// The version of the format. Every later release reads it.

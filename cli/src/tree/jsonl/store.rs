@@ -77,7 +77,7 @@ impl Store {
                 Some(_) => "the key holds a different value, which was kept",
                 None => {
                     "the key holds a value, and a node that runs an earlier release cannot report \
-                         whether it is the same"
+                     whether it is the same"
                 }
             };
             return Err(Failure::new("key_exists", what, "replace such keys with --overwrite").into());

@@ -7,10 +7,10 @@ use crate::addresses::Announcement;
 use crate::config::{Member, is_address};
 use crate::grpc::{Shared, problem};
 use crate::roster::Roster;
-use merganser_core::admin::{AdminProblem, AdminRequest, Invitation};
-use merganser_core::id::NodeId;
-use merganser_core::layout::Admission;
-use merganser_core::membership::MemberState;
+use merganser_core::base::id::NodeId;
+use merganser_core::cluster::membership::MemberState;
+use merganser_core::model::layout::Admission;
+use merganser_core::protocol::admin::{AdminProblem, AdminRequest, Invitation};
 use merganser_proto::v1::{Charter, InviteReply, InviteRequest, InvitedTo};
 use serde_json::json;
 use std::time::Duration;
@@ -126,7 +126,7 @@ async fn readmit(
     if version <= 1 || snapshot.members.iter().any(|member| member.joining) {
         return Err(refused(format!(
             "this node does not have the cluster metadata; use another member, or start {name} with \
-                 a copy of its configuration"
+             a copy of its configuration"
         )));
     }
     Ok((directory.roster_of(&snapshot.layout), Some(version)))

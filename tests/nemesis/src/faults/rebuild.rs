@@ -147,7 +147,7 @@ impl Rebuild {
                 let some: Vec<&str> = due.iter().take(5).map(|(_, key, _)| key.as_str()).collect();
                 let what = format!(
                     "{} s after it came back without its data, {} of {keys} keys are still not \
-                         rebuilt: {} …",
+                     rebuilt: {} …",
                     self.timeout.as_secs(),
                     due.len(),
                     some.join(", ")

@@ -134,7 +134,7 @@ mod tests {
                 "the whole run: p99 300.0 ms of reads, 0.0 ms of writes; 3 answered, 1 errors",
                 "steady: p99 1.0 ms of reads, 0.0 ms of writes; 1 answered, 0 errors",
                 "during membership changes only: p99 20.0 ms of reads, 0.0 ms of writes; 1 answered, \
-                     1 errors",
+                 1 errors",
                 "during other faults: p99 300.0 ms of reads, 0.0 ms of writes; 1 answered, 0 errors",
                 "during lost-disk: p99 300.0 ms of reads, 0.0 ms of writes; 1 answered, 0 errors",
             ]

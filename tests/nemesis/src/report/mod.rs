@@ -163,7 +163,7 @@ impl Report {
         let CheckCounts { keys, acked, uncertain, refused, reads, reads_fresh, .. } = self.verdict.looked;
         format!(
             "{acked} writes acknowledged, {uncertain} uncertain, {refused} refused; {reads} reads, \
-                 {reads_fresh} of them checked for freshness; {keys} keys"
+             {reads_fresh} of them checked for freshness; {keys} keys"
         )
     }
 

@@ -39,7 +39,7 @@ pub(super) fn page(report: &Report) -> anyhow::Result<String> {
     write!(
         html,
         "<h2>Over time</h2><p class=\"note\">Shaded bands mark faults. Paler bands mark the rebuild \
-             of a lost or old disk.</p>"
+         of a lost or old disk.</p>"
     )?;
     legend(&mut html, &bands)?;
     for plot in plots::plots(report)? {

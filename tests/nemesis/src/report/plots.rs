@@ -150,8 +150,8 @@ pub(super) fn plots(report: &Report) -> anyhow::Result<Vec<Plot>> {
             report,
             "Staleness",
             "A key is written each second. Each dot shows how long after its acknowledgement a read \
-                 at level ONE at that node still missed it; dots at the bottom were never missed. A \
-                 failed read is not a miss.",
+             at level ONE at that node still missed it; dots at the bottom were never missed. A \
+             failed read is not a miss.",
             Axis { title: "staleness", log_ms: true, dots: true },
             staleness.collect(),
         )?,

@@ -1,0 +1,90 @@
+//! The global options, and the options and value parsers that several commands share.
+//!
+//! The doc comments on clap types are the `--help` text.
+
+mod values;
+
+pub(crate) use values::{PORT_DEFAULT, duration, keep, list_item, ttl, write_back_delay};
+
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
+use merganser_client::{Quorum, Strictness};
+use std::{path::PathBuf, time::Duration};
+
+/// Options that every command accepts.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Global {
+    /// Address of a node, as HOST or HOST:PORT; separate several with commas.
+    #[arg(
+        long = "node",
+        alias = "nodes",
+        value_name = "ADDRESS",
+        env = "MERGANSER_NODE",
+        value_delimiter = ',',
+        value_parser = values::node_address,
+        default_value = "127.0.0.1:7401",
+        global = true
+    )]
+    pub(crate) addresses: Vec<String>,
+    /// Directory with the client certificates, or `none` for plaintext [default: those of a `merganser dev`
+    /// cluster started in this directory].
+    // An empty variable is rejected only when a command connects, so that it does not break offline commands.
+    #[arg(long, value_name = "DIR", env = "MERGANSER_TLS", global = true, value_parser = OsStringValueParser::new().map(PathBuf::from))]
+    pub(crate) tls: Option<PathBuf>,
+    /// File with your access token [default: the token in MERGANSER_TOKEN, if set].
+    #[arg(long, value_name = "FILE", global = true)]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Print the result as one JSON document on stdout.
+    #[arg(long, global = true)]
+    pub(crate) json: bool,
+    /// Timeout for a request including its retries, such as 500ms, 10s or 1m30s [default: 10s; admin
+    /// requests: 30s].
+    #[arg(long, value_name = "TIME", value_parser = duration, global = true)]
+    pub(crate) timeout: Option<Duration>,
+    /// Trace the request on the nodes and print the trace id on stderr. If TRACEPARENT is set, it names the
+    /// parent span.
+    #[arg(long, global = true)]
+    pub(crate) trace: bool,
+}
+
+/// How many replicas must answer a read.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Read {
+    /// How many replicas must answer: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    #[arg(long = "read", value_name = "R")]
+    pub(crate) quorum: Option<Quorum>,
+    #[command(flatten)]
+    pub(crate) stand_ins: Fallbacks,
+}
+
+/// How many replicas must acknowledge a write.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Write {
+    /// How many replicas must acknowledge: ONE, QUORUM, ALL or a number [default: the keyspace's].
+    #[arg(long = "write", value_name = "W")]
+    pub(crate) quorum: Option<Quorum>,
+    #[command(flatten)]
+    pub(crate) stand_ins: Fallbacks,
+}
+
+/// Whether fallback replicas may replace unreachable primaries [default: the keyspace's setting].
+#[derive(Clone, Copy, Debug, Default, Args)]
+#[group(multiple = false)]
+pub(crate) struct Fallbacks {
+    /// Use a strict quorum: count only primaries.
+    #[arg(long)]
+    strict: bool,
+    /// Use a sloppy quorum: the next nodes on the ring may replace unreachable primaries.
+    #[arg(long)]
+    sloppy: bool,
+}
+
+impl Fallbacks {
+    pub(crate) fn strictness(self) -> Strictness {
+        match self {
+            Fallbacks { strict: true, .. } => Strictness::Strict,
+            Fallbacks { sloppy: true, .. } => Strictness::Sloppy,
+            Fallbacks { .. } => Strictness::Keyspace,
+        }
+    }
+}

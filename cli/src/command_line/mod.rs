@@ -1,0 +1,95 @@
+//! The top level of the command line: [`Cli`] and the list of commands.
+//!
+//! The doc comments on clap types are the `--help` text. Each command defines its arguments in its own
+//! module, and `args` has those that commands share.
+
+mod parse;
+
+use crate::args::Global;
+use clap::{ArgMatches, CommandFactory as _, Parser, Subcommand};
+use std::ffi::OsString;
+
+/// A leaderless key-value store with programmable conflict resolution.
+#[derive(Debug, Parser)]
+#[command(name = "merganser", version, propagate_version = true, after_help = EXIT_CODES)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) global: Global,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+const EXIT_CODES: &str = "\
+Exit codes: 0 success · 1 error · 2 invalid arguments · 3 not found · 4 unresolved siblings
+· 5 write outcome unknown (retry the write, or read the key) · 6 write condition not met";
+
+/// The subcommands.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run a node.
+    Serve(crate::serve::ServeArgs),
+    /// Run a local cluster for development and experiments.
+    Dev(crate::dev::DevArgs),
+    /// Print the value of a key, or its siblings.
+    Get(crate::kv::GetArgs),
+    /// Store a value.
+    Put(crate::kv::PutArgs),
+    /// Delete a key.
+    Del(crate::kv::DelArgs),
+    /// Apply an operation to a replicated data type (CRDT).
+    Apply(crate::kv::ApplyArgs),
+    /// Query the state of a replicated data type (CRDT).
+    Query(crate::kv::QueryArgs),
+    /// Find out whether a write with an uncertain outcome took effect.
+    Outcome(crate::outcome::OutcomeArgs),
+    /// Run many gets and writes, given as one JSON object per line.
+    Batch(crate::batch::BatchArgs),
+    /// Read a partition in key order, or a whole keyspace.
+    Scan(crate::scan::ScanArgs),
+    /// List keys: like scan, but without the values.
+    Keys(crate::scan::ScanArgs),
+    /// Count keys, bytes and conflicts: a quick estimate, or exactly with --exact.
+    Count(crate::scan::CountArgs),
+    /// Manage keyspaces, their replication and their conflict policy.
+    Keyspace(crate::keyspace::KeyspaceArgs),
+    /// Create, build, check and upload conflict resolution plugins.
+    Plugin(crate::plugin::PluginArgs),
+    /// Manage users, their permissions and their access tokens.
+    User(crate::user::UserArgs),
+    /// Show the state of the cluster and change its members.
+    Cluster(crate::cluster::ClusterArgs),
+    /// Maintain the storage of nodes.
+    Node(crate::node::NodeArgs),
+    /// Show or change a node's settings, and see where each value comes from.
+    Config(crate::config::ConfigArgs),
+    /// Diagnose problems with the nodes and their machines, and suggest fixes.
+    Doctor(crate::doctor::DoctorArgs),
+    /// Collect diagnostic information into a support bundle.
+    Support(crate::support::SupportArgs),
+    /// Create the TLS certificates that authenticate nodes and clients.
+    Cert(crate::cert::CertArgs),
+    /// Inspect a node's data files offline.
+    Inspect(crate::inspect::InspectArgs),
+    /// Store every file of a directory, with its path as the key.
+    Import(crate::tree::ImportArgs),
+    /// Write the keys of a keyspace to a directory as files.
+    Export(crate::tree::ExportArgs),
+    /// Benchmark a running cluster.
+    Bench(crate::bench::BenchArgs),
+    /// Print a shell completion script.
+    Completions(crate::reference::CompletionsArgs),
+    /// Write a man page for each command.
+    Manual(crate::reference::ManualArgs),
+}
+
+/// Parses a command line, whose first word is the name of the program.
+pub(crate) fn matches(
+    words: impl IntoIterator<Item = impl Into<OsString> + Clone>,
+) -> Result<ArgMatches, clap::Error> {
+    parse::matches(Cli::command(), words)
+}
+
+#[cfg(test)]
+mod args_test;
+#[cfg(test)]
+mod suggestions_test;

@@ -1,0 +1,15 @@
+//! Layer 1: small building blocks that depend on nothing else in this crate.
+//!
+//! Identifiers, keys, the ring and the encoding primitives are defined in `merganser-primitives`, because the
+//! client needs them too. They are re-exported here.
+
+pub(crate) mod budget;
+pub(crate) mod counters;
+pub mod limits;
+pub mod maintenance;
+pub mod mutant;
+pub(crate) mod record;
+pub(crate) mod rows;
+pub mod uptime;
+
+pub use merganser_primitives::{id, key, ring, wire};

@@ -1,0 +1,308 @@
+//! Mutants: deliberate bugs that test the tests (docs/internals/testing.md).
+//!
+//! A simulation enables one mutant at a time and must report a violation. Every switch in the code is a call
+//! of the `mutant!` macro, with the correct behavior written first:
+//!
+//! ```text
+//! let superseded = if !mutant!(ctx, ContextInvented) { &seen } else { known };
+//! ```
+//!
+//! The macro is the constant `false`, except in this crate's unit tests and in the simulator's own build of
+//! these sources (`tests/core`). The package that the server links has no feature that enables it.
+
+/// Returns whether `source` runs with the mutant `name`. `source` implements [`MutantSource`].
+macro_rules! mutant {
+    ($source:expr, $name:ident) => {{
+        use $crate::base::mutant::{Mutant, MutantSource as _};
+        cfg!(any(test, feature = "mutants")) && $source.active_mutant() == Some(Mutant::$name)
+    }};
+}
+pub(crate) use mutant;
+
+/// Something that knows which mutant the node runs with.
+pub(crate) trait MutantSource {
+    /// Returns the enabled mutant, which is always `None` outside tests.
+    fn active_mutant(&self) -> Option<Mutant>;
+}
+
+impl MutantSource for Option<Mutant> {
+    fn active_mutant(&self) -> Option<Mutant> {
+        *self
+    }
+}
+
+/// A deliberate bug that the tests must detect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mutant {
+    /// A replica acknowledges before the write is durable.
+    AckBeforeDurable,
+    /// The coordinator counts itself before its own write is durable.
+    AckWithoutOwnWrite,
+    /// A node keeps its actor after a crash (the simulator restarts it that way) and after detecting lost
+    /// data.
+    StableActor,
+    /// A replica overwrites its state with a received one instead of merging them.
+    OverwriteInsteadOfSync,
+    /// A put supersedes nothing that its context covers.
+    ContextIgnored,
+    /// A put supersedes everything, whatever its context covers.
+    ContextInvented,
+    /// A primary that cannot reach the owner also writes back resolutions, although the owner is alive.
+    TwoOwners,
+    /// One replica that acknowledges twice counts as two.
+    DuplicateAcksCounted,
+    /// Every replica stores its own resolution of the siblings that it receives.
+    MergeOnEveryReplica,
+    /// Of byte-equal siblings only one dot is kept.
+    CollapseEqualBytes,
+    /// A retry is treated as a new write.
+    RetryGetsNewDot,
+    /// A lattice put replaces the state.
+    LatticeOverwrite,
+    /// A failed join returns one of its operands as the value.
+    FailedJoinIsAValue,
+    /// The context returned by a put covers everything that the coordinator holds, even versions that the
+    /// client has not seen.
+    ContextClaimsUnseen,
+    /// An `lww` key keeps the write that arrived last.
+    LastArrivalWins,
+    /// A duplicate of a forwarded request is executed although the original was rejected (found by the
+    /// simulator).
+    RepeatedForwardIsDone,
+    /// Writes whose state could not be stored are acknowledged with the next successful store (found by the
+    /// simulator).
+    LostWritesAcknowledged,
+    /// Some writes update their key but not its Merkle leaf.
+    TreeForgetsAWrite,
+    /// A state received by repair is sent back even though nothing changed (pouchdb#4642).
+    EqualContextPingPong,
+    /// A node removes tombstones based on their age alone, and keeps no GC marker.
+    ReapByTime,
+    /// Tombstone GC neither checks for hints nor waits them out (scylladb#23712).
+    ReapWithoutHintCheck,
+    /// No GC marker is kept, so a message in flight can resurrect a collected key.
+    NoGcMarker,
+    /// A read shares the result of a read that started before it.
+    ReadJoinsRunningFlight,
+    /// A fallback replica acknowledges before its hint is durable.
+    HintCountedBeforeDurable,
+    /// A hint is removed when it is sent, not when its target acknowledges it.
+    HintDroppedBeforeAck,
+    /// A replayed hint overwrites the target's state (riak_kv#847).
+    LateHintOverwrites,
+    /// An `lww` write takes its timestamp from the coordinator's clock alone, even if that is below what the
+    /// client had read (scylladb#7082).
+    ClockAlone,
+    /// A node serves after booting before any member has verified its disk.
+    ServesWhileJoining,
+    /// A node whose disk was rolled back keeps using it.
+    OldDiskServes,
+    /// A node that was paused blames its peers for the silence.
+    FlapsOnOwnPause,
+    /// A damaged range is discarded before the other replicas have sent their copies of it.
+    ExciseBeforeRebuild,
+    /// A put is stored only after its join completes, however long that takes.
+    PutWaitsForJoin,
+    /// A value that the plugin has not validated is joined with the others.
+    UnvalidatedJoins,
+    /// A quarantined or unvalidated operand blocks the join of the others.
+    QuarantineStopsOthers,
+    /// A conditional write checks its condition against the initial read only, not again when it is applied.
+    ConditionReadOnce,
+    /// A conditional write checks only its coordinator's copy.
+    ConditionOfOwnCopy,
+    /// A read returns what R replicas hold, ignoring what the client's session has already seen.
+    SessionIgnored,
+    /// A request that was delayed past its deadline is still executed.
+    LateRequestIsDone,
+    /// A fallback replica that starts from an empty state claims all earlier dots of its actor for the key.
+    FallbackVouchesForAll,
+    /// A retry of a write whose version has since been replaced is executed again by a coordinator that does
+    /// not have the request in memory.
+    RetryElsewhereTakesEffect,
+    /// Of two decrees for one version, a proposer picks the one with the later timestamp.
+    TieBreakByClock,
+    /// A voter sends its promise without persisting it.
+    PromiseNotSynced,
+    /// A voter's votes count although the metadata does not list its disk.
+    NewDiskVotes,
+    /// A voter keeps a disk that was declared lost, and its votes on that disk count.
+    LostNodeVotes,
+    /// A node removes a dropped keyspace's keys as soon as the restore period has passed by its own clock.
+    DropByTime,
+    /// A node creates any name that it does not know locally, without consensus.
+    BothCreatesSayOk,
+    /// Dead actors are removed from a lattice's claim without a checkpoint (found by the simulator).
+    RetireAtOnce,
+    /// Dead actors are removed from contexts without agreement.
+    RetireUnagreed,
+    /// Any change to a keyspace re-pins its plugin to the hash that the name currently refers to.
+    SetMovesPin,
+    /// An isolated node forgets the other members, and a node abandons its disk on the report of one member.
+    MinorityForgets,
+    /// A member is forgotten while another member's disk is also lost (found by the simulator).
+    ForgetsSeveral,
+    /// A node abandons its disk because a single member knows of a later one.
+    MinorityOutdates,
+    /// A peer's data counts before its disk was verified.
+    UnverifiedSpeaks,
+    /// A second process with a member's name replaces one that is still responding.
+    SecondProcessSucceeds,
+    /// A replica whose disk was replaced counts for reads before it is rebuilt.
+    RebuildingAnswers,
+    /// A node trusts its own clock even if it disagrees with the majority.
+    ClockUnchecked,
+    /// A blind `lww` write is acknowledged but has no effect, because the stored timestamp is far in the
+    /// future.
+    BlindBelow,
+    /// A new format is persisted while a node still runs a release that cannot read it.
+    FinalizesTooEarly,
+    /// A scan page extends as far as the replica that read the furthest, which can skip keys.
+    ListSkips,
+    /// A replica whose disk was replaced counts for scans before it is rebuilt.
+    ListsUnfilled,
+    /// Context tokens are signed with a new key before every member knows it.
+    SignsWithUnknownKey,
+    /// The cached digest of a range in a large slot survives a write to that range.
+    RangeDigestOutlivesWrite,
+    /// A node switches to a new actor for each record that it rejects.
+    RefusalCostsActor,
+    /// Client writes can grow a key without limit.
+    KeyOutgrowsRecord,
+    /// A put whose context covers nothing bypasses the sibling limit.
+    StaleContextPassesLimit,
+    /// A request that reuses another request's id is acknowledged without being stored.
+    ReusedIdIsARetry,
+    /// An anti-entropy round repeats a keyspace without limit while it finds much to repair.
+    PassesWithoutEnd,
+    /// During a membership change, a write needs a quorum only of the replica set that serves reads.
+    JoinWritesOldSetOnly,
+    /// A data message from any earlier plan is accepted.
+    OldStampCounted,
+    /// A member reports the Copy and Join phases as done without having transferred anything.
+    SwitchBeforePasses,
+    /// A change is settled while a member may still read the old set.
+    SettleBeforeHolders,
+    /// A joining node is filled from any replica, not from the one that it replaces (CASSANDRA-2434).
+    PassFromAnyReplica,
+    /// A member removes keys that it no longer replicates without first offering them to the primaries.
+    DropBeforeProven,
+    /// A member keeps its actor when it gains and loses keys.
+    DropKeepsActor,
+    /// A member leaves while it still stores hints (scylladb#20558).
+    HintDiesWithLeaver,
+    /// Tombstones are collected while members that are not primaries hold copies.
+    CollectsWhileMoving,
+    /// A change completes while a member still holds a hint for a key whose scope it has left.
+    HintOutlivesScope,
+    /// A tombstone GC round consults a key's primaries but not its fallback replicas.
+    StrayNotAsked,
+    /// A transfer from the Copy phase counts as the verification of the Join phase.
+    PassBeforeJoin,
+    /// In the Copy phase, a joining node counts toward a write quorum although reads do not consult it.
+    CopyCountsAsAck,
+    /// A chunk is ingested although its receiver is no longer gaining those keys.
+    ImportAfterAbort,
+    /// A chunk is ingested while one of its keys is loaded in memory.
+    ImportBeneathLoadedKey,
+    /// A joining node's reply counts for a read before the Switch phase.
+    JoinerAnswersReads,
+    /// A voter that has received every holder's Switch report writes only to the new replica set, before the
+    /// metadata records it.
+    SettleByGossip,
+    /// A write needs a majority of the primaries that its coordinator can reach.
+    QuorumOfOwnView,
+    /// A conditional write reports only the siblings that its coordinator held when it issued the dot.
+    RaceUnreported,
+    /// An outdated data directory is set aside whatever the other replicas hold.
+    SetsAsideLastCopy,
+}
+
+impl Mutant {
+    /// The mutants that the simulator must detect.
+    ///
+    /// Scenario tests in this crate detect the rest: `PutWaitsForJoin` in `replica/operands_test`,
+    /// `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` in `writes/retry_test`, `KeyOutgrowsRecord` and
+    /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
+    /// `keyspaces`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
+    /// `writes/condition/condition_test`, and `SetsAsideLastCopy` in `membership/last_copies_test`.
+    pub const ALL: [Mutant; 77] = [
+        Mutant::AckBeforeDurable,
+        Mutant::AckWithoutOwnWrite,
+        Mutant::StableActor,
+        Mutant::OverwriteInsteadOfSync,
+        Mutant::ContextIgnored,
+        Mutant::ContextInvented,
+        Mutant::TwoOwners,
+        Mutant::DuplicateAcksCounted,
+        Mutant::MergeOnEveryReplica,
+        Mutant::CollapseEqualBytes,
+        Mutant::RetryGetsNewDot,
+        Mutant::LatticeOverwrite,
+        Mutant::FailedJoinIsAValue,
+        Mutant::ContextClaimsUnseen,
+        Mutant::LastArrivalWins,
+        Mutant::RepeatedForwardIsDone,
+        Mutant::LostWritesAcknowledged,
+        Mutant::TreeForgetsAWrite,
+        Mutant::EqualContextPingPong,
+        Mutant::ReapByTime,
+        Mutant::ReapWithoutHintCheck,
+        Mutant::NoGcMarker,
+        Mutant::ReadJoinsRunningFlight,
+        Mutant::HintCountedBeforeDurable,
+        Mutant::HintDroppedBeforeAck,
+        Mutant::LateHintOverwrites,
+        Mutant::ClockAlone,
+        Mutant::ServesWhileJoining,
+        Mutant::OldDiskServes,
+        Mutant::FlapsOnOwnPause,
+        Mutant::ExciseBeforeRebuild,
+        Mutant::LateRequestIsDone,
+        Mutant::FallbackVouchesForAll,
+        Mutant::RetireAtOnce,
+        Mutant::RetireUnagreed,
+        Mutant::TieBreakByClock,
+        Mutant::PromiseNotSynced,
+        Mutant::NewDiskVotes,
+        Mutant::BothCreatesSayOk,
+        Mutant::UnvalidatedJoins,
+        Mutant::QuarantineStopsOthers,
+        Mutant::MinorityForgets,
+        Mutant::ForgetsSeveral,
+        Mutant::MinorityOutdates,
+        Mutant::UnverifiedSpeaks,
+        Mutant::SecondProcessSucceeds,
+        Mutant::RebuildingAnswers,
+        Mutant::ClockUnchecked,
+        Mutant::BlindBelow,
+        Mutant::FinalizesTooEarly,
+        Mutant::SignsWithUnknownKey,
+        Mutant::ListsUnfilled,
+        Mutant::ConditionReadOnce,
+        Mutant::ConditionOfOwnCopy,
+        Mutant::SessionIgnored,
+        Mutant::ListSkips,
+        Mutant::RangeDigestOutlivesWrite,
+        Mutant::RefusalCostsActor,
+        Mutant::JoinWritesOldSetOnly,
+        Mutant::SwitchBeforePasses,
+        Mutant::DropBeforeProven,
+        Mutant::HintDiesWithLeaver,
+        Mutant::CollectsWhileMoving,
+        Mutant::HintOutlivesScope,
+        Mutant::StrayNotAsked,
+        Mutant::PassBeforeJoin,
+        Mutant::CopyCountsAsAck,
+        Mutant::ImportAfterAbort,
+        Mutant::JoinerAnswersReads,
+        Mutant::SettleByGossip,
+        Mutant::QuorumOfOwnView,
+        Mutant::OldStampCounted,
+        Mutant::SettleBeforeHolders,
+        Mutant::PassFromAnyReplica,
+        Mutant::DropKeepsActor,
+        Mutant::LostNodeVotes,
+        Mutant::ImportBeneathLoadedKey,
+    ];
+}

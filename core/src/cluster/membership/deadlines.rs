@@ -1,0 +1,55 @@
+//! This process's uptime, and request deadlines that are expressed in it.
+//!
+//! A request that arrives after its deadline is refused. [`Uptime`](crate::moment::Uptime) explains why
+//! deadlines do not use wall clocks.
+
+use super::Membership;
+use crate::base::id::{Millis, NodeId};
+use crate::base::mutant::mutant;
+use crate::base::uptime::Uptime;
+use crate::model::request::Problem;
+
+impl Membership {
+    /// Sets the uptime, which never decreases, and the wall clock, which may. The server calls this before
+    /// the events of each iteration.
+    pub(crate) fn set_time(&mut self, running_ms: u64, wall: Millis) {
+        self.running_ms = self.running_ms.max(running_ms);
+        self.wall = Some(wall);
+    }
+
+    /// Returns this node's current uptime, with its boot id.
+    pub(crate) fn uptime(&self) -> Uptime {
+        Uptime { boot_id: self.boot_id(), running_ms: self.running_ms }
+    }
+
+    /// Returns how long this process has run.
+    pub(crate) fn running_ms(&self) -> u64 {
+        self.running_ms
+    }
+
+    /// Returns whether this process has run for longer than `until_ms`.
+    pub(crate) fn is_late(&self, until_ms: u64) -> bool {
+        until_ms < self.running_ms && !mutant!(self, LateRequestIsDone)
+    }
+
+    /// Returns how much of `timeout_ms` remains before the deadline `until`, or an error if it has passed.
+    pub(crate) fn timeout_left(&self, until: Option<Uptime>, timeout_ms: u64) -> Result<u64, Problem> {
+        let Some(until) = until.filter(|_| !mutant!(self, LateRequestIsDone)) else {
+            return Ok(timeout_ms);
+        };
+        if until.boot_id != self.boot_id() || until.running_ms < self.running_ms {
+            return Err(Problem::Late);
+        }
+        Ok(timeout_ms.min(until.running_ms - self.running_ms))
+    }
+
+    /// Converts the event time `at` to this node's uptime, given that the event time is currently `now`.
+    pub(crate) fn running_ms_at(&self, now: Millis, at: Millis) -> u64 {
+        self.running_ms.saturating_add(at.since(now))
+    }
+
+    /// Converts this node's uptime `until_ms` to the uptime of `node`, if that has reported one.
+    pub(crate) fn uptime_at(&self, node: NodeId, until_ms: u64) -> Option<Uptime> {
+        self.peers.get(&node)?.time.map(|told| told.uptime(until_ms))
+    }
+}

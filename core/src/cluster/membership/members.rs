@@ -1,0 +1,96 @@
+//! Keeps the peers, links and failure detectors in step with the members in the cluster metadata.
+//!
+//! An authenticated peer may not be a member according to this node's metadata, which means that one of the
+//! two is behind. Such a link carries only metadata.
+
+use super::detector::Detector;
+use super::{Membership, Peer};
+use crate::base::id::NodeId;
+use crate::base::ring::PlanVersion;
+use crate::model::catalog::Protocol;
+use crate::model::layout::{Admission, Metadata};
+use crate::protocol::event::Effect;
+use crate::runtime::step::StepContext;
+
+/// An authenticated peer that is not a member according to this node's metadata.
+#[derive(Default)]
+pub(super) struct NonMember {
+    pub(super) boot_id: Option<u64>,
+    pub(super) protocol: Protocol,
+    pub(super) is_linked: bool,
+}
+
+impl Membership {
+    /// Returns whether the metadata names this node. An invited node is not a member until it has received
+    /// the metadata from one.
+    pub(crate) fn is_member(&self) -> bool {
+        self.is_member
+    }
+
+    /// Returns the connected peers that are not members.
+    pub(crate) fn linked_non_members(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.peer.iter().filter(|(_, unauthenticated)| unauthenticated.is_linked).map(|(node, _)| *node)
+    }
+
+    /// Updates the membership for new metadata.
+    pub(crate) fn follow(&mut self, ctx: &mut StepContext, metadata: &Metadata) {
+        let (layout, own) = (&metadata.layout, self.own.node);
+        let awaits_metadata = ctx.config.invited_at.is_some() && metadata.is_blank();
+        self.is_member = layout.has(own) && !awaits_metadata;
+        if !self.is_member && self.is_serving() {
+            self.join_state.stop_serving();
+        }
+        let gone: Vec<NodeId> =
+            self.peers.keys().copied().filter(|peer| layout.nodes().all(|node| node != *peer)).collect();
+        gone.into_iter().for_each(|node| self.remove_peer(node));
+        for node in layout.nodes().filter(|node| *node != own) {
+            self.add_peer(ctx, node, layout.admission(node));
+        }
+        let is_per_member = metadata.catalog.protocol() >= Protocol::V4;
+        self.records_dirty |=
+            std::mem::replace(&mut self.records.is_per_member, is_per_member) != is_per_member;
+        self.departed_actors =
+            layout.departed.iter().flat_map(|departed| departed.actors.iter().copied()).collect();
+        self.index_dead_actors();
+        self.has_single_copies = metadata.catalog.stored().any(|entry| entry.settings.n == 1);
+        self.follow_lost(ctx, &layout.lost);
+        if layout.plan != PlanVersion::FIRST {
+            // The majority of the clocks depends on the current members.
+            self.check_clock_skew(ctx);
+        }
+    }
+
+    fn add_peer(&mut self, ctx: &mut StepContext, node: NodeId, admission: Admission) {
+        // A new member's silence counts from now, not from this node's boot.
+        let detector = Detector::since(self.time.local_ms());
+        let peer = self.peers.entry(node).or_insert_with(|| Peer { detector, ..Peer::default() });
+        (peer.is_invited, peer.is_candidate) =
+            (admission == Admission::Invited, admission != Admission::Member);
+        if let Some(NonMember { boot_id, protocol, is_linked }) = self.peer.remove(&node) {
+            (peer.admitted_boot_id, peer.protocol) = (boot_id, protocol);
+            if is_linked {
+                self.link_changed(ctx, node, true);
+            }
+        }
+    }
+
+    fn remove_peer(&mut self, node: NodeId) {
+        let Some(peer) = self.peers.remove(&node) else { return };
+        if self.links.remove(&node) {
+            self.peer.insert(
+                node,
+                NonMember { boot_id: peer.linked_boot_id, protocol: peer.protocol, is_linked: true },
+            );
+        }
+        self.join_state.forget(node);
+        self.records_dirty = true;
+    }
+
+    /// Stops this process, once it is no longer a member and the voters know that.
+    pub(crate) fn leave_cluster(&mut self, ctx: &mut StepContext) {
+        if !self.is_leaving() {
+            self.fall_silent(ctx);
+            ctx.effects.push(Effect::Left);
+        }
+    }
+}

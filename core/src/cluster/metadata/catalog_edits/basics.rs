@@ -1,0 +1,169 @@
+//! Changes to the cluster-wide settings: protocol finalization and rotation of context keys.
+//!
+//! - The first change to an empty catalog finalizes the cluster automatically, because there is no data yet
+//!   that an older release would have to read.
+//! - Explicit finalization requires every member to speak the newest protocol and to vote. It cannot be
+//!   undone.
+//! - A new context key starts to sign once all members know it. Tokens signed with the two previous keys
+//!   still verify.
+
+use super::change_request::Plan;
+use crate::base::id::NodeId;
+use crate::base::mutant::mutant;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::{CONTEXT_KEYS_MAX, Catalog, ClusterSettings, ContextKey, Protocol, Revision};
+use crate::model::config::Config;
+use crate::model::layout::Electorate;
+use crate::model::version::TokenSigner;
+use crate::protocol::admin::{AdminProblem, BasicsView};
+
+impl MetadataService {
+    /// Returns the settings that a cluster's first change also stores. Returns `None` while a node of an
+    /// older release is connected, so that the catalog stays readable for it.
+    pub(in crate::cluster::metadata) fn initial_cluster_settings(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        revision: Revision,
+    ) -> Option<ClusterSettings> {
+        let speaks_newest = |node| {
+            self.protocol_of(config, membership, node).is_some_and(|protocol| protocol >= Protocol::NEWEST)
+        };
+        let founds = *self.catalog() == Catalog::default()
+            && self.inherited.is_none()
+            && config.protocol == Protocol::NEWEST
+            && membership.linked().all(speaks_newest);
+        founds.then(|| ClusterSettings {
+            revision,
+            protocol: Protocol::NEWEST,
+            context_keys: vec![self.new_context_key(config, 1, revision)],
+        })
+    }
+
+    pub(in crate::cluster::metadata) fn plan_finalization(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let known = self.catalog().basics.as_ref();
+        if known.is_some_and(|known| known.protocol >= Protocol::NEWEST) {
+            let reason = format!("the cluster is already finalized for protocol {}", Protocol::NEWEST);
+            return Err(AdminProblem::Refused(reason));
+        }
+        let (mut away, mut older) = (Vec::new(), Vec::new());
+        for member in &config.members {
+            match self.protocol_of(config, membership, member.ring.id) {
+                None => away.push(member.name.as_str()),
+                Some(protocol) if protocol < Protocol::NEWEST => older.push(member.name.as_str()),
+                Some(_) => {}
+            }
+        }
+        let todo = match (older.is_empty(), away.is_empty()) {
+            (true, true) => None,
+            (false, _) => Some(format!("upgrade {}", older.join(", "))),
+            (true, false) => Some(format!("start {}", away.join(", "))),
+        };
+        if let Some(todo) = todo.filter(|_| !mutant!(config, FinalizesTooEarly)) {
+            let newest = Protocol::NEWEST;
+            let reason = format!("every node must be up and speak protocol {newest}; {todo} first");
+            return Err(AdminProblem::Refused(reason));
+        }
+        // Keep the former keys, so that existing tokens still verify once the key no longer depends on the
+        // cluster secret.
+        let former = known.map_or_else(
+            || vec![ContextKey::of_secret(&config.cluster_secret)],
+            |known| known.context_keys.clone(),
+        );
+        let electorate =
+            if !mutant!(config, FinalizesTooEarly) { Electorate::Everybody } else { Electorate::Majority };
+        Ok(Plan { electorate, ..self.plan_cluster_settings(config, Protocol::NEWEST, former, revision) })
+    }
+
+    pub(in crate::cluster::metadata) fn plan_context_key(
+        &self,
+        config: &Config,
+        forget_former: bool,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let Some(known) = &self.catalog().basics else {
+            let reason =
+                "there are no context keys to renew until `cluster finalize` has been run".to_owned();
+            return Err(AdminProblem::Refused(reason));
+        };
+        if !forget_former && known.context_keys.len() == CONTEXT_KEYS_MAX && !self.token_signer.uses_newest()
+        {
+            let reason = "not all nodes know the newest key yet, so the oldest key still signs contexts; wait for \
+                them, or forget the former keys";
+            return Err(AdminProblem::Refused(reason.to_owned()));
+        }
+        let former = if forget_former { Vec::new() } else { known.context_keys.clone() };
+        Ok(self.plan_cluster_settings(config, known.protocol, former, revision))
+    }
+
+    fn plan_cluster_settings(
+        &self,
+        config: &Config,
+        protocol: Protocol,
+        former: Vec<ContextKey>,
+        revision: Revision,
+    ) -> Plan {
+        let known = self.catalog().basics.as_ref();
+        let latest = known.and_then(|known| known.context_keys.first()).map_or(0, |key| key.id);
+        let mut context_keys = vec![self.new_context_key(config, latest.wrapping_add(1).max(1), revision)];
+        context_keys.extend(former);
+        context_keys.truncate(CONTEXT_KEYS_MAX);
+        let basics = Some(ClusterSettings { revision, protocol, context_keys });
+        Plan::new(Catalog { basics, ..Catalog::default() })
+    }
+
+    /// Derives a new key. It is random because `fresh_secret` is, and unique because it depends on the
+    /// revision.
+    fn new_context_key(&self, config: &Config, id: u32, revision: Revision) -> ContextKey {
+        let material = [&config.fresh_secret[..], &revision.counter.to_be_bytes()].concat();
+        ContextKey { id, secret: blake3::derive_key("merganser 2026-12 new context key", &material) }
+    }
+
+    /// Returns the newest protocol of this node or of a connected member.
+    fn protocol_of(&self, config: &Config, membership: &Membership, node: NodeId) -> Option<Protocol> {
+        match node == config.node {
+            true => Some(config.protocol),
+            false => membership.is_linked(node).then(|| membership.protocol_of(node)),
+        }
+    }
+
+    /// Updates the signer with the catalog's current keys.
+    pub(in crate::cluster::metadata) fn follow_context_keys(&mut self, config: &Config) {
+        let basics = self.ledger.metadata().catalog.basics.as_ref();
+        self.token_signer.follow(TokenSigner::of(basics, &config.cluster, &config.cluster_secret));
+    }
+
+    /// Starts signing with the newest key once every member knows it and can verify its tokens.
+    pub(in crate::cluster::metadata) fn choose_context_key(
+        &mut self,
+        config: &Config,
+        membership: &Membership,
+    ) {
+        if self.token_signer.uses_newest() {
+            return;
+        }
+        let version = self.catalog().basics.as_ref().map_or(0, |basics| basics.revision.counter);
+        let knows = |node| self.has_stored(membership, node, version) || self.layout().is_invited(node);
+        if mutant!(config, SignsWithUnknownKey) || config.members.iter().all(|member| knows(member.ring.id)) {
+            self.token_signer.use_newest();
+        }
+    }
+
+    pub(in crate::cluster::metadata) fn cluster_settings_view(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        basics: &ClusterSettings,
+    ) -> BasicsView {
+        let (ready, waiting) =
+            self.readiness(config, |node| self.has_stored(membership, node, basics.revision.counter));
+        let context_keys = basics.context_keys.iter().map(|key| key.id).collect();
+        BasicsView { protocol: basics.protocol, context_keys, ready, waiting }
+    }
+}

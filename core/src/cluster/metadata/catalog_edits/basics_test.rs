@@ -1,0 +1,123 @@
+//! Tests of protocol finalization and context key rotation.
+
+use super::keyspaces_test::{agreed, ask, create, is_done};
+use crate::base::id::KeyspaceId;
+use crate::model::catalog::{ClusterSettings, Grant, Policy, Protocol, Settings};
+use crate::model::version::Context;
+use crate::protocol::admin::{AdminProblem, AdminReply, AdminRequest, BasicsView, PrincipalChange};
+use crate::scenario::*;
+use bytes::Bytes;
+
+const FORMER: AdminRequest = AdminRequest::RenewContextKey { forget_former: false };
+
+/// Limits a node to this protocol, and reconnects its links.
+fn speaks(cluster: &mut Cluster, node: usize, protocol: Protocol) {
+    cluster.nodes[node].node_services.config.protocol = protocol;
+    let (id, boot_id) = (cluster.id(node), cluster.nodes[node].uptime().boot_id);
+    for other in (0..3).filter(|other| *other != node) {
+        cluster.link(node, other, false);
+        cluster.run();
+        assert!(cluster.nodes[other].may_link(id, boot_id, protocol).is_ok());
+        cluster.link(node, other, true);
+        cluster.run();
+    }
+}
+
+fn keyspace(name: &str) -> AdminRequest {
+    create(name, Settings::new(Policy::Siblings))
+}
+
+fn basics(cluster: &Cluster) -> ClusterSettings {
+    agreed(cluster).basics.clone().expect("the cluster was finalized")
+}
+
+fn keys(cluster: &Cluster) -> Vec<u32> {
+    basics(cluster).context_keys.iter().map(|key| key.id).collect()
+}
+
+fn refused(reply: AdminReply) -> String {
+    match reply {
+        AdminReply::Failed(AdminProblem::Refused(reason)) => reason,
+        reply => panic!("it was not refused: {reply:?}"),
+    }
+}
+
+fn sign(cluster: &Cluster, node: usize) -> Bytes {
+    cluster.nodes[node].keyspaces.token_signer().sign(KeyspaceId(7), b"k", &Context::default())
+}
+
+fn verifies(cluster: &Cluster, token: &Bytes) -> bool {
+    cluster.nodes.iter().all(|node| node.keyspaces.token_signer().open(KeyspaceId(7), b"k", token).is_ok())
+}
+
+#[test]
+fn a_new_cluster_has_a_key_for_contexts_from_its_first_change_on() {
+    let mut cluster = Cluster::new(3);
+    assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
+    let founded = basics(&cluster);
+    assert_eq!((founded.protocol, keys(&cluster)), (Protocol::NEWEST, vec![1]));
+    assert!(is_done(&ask(&mut cluster, 1, keyspace("y"))));
+    assert_eq!(basics(&cluster), founded, "the initial settings are created only once");
+}
+
+#[test]
+fn as_long_as_one_node_is_older_nothing_is_kept_that_it_does_not_read() {
+    let mut cluster = Cluster::new(3);
+    speaks(&mut cluster, 2, Protocol::OLDEST);
+    assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
+    assert!(is_done(&ask(&mut cluster, 2, keyspace("y"))));
+    assert_eq!(agreed(&cluster).protocol(), Protocol::OLDEST);
+    let change = PrincipalChange::Add { grants: Grant::all(), token: None, first_operator: None };
+    let principal = AdminRequest::ChangePrincipal { name: "ada".into(), change };
+    assert!(refused(ask(&mut cluster, 0, principal.clone())).contains("finalize"));
+    assert!(refused(ask(&mut cluster, 0, FORMER)).contains("finalize"));
+    assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
+    assert!(refused(ask(&mut cluster, 2, AdminRequest::Finalize)).ends_with("upgrade n2 first"));
+
+    let before = sign(&cluster, 0);
+    speaks(&mut cluster, 2, Protocol::NEWEST);
+    cluster.crash(1, true);
+    assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).ends_with("start n1 first"));
+    cluster.boot(1);
+    cluster.run_for(2_000);
+    let AdminReply::Basics(view) = ask(&mut cluster, 2, AdminRequest::Finalize) else { panic!("refused") };
+    let ready = (0..3).map(|node| cluster.id(node)).collect();
+    let expected =
+        BasicsView { protocol: Protocol::NEWEST, context_keys: vec![1, 0], ready, waiting: Vec::new() };
+    assert_eq!(view, expected);
+    assert!(verifies(&cluster, &before) && verifies(&cluster, &sign(&cluster, 0)));
+    assert!(refused(ask(&mut cluster, 0, AdminRequest::Finalize)).contains("already"));
+    assert!(is_done(&ask(&mut cluster, 0, principal)));
+}
+
+#[test]
+fn a_new_key_signs_once_every_member_knows_it() {
+    let mut cluster = Cluster::new(3);
+    assert!(is_done(&ask(&mut cluster, 0, keyspace("x"))));
+    let first = sign(&cluster, 0);
+    cluster.crash(2, true);
+    let AdminReply::Basics(view) = ask(&mut cluster, 0, FORMER) else { panic!("refused") };
+    assert_eq!((view.context_keys, view.waiting), (vec![2, 1], vec![cluster.id(2)]));
+    cluster.run_for(2_000);
+    assert_eq!(sign(&cluster, 0), first, "the offline node could not verify a token of the new key");
+    cluster.boot(2);
+    cluster.run_for(2_000);
+    assert_eq!(keys(&cluster), [2, 1]);
+    for node in 0..3 {
+        assert!(sign(&cluster, node) != first && verifies(&cluster, &sign(&cluster, node)));
+    }
+    assert!(verifies(&cluster, &first));
+
+    cluster.crash(2, true);
+    assert!(
+        is_done(&ask(&mut cluster, 0, FORMER)) && verifies(&cluster, &first),
+        "the first key was signing until just now"
+    );
+    assert!(refused(ask(&mut cluster, 0, FORMER)).contains("not all nodes know the newest key"));
+    cluster.boot(2);
+    cluster.run_for(2_000);
+
+    let forget = AdminRequest::RenewContextKey { forget_former: true };
+    assert!(is_done(&ask(&mut cluster, 1, forget)));
+    assert!(keys(&cluster) == [4] && !verifies(&cluster, &first) && verifies(&cluster, &sign(&cluster, 2)));
+}

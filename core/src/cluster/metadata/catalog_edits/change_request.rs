@@ -1,0 +1,444 @@
+//! Change requests, and their validation against the current metadata.
+//!
+//! Planning a request yields either a [`Plan`] with the entries to write, or the reason for a refusal. A
+//! request is planned again whenever the metadata changes before its decree is chosen.
+
+use crate::base::id::{KeyspaceId, Millis, NodeId, PluginHash};
+use crate::base::mutant::mutant;
+use crate::base::ring::{PlanVersion, RingArc};
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::{
+    CATALOG_BYTES_MAX, Catalog, Change, FORMER_PLUGINS_MAX, KEYSPACES_MAX, KeyspaceEntry, PLUGIN_BYTES_MAX,
+    PLUGINS_MAX, PluginEntry, PluginRef, Policy, Protocol, Revision, Settings,
+};
+use crate::model::config::Config;
+use crate::model::layout::{ChangeId, Edit, Electorate, Layout, PlanDigest, VoteConditions};
+use crate::model::plugin::{PluginFacts, World};
+use crate::protocol::admin::{AdminProblem, ChangeControl, Invitation, PrincipalChange, When};
+
+/// Maximum number of unused plugins that a plugin limit error suggests for removal.
+const UNUSED_NAMED_MAX: usize = 4;
+
+/// A requested change to the cluster metadata, from an operator or from the node itself.
+#[derive(Clone, Debug)]
+pub(in crate::cluster::metadata) enum ChangeRequest {
+    /// Creates a keyspace. `at` is the time of the request.
+    Create {
+        name: String,
+        settings: Settings,
+        at: Millis,
+    },
+    /// Updates a keyspace, provided that its revision is still `seen`.
+    Update {
+        name: String,
+        change: Change,
+        seen: Option<Revision>,
+    },
+    /// Drops a keyspace, which can be restored before `until`.
+    Drop {
+        name: String,
+        until: Millis,
+    },
+    /// Restores a dropped keyspace. `at` is the time of the request.
+    Restore {
+        name: String,
+        at: Millis,
+    },
+    Truncate {
+        name: String,
+    },
+    Push {
+        hash: PluginHash,
+        name: String,
+        facts: PluginFacts,
+    },
+    Remove {
+        plugin: String,
+    },
+    Principal {
+        name: String,
+        change: PrincipalChange,
+    },
+    Finalize,
+    RenewContextKey {
+        forget_former: bool,
+    },
+    /// Creates a version that changes nothing. Afterwards, an uncertain change either has been chosen or
+    /// never will be.
+    Decide(ChangeId),
+    /// Recovers the metadata log after these members, and with them the majority of the voters, were
+    /// permanently lost.
+    Recover {
+        lost: Vec<String>,
+    },
+    Invite(Invitation),
+    Commit {
+        edits: Vec<Edit>,
+        digest: PlanDigest,
+        when: When,
+    },
+    Control(ChangeControl),
+    /// Automatic: the members have completed the phase of this plan. If no arc is then in progress, `next`
+    /// begins.
+    Advance {
+        plan: PlanVersion,
+        next: Option<RingArc>,
+    },
+    /// Automatic: starts this queued change, since no other is in progress.
+    BeginQueued(PlanDigest),
+    /// Automatic: falls back to Copy, because Join would block writes while this member is away or a pass is
+    /// stalled.
+    FallBack {
+        plan: PlanVersion,
+        away: Option<NodeId>,
+    },
+    /// Automatic: bars the disk of a member that was offline for too long.
+    Forget,
+    /// Automatic: adds this node's legacy catalog entries to the metadata log.
+    Inherit,
+    /// Automatic: lists this node's disk, so that its votes count.
+    Admit,
+    /// Automatic: closes the restore windows that have passed at this time, so that their keys are purged.
+    Expire {
+        at: Millis,
+    },
+}
+
+/// The content of the decree for a change request, and the rules for choosing it.
+#[derive(Clone, Debug)]
+pub(in crate::cluster::metadata) struct Plan {
+    /// The entries that change.
+    pub(in crate::cluster::metadata) entries: Catalog,
+    /// The new layout, or `None` if it is unchanged.
+    pub(in crate::cluster::metadata) layout: Option<Layout>,
+    pub(in crate::cluster::metadata) electorate: Electorate,
+    pub(in crate::cluster::metadata) terms: VoteConditions,
+}
+
+impl Plan {
+    pub(in crate::cluster::metadata) fn new(entries: Catalog) -> Plan {
+        Plan { entries, layout: None, electorate: Electorate::Majority, terms: VoteConditions::default() }
+    }
+
+    pub(in crate::cluster::metadata) fn of_layout(layout: Layout, terms: VoteConditions) -> Plan {
+        Plan { layout: Some(layout), terms, ..Plan::new(Catalog::default()) }
+    }
+}
+
+impl MetadataService {
+    pub(in crate::cluster::metadata) fn plan(
+        &self,
+        config: &Config,
+        membership: &Membership,
+        change_request: &ChangeRequest,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let founding = self.initial_cluster_settings(config, membership, revision);
+        let now = Millis(revision.stamp.millis);
+        let mut plan = match change_request {
+            ChangeRequest::Create { name, settings, at } => {
+                self.plan_creation(name, settings.clone(), *at, revision)
+            }
+            ChangeRequest::Update { name, change, seen } => {
+                self.plan_update(config, name, change, *seen, revision)
+            }
+            ChangeRequest::Drop { name, until } => self.plan_drop(name, *until, revision),
+            ChangeRequest::Restore { name, at } => self.plan_restoration(name, *at, revision),
+            ChangeRequest::Truncate { name } => self.plan_truncation(name, revision),
+            ChangeRequest::Push { hash, name, facts } => self.plan_push(*hash, name, facts, revision),
+            ChangeRequest::Remove { plugin } => self.plan_removal(plugin, revision),
+            ChangeRequest::Principal { .. } if founding.is_none() && self.catalog().basics.is_none() => {
+                let reason = "older releases cannot read users and rights; once no node will be rolled back, run \
+                    `merganser cluster finalize`";
+                Err(AdminProblem::Refused(reason.to_owned()))
+            }
+            ChangeRequest::Principal { name, change } => self.plan_principal(name, change, revision),
+            ChangeRequest::Finalize => self.plan_finalization(config, membership, revision),
+            ChangeRequest::RenewContextKey { forget_former } => {
+                self.plan_context_key(config, *forget_former, revision)
+            }
+            ChangeRequest::Decide(_) => Ok(Plan::new(Catalog::default())),
+            ChangeRequest::Recover { lost } => self.plan_recovery(config, membership, lost),
+            ChangeRequest::Invite(invitation) => {
+                self.plan_invitation(config, membership, invitation, revision)
+            }
+            ChangeRequest::Commit { edits, digest, when } => {
+                self.plan_commit(config, membership, (edits, *digest, *when), revision)
+            }
+            ChangeRequest::Control(steer) => self.plan_control(*steer, now),
+            ChangeRequest::Advance { plan, next } => self.plan_phase(membership, *plan, *next, now),
+            ChangeRequest::FallBack { plan, away } => self.plan_fall_back(*plan, *away, now),
+            ChangeRequest::BeginQueued(digest) => self.plan_queued(membership, *digest, now),
+            ChangeRequest::Forget => self.plan_forgetting(config, membership),
+            ChangeRequest::Inherit => Ok(self.plan_inheritance(membership)),
+            ChangeRequest::Admit => Ok(self.plan_admission(config, membership)),
+            ChangeRequest::Expire { at } => Ok(self.plan_expiry(*at, revision)),
+        }?;
+        if plan.entries != Catalog::default() {
+            plan.entries.basics = plan.entries.basics.or(founding);
+        }
+        if !mutant!(config, FinalizesTooEarly) {
+            plan.terms.protocol = plan.entries.basics.as_ref().map(|basics| basics.protocol);
+        }
+        if self.layout().disks.is_empty() {
+            plan.layout.get_or_insert_with(|| self.next_layout(membership));
+        }
+        plan.layout.iter_mut().for_each(|layout| layout.assign_versions(self.layout(), revision.counter));
+        Ok(plan)
+    }
+
+    /// Chooses the id of a new keyspace. Older releases only read ids that are derived from names.
+    pub(in crate::cluster::metadata) fn new_id(&self, name: &str, revision: Revision) -> KeyspaceId {
+        let is_read = self.catalog().protocol() >= Protocol::V4;
+        self.catalog().new_id(name, revision, if is_read { self.metadata().head.generation } else { 1 })
+    }
+
+    fn plan_creation(
+        &self,
+        name: &str,
+        settings: Settings,
+        at: Millis,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        KeyspaceEntry::check_name(name)
+            .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
+        if self.catalog().keyspaces.contains_key(name) {
+            return Err(AdminProblem::AlreadyExists { what: "keyspace", name: name.to_owned() });
+        }
+        if self.catalog().restorable(name, at).is_some() {
+            let reason = format!(
+                "{name:?} was dropped and can still be restored: run `merganser keyspace restore \
+                 {name}`, or delete its keys permanently with `merganser keyspace drop {name} --yes \
+                 {name} --keep 0`"
+            );
+            return Err(AdminProblem::Refused(reason));
+        }
+        let id = self.new_id(name, revision);
+        within("keyspaces", self.catalog().keyspaces.len() + 1, KEYSPACES_MAX)?;
+        settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
+        self.check_plugin(&settings.policy)?;
+        within(
+            "bytes of the catalog",
+            self.ledger.size_bytes() + entry_bytes(name, &settings),
+            CATALOG_BYTES_MAX,
+        )?;
+        let name = name.to_owned();
+        let entry = KeyspaceEntry { id, name, settings, epoch: 1, former: Vec::new(), revision };
+        Ok(of_keyspace(entry))
+    }
+
+    fn plan_update(
+        &self,
+        config: &Config,
+        name: &str,
+        change: &Change,
+        seen: Option<Revision>,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        let Some(entry) = self.catalog().keyspaces.get(name).cloned() else {
+            return Err(AdminProblem::NotFound { what: "keyspace", name: name.to_owned() });
+        };
+        if seen != Some(entry.revision) {
+            let revision = Some(entry.revision);
+            return Err(AdminProblem::Conflict { what: "keyspace", name: name.to_owned(), revision });
+        }
+        let before = &entry.settings;
+        let mut settings = change.apply(before.clone());
+        if mutant!(config, SetMovesPin) {
+            settings.policy = self.pinned_anew(settings.policy);
+        }
+        settings.check().map_err(|(field, reason)| AdminProblem::InvalidArgument { field, reason })?;
+        if settings.policy.kind() != before.policy.kind() {
+            let reason = "cannot change between siblings/resolver, lww and lattice: the stored states differ; create \
+                another keyspace";
+            return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
+        }
+        if settings.n != before.n {
+            let reason = format!(
+                "is fixed when a keyspace is created ({}); create a keyspace with the new n, stop the writers, and copy the keys with \
+                 `merganser export - --keyspace {name} | merganser import - --keyspace NEW`",
+                before.n
+            );
+            return Err(AdminProblem::InvalidArgument { field: "n", reason });
+        }
+        let hash_of = |settings: &Settings| settings.policy.plugin().map(|plugin| plugin.hash);
+        if change.policy.is_some() {
+            self.check_plugin(&settings.policy)?;
+        }
+        let is_lattice = matches!(settings.policy, Policy::Lattice(_));
+        if is_lattice && hash_of(&settings) != hash_of(before) && !change.force_lattice_change {
+            let reason = "names a different module than the one whose states are stored, and a join that does not \
+                understand them leaves keys unreadable; try it on a copy, then force the change of \
+                lattice";
+            return Err(AdminProblem::InvalidArgument { field: "policy", reason: reason.to_owned() });
+        }
+        let grown = settings.plugin_config.len().saturating_sub(before.plugin_config.len());
+        within("bytes of the catalog", self.ledger.size_bytes() + grown, CATALOG_BYTES_MAX)?;
+        let same = hash_of(&settings) == hash_of(before)
+            && std::mem::discriminant(&settings.policy) == std::mem::discriminant(&before.policy)
+            && settings.plugin_config == before.plugin_config
+            && settings.plugin_budget == before.plugin_budget;
+        let epoch = if same { entry.epoch } else { entry.epoch + 1 };
+        let former = match change.forget_former_plugins {
+            true => Vec::new(),
+            false => former_plugins(&entry, hash_of(&settings)),
+        };
+        Ok(of_keyspace(KeyspaceEntry { settings, epoch, former, revision, ..entry }))
+    }
+
+    fn plan_push(
+        &self,
+        hash: PluginHash,
+        name: &str,
+        facts: &PluginFacts,
+        revision: Revision,
+    ) -> Result<Plan, AdminProblem> {
+        PluginEntry::check_name(name)
+            .map_err(|reason| AdminProblem::InvalidArgument { field: "name", reason })?;
+        if self.built_in.iter().any(|plugin| plugin.name == name || plugin.hash == hash) {
+            let reason = format!("{name:?} is built in; push yours under another name");
+            return Err(AdminProblem::Refused(reason));
+        }
+        self.check_plugin_capacity(hash, facts.size_bytes)?;
+        let entry = PluginEntry {
+            hash,
+            name: name.to_owned(),
+            version: facts.version.clone(),
+            summary: facts.summary.clone(),
+            world: facts.world,
+            size_bytes: facts.size_bytes,
+            built_in: false,
+            removed: false,
+            revision,
+        };
+        let bytes = 128 + name.len() + entry.version.len() + entry.summary.len();
+        within("bytes of the catalog", self.ledger.size_bytes() + bytes, CATALOG_BYTES_MAX)?;
+        let mut entries = Catalog::default();
+        entries.plugins.insert((hash, name.to_owned()), entry);
+        Ok(Plan::new(entries))
+    }
+
+    fn plan_removal(&self, plugin: &str, revision: Revision) -> Result<Plan, AdminProblem> {
+        let named = self.plugin(plugin)?.clone();
+        if named.built_in {
+            return Err(AdminProblem::Refused(format!("{:?} is built in", named.name)));
+        }
+        let all = self.catalog().names_of(named.hash).filter(|entry| !entry.removed);
+        // Removing by name removes only that name; removing by hash removes all names.
+        let by_name = plugin == named.name;
+        let (gone, left): (Vec<&PluginEntry>, Vec<&PluginEntry>) =
+            all.partition(|entry| !by_name || entry.name == named.name);
+        let (users, former) = (self.users(named.hash), self.former_users(named.hash));
+        if left.is_empty() && !users.is_empty() {
+            let reason =
+                format!("{:?} is in use by {}; change their policy first", named.name, users.join(", "));
+            return Err(AdminProblem::Refused(reason));
+        }
+        if left.is_empty() && !former.is_empty() {
+            let reason = format!(
+                "{:?} is kept for {}, which used it recently and may roll back to it; to give that \
+                 up, set the keyspace with --forget-former-plugins",
+                named.name,
+                former.join(", ")
+            );
+            return Err(AdminProblem::Refused(reason));
+        }
+        // A removed entry stays in the catalog in shortened form, so that the module's world is still known.
+        let gone = gone.into_iter().map(|entry| PluginEntry {
+            removed: true,
+            revision,
+            version: String::new(),
+            summary: String::new(),
+            ..entry.clone()
+        });
+        let plugins = gone.map(|entry| ((entry.hash, entry.name.clone()), entry)).collect();
+        let entries = Catalog { plugins, ..Catalog::default() };
+        Ok(Plan::new(entries))
+    }
+
+    /// Checks that the cluster already has this module, or has capacity for one more of this size.
+    pub(in crate::cluster::metadata) fn check_plugin_capacity(
+        &self,
+        hash: PluginHash,
+        size_bytes: u64,
+    ) -> Result<(), AdminProblem> {
+        let modules = self.catalog().live_modules();
+        if modules.contains_key(&hash) {
+            return Ok(());
+        }
+        let bytes = modules.values().fold(size_bytes, |sum, size_bytes| sum.saturating_add(*size_bytes));
+        let (what, limit) = match (modules.len() >= PLUGINS_MAX, bytes > PLUGIN_BYTES_MAX) {
+            (true, _) => ("plugins", PLUGINS_MAX as u64),
+            (false, true) => ("bytes of plugins", PLUGIN_BYTES_MAX),
+            (false, false) => return Ok(()),
+        };
+        Err(AdminProblem::LimitReached { what, limit, unused: self.unused_plugins() })
+    }
+
+    /// Returns a few plugins that no keyspace retains, oldest first, each with a hash prefix that
+    /// `RemovePlugin` accepts.
+    fn unused_plugins(&self) -> Vec<String> {
+        let catalog = self.catalog();
+        let kept = catalog.retained_modules();
+        let mut unused: Vec<&PluginEntry> =
+            catalog.live_plugins().filter(|plugin| !kept.contains(&plugin.hash)).collect();
+        unused.sort_by_key(|plugin| plugin.revision.counter);
+        let named = |plugin: &&PluginEntry| format!("{} ({})", &plugin.hash.to_string()[..12], plugin.name);
+        unused.iter().take(UNUSED_NAMED_MAX).map(named).collect()
+    }
+
+    /// Checks that a policy's module exists and suits the kind of policy.
+    pub(in crate::cluster::metadata) fn check_plugin(&self, policy: &Policy) -> Result<(), AdminProblem> {
+        let Some(pinned) = policy.plugin() else { return Ok(()) };
+        let Some(plugin) = self.plugin_of_hash(pinned.hash) else {
+            return Err(AdminProblem::NotFound { what: "plugin", name: pinned.name.clone() });
+        };
+        match (policy, plugin.world) {
+            (Policy::Resolver(_), World::Resolver)
+            | (Policy::Lattice(_), World::Lattice | World::ReplicatedType) => Ok(()),
+            (_, world) => {
+                let reason = format!("{:?} is a {world:?}; use the policy of its kind", pinned.name);
+                Err(AdminProblem::InvalidArgument { field: "policy", reason })
+            }
+        }
+    }
+
+    /// Pins the policy to the module that its plugin name points to now. Only a mutant does this.
+    fn pinned_anew(&self, mut policy: Policy) -> Policy {
+        if let Policy::Resolver(plugin) | Policy::Lattice(plugin) = &mut policy
+            && let Ok(named) = self.plugin(&plugin.name)
+        {
+            plugin.hash = named.hash;
+        }
+        policy
+    }
+}
+
+fn of_keyspace(entry: KeyspaceEntry) -> Plan {
+    let keyspaces = [(entry.name.clone(), entry)].into();
+    Plan::new(Catalog { keyspaces, ..Catalog::default() })
+}
+
+/// Returns the modules that a keyspace can roll back to once it uses `now`.
+fn former_plugins(entry: &KeyspaceEntry, now: Option<PluginHash>) -> Vec<PluginRef> {
+    let before = entry.settings.policy.plugin().into_iter().chain(&entry.former);
+    let mut former: Vec<PluginRef> = before.filter(|plugin| Some(plugin.hash) != now).cloned().collect();
+    former.truncate(FORMER_PLUGINS_MAX);
+    former
+}
+
+fn entry_bytes(name: &str, settings: &Settings) -> usize {
+    256 + name.len() + settings.plugin_config.len()
+}
+
+pub(in crate::cluster::metadata) fn within(
+    what: &'static str,
+    count: usize,
+    limit: usize,
+) -> Result<(), AdminProblem> {
+    match count > limit {
+        true => Err(AdminProblem::LimitReached { what, limit: limit as u64, unused: Vec::new() }),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,60 @@
+//! Merges the catalog of a migrated legacy node into the metadata log.
+//!
+//! Before the metadata log existed, catalogs spread by gossip, so two stopped nodes may each hold entries
+//! that the other lacks. After `migrate`, they have the same head but their own catalogs. Each node therefore
+//! proposes one decree with its entries, and the later revision of an entry wins, as it did under gossip.
+//! Once all nodes have done so, their metadata is equal. See `docs/decisions/migration.md`.
+
+use super::change_request::Plan;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::catalog::{Catalog, Revision};
+use crate::model::layout::Metadata;
+use crate::model::storage_key;
+use crate::protocol::event::{Durability, WriteOp};
+use crate::runtime::step::StepContext;
+
+impl MetadataService {
+    pub(crate) fn inherit(&mut self, metadata: Metadata) {
+        self.inherited = Some(Box::new(metadata));
+    }
+
+    /// Plans the decree with this node's legacy entries. It includes entries that this node's metadata
+    /// already has, because another node's may lack them.
+    pub(in crate::cluster::metadata) fn plan_inheritance(&self, membership: &Membership) -> Plan {
+        let mut plan = Plan::new(Catalog::default());
+        let Some(inherited) = &self.inherited else { return plan };
+        let now = self.catalog();
+        for (name, old) in &inherited.catalog.keyspaces {
+            let entry = match now.keyspaces.get(name) {
+                Some(current) if is_later(current.revision, old.revision) => current,
+                None if now.dropped.contains_key(name) => continue,
+                _ => old,
+            };
+            plan.entries.keyspaces.insert(name.clone(), entry.clone());
+        }
+        for (key, old) in &inherited.catalog.plugins {
+            let later = now.plugins.get(key).filter(|current| is_later(current.revision, old.revision));
+            plan.entries.plugins.insert(key.clone(), later.unwrap_or(old).clone());
+        }
+        for (&node, &disk) in &inherited.layout.lost {
+            if membership.boot_info_of(node).is_some_and(|boot_info| boot_info.disk == disk) {
+                plan.layout.get_or_insert_with(|| self.next_layout(membership)).lose(node, disk);
+            }
+        }
+        plan
+    }
+
+    /// Discards the legacy metadata once its decree is chosen. If a crash undoes the removal, the node
+    /// proposes again, which changes nothing.
+    pub(in crate::cluster::metadata) fn inheritance_chosen(&mut self, ctx: &mut StepContext) {
+        self.inherited = None;
+        ctx.write(vec![WriteOp::Remove { key: storage_key::inherited() }], Durability::Interval);
+    }
+}
+
+/// Compares revisions. A change made after the migration has a counter above 0, so it beats every inherited
+/// entry.
+fn is_later(one: Revision, other: Revision) -> bool {
+    (one.counter, one.stamp, one.node) > (other.counter, other.stamp, other.node)
+}

@@ -1,0 +1,19 @@
+//! Changes to the catalog: keyspaces, plugins, users and cluster-wide settings.
+//!
+//! `operators` receives admin requests and replies once the members have applied the change. `change_request`
+//! validates a request against the current catalog and computes the entries that `consensus` then proposes.
+
+pub(super) mod basics;
+#[cfg(test)]
+mod basics_test;
+pub(super) mod change_request;
+pub(super) mod dropping;
+#[cfg(test)]
+mod dropping_test;
+pub(super) mod inherited;
+#[cfg(test)]
+pub(super) mod keyspaces_test;
+pub(super) mod operators;
+pub(super) mod principals;
+#[cfg(test)]
+mod principals_test;

@@ -1,0 +1,11 @@
+//! Membership changes: adding, removing, replacing and forgetting members.
+//!
+//! `members` handles the operator's requests, and `rebalancer` advances a committed change phase by phase.
+//! `lost` forgets members that were offline for too long. This module changes only metadata;
+//! `services::transfer` moves the data.
+
+pub(super) mod lost;
+#[cfg(test)]
+mod lost_test;
+pub(super) mod members;
+pub(super) mod rebalancer;

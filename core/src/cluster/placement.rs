@@ -1,0 +1,75 @@
+//! A read-only view of which nodes hold which keys, which of them are reachable, and which keys this node has
+//! in memory.
+//!
+//! `Node` builds a [`Placement`] and lends it to a component for one step.
+
+use crate::base::id::NodeId;
+use crate::base::ring::{Ring, RingToken};
+use crate::cluster::metadata::MetadataService;
+use crate::model::storage_key;
+use crate::model::version::KeyState;
+use bytes::Bytes;
+
+/// The ring, the cluster metadata, the members' status and the keys in memory, borrowed for one step.
+pub(crate) struct Placement<'a> {
+    pub(crate) own: NodeId,
+    pub(crate) ring: &'a Ring,
+    pub(crate) keyspaces: &'a MetadataService,
+    pub(crate) copies: &'a dyn Copies,
+    pub(crate) members: Members,
+}
+
+/// This node's in-memory copies of keys that are being written, by storage key. They are newer than the disk.
+pub(crate) trait Copies {
+    /// Returns whether work on a key is in progress.
+    fn is_busy(&self, storage_key: &Bytes) -> bool;
+
+    /// Returns a key's state, if it is in memory.
+    fn state(&self, storage_key: &Bytes) -> Option<&KeyState>;
+}
+
+/// The status of the members as this node sees it, including its own.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Members {
+    /// The other members that a message about keys can probably reach.
+    pub(crate) reachable: Vec<NodeId>,
+    /// The members that were offline so long that their disks are no longer accepted.
+    pub(crate) forgotten: Vec<NodeId>,
+    /// The connected members with which this node uses the previous release's protocol.
+    pub(crate) earlier: Vec<NodeId>,
+    /// Whether this node serves keys.
+    pub(crate) is_serving: bool,
+    /// Whether this node's disk replaced another one and has not yet been proven equal to the other replicas
+    /// (R17).
+    pub(crate) is_rebuilding: bool,
+    /// Whether this node is about to stop, and is handing off its hints.
+    pub(crate) is_draining: bool,
+}
+
+impl Placement<'_> {
+    pub(crate) fn is_reachable(&self, node: NodeId) -> bool {
+        node == self.own || self.members.reachable.contains(&node)
+    }
+
+    /// Returns whether this node holds its own copy of the key at a storage key. Returns `true` for an
+    /// unknown keyspace.
+    pub(crate) fn holds(&self, storage_key: &Bytes) -> bool {
+        self.position(storage_key).is_none_or(|(token, n)| self.ring.holds(self.own, token, n))
+    }
+
+    /// Returns whether this node may store anything of the key at a storage key, either its own copy or
+    /// hints.
+    pub(crate) fn is_in_scope(&self, storage_key: &Bytes) -> bool {
+        self.position(storage_key).is_none_or(|(token, n)| self.ring.is_in_scope(self.own, token, n))
+    }
+
+    /// Returns the ring token of the key at a storage key, and the replica count of its keyspace.
+    fn position(&self, storage_key: &Bytes) -> Option<(RingToken, usize)> {
+        let entry = self.keyspaces.by_id(storage_key::keyspace_of(storage_key))?;
+        Some((storage_key::token_of(storage_key)?, entry.settings.n as usize))
+    }
+
+    pub(crate) fn is_forgotten(&self, node: NodeId) -> bool {
+        self.members.forgotten.contains(&node)
+    }
+}

@@ -1,0 +1,225 @@
+//! Binary encoding of catalog entries, for disks and peers.
+//!
+//! Input is never trusted. Decoded entries own their data, so that none keeps the buffer of the whole
+//! metadata alive.
+
+use super::{
+    AccessToken, COUNTER_MAX, DeleteSemantics, FORMER_PLUGINS_MAX, GRANTS_MAX, KeyspaceEntry, OnUnvalidated,
+    PRINCIPALS_MAX, PluginEntry, PluginRef, Policy, Principal, Principals, Revision, Settings, TOKENS_MAX,
+    TokenHash,
+};
+use crate::base::id::{NodeId, PluginHash};
+use crate::base::record::Durability;
+use crate::base::wire::{Malformed, Reader, Writer};
+use crate::model::plugin::World;
+use bytes::{BufMut, Bytes, BytesMut};
+
+pub(crate) fn put_revision(b: &mut BytesMut, revision: Revision) {
+    b.varint(revision.counter);
+    b.varint(revision.stamp.millis);
+    b.varint(u64::from(revision.stamp.logical));
+    b.put_u64(revision.node.0);
+}
+
+pub(crate) fn read_revision(r: &mut Reader) -> Result<Revision, Malformed> {
+    let counter = r.varint("revision")?;
+    if counter > COUNTER_MAX {
+        return Err(Malformed("revision"));
+    }
+    let stamp = crate::model::version::context::read_stamp(r)?;
+    Ok(Revision { counter, stamp, node: NodeId(r.u64("revision")?) })
+}
+
+pub(super) fn put_keyspace(b: &mut BytesMut, entry: &KeyspaceEntry) {
+    let settings = &entry.settings;
+    b.bytes(entry.name.as_bytes());
+    [settings.n, settings.r, settings.w, settings.siblings_max].iter().for_each(|n| b.varint(u64::from(*n)));
+    b.put_u8(match settings.policy {
+        Policy::Siblings => 0,
+        Policy::Lww => 1,
+        Policy::Resolver(_) => 2,
+        Policy::Lattice(_) => 3,
+    });
+    if let Some(plugin) = settings.policy.plugin() {
+        put_plugin_ref(b, plugin);
+    }
+    b.bytes(&settings.plugin_config);
+    b.varint(u64::from(settings.plugin_budget.unwrap_or(0)));
+    b.put_u8(match settings.delete_semantics {
+        DeleteSemantics::UpdateWins => 0,
+        DeleteSemantics::DeleteWins => 1,
+        DeleteSemantics::PluginDecides => 2,
+    });
+    b.put_u8(match settings.durability {
+        Durability::Sync => 0,
+        Durability::Interval => 1,
+        Durability::None => 2,
+    });
+    b.varint(settings.write_back_delay_ms.map_or(0, |delay| u64::from(delay) + 1));
+    b.varint(settings.ttl_ms.unwrap_or(0));
+    b.varint(u64::from(settings.key_rate_max.unwrap_or(0)));
+    b.put_u8(u8::from(settings.sloppy));
+    b.put_u8(u8::from(settings.on_unvalidated == OnUnvalidated::Refuse));
+    b.varint(entry.epoch);
+    b.varint(entry.former.len() as u64);
+    entry.former.iter().for_each(|plugin| put_plugin_ref(b, plugin));
+    put_revision(b, entry.revision);
+}
+
+fn put_plugin_ref(b: &mut BytesMut, plugin: &PluginRef) {
+    b.bytes(plugin.name.as_bytes());
+    b.put_slice(&plugin.hash.0);
+}
+
+fn read_plugin_ref(r: &mut Reader) -> Result<PluginRef, Malformed> {
+    Ok(PluginRef { name: r.string("plugin name")?, hash: PluginHash(r.array("plugin hash")?) })
+}
+
+pub(super) fn read_keyspace(r: &mut Reader) -> Result<KeyspaceEntry, Malformed> {
+    let name = r.string("keyspace name")?;
+    if !KeyspaceEntry::is_stored_name(&name) {
+        return Err(Malformed("keyspace name"));
+    }
+    let mut numbers = [0u32; 4];
+    for number in &mut numbers {
+        *number = u32::try_from(r.varint("settings")?).map_err(|_| Malformed("settings"))?;
+    }
+    let policy = match r.u8("policy")? {
+        0 => Policy::Siblings,
+        1 => Policy::Lww,
+        kind @ (2 | 3) => {
+            let plugin = read_plugin_ref(r)?;
+            if kind == 2 { Policy::Resolver(plugin) } else { Policy::Lattice(plugin) }
+        }
+        _ => return Err(Malformed("policy")),
+    };
+    // Copy the bytes: a slice would keep the buffer of the whole metadata alive.
+    let plugin_config = Bytes::copy_from_slice(&r.bytes("plugin config")?);
+    let plugin_budget = u32::try_from(r.varint("plugin budget")?).map_err(|_| Malformed("plugin budget"))?;
+    let plugin_budget = Some(plugin_budget).filter(|budget| *budget > 0);
+    let delete_semantics = match r.u8("delete semantics")? {
+        0 => DeleteSemantics::UpdateWins,
+        1 => DeleteSemantics::DeleteWins,
+        2 => DeleteSemantics::PluginDecides,
+        _ => return Err(Malformed("delete semantics")),
+    };
+    let durability = match r.u8("durability")? {
+        0 => Durability::Sync,
+        1 => Durability::Interval,
+        2 => Durability::None,
+        _ => return Err(Malformed("durability")),
+    };
+    let write_back_delay_ms = match r.varint("write-back delay")? {
+        0 => None,
+        delay => Some(u32::try_from(delay - 1).map_err(|_| Malformed("write-back delay"))?),
+    };
+    let ttl_ms = Some(r.varint("ttl")?).filter(|ttl| *ttl > 0);
+    let key_rate_max = u32::try_from(r.varint("key rate")?).map_err(|_| Malformed("key rate"))?;
+    let key_rate_max = Some(key_rate_max).filter(|rate| *rate > 0);
+    let sloppy = match r.u8("sloppy")? {
+        0 => false,
+        1 => true,
+        _ => return Err(Malformed("sloppy")),
+    };
+    let on_unvalidated = match r.u8("on unvalidated")? {
+        0 => OnUnvalidated::Keep,
+        1 => OnUnvalidated::Refuse,
+        _ => return Err(Malformed("on unvalidated")),
+    };
+    let [n, siblings_r, w, siblings_max] = numbers;
+    let settings = Settings {
+        n,
+        r: siblings_r,
+        w,
+        policy,
+        plugin_config,
+        plugin_budget,
+        delete_semantics,
+        durability,
+        siblings_max,
+        write_back_delay_ms,
+        ttl_ms,
+        key_rate_max,
+        sloppy,
+        on_unvalidated,
+    };
+    settings.check().map_err(|_| Malformed("settings"))?;
+    let id = KeyspaceEntry::id_of(&name);
+    let epoch = r.varint("epoch")?;
+    let count = super::bounded(r.count(33, "former plugins")?, FORMER_PLUGINS_MAX, "former plugins")?;
+    let former = (0..count).map(|_| read_plugin_ref(r)).collect::<Result<_, _>>()?;
+    Ok(KeyspaceEntry { id, name, settings, epoch, former, revision: read_revision(r)? })
+}
+
+pub(super) fn put_plugin(b: &mut BytesMut, entry: &PluginEntry) {
+    b.put_slice(&entry.hash.0);
+    [&entry.name, &entry.version, &entry.summary].iter().for_each(|text| b.bytes(text.as_bytes()));
+    b.put_u8(match entry.world {
+        World::Resolver => 0,
+        World::Lattice => 1,
+        World::ReplicatedType => 2,
+    });
+    b.varint(entry.size_bytes);
+    b.put_u8(u8::from(entry.removed));
+    put_revision(b, entry.revision);
+}
+
+pub(super) fn read_plugin(r: &mut Reader) -> Result<PluginEntry, Malformed> {
+    Ok(PluginEntry {
+        hash: PluginHash(r.array("plugin hash")?),
+        name: r.string("plugin name")?,
+        version: r.string("plugin version")?,
+        summary: r.string("plugin summary")?,
+        world: match r.u8("plugin world")? {
+            0 => World::Resolver,
+            1 => World::Lattice,
+            2 => World::ReplicatedType,
+            _ => return Err(Malformed("plugin world")),
+        },
+        size_bytes: r.varint("plugin size")?,
+        built_in: false,
+        removed: r.u8("plugin removed")? != 0,
+        revision: read_revision(r)?,
+    })
+}
+
+pub(super) fn put_principals(b: &mut BytesMut, principals: &Principals) {
+    put_revision(b, principals.revision);
+    b.varint(principals.by_name.len() as u64);
+    principals.by_name.values().for_each(|principal| put_principal(b, principal));
+}
+
+fn put_principal(b: &mut BytesMut, principal: &Principal) {
+    b.bytes(principal.name.as_bytes());
+    b.varint(principal.tokens.len() as u64);
+    for token in &principal.tokens {
+        b.put_slice(&token.hash.0);
+        b.put_u8(u8::from(token.expires_ms.is_some()));
+        b.varint(token.expires_ms.unwrap_or(0));
+    }
+    b.varint(principal.grants.len() as u64);
+    principal.grants.iter().for_each(|grant| b.bytes(grant.to_string().as_bytes()));
+}
+
+pub(super) fn read_principals(r: &mut Reader) -> Result<Principals, Malformed> {
+    let revision = read_revision(r)?;
+    let count = super::bounded(r.count(3, "principals")?, PRINCIPALS_MAX, "principals")?;
+    let by_name = (0..count).map(|_| read_principal(r).map(|principal| (principal.name.clone(), principal)));
+    Ok(Principals { revision, by_name: by_name.collect::<Result<_, Malformed>>()? })
+}
+
+fn read_principal(r: &mut Reader) -> Result<Principal, Malformed> {
+    let name = r.string("principal")?;
+    Principal::check_name(&name).map_err(|_| Malformed("principal"))?;
+    let read_token = |r: &mut Reader| {
+        let hash = TokenHash(r.array("token")?);
+        let expires = r.u8("token")? != 0;
+        Ok(AccessToken { hash, expires_ms: Some(r.varint("token")?).filter(|_| expires) })
+    };
+    let count = super::bounded(r.count(34, "tokens")?, TOKENS_MAX, "tokens")?;
+    let tokens = (0..count).map(|_| read_token(r)).collect::<Result<_, Malformed>>()?;
+    let count = super::bounded(r.count(2, "rights")?, GRANTS_MAX, "rights")?;
+    let read_grant = |r: &mut Reader| r.string("right")?.parse().map_err(|_| Malformed("right"));
+    let grants = (0..count).map(|_| read_grant(r)).collect::<Result<_, Malformed>>()?;
+    Ok(Principal { name, tokens, grants })
+}

@@ -1,0 +1,195 @@
+//! Keyspace settings (replication and conflict resolution) and their validation.
+//!
+//! Validation does not check that the cluster has the plugin that a policy names.
+
+use crate::base::id::PluginHash;
+use crate::base::record::Durability;
+use crate::model::version::Kind;
+use bytes::Bytes;
+
+/// Largest plugin configuration of a keyspace in bytes.
+pub const PLUGIN_CONFIG_BYTES_MAX: usize = 64 << 10;
+/// Maximum plugin budget, which equals the hard limit of any call.
+pub const PLUGIN_BUDGET_MAX: u32 = 200;
+/// Blind puts are refused at this many siblings unless the keyspace says otherwise (R12).
+pub const SIBLINGS_MAX_DEFAULT: u32 = 64;
+/// Default delay between the last client write and the owner's write-back (R3).
+pub const WRITE_BACK_DELAY_MS_DEFAULT: u32 = 5_000;
+/// Maximum time to live: 100 years.
+pub const TTL_MS_MAX: u64 = 100 * 365 * 86_400_000;
+/// Maximum number of replicas of a key.
+pub const N_MAX: u32 = 32;
+/// Maximum write-back delay: one week.
+pub const WRITE_BACK_DELAY_MS_MAX: u32 = 7 * 86_400_000;
+
+/// How a keyspace resolves conflicts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Policy {
+    /// Siblings are kept, and the client resolves them.
+    Siblings,
+    /// The highest timestamp wins; concurrent writes may be lost.
+    Lww,
+    /// A plugin computes a view of the siblings, which the key's owner may write back (R2, R3).
+    Resolver(PluginRef),
+    /// A plugin merges the values with a lattice join (R5).
+    Lattice(PluginRef),
+}
+
+/// A policy's reference to a plugin, pinned to a module hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginRef {
+    /// The name that the operator gave.
+    pub name: String,
+    /// The module that the name pointed to at that time.
+    pub hash: PluginHash,
+}
+
+impl Policy {
+    /// Returns the kind of state that keys hold under this policy.
+    pub fn kind(&self) -> Kind {
+        match self {
+            Policy::Siblings | Policy::Resolver(_) => Kind::Causal,
+            Policy::Lww => Kind::Lww,
+            Policy::Lattice(_) => Kind::Lattice,
+        }
+    }
+
+    /// Returns the policy's plugin, if it has one.
+    pub fn plugin(&self) -> Option<&PluginRef> {
+        match self {
+            Policy::Resolver(plugin) | Policy::Lattice(plugin) => Some(plugin),
+            Policy::Siblings | Policy::Lww => None,
+        }
+    }
+}
+
+/// Whether a delete or a concurrent value wins (R8).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DeleteSemantics {
+    /// The value wins.
+    #[default]
+    UpdateWins,
+    /// The delete wins.
+    DeleteWins,
+    /// The resolver sees both.
+    PluginDecides,
+}
+
+/// How to handle a put whose value the plugin could not validate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnUnvalidated {
+    /// Store the value in quarantine: it is not merged until it is validated.
+    #[default]
+    Keep,
+    /// Refuse the put and store nothing.
+    Refuse,
+}
+
+/// A keyspace's settings.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// Replicas of each key.
+    pub n: u32,
+    /// Replicas that must answer a read.
+    pub r: u32,
+    /// Replicas that must hold a write durably.
+    pub w: u32,
+    /// How conflicts are resolved.
+    pub policy: Policy,
+    /// Configuration that is passed to the plugin.
+    pub plugin_config: Bytes,
+    /// The fuel and memory that a plugin call may use, as a multiple of the standard amount. `None` uses the
+    /// budget that the plugin declares.
+    pub plugin_budget: Option<u32>,
+    /// Whether a delete or a concurrent value wins.
+    pub delete_semantics: DeleteSemantics,
+    /// When a replica may acknowledge a write.
+    pub durability: Durability,
+    /// The number of siblings at which blind puts are refused.
+    pub siblings_max: u32,
+    /// The write-back delay. With `None`, resolutions are returned to readers but never stored.
+    pub write_back_delay_ms: Option<u32>,
+    /// The time to live of values whose put does not set one. With `None`, they never expire.
+    pub ttl_ms: Option<u64>,
+    /// Requests per second that each coordinator accepts for one key. `None` means no limit.
+    pub key_rate_max: Option<u32>,
+    /// Whether fallback replicas count in place of unreachable primaries. A request can override this.
+    pub sloppy: bool,
+    /// How to handle a put whose value the plugin could not validate.
+    pub on_unvalidated: OnUnvalidated,
+}
+
+impl Settings {
+    /// Returns the default settings (N = 3, R = W = 2) with this policy. A cluster with fewer than N nodes
+    /// keeps as many copies as it can.
+    pub fn new(policy: Policy) -> Settings {
+        Settings {
+            n: 3,
+            r: 2,
+            w: 2,
+            policy,
+            plugin_config: Bytes::new(),
+            plugin_budget: None,
+            delete_semantics: DeleteSemantics::UpdateWins,
+            durability: Durability::Sync,
+            siblings_max: SIBLINGS_MAX_DEFAULT,
+            write_back_delay_ms: Some(WRITE_BACK_DELAY_MS_DEFAULT),
+            ttl_ms: None,
+            key_rate_max: None,
+            sloppy: true,
+            on_unvalidated: OnUnvalidated::Keep,
+        }
+    }
+
+    /// Validates the settings. An error names the field and the reason.
+    pub fn check(&self) -> Result<(), (&'static str, String)> {
+        if self.n == 0 || self.n > N_MAX {
+            return Err(("n", format!("must be 1 to {N_MAX}, is {}", self.n)));
+        }
+        for (field, value) in [("r", self.r), ("w", self.w)] {
+            if value == 0 || value > self.n {
+                return Err((field, format!("must be 1 to n = {}, is {value}", self.n)));
+            }
+        }
+        if self.key_rate_max == Some(0) {
+            return Err(("key_rate_max", "must be at least 1".into()));
+        }
+        if let Some(delay) = self.write_back_delay_ms.filter(|delay| *delay > WRITE_BACK_DELAY_MS_MAX) {
+            return Err((
+                "write_back_delay_ms",
+                format!("must be at most {WRITE_BACK_DELAY_MS_MAX}, is {delay}"),
+            ));
+        }
+        if self.siblings_max == 0 {
+            return Err(("siblings_max", "must be at least 1".into()));
+        }
+        match self.ttl_ms {
+            Some(_) if self.policy.kind() == Kind::Lattice => {
+                return Err((
+                    "ttl_ms",
+                    "a lattice's value is the join of many puts and does not expire".into(),
+                ));
+            }
+            Some(ttl_ms) if ttl_ms == 0 || ttl_ms > TTL_MS_MAX => {
+                return Err(("ttl_ms", format!("must be 1 to {TTL_MS_MAX}, is {ttl_ms}")));
+            }
+            _ => {}
+        }
+        if self.plugin_config.len() > PLUGIN_CONFIG_BYTES_MAX {
+            let size = self.plugin_config.len();
+            return Err((
+                "plugin_config",
+                format!("has {size} bytes, the limit is {PLUGIN_CONFIG_BYTES_MAX}"),
+            ));
+        }
+        if let Some(budget) = self.plugin_budget.filter(|budget| !(1..=PLUGIN_BUDGET_MAX).contains(budget)) {
+            return Err(("plugin_budget", format!("must be 1 to {PLUGIN_BUDGET_MAX}, is {budget}")));
+        }
+        if self.delete_semantics == DeleteSemantics::PluginDecides
+            && !matches!(self.policy, Policy::Resolver(_))
+        {
+            return Err(("delete_semantics", "plugin-decides needs a resolver policy".into()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,277 @@
+//! Membership edits, and the change that results from them.
+//!
+//! Edits are applied in order. The result is either the layout in which the change has begun, with a digest
+//! that identifies it, or a refusal that gives the reason and what to do. Liveness is not considered here,
+//! and `preview` computes what the change would move.
+
+use super::members::Admission;
+use super::{Layout, Move, MoveRecord, Phase};
+use crate::base::id::{DiskId, Millis, NodeId};
+use crate::base::ring::{self, Arcs, RingArc, RingNode, TokenFunction, WEIGHT_MAX};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+/// Maximum length of a zone name.
+pub const ZONE_BYTES_MAX: usize = 64;
+/// Maximum length of the stored summary of a change.
+const SUMMARY_CHARS_MAX: usize = 400;
+
+/// One edit of the membership. Members are identified by name.
+///
+/// The `Debug` output is hashed into [`PlanDigest`], so renaming a variant changes digests.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Edit {
+    /// Makes a candidate a member, with weight 1 unless another edit sets it.
+    Add(String),
+    /// Decommissions a member: it hands over its keys and then leaves the cluster.
+    Leave(String),
+    /// Sets a member's share of the keys, relative to the others. With weight 0 it is a witness.
+    Weight(String, f64),
+    /// Sets a member's zone.
+    Zone(String, String),
+    /// Replaces the first member with the second, a candidate. No other keys move.
+    Replace(String, String),
+    /// Declares that a member is stopped and its disk will never return. Changes no longer wait for it.
+    Lose(String),
+}
+
+impl fmt::Display for Edit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Edit::Add(name) => write!(f, "add {name}"),
+            Edit::Leave(name) => write!(f, "leave {name}"),
+            Edit::Weight(name, weight) => write!(f, "weight {name}={weight}"),
+            Edit::Zone(name, zone) => write!(f, "zone {name}={zone}"),
+            Edit::Replace(old, new) => write!(f, "replace {old}={new}"),
+            Edit::Lose(name) => write!(f, "lose {name}"),
+        }
+    }
+}
+
+/// Identifies a list of edits on one plan. A commit must present the digest of its preview, so that only what
+/// was previewed is applied. Its text form is 8 hexadecimal digits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlanDigest(pub u32);
+
+impl PlanDigest {
+    pub(super) fn of(words: &str) -> PlanDigest {
+        let hash = blake3::hash(words.as_bytes());
+        PlanDigest(u32::from_be_bytes(std::array::from_fn(|index| hash.as_bytes()[index])))
+    }
+}
+
+impl MoveRecord {
+    /// Creates the record of edits that are committed at time `at`.
+    pub(super) fn new(digest: PlanDigest, edits: &[Edit], at: Millis) -> MoveRecord {
+        let summary = edits.iter().map(Edit::to_string).collect::<Vec<_>>().join(", ");
+        let summary = if edits.is_empty() { "even the shares" } else { &summary };
+        let summary = summary.chars().take(SUMMARY_CHARS_MAX).collect();
+        MoveRecord { digest, summary, is_aborted: false, refusal: None, began: at, since: at }
+    }
+
+    /// Marks a queued change as refused for this reason.
+    pub(super) fn refused(self, reason: &str) -> MoveRecord {
+        MoveRecord {
+            is_aborted: true,
+            refusal: Some(reason.chars().take(SUMMARY_CHARS_MAX).collect()),
+            ..self
+        }
+    }
+}
+
+impl fmt::Display for PlanDigest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:08x}", self.0)
+    }
+}
+
+impl FromStr for PlanDigest {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<PlanDigest, &'static str> {
+        let digest = u32::from_str_radix(text, 16).ok().map(PlanDigest);
+        digest
+            .filter(|digest| digest.to_string() == text)
+            .ok_or("must be the 8 digits that the preview printed")
+    }
+}
+
+/// The members' roles after the edits that have been applied so far.
+struct RoleDraft<'a> {
+    layout: &'a Layout,
+    roles: BTreeMap<NodeId, RingNode>,
+    joiners: BTreeSet<NodeId>,
+    leavers: BTreeSet<NodeId>,
+}
+
+impl Layout {
+    /// Returns the default edits, which add all candidates.
+    pub fn default_edits(&self) -> Vec<Edit> {
+        let candidates =
+            self.members.iter().filter(|member| self.admission(member.ring.id) == Admission::Candidate);
+        candidates.map(|member| Edit::Add(member.name.clone())).collect()
+    }
+
+    /// Returns the digest of these edits on this layout.
+    pub fn digest_of(&self, edits: &[Edit]) -> PlanDigest {
+        PlanDigest::of(&format!("{} {:?} {edits:?}", self.plan.0, self.lost))
+    }
+
+    /// Returns the layout after these edits are committed at time `at`. `disk_of` returns a member's last
+    /// known disk.
+    pub(crate) fn edited(
+        &self,
+        edits: &[Edit],
+        at: Millis,
+        disk_of: impl Fn(NodeId) -> Option<DiskId>,
+    ) -> Result<Layout, String> {
+        let mut next = self.clone();
+        for edit in edits {
+            let Edit::Lose(name) = edit else { continue };
+            let node = self.role_of(name)?.id;
+            match disk_of(node).or(self.disks.get(&node).copied()) {
+                Some(disk) if !self.is_invited(node) => next.lose(node, disk),
+                _ => return Err(format!("{name} has no disk that could be lost; let it leave")),
+            }
+        }
+        if next.voters.iter().filter(|node| !next.is_absent(**node)).count() < next.votes_needed() {
+            return Err("most voters would be lost; see `merganser cluster recover --help`".into());
+        }
+        if !edits.is_empty() && edits.iter().all(|edit| matches!(edit, Edit::Lose(_))) {
+            return Ok(next);
+        }
+        if let Some(MoveRecord { summary, .. }) = self.pending().next() {
+            return Err(format!(
+                "another change is under way ({summary}); wait for it to end, pass --queue, or run \
+                 `merganser cluster abort`"
+            ));
+        }
+        let mut draft = RoleDraft {
+            layout: &next,
+            roles: BTreeMap::new(),
+            joiners: BTreeSet::new(),
+            leavers: BTreeSet::new(),
+        };
+        edits.iter().try_for_each(|edit| draft.apply(edit))?;
+        // A replacement moves no other keys, and neither does an edit of a member that has no keys.
+        let has_keys = |role: &RingNode| role.weight > 0.0;
+        let moves_keys = draft.roles.values().any(has_keys)
+            || next.members.iter().any(|it| has_keys(&it.ring) && draft.roles.contains_key(&it.ring.id));
+        let only_replaces = edits.iter().all(|edit| matches!(edit, Edit::Replace(..) | Edit::Lose(_)));
+        if edits.is_empty() || (moves_keys && !only_replaces) {
+            draft.balance();
+        }
+        draft.check()?;
+        let RoleDraft { roles, joiners, leavers, .. } = draft;
+        let record = MoveRecord::new(self.digest_of(edits), edits, at);
+        let (phase, arc, moved) = (Phase::Copy, RingArc::WHOLE, Arcs::NONE);
+        next.moving = Some(Move { phase, arc, moved, roles, joiners, leavers, is_paused: false, record });
+        Ok(next)
+    }
+
+    fn role_of(&self, name: &str) -> Result<&RingNode, String> {
+        let missing =
+            || format!("there is no member {name:?}; invite it with `merganser cluster invite {name}`");
+        self.member(name).map(|member| &member.ring).ok_or_else(missing)
+    }
+}
+
+impl RoleDraft<'_> {
+    fn apply(&mut self, edit: &Edit) -> Result<(), String> {
+        match edit {
+            Edit::Add(name) => self.join(name)?.weight = 1.0,
+            Edit::Leave(name) => self.leave(name)?,
+            Edit::Weight(_, weight) if !(0.0..=WEIGHT_MAX).contains(weight) => {
+                return Err(format!("a weight must be 0 to {WEIGHT_MAX}, is {weight}"));
+            }
+            Edit::Weight(name, weight) => self.member(name)?.weight = *weight,
+            Edit::Zone(_, zone) if zone.len() > ZONE_BYTES_MAX => {
+                return Err(format!("a zone must have at most {ZONE_BYTES_MAX} bytes"));
+            }
+            Edit::Zone(name, zone) => self.member(name)?.zone.clone_from(zone),
+            Edit::Replace(old, new) => {
+                let old_role = self.member(old)?.clone();
+                let role = self.join(new)?;
+                *role = RingNode { id: role.id, ..old_role };
+                self.leave(old)?;
+            }
+            Edit::Lose(_) => {}
+        }
+        Ok(())
+    }
+
+    fn role(&mut self, name: &str) -> Result<&mut RingNode, String> {
+        let role = self.layout.role_of(name)?;
+        if self.leavers.contains(&role.id) {
+            return Err(format!("{name} leaves by an earlier edit"));
+        }
+        Ok(self.roles.entry(role.id).or_insert_with(|| role.clone()))
+    }
+
+    /// Returns the role of a node that is a member or becomes one.
+    fn member(&mut self, name: &str) -> Result<&mut RingNode, String> {
+        let node = self.layout.role_of(name)?.id;
+        if self.layout.admission(node) != Admission::Member && !self.joiners.contains(&node) {
+            return Err(format!("{name} is not a member yet; add it too"));
+        }
+        self.role(name)
+    }
+
+    fn join(&mut self, name: &str) -> Result<&mut RingNode, String> {
+        let node = self.layout.role_of(name)?.id;
+        match self.layout.admission(node) {
+            Admission::Invited => {
+                Err(format!("{name} has not joined yet; start it with `merganser serve --join TOKEN`"))
+            }
+            Admission::Candidate if self.joiners.insert(node) => self.role(name),
+            Admission::Candidate => Err(format!("{name} is added twice")),
+            Admission::Member => Err(format!("{name} is a member already")),
+        }
+    }
+
+    fn leave(&mut self, name: &str) -> Result<(), String> {
+        let role = self.role(name)?;
+        role.weight = 0.0;
+        let node = role.id;
+        self.leavers.insert(node);
+        if self.joiners.contains(&node) {
+            Err(format!("{name} cannot be added and leave in the same change"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Trims members whose shares would be uneven. Does nothing under the token function in which a new
+    /// weight moves every ring token.
+    fn balance(&mut self) {
+        if self.layout.tokens == TokenFunction::Nested {
+            let present = self.layout.members.iter().map(|member| &member.ring);
+            let mut roles = present.map(|role| self.roles.get(&role.id).unwrap_or(role).clone()).collect();
+            ring::balance(&mut roles);
+            self.roles = roles.into_iter().map(|role| (role.id, role)).collect();
+        }
+    }
+
+    /// Validates the change as a whole.
+    fn check(&mut self) -> Result<(), String> {
+        let layout = self.layout;
+        self.roles.retain(|_, role| layout.members.iter().all(|member| member.ring != *role));
+        if self.roles.is_empty() && self.joiners.is_empty() && self.leavers.is_empty() {
+            return Err("nothing would change; specify an edit, or invite a node and start it".into());
+        }
+        let weighs = |role: &RingNode| self.roles.get(&role.id).unwrap_or(role).weight > 0.0;
+        let holders = || layout.members.iter().filter(|member| weighs(&member.ring));
+        if holders().next().is_none() {
+            return Err("no member would be left to hold keys".into());
+        }
+        match holders().find(|member| layout.is_absent(member.ring.id)) {
+            Some(lost) => Err(format!(
+                "{0} is lost and cannot receive keys; start {0} with an empty directory, or let it \
+                 leave or replace it in the same change",
+                lost.name
+            )),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,100 @@
+//! Computes what a membership change would move, before it is committed.
+//!
+//! A share is a fraction, from 0 to 1, of all keys of a keyspace with a given replication factor. Sizes and
+//! durations depend on the stored data, and are not estimated here.
+
+use super::{Layout, Phase};
+use crate::base::id::{Millis, NodeId};
+use crate::base::ring::{Overlap, RingArc, SLOT_BITS};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The predicted effect of a membership change, in fractions of all keys.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Forecast {
+    /// The replication factor that the shares assume.
+    pub copies: usize,
+    /// Each member's share before and after the change.
+    pub shares: BTreeMap<NodeId, (f64, f64)>,
+    /// The share that each member sends to each member that gains it.
+    pub flows: BTreeMap<(NodeId, NodeId), f64>,
+    /// The share of keys that have every copy on a lost disk.
+    pub lost_share: f64,
+    /// If there are zones, the most copies of any key that one zone holds afterwards, and that its failure
+    /// would take.
+    pub copies_in_one_zone: Option<usize>,
+    /// The voters after the change.
+    pub voters: BTreeSet<NodeId>,
+}
+
+impl Layout {
+    /// Returns the members to which `source` must send the keys whose primaries change from `before` to
+    /// `after`.
+    ///
+    /// Each leaver is paired with a joiner; a joiner without a partner receives from all old primaries, and a
+    /// leaver without one sends to all new ones. Afterwards, each write is on as many new primaries as old
+    /// ones acknowledged it. Copying from an arbitrary replica would lose writes (CASSANDRA-2434).
+    pub(crate) fn receivers(&self, source: NodeId, before: &[NodeId], after: &[NodeId]) -> Vec<NodeId> {
+        let only_in = |some: &[NodeId], others: &[NodeId]| -> Vec<NodeId> {
+            some.iter().copied().filter(|node| !others.contains(node)).collect()
+        };
+        let (leavers, joiners) = (only_in(before, after), only_in(after, before));
+        if !before.contains(&source) || self.is_absent(source) || leavers.len() + joiners.len() == 0 {
+            return Vec::new();
+        }
+        let place = leavers.iter().position(|node| *node == source);
+        let is_newcomer = |node: &NodeId| self.moving.as_ref().is_some_and(|it| it.joiners.contains(node));
+        if joiners.iter().any(|node| self.is_absent(*node) && !is_newcomer(node)) {
+            // A lost member that only gains some keys is rebuilt if it ever returns. Until then, the others
+            // get every write.
+            return only_in(&self.present_or_all(after), &[source]);
+        }
+        let lacks_partner = place.is_some_and(|place| place >= joiners.len());
+        if lacks_partner || before.iter().any(|node| self.is_absent(*node)) {
+            // A lost member that stays is rebuilt from the others. A lost newcomer is waited for, because the
+            // change exists to add it.
+            let needs = |node: &NodeId| *node != source && (joiners.contains(node) || !self.is_absent(*node));
+            return after.iter().copied().filter(needs).collect();
+        }
+        let partner = place.map(|place| joiners[place]);
+        partner.into_iter().chain(joiners.iter().copied().skip(leavers.len())).collect()
+    }
+
+    /// Returns the primaries that are not lost. If all are lost, it returns all, so that they are waited for
+    /// and the last copy of a key is never given up.
+    pub(crate) fn present_or_all(&self, primaries: &[NodeId]) -> Vec<NodeId> {
+        let present: Vec<NodeId> = primaries.iter().copied().filter(|node| !self.is_absent(*node)).collect();
+        if present.is_empty() { primaries.to_vec() } else { present }
+    }
+
+    /// Predicts the effect of this layout's change on keys with this replication factor.
+    pub fn forecast(&self, copies: usize) -> Forecast {
+        let mut after = self.clone();
+        after.enter(Phase::Settled, Millis(0));
+        after.advance(Millis(0), |_| Vec::new());
+        let zone_of = |node: &NodeId| {
+            after.members.iter().find(|member| member.ring.id == *node).map(|member| &member.ring.zone)
+        };
+        let has_zones = after.members.iter().any(|member| !member.ring.zone.is_empty());
+        let mut forecast = Forecast { copies, voters: after.voters.clone(), ..Forecast::default() };
+        for Overlap { first, last, read, other, .. } in self.ring().overlaps(RingArc::WHOLE, copies) {
+            let share = f64::from(u32::from(last.0 - first.0) + 1) / f64::from(1u32 << SLOT_BITS);
+            for node in read.iter() {
+                forecast.shares.entry(*node).or_default().0 += share;
+                for receiver in self.receivers(*node, read, other).into_iter().filter(|to| !read.contains(to))
+                {
+                    *forecast.flows.entry((*node, receiver)).or_default() += share;
+                }
+            }
+            for node in other.iter() {
+                forecast.shares.entry(*node).or_default().1 += share;
+                let neighbours = other.iter().filter(|other| zone_of(other) == zone_of(node)).count();
+                forecast.copies_in_one_zone =
+                    forecast.copies_in_one_zone.max(has_zones.then_some(neighbours));
+            }
+            if read.iter().all(|node| self.is_absent(*node)) {
+                forecast.lost_share += share;
+            }
+        }
+        forecast
+    }
+}

@@ -1,0 +1,175 @@
+//! Plugin calls and their results, as plain data that mirrors `plugin-sdk/wit/plugin.wit`.
+//!
+//! Calls leave the node as effects, and results return as events. The server runs the Wasm, enforces its
+//! limits and caches compiled modules.
+
+use crate::base::id::{ActorId, Dot};
+use crate::model::version::{DotSet, Stamp};
+use bytes::Bytes;
+
+/// The largest module that can be uploaded, sent between peers or compiled.
+pub const MODULE_BYTES_MAX: u64 = 8 << 20;
+
+/// The interface that a module implements.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum World {
+    /// Any deterministic function of a sibling set.
+    Resolver,
+    /// A join semilattice.
+    Lattice,
+    /// A lattice with operations and queries.
+    ReplicatedType,
+}
+
+/// A module's self-description, obtained when it is loaded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginFacts {
+    /// The interface that the module implements.
+    pub world: World,
+    /// The name that the module declares.
+    pub name: String,
+    /// The version that the module declares.
+    pub version: String,
+    /// A one-line description.
+    pub summary: String,
+    /// The size of the uploaded module.
+    pub size_bytes: u64,
+}
+
+/// The key that a plugin call is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyInfo {
+    /// The keyspace name.
+    pub keyspace: String,
+    /// The key.
+    pub key: Bytes,
+    /// The keyspace's configuration for the plugin.
+    pub config: Bytes,
+    /// The keyspace's resource budget for a call. It is not passed to the plugin.
+    pub budget: Option<u32>,
+}
+
+/// A sibling in the canonical form that a resolver receives (R1).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginSibling {
+    /// The dots of all siblings with these bytes, in order.
+    pub dots: Vec<Dot>,
+    /// The write's timestamp, for information only.
+    pub stamp: Stamp,
+    /// The value, or `None` for a concurrent delete.
+    pub content: Option<Bytes>,
+    /// The content type that the writer gave.
+    pub content_type: Option<Bytes>,
+}
+
+/// An operation in the form that a replicated type receives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PluginOperation {
+    /// The operation, in a format that the plugin defines.
+    pub body: Bytes,
+    /// The operation's unique dot.
+    pub dot: Dot,
+    /// The actor made no other write to this key in `(previous, dot]`. This says nothing about writes before
+    /// `previous` (R5).
+    pub previous: u64,
+    /// The timestamp that the write is stored with.
+    pub stamp: Stamp,
+    /// The client's id of the operation.
+    pub op_id: Bytes,
+    /// The dots that the client had seen, or `None` if it sent no context.
+    pub seen: Option<DotSet>,
+}
+
+/// A call to a plugin function.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PluginCall {
+    /// Checks whether a value may be stored.
+    Validate {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The value.
+        value: Bytes,
+    },
+    /// Resolves siblings into one value.
+    Resolve {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// Two or more siblings, in dot order.
+        siblings: Vec<PluginSibling>,
+    },
+    /// Computes the least upper bound of lattice states.
+    Merge {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// Two or more states.
+        states: Vec<Bytes>,
+    },
+    /// Applies an operation and returns the new state.
+    Apply {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The current state, if any.
+        state: Option<Bytes>,
+        /// The operation and its causal metadata.
+        operation: PluginOperation,
+    },
+    /// Returns an equivalent state with the contributions of dead actors folded in. These actors never write
+    /// again, and all replicas hold the same writes from them.
+    Retire {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The state.
+        state: Bytes,
+        /// The dead actors.
+        actors: Vec<ActorId>,
+    },
+    /// Computes a projection of a state.
+    Query {
+        /// The key and its keyspace's plugin settings.
+        key: KeyInfo,
+        /// The state.
+        state: Bytes,
+        /// The query, in a format that the plugin defines.
+        path: Bytes,
+    },
+}
+
+/// The result of a plugin call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PluginAnswer {
+    /// `Validate` accepted the value.
+    Valid,
+    /// The result of `Merge`, `Apply`, `Retire` or `Query`.
+    Value(Bytes),
+    /// `Resolve` produced a value.
+    Keep {
+        /// The value.
+        value: Bytes,
+        /// The content type. If `None`, the one that all siblings share is used.
+        content_type: Option<Bytes>,
+    },
+    /// `Resolve` decided that the key is deleted.
+    Delete,
+    /// `Resolve` declined, and the siblings stay. This is not a failure.
+    Unresolved(String),
+    /// `Validate`, `Merge`, `Apply`, `Retire` or `Query` rejected its input.
+    Rejected {
+        /// The error kind that the plugin gave.
+        kind: String,
+        /// A human-readable explanation.
+        message: String,
+    },
+    /// The result exceeds the size limit for merged values.
+    TooLarge {
+        /// The size of the result.
+        size_bytes: u64,
+        /// The limit.
+        limit_bytes: u64,
+    },
+    /// A deterministic failure, which a retry would repeat: a trap, exhausted fuel or memory, or a malformed
+    /// result (R7).
+    Broke(String),
+    /// A failure that does not depend on the input, such as overload, a timeout, or a missing or quarantined
+    /// plugin (R7).
+    Failed(String),
+}

@@ -1,0 +1,182 @@
+//! Tracks which replicas a read has contacted and heard from, and chooses the next one.
+//!
+//! ```text
+//!   a reply ─ counts ─▶ `Met`, or `Wait`
+//!           └ does not ─▶ `Ask` the next replica ─ none is left, and all have replied ─▶ `Hopeless`
+//! ```
+//!
+//! The parent module defines which replies count. `reads/gather` handles states, messages and timers.
+
+use super::{Ack, QuorumTracker, Role, Verdict};
+use crate::base::id::{Millis, NodeId};
+use crate::base::ring::Primaries;
+use crate::model::request::Problem;
+use crate::model::version::Digest;
+
+/// A replica's reply to a read.
+#[derive(Clone, Copy)]
+pub(crate) enum Answer {
+    /// The replica holds the state with this digest.
+    Holds(Digest),
+    /// Like `Holds`, but the replica may lack what it held before its disk was replaced (R17).
+    Rebuilding(Digest),
+    /// The replica could not serve the read.
+    Refused,
+}
+
+/// The quorum of one read.
+#[derive(Clone)]
+pub(crate) struct ReadQuorum {
+    own: NodeId,
+    pub(crate) primaries: Primaries,
+    pub(crate) tracker: QuorumTracker,
+    /// Replicas not yet contacted, best last.
+    unasked: Vec<NodeId>,
+    /// Replicas that were contacted, and when.
+    asked: Vec<(NodeId, Millis)>,
+    /// The digest that each replica holds, starting with the local copy.
+    answers: Vec<(NodeId, Digest)>,
+    /// Replicas that refused. Tracked because a refusal may be delivered twice.
+    refused: Vec<NodeId>,
+}
+
+impl ReadQuorum {
+    /// Creates the quorum for a read that node `own` coordinates.
+    pub(crate) fn new(own: NodeId, primaries: Primaries, tracker: QuorumTracker) -> ReadQuorum {
+        let answers = Vec::with_capacity(tracker.needed() as usize);
+        let (unasked, asked, refused) = Default::default();
+        ReadQuorum { own, primaries, tracker, unasked, asked, answers, refused }
+    }
+
+    /// Sets the other replicas that may be contacted, best last.
+    pub(crate) fn set_candidates(&mut self, others: Vec<NodeId>) {
+        debug_assert!(self.asked.is_empty(), "the order is fixed before any replica is contacted");
+        debug_assert!(!others.contains(&self.own), "a coordinator sends itself no message");
+        self.unasked = others;
+    }
+
+    /// Adds candidates to try after all others. Nodes that are already known are skipped.
+    pub(crate) fn add_last_candidates(&mut self, mut further: Vec<NodeId>) {
+        let known = self.others();
+        further.retain(|node| *node != self.own && !known.contains(node));
+        self.unasked.splice(0..0, further);
+    }
+
+    /// Records the local copy, which is read first. For `has_value`, see [`QuorumTracker::has_value`].
+    pub(crate) fn add_own(&mut self, answer: Answer, has_value: bool) {
+        debug_assert!(
+            self.asked.is_empty() && self.answers.is_empty(),
+            "the local copy is added first, and once"
+        );
+        self.count(self.own, answer, has_value);
+    }
+
+    /// Records another replica's reply. If the verdict is `Ask`, that node is marked as contacted at `now`.
+    pub(crate) fn add_result(
+        &mut self,
+        now: Millis,
+        from: NodeId,
+        answer: Answer,
+        has_value: bool,
+    ) -> Verdict {
+        if self.awaited_since(from).is_none() {
+            return Verdict::Wait;
+        }
+        if matches!(answer, Answer::Refused) {
+            if self.refused.contains(&from) {
+                return Verdict::Wait;
+            }
+            self.refused.push(from);
+        }
+        let missing = self.tracker.missing();
+        self.count(from, answer, has_value);
+        if self.tracker.is_met() {
+            Verdict::Met
+        } else if self.tracker.missing() >= missing
+            && let Some(next) = self.ask_best(now)
+        {
+            Verdict::Ask(next)
+        } else if self.is_exhausted() {
+            Verdict::Hopeless
+        } else {
+            Verdict::Wait
+        }
+    }
+
+    fn count(&mut self, node: NodeId, answer: Answer, has_value: bool) {
+        self.tracker.has_value = has_value;
+        let (digest, role) = match answer {
+            Answer::Holds(digest) if self.primaries.contains(&node) => (digest, Role::Primary),
+            Answer::Holds(digest) => (digest, Role::Fallback),
+            Answer::Rebuilding(digest) => (digest, Role::Rebuilding),
+            Answer::Refused => return,
+        };
+        self.answers.push((node, digest));
+        self.tracker.add(Ack { node, place: node, role });
+    }
+
+    /// Returns the best remaining candidate, and marks it as contacted at `now`.
+    pub(crate) fn ask_best(&mut self, now: Millis) -> Option<NodeId> {
+        let node = self.unasked.pop()?;
+        debug_assert!(self.asked.iter().all(|(asked, _)| *asked != node), "a read asks a replica once");
+        self.asked.push((node, now));
+        Some(node)
+    }
+
+    /// Like [`ReadQuorum::ask_best`], but picks the worst candidate.
+    pub(crate) fn ask_worst(&mut self, now: Millis) -> Option<NodeId> {
+        self.unasked.reverse();
+        let node = self.ask_best(now);
+        self.unasked.reverse();
+        node
+    }
+
+    /// Keeps only the candidates that match the predicate.
+    pub(crate) fn retain_candidates(&mut self, is_wanted: impl FnMut(&NodeId) -> bool) {
+        self.unasked.retain(is_wanted);
+    }
+
+    pub(crate) fn has_unasked(&self) -> bool {
+        !self.unasked.is_empty()
+    }
+
+    /// Returns whether no candidates remain and all contacted replicas have replied.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.unasked.is_empty() && self.awaited().all(|(node, _)| self.refused.contains(&node))
+    }
+
+    /// Returns the contacted replicas that have not reported a state, and when each was contacted.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = (NodeId, Millis)> {
+        self.asked.iter().copied().filter(|(node, _)| self.digest_of(*node).is_none())
+    }
+
+    pub(crate) fn awaited_since(&self, node: NodeId) -> Option<Millis> {
+        self.awaited().find(|(asked, _)| *asked == node).map(|(_, at)| at)
+    }
+
+    /// Returns the other replicas, both contacted ones and candidates.
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        self.asked.iter().map(|(node, _)| *node).chain(self.unasked.iter().copied()).collect()
+    }
+
+    /// Returns the digest that a replica reported.
+    pub(crate) fn digest_of(&self, node: NodeId) -> Option<Digest> {
+        self.answers.iter().find(|(answered, _)| *answered == node).map(|(_, digest)| *digest)
+    }
+
+    /// Returns the primaries whose state differs from the joined one. Fallback replicas are not repaired,
+    /// because their hints are replayed anyway.
+    pub(crate) fn lagging(&self, joined: Digest) -> impl Iterator<Item = NodeId> {
+        let differing = self.answers.iter().filter(move |(_, digest)| *digest != joined);
+        differing.map(|(node, _)| *node).filter(|node| self.primaries.contains(node))
+    }
+
+    /// Returns `Ok` if the quorum is met, or else the error for the client.
+    pub(crate) fn result(&self) -> Result<(), Problem> {
+        let (needed, rebuilding) = (self.tracker.needed(), self.tracker.uncounted());
+        match self.tracker.missing() {
+            0 => Ok(()),
+            missing => Err(Problem::NotEnoughReplicas { needed, reachable: needed - missing, rebuilding }),
+        }
+    }
+}

@@ -1,0 +1,745 @@
+//! Client requests and their outcomes, decoded but not yet validated.
+//!
+//! Requests come from the gRPC layer or from a node that forwards them. Each [`Problem`] corresponds to a
+//! different next step for the caller. Wire formats and gRPC status codes are defined elsewhere.
+
+mod items;
+
+use crate::base::id::{Dot, KeyspaceId, Millis, NodeId, PluginHash, RequestId};
+use crate::base::key::SortRange;
+use crate::base::record::Durability;
+use crate::base::uptime::Uptime;
+use crate::model::catalog::MissingRight;
+use crate::model::version::context::{BadToken, CONTEXT_BYTES_MAX, Context, TokenSigner};
+use bytes::Bytes;
+
+pub use crate::base::id::{AT_LEAST_MAX, WriteEffect, WriteId};
+pub use crate::base::limits::{KEY_BYTES_MAX, MERGED_BYTES_MAX, VALUE_BYTES_MAX};
+pub use items::{Item, LoneValue, LoneValues, Piece};
+
+/// Longest content type in bytes.
+pub const CONTENT_TYPE_BYTES_MAX: usize = 255;
+/// Most keys in one page of a scan.
+pub const SCAN_KEYS_MAX: u32 = 4_096;
+/// Most segments of a scan: one for each slot.
+pub const SCAN_SEGMENTS_MAX: u32 = 1 << 16;
+/// Most bytes of values in one page of a scan. The last value may exceed this.
+pub const SCAN_BYTES_MAX: u32 = 2 << 20;
+/// Largest page of a scan, including metadata, so that it fits in one client message.
+pub const SCAN_PAGE_BYTES_MAX: usize = 3 << 20;
+/// Largest operation or query path in bytes.
+pub const OPERATION_BYTES_MAX: usize = 64 << 10;
+
+/// The consistency level: how many replicas must reply.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Level {
+    /// The keyspace's own R or W.
+    #[default]
+    Keyspace,
+    /// One replica.
+    One,
+    /// A majority of N.
+    Quorum,
+    /// All N replicas.
+    All,
+    /// This many replicas, from 1 to N.
+    Count(u32),
+}
+
+/// Whether fallback replicas may substitute for unreachable primaries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Sloppiness {
+    /// Use the keyspace's setting.
+    #[default]
+    Keyspace,
+    /// Only the key's primaries count.
+    Strict,
+    /// Fallback replicas count, and the reply lists them.
+    Sloppy,
+}
+
+/// A client request.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Request {
+    /// The keyspace name.
+    pub keyspace: String,
+    /// The key: 1 to [`KEY_BYTES_MAX`] bytes, not counting the separator (see [`crate::base::key`]). For a scan, a
+    /// partition key, or empty for the whole keyspace.
+    pub key: Bytes,
+    /// R or W for this request.
+    pub level: Level,
+    /// Whether fallback replicas count for this request.
+    pub sloppiness: Sloppiness,
+    /// The timeout. `None` uses the node's default.
+    pub timeout_ms: Option<u64>,
+    /// The deadline, in the uptime of the receiving node, after which the sender no longer waits. `None`
+    /// means no deadline.
+    pub until: Option<Uptime>,
+    /// For a retried write, how long ago it was first sent. An `lww` write is timestamped as of then.
+    pub retry_of_ms_ago: Option<u64>,
+    /// The operation to perform.
+    pub operation: Operation,
+}
+
+/// An operation on a key.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Operation {
+    /// Reads the key.
+    Get {
+        /// Whether to return the resolved value or all siblings.
+        want: Want,
+        /// Context tokens that the result must cover, at most [`AT_LEAST_MAX`].
+        at_least: Vec<Bytes>,
+    },
+    /// Stores a value. In a lattice keyspace, the value is joined with the state.
+    Put {
+        /// The value, at most [`VALUE_BYTES_MAX`] bytes.
+        value: Bytes,
+        /// The content type, which readers and plugins receive.
+        content_type: Option<Bytes>,
+        /// The causal context or condition of the write.
+        basis: Basis,
+        /// Identifies the write. Retries must repeat it.
+        request_id: RequestId,
+        /// The time to live. 0 means no expiry, and `None` uses the keyspace's default. Not supported in
+        /// lattice keyspaces.
+        ttl_ms: Option<u64>,
+    },
+    /// Deletes the versions that the client has seen.
+    Delete {
+        /// The causal context or condition of the delete.
+        basis: Basis,
+        /// Identifies the write. Retries must repeat it.
+        request_id: RequestId,
+    },
+    /// Applies an operation to a replicated type.
+    Apply {
+        /// The operation, in a format that the plugin defines.
+        op: Bytes,
+        /// An optional context token. The operation is applied to a state that covers it, and the plugin
+        /// receives it.
+        context: Option<Bytes>,
+        /// Identifies the write, and also the operation within the state.
+        request_id: RequestId,
+    },
+    /// Reads a projection of a replicated type's state.
+    Query {
+        /// The query, in a format that the plugin defines.
+        path: Bytes,
+        /// Context tokens that the queried state must cover, at most [`AT_LEAST_MAX`].
+        at_least: Vec<Bytes>,
+    },
+    /// Reads one page of keys. A partition is scanned in sort key order, and a keyspace one partition after
+    /// another.
+    Scan(Scan),
+    /// Looks up whether an earlier write to the key took effect.
+    GetOutcome(WriteId),
+}
+
+/// One of several equal parts of the ring, so that a keyspace can be scanned in parallel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Segment {
+    /// The segment's index, from 0.
+    pub index: u32,
+    /// The number of segments, from 1 to [`SCAN_SEGMENTS_MAX`].
+    pub count: u32,
+}
+
+impl Default for Segment {
+    /// The whole ring.
+    fn default() -> Segment {
+        Segment { index: 0, count: 1 }
+    }
+}
+
+/// The parameters of a scan.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Scan {
+    /// For a partition scan, the range of sort keys.
+    pub sort: SortRange,
+    /// For a partition scan, whether to scan in descending order.
+    pub backwards: bool,
+    /// For a keyspace scan, the segment to scan.
+    pub segment: Segment,
+    /// The maximum number of keys in the page, at most [`SCAN_KEYS_MAX`].
+    pub limit: u32,
+    /// What to return for each key.
+    pub show: Show,
+    /// Whether to omit the metadata of keys that have a single value. See [`LoneValues::bare`].
+    pub is_bare: bool,
+    /// The page token from the previous page, or `None` for the first page.
+    pub page: Option<Bytes>,
+}
+
+impl Operation {
+    /// Returns whether the operation changes the key.
+    pub fn is_write(&self) -> bool {
+        matches!(self, Operation::Put { .. } | Operation::Delete { .. } | Operation::Apply { .. })
+    }
+
+    /// Returns whether the operation is unsupported by nodes that run the earlier release.
+    pub fn is_new(&self) -> bool {
+        match self {
+            Operation::Put { basis, .. } | Operation::Delete { basis, .. } => basis.is_condition(),
+            Operation::Get { at_least, .. } => !at_least.is_empty(),
+            // The earlier release supports one context.
+            Operation::Query { at_least, .. } => at_least.len() > 1,
+            Operation::Apply { .. } => false,
+            Operation::Scan(_) | Operation::GetOutcome(_) => true,
+        }
+    }
+
+    /// Returns whether the operation stores new data, so that a full disk must reject it.
+    pub fn brings_value(&self) -> bool {
+        matches!(self, Operation::Put { .. } | Operation::Apply { .. })
+    }
+}
+
+/// What a get returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Want {
+    /// The value as resolved by the keyspace's policy.
+    Resolved,
+    /// All siblings; no plugin is called.
+    Siblings,
+}
+
+/// What a write is based on.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Basis {
+    /// The context token from an earlier read or write of this key.
+    Context(Bytes),
+    /// Like `Context`, but the write is rejected if R replicas hold anything that the token does not cover.
+    /// Not supported in lattice keyspaces.
+    Unchanged(Bytes),
+    /// The key must have no value: the put is rejected if R replicas hold one. Not supported in lattice
+    /// keyspaces.
+    Absent,
+    /// A deliberate blind write.
+    Blind,
+    /// Unspecified. The write is rejected if the policy requires a context.
+    Unsaid,
+}
+
+impl Basis {
+    /// Returns whether the write is conditional.
+    pub fn is_condition(&self) -> bool {
+        matches!(self, Basis::Unchanged(_) | Basis::Absent)
+    }
+}
+
+/// The result of a request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The result of a get.
+    Got(GetReply),
+    /// The result of a put, delete or apply.
+    Wrote(WriteReply),
+    /// The result of a query.
+    Queried(QueryReply),
+    /// The result of a scan.
+    Scanned(ScanReply),
+    /// The result of looking up an earlier write.
+    LookedUp(OutcomeReply),
+    /// The request failed.
+    Failed(Problem),
+}
+
+impl Outcome {
+    /// Returns the acknowledgements, if this outcome has any.
+    pub(crate) fn acks_mut(&mut self) -> Option<&mut Acks> {
+        match self {
+            Outcome::Got(GetReply { acks, .. })
+            | Outcome::Wrote(WriteReply { acks, .. })
+            | Outcome::Queried(QueryReply { acks, .. })
+            | Outcome::LookedUp(OutcomeReply { acks, .. })
+            | Outcome::Failed(Problem::Uncertain { acks, .. }) => Some(acks),
+            Outcome::Scanned(_) | Outcome::Failed(_) => None,
+        }
+    }
+
+    /// Returns the approximate encoded size.
+    pub fn size_bytes(&self) -> usize {
+        512 + match self {
+            Outcome::Got(reply) => reply.size_bytes(),
+            Outcome::Wrote(reply) => reply.context.len(),
+            Outcome::Queried(reply) => reply.context.len() + reply.result.len(),
+            Outcome::Scanned(reply) => reply.pieces.iter().map(Piece::size_bytes).sum(),
+            Outcome::LookedUp(_) | Outcome::Failed(_) => 0,
+        }
+    }
+}
+
+/// The replicas that counted toward a request's quorum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acks {
+    /// Distinct nodes, in the order in which they answered.
+    pub replicas: Vec<NodeId>,
+    /// The number of replicas required.
+    pub needed: u32,
+    /// The subset of `replicas` that are fallback replicas or are being rebuilt. If there are any, R + W > N
+    /// guarantees nothing.
+    pub fallbacks: Vec<NodeId>,
+    /// Set if the key is under-replicated. The node that the client contacted fills this in; it is not sent
+    /// between nodes.
+    pub under_replicated: Option<UnderReplicated>,
+}
+
+/// A key has fewer than N copies, because too few members store data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct UnderReplicated {
+    /// The number of primaries that the key has.
+    pub copies: u8,
+    /// The keyspace's N.
+    pub wanted: u8,
+}
+
+impl Acks {
+    /// Returns whether any fallback replica counted, in which case R + W > N guarantees nothing.
+    pub fn is_sloppy(&self) -> bool {
+        !self.fallbacks.is_empty()
+    }
+}
+
+/// Whether a key has a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Presence {
+    /// Never written, as far as the replicas that answered know.
+    NotFound,
+    /// The key has at least one value.
+    Found,
+    /// Deleted; the context covers the delete.
+    Deleted,
+}
+
+/// The result of a get.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GetReply {
+    /// Whether there is a value.
+    pub presence: Presence,
+    /// One version if the key is resolved, otherwise the siblings in dot order.
+    pub siblings: Vec<SiblingView>,
+    /// A context token that covers everything that the read saw, including versions that are not returned.
+    pub context: Bytes,
+    /// How a conflict was handled.
+    pub resolution: Resolution,
+    /// Which replicas answered.
+    pub acks: Acks,
+}
+
+impl GetReply {
+    /// Returns the approximate encoded size.
+    pub fn size_bytes(&self) -> usize {
+        let sibling = |sibling: &SiblingView| {
+            let content = sibling.content.as_ref().map_or(0, Bytes::len);
+            let merged_from = sibling.receipt.as_ref().map_or(0, |receipt| receipt.merged_from.len());
+            content
+                + sibling.content_type.as_ref().map_or(0, Bytes::len)
+                + 20 * (sibling.dots.len() + merged_from)
+                + 64
+        };
+        self.context.len() + self.siblings.iter().map(sibling).sum::<usize>()
+    }
+}
+
+/// One version of a key, as returned to a client.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SiblingView {
+    /// The value, or `None` for a concurrent delete.
+    pub content: Option<Bytes>,
+    /// The dots of all writes of these bytes, in order.
+    pub dots: Vec<Dot>,
+    /// The coordinator's hybrid logical timestamp, for information only.
+    pub stamp: crate::model::version::Stamp,
+    /// The content type that the writer gave.
+    pub content_type: Option<Bytes>,
+    /// Set if this version is a stored resolution.
+    pub receipt: Option<crate::model::version::Receipt>,
+    /// When the value expires, if it does. For identical siblings, the latest expiry.
+    pub expires_at: Option<Millis>,
+    /// For a quarantined lattice operand, the reason that it is excluded from joins.
+    pub apart: Option<String>,
+    /// For a quarantined operand, a context token that covers only that operand, for deleting it. Otherwise
+    /// empty.
+    pub context: Bytes,
+}
+
+impl SiblingView {
+    /// Creates a view of a value without a content type, receipt or expiry.
+    pub(crate) fn of(value: Bytes, dots: Vec<Dot>, stamp: crate::model::version::Stamp) -> SiblingView {
+        SiblingView {
+            content: Some(value),
+            dots,
+            stamp,
+            content_type: None,
+            receipt: None,
+            expires_at: None,
+            apart: None,
+            context: Bytes::new(),
+        }
+    }
+}
+
+/// How a read handled a conflict.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    /// There was no conflict.
+    NoneNeeded,
+    /// The policy keeps siblings, or the client asked for them.
+    Siblings,
+    /// A plugin resolved the conflict.
+    Resolved {
+        /// The plugin.
+        plugin: PluginHash,
+        /// The policy epoch.
+        epoch: u64,
+    },
+    /// The plugin failed or declined, so the siblings are returned (R7).
+    Unresolved {
+        /// A human-readable explanation.
+        reason: String,
+        /// The plugin.
+        plugin: PluginHash,
+        /// The policy epoch.
+        epoch: u64,
+    },
+}
+
+/// The result of a write.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WriteReply {
+    /// The write's own dot.
+    pub dot: Dot,
+    /// A context token that covers the write and its context.
+    pub context: Bytes,
+    /// The replicas that acknowledged the write.
+    pub acks: Acks,
+    /// The number of live siblings, or lattice fragments, at the coordinator after the write.
+    pub siblings: u32,
+    /// Why the value was stored without validation. `None` if it was validated or the keyspace has no plugin.
+    pub unvalidated: Option<String>,
+    /// The durability with which the replicas in `acks` stored the write.
+    pub durability: Durability,
+}
+
+/// The outcome of an earlier write, as far as the replicas that answered know.
+#[derive(Clone, Debug, PartialEq)]
+pub struct OutcomeReply {
+    /// Whether the write took effect.
+    pub effect: WriteEffect,
+    /// Which replicas answered.
+    pub acks: Acks,
+}
+
+/// The result of a query.
+#[derive(Clone, Debug, PartialEq)]
+pub struct QueryReply {
+    /// Whether there is a state.
+    pub presence: Presence,
+    /// The result, in a format that the plugin defines.
+    pub result: Bytes,
+    /// A context token that covers everything that the read saw.
+    pub context: Bytes,
+    /// `Unresolved` if some of the key's operands are missing from the queried state.
+    pub resolution: Resolution,
+    /// Which replicas answered.
+    pub acks: Acks,
+}
+
+/// What a scan returns for each key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Show {
+    /// Only the key.
+    #[default]
+    Keys,
+    /// The key and its values. A page ends with the value that exceeds `bytes_max`.
+    Values {
+        /// The size limit of the page's values, from 1 to [`SCAN_BYTES_MAX`].
+        bytes_max: u32,
+    },
+    /// No keys, only their counts. The scan's `limit` is ignored.
+    Counts,
+    /// Like `Counts`, but from the counters that one replica maintains on its write path. Fast but
+    /// approximate.
+    KeptCounts,
+}
+
+/// Statistics of a set of keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// The number of live keys.
+    pub keys: u64,
+    /// The number of versions. A key with a conflict has several. In a lattice, the joined state and each
+    /// unjoined operand count as one each.
+    pub versions: u64,
+    /// The uncompressed size of the values on one replica.
+    pub value_bytes: u64,
+    /// The number of keys with more than one version.
+    pub conflicts: u64,
+    /// When the oldest conflict arose, which is the timestamp of its second version.
+    pub oldest_conflict: Option<Millis>,
+    /// Whether the counts are approximate: they come from one replica, expired values count until they are
+    /// collected, and the oldest conflict may be more recent than reported.
+    pub is_approximate: bool,
+}
+
+/// One page of a scan.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ScanReply {
+    /// The keys, each as of some point after the request. No key appears twice in a scan.
+    pub pieces: Vec<Piece>,
+    /// The page token for the next page, or `None` at the end. A short or empty page may still have a
+    /// successor.
+    pub next: Option<Bytes>,
+    /// The counts, if they were requested.
+    pub counts: Counts,
+    /// For a partition scan, the range of sort keys that the page covers. Keys in that range that are not
+    /// listed have no value.
+    pub sort: SortRange,
+}
+
+impl ScanReply {
+    /// Returns the page's keys as individual items.
+    pub fn items(&self) -> Vec<Item> {
+        let mut items = Vec::new();
+        for piece in &self.pieces {
+            match piece {
+                Piece::Item(item) => items.push(item.clone()),
+                Piece::Values(values) => values.for_each(|lone| items.push(values.item(lone))),
+            }
+        }
+        items
+    }
+}
+
+/// Why a request failed. Nothing was stored unless the variant says otherwise.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// Too few replicas were available. Nothing was written or read.
+    #[error(
+        "not enough replicas: {needed} needed, {reachable} reachable{}; lower the consistency level \
+         or retry later",
+        being_rebuilt(*rebuilding)
+    )]
+    NotEnoughReplicas {
+        /// The number of replicas required.
+        needed: u32,
+        /// The number that are reachable or replied in time.
+        reachable: u32,
+        /// The number that replied but do not count, because their replaced disk is being rebuilt.
+        rebuilding: u32,
+    },
+    /// The write may or may not become visible.
+    #[error("the write is durable on {} of {} replicas as far as is known; retry with the same request id", acks.replicas.len(), acks.needed)]
+    Uncertain {
+        /// The write's dot, or `None` if another node was coordinating it.
+        dot: Option<Dot>,
+        /// A context token that covers the write. A read with it as `at_least` shows whether the write is
+        /// visible. Empty if there is no dot.
+        context: Bytes,
+        /// The replicas that are known to have stored the write.
+        acks: Acks,
+    },
+    /// The put would leave too many siblings or too many bytes, because it replaces too few of them (R12).
+    #[error(
+        "sibling limit reached: the key has {siblings} siblings totaling {size_bytes} bytes (limits: {limit} siblings, {limit_bytes} bytes); \
+         read them and put one value with the context of that read, or with the context in this error"
+    )]
+    SiblingLimit {
+        /// The current number of siblings.
+        siblings: u32,
+        /// The keyspace's sibling limit.
+        limit: u32,
+        /// The total size of the siblings and the rejected value.
+        size_bytes: u64,
+        /// The size limit.
+        limit_bytes: u64,
+        /// A context token that covers all siblings.
+        context: Bytes,
+    },
+    /// A lattice key has too many unjoined operands, or too many bytes in them, to accept another put or
+    /// operation (R12).
+    #[error(
+        "operand limit reached: the key has {operands} unjoined operands totaling {size_bytes} bytes (limits: {operands_max} operands, {size_bytes_max} bytes); \
+         get --siblings shows why; retry once the plugin has joined them, or delete them with the context in this error"
+    )]
+    OperandLimit {
+        /// The current number of operands.
+        operands: u32,
+        /// The keyspace's `siblings_max`.
+        operands_max: u32,
+        /// The total size, including the rejected put.
+        size_bytes: u64,
+        /// [`crate::base::limits::CLIENT_STATE_BYTES_MAX`].
+        size_bytes_max: u64,
+        /// A context token that covers all operands.
+        context: Bytes,
+    },
+    /// The condition of a conditional write failed. Nothing was done.
+    #[error(
+        "write condition failed: the key has changed or already has a value; nothing was done; read \
+         the key again"
+    )]
+    Changed {
+        /// A context token that covers what was found.
+        context: Bytes,
+    },
+    /// No state that covers the context could be reached in time; nothing was done.
+    #[error(
+        "no reachable replica has all the writes that the context covers; nothing was done; retry, \
+         or read the key again"
+    )]
+    Stale {
+        /// The last dot of each range of missing writes, at most 16.
+        missing: Vec<Dot>,
+    },
+    /// A size limit was exceeded.
+    #[error("{what} has {size_bytes} bytes, the limit is {limit_bytes}")]
+    TooLarge {
+        /// What is too large, such as `key`, `value` or `context`.
+        what: &'static str,
+        /// The actual size.
+        size_bytes: u64,
+        /// The limit.
+        limit_bytes: u64,
+    },
+    /// The keyspace's plugin refused the value or operation.
+    #[error("rejected by the keyspace's plugin ({kind}): {reason}")]
+    InvalidValue {
+        /// The error kind that the plugin gave.
+        kind: String,
+        /// The plugin's message.
+        reason: String,
+    },
+    /// The keyspace's policy requires a causal context or an explicit blind write.
+    #[error(
+        "causal context required: send the context of your last read or write of this key, or request a \
+         blind write"
+    )]
+    ContextRequired,
+    /// The context token does not decode, or its signature does not match this key and cluster.
+    #[error("{}", if *.forged { "the causal context was altered, or belongs to another key or cluster; read the key again" } else { "malformed causal context; send it exactly as it was received" })]
+    InvalidContext {
+        /// Whether the token decodes but its signature does not match.
+        forged: bool,
+    },
+    /// A context or page token was signed with a newer key than this node has. Nothing was done.
+    #[error(
+        "this node does not know the key that signed the token; nothing was done; try another node, \
+         and read again if none accepts it"
+    )]
+    UnknownSeal,
+    /// The user lacks the required permission. Nothing was done.
+    #[error(transparent)]
+    MissingRight(#[from] MissingRight),
+    /// This node does not know the keyspace.
+    #[error("there is no keyspace {keyspace:?}; create it, or restore it if it was dropped")]
+    UnknownKeyspace {
+        /// The requested keyspace name.
+        keyspace: String,
+    },
+    /// The node shed the request. Nothing was done.
+    #[error("node overloaded; retry after {retry_after_ms} ms")]
+    Overloaded {
+        /// How long to wait before retrying.
+        retry_after_ms: u32,
+    },
+    /// The node's disk is full, so it accepts only deletes. Nothing was done.
+    #[error(
+        "the disk of node {node:?} is full and accepts only deletes; nothing was done; try another \
+         node, or free disk space"
+    )]
+    DiskFull {
+        /// The node's name.
+        node: String,
+    },
+    /// A different request for this key used the same id. Nothing was done.
+    #[error(
+        "the request id was already used for a different request for this key; nothing was done; use \
+         a new id for each request"
+    )]
+    RequestIdReused,
+    /// The write's deadline has passed, or refers to an earlier boot of this node. Nothing was done.
+    #[error(
+        "the write came too late, or may have waited past its timeout while this node was paused; \
+         nothing was done; send it again, with a new `until` if it had one"
+    )]
+    Late,
+    /// The key's request rate exceeds its keyspace's `key_rate_max`. Nothing was done.
+    #[error(
+        "per-key rate limit of {limit_per_s} requests per second exceeded; retry after {retry_after_ms} ms"
+    )]
+    KeyTooHot {
+        /// The keyspace's limit.
+        limit_per_s: u32,
+        /// How long to wait before retrying.
+        retry_after_ms: u32,
+    },
+    /// A field of the request is invalid.
+    #[error("{field}: {reason}")]
+    InvalidArgument {
+        /// The invalid field.
+        field: &'static str,
+        /// Why it is invalid.
+        reason: String,
+    },
+    /// The request needed a plugin call, which failed (R7). Nothing was written.
+    #[error("plugin call failed: {reason}")]
+    Unresolved {
+        /// A human-readable explanation.
+        reason: String,
+    },
+    /// The node's clock is skewed, and the write's order or expiry depends on it (R15). Nothing was done.
+    #[error(
+        "clock skew: the clock of node {node:?} is {} ms {} the majority's, so it rejects writes \
+         whose order or expiry depends on the clock; nothing was done; try another node, and correct \
+         this node's clock",
+        .ahead_ms.unsigned_abs(), if *.ahead_ms < 0 { "behind" } else { "ahead of" }
+    )]
+    ClockSkew {
+        /// The node's name.
+        node: String,
+        /// How far the clock is ahead; negative if it is behind.
+        ahead_ms: i64,
+    },
+    /// The node is drained, because an operator is about to stop it. Nothing was done.
+    #[error(
+        "node {node:?} is about to be stopped and accepts no more requests; nothing was done; try \
+         another node"
+    )]
+    NotServing {
+        /// The node's name.
+        node: String,
+    },
+    /// This node cannot read or write its disk.
+    #[error("storage failed: {reason}")]
+    Storage {
+        /// A human-readable explanation.
+        reason: String,
+    },
+}
+
+fn being_rebuilt(replicas: u32) -> String {
+    match replicas {
+        0 => String::new(),
+        _ => {
+            format!(", {replicas} more are being rebuilt after a disk replacement and do not count yet")
+        }
+    }
+}
+
+impl TokenSigner {
+    /// Verifies a client's context token for this key. Returns its context, or the error for the client.
+    pub fn open(&self, keyspace: KeyspaceId, key: &[u8], token: &Bytes) -> Result<Context, Problem> {
+        self.verify_and_decode(keyspace, key, token).map_err(|bad| match bad {
+            BadToken::TooLong => Problem::TooLarge {
+                what: "context",
+                size_bytes: token.len() as u64,
+                limit_bytes: CONTEXT_BYTES_MAX as u64,
+            },
+            BadToken::Malformed => Problem::InvalidContext { forged: false },
+            BadToken::Forged => Problem::InvalidContext { forged: true },
+            BadToken::UnknownKey => Problem::UnknownSeal,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Remembers the requests whose versions were recently replaced, so that any replica can recognize a retry
+//! (R19).
+//!
+//! A version carries the mark of the request that stored it, and the mark would disappear when the version is
+//! replaced. A client that missed its reply and retried on another node, or after a restart, would then
+//! resurrect the replaced value. A key therefore keeps the last few such marks in its state, where they are
+//! replicated, repaired and collected with it. They are not causal metadata: states that differ only in them
+//! have the same digest.
+//!
+//! The set is bounded in size, and entries older than the retry window are dropped.
+
+use super::{RequestMark, Stamp, Version};
+use crate::base::id::Dot;
+
+/// How long a client may keep retrying a write.
+pub const RETRY_WINDOW_MS: u64 = 60_000;
+/// The maximum number of completed requests that a key remembers.
+pub(crate) const DONE_MAX: usize = 8;
+
+/// A completed request. Entries are ordered by time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Done {
+    /// When its version was written.
+    pub stamp: Stamp,
+    /// The dot of its version.
+    pub dot: Dot,
+    /// The request's mark.
+    pub request: RequestMark,
+}
+
+/// A key's most recent completed requests, in ascending order.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DoneSet(Vec<Done>);
+
+impl DoneSet {
+    /// Builds a set from decoded entries. Returns `None` unless they ascend and are within the limit.
+    pub(crate) fn from_parts(entries: Vec<Done>) -> Option<DoneSet> {
+        let ascending = entries.windows(2).all(|pair| pair[0] < pair[1]);
+        (ascending && entries.len() <= DONE_MAX).then_some(DoneSet(entries))
+    }
+
+    /// Returns the entries in ascending order.
+    pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = &Done> {
+        self.0.iter()
+    }
+
+    /// Records the request of a version that is being replaced.
+    pub(crate) fn note(&mut self, dot: Dot, version: &Version) {
+        if let Some(request) = version.request {
+            self.insert(Done { stamp: version.stamp, dot, request });
+        }
+    }
+
+    /// Adds the entries of `other`.
+    pub(crate) fn join(&mut self, other: &DoneSet) {
+        other.0.iter().for_each(|done| self.insert(*done));
+    }
+
+    /// Inserts an entry, and evicts the oldest if the set is full.
+    fn insert(&mut self, done: Done) {
+        match self.0.binary_search(&done) {
+            Err(place) if self.0.len() < DONE_MAX => self.0.insert(place, done),
+            Ok(_) | Err(0) => {}
+            Err(place) => {
+                self.0.copy_within(1..place, 0);
+                self.0[place - 1] = done;
+            }
+        }
+    }
+
+    /// Drops the entries that are outside the retry window at `now`.
+    pub(crate) fn forget_older(&mut self, now: Stamp) {
+        self.0.retain(|done| done.stamp.millis.saturating_add(RETRY_WINDOW_MS) >= now.millis);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::ActorId;
+    use crate::base::id::RequestId;
+
+    fn done(millis: u64) -> DoneSet {
+        let stamp = Stamp { millis, logical: 0 };
+        let dot = Dot { actor: ActorId(1), counter: millis };
+        DoneSet(vec![Done {
+            stamp,
+            dot,
+            request: RequestMark::new(RequestId(u128::from(millis).to_be_bytes()), 0),
+        }])
+    }
+
+    #[test]
+    fn the_latest_are_kept_in_whatever_order_they_come() {
+        let (mut forward, mut backward) = (DoneSet::default(), DoneSet::default());
+        (1..=100).for_each(|millis| forward.join(&done(millis)));
+        (1..=100).rev().for_each(|millis| backward.join(&done(millis)));
+        assert_eq!(forward, backward);
+        assert_eq!(forward.iter().len(), DONE_MAX);
+        assert!(forward.iter().any(|done| done.stamp.millis == 100));
+        assert!(forward.iter().all(|done| done.stamp.millis != 50));
+        forward.forget_older(Stamp { millis: 99 + RETRY_WINDOW_MS, logical: 0 });
+        assert_eq!(forward.iter().len(), 2);
+        assert_eq!(DoneSet::from_parts(backward.0.iter().rev().copied().collect()), None);
+    }
+}

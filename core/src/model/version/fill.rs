@@ -1,0 +1,166 @@
+//! Shortens the contexts that are returned to clients.
+//!
+//! ```text
+//!   the client saw    ·──·     ·──·     ·──·        its own puts, with another client's in between
+//!   the key has seen  ────────────────────────      all of them, of which one is live: ×
+//!   the client gets   ───────────────── × ────      everything except the live one
+//! ```
+//!
+//! A dot that a replica has seen but does not hold as live is permanently dead, because some write superseded
+//! it. Adding it to a context supersedes nothing more. The gaps in a client's context are therefore filled
+//! with dead dots, which keeps it as short as the key's own context however long two clients interleave their
+//! puts.
+
+use super::{DotSet, Siblings, Span};
+use crate::base::id::Dot;
+use std::collections::BTreeMap;
+
+/// Returns `client` with its gaps filled by dots of the same actors that are dead in `state`, where that is
+/// shorter. It never adds a live version that the client has not seen (P1, P5).
+pub(crate) fn filled(client: &DotSet, state: &Siblings) -> DotSet {
+    let mut mine: BTreeMap<_, Vec<Span>> = BTreeMap::new();
+    client.spans().iter().for_each(|span| mine.entry(span.actor).or_default().push(*span));
+    if mine.values().all(|spans| spans.len() == 1) {
+        return client.clone();
+    }
+    let unseen = || state.iter().map(|(dot, _)| *dot).filter(|dot| !client.contains(*dot));
+    let mut filled = DotSet::new();
+    for (actor, spans) in mine {
+        let all = state.seen().spans().iter().filter(|span| span.actor == actor);
+        let mut whole = DotSet::new();
+        all.for_each(|span| whole.push(*span));
+        let mut live = DotSet::new();
+        unseen().filter(|dot| dot.actor == actor).for_each(|dot| live.join(&alone(dot)));
+        let dead = whole.minus(&live);
+        let mut own = DotSet::new();
+        spans.iter().for_each(|span| own.push(*span));
+        // The client's context may contain dots that this state has not seen yet.
+        let is_shorter = dead.spans().len() < spans.len() && own.within(&dead);
+        let shorter = if is_shorter { dead } else { own };
+        shorter.spans().iter().for_each(|span| filled.push(*span));
+    }
+    filled
+}
+
+/// Returns at most `spans_max` spans of `seen`, preferring those that cover live versions. That is safe
+/// because a smaller context supersedes less, and the omitted dots are already dead on the replicas that were
+/// read.
+pub(crate) fn squeezed(seen: &DotSet, live: impl Iterator<Item = Dot>, spans_max: usize) -> DotSet {
+    let spans = seen.spans();
+    if spans.len() <= spans_max {
+        return seen.clone();
+    }
+    let mut needed = vec![false; spans.len()];
+    for dot in live.filter(|dot| seen.contains(*dot)) {
+        needed[spans.partition_point(|span| (span.actor, span.upto) < (dot.actor, dot.counter))] = true;
+    }
+    let first = (0..spans.len()).filter(|index| needed[*index]);
+    let then = (0..spans.len()).filter(|index| !needed[*index]);
+    let mut kept: Vec<usize> = first.chain(then).take(spans_max).collect();
+    kept.sort_unstable();
+    let mut squeezed = DotSet::new();
+    kept.into_iter().for_each(|index| squeezed.push(spans[index]));
+    squeezed
+}
+
+fn alone(dot: Dot) -> DotSet {
+    DotSet::single(dot, dot.counter - 1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::id::ActorId;
+    use crate::model::version::{Content, Stamp, Version};
+    use bytes::Bytes;
+    use rand::{Rng, SeedableRng, rngs::StdRng};
+
+    fn version() -> Version {
+        Version {
+            content: Content::Value(Bytes::from_static(b"v")),
+            stamp: Stamp::default(),
+            content_type: None,
+            request: None,
+            receipt: None,
+            expires_at: None,
+        }
+    }
+
+    /// Clients that chain contexts or read, and a coordinator whose actor occasionally changes.
+    struct Scenario {
+        state: Siblings,
+        actor: u64,
+        counter: u64,
+        /// For each client, its context, and the dots that it really saw by writing or reading them.
+        clients: Vec<(DotSet, Vec<Dot>)>,
+    }
+
+    impl Scenario {
+        fn put(&mut self, client: usize) {
+            self.counter += 1;
+            let dot = Dot { actor: ActorId(self.actor), counter: self.counter };
+            let (token, saw) = &mut self.clients[client];
+            let previous = self.state.seen().last(dot.actor);
+            let unseen: Vec<Dot> =
+                self.state.iter().map(|(dot, _)| *dot).filter(|dot| !saw.contains(dot)).collect();
+            self.state.write(token, dot, previous, version());
+            for dot in &unseen {
+                assert!(self.state.iter().any(|(live, _)| live == dot), "{dot} was never seen and is gone");
+            }
+            token.join(&DotSet::single(dot, previous));
+            saw.push(dot);
+            *token = filled(token, &self.state);
+            assert!(token.within(self.state.seen()), "a context claims only what the key has seen");
+            for (live, _) in self.state.iter() {
+                assert!(saw.contains(live) || !token.contains(*live), "{live} was not seen");
+            }
+            saw.retain(|dot| self.state.iter().any(|(live, _)| live == dot));
+        }
+    }
+
+    #[test]
+    fn contexts_of_ten_thousand_chained_puts_stay_short_and_claim_nothing_that_lives_unseen() {
+        for seed in 0..4 {
+            let mut rng = StdRng::seed_from_u64(seed);
+            let clients = vec![(DotSet::new(), Vec::new()); 2 + seed as usize];
+            let mut scenario = Scenario { state: Siblings::default(), actor: 1, counter: 0, clients };
+            for _ in 0..10_000 {
+                let client = rng.random_range(0..scenario.clients.len());
+                match rng.random_range(0..1_000) {
+                    0 => (scenario.actor, scenario.counter) = (scenario.actor + 1, 0),
+                    1..=4 => {
+                        let live = scenario.state.iter().map(|(dot, _)| *dot).collect();
+                        scenario.clients[client] = (scenario.state.seen().clone(), live);
+                    }
+                    _ => {}
+                }
+                scenario.put(client);
+                let spans = scenario.clients[client].0.spans().len();
+                let bound = scenario.state.seen().actors() + scenario.state.len() + 1;
+                assert!(spans <= bound, "{spans} spans, {bound} would do");
+            }
+            assert!(scenario.state.len() <= scenario.clients.len());
+        }
+    }
+
+    #[test]
+    fn what_the_key_has_not_seen_is_kept_as_it_came() {
+        let dot = |counter| Dot { actor: ActorId(1), counter };
+        let mut state = Siblings::default();
+        state.write(&DotSet::new(), dot(9), 0, version());
+        let mut token = DotSet::single(dot(3), 2);
+        token.join(&DotSet::single(dot(12), 11));
+        assert_eq!(filled(&token, &state), token);
+    }
+
+    #[test]
+    fn of_too_many_spans_those_that_cover_live_versions_are_kept() {
+        let mut seen = DotSet::new();
+        (1..=1_000).for_each(|actor| seen.issue(Dot { actor: ActorId(actor), counter: 5 }));
+        let live = [7, 500, 1_000].map(|actor| Dot { actor: ActorId(actor), counter: 5 });
+        let squeezed = squeezed(&seen, live.into_iter(), 10);
+        assert_eq!(squeezed.spans().len(), 10);
+        assert!(live.iter().all(|dot| squeezed.contains(*dot)) && squeezed.within(&seen));
+        assert!(DotSet::from_spans(squeezed.spans().to_vec()).is_some());
+    }
+}

@@ -1,0 +1,299 @@
+//! The state of a key in a lattice keyspace: joined values, each with the dots that it contains (R5).
+//!
+//! Normally there is one fragment, the join of every put. While the plugin fails there are several concurrent
+//! ones, which are replicated and merged as a set until a join succeeds. A fragment is dropped when another's
+//! claim contains its own. Only fragments whose [`ValidationStatus`] is valid are joined.
+//!
+//! `removed` covers what deletes have seen. Under update-wins, a fragment is dropped once all of its dots are
+//! removed, and otherwise survives whole (R8). Under delete-wins, a delete starts a new `epoch`, which
+//! discards everything older. A claim may contain *hollow* dots, under which nothing was written: see
+//! `checkpoint`.
+//!
+//! This module never calls the plugin. [`Fragments::joined`] takes its result.
+
+use super::antichain::within_another;
+use super::{DotSet, Stamp, ValidationStatus};
+use crate::base::id::Dot;
+use bytes::Bytes;
+use std::borrow::Cow;
+
+/// A joined value and exactly the dots whose values it contains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fragment {
+    /// The dots whose values the fragment contains.
+    pub claim: DotSet,
+    /// The dots of the claim under which nothing was written. The claim also contains the state that they
+    /// were issued on, so a context that covers the rest of the claim counts as covering them.
+    pub hollow: DotSet,
+    /// The value, in the plugin's encoding.
+    pub value: Bytes,
+    /// Whether the plugin has validated the value.
+    pub validation_status: ValidationStatus,
+}
+
+impl Fragment {
+    /// Creates a fragment without hollow dots.
+    pub fn new(claim: DotSet, value: Bytes, validation_status: ValidationStatus) -> Fragment {
+        Fragment { claim, hollow: DotSet::new(), value, validation_status }
+    }
+
+    /// Returns the claim without its hollow dots.
+    pub(crate) fn written(&self) -> Cow<'_, DotSet> {
+        if self.hollow.is_empty() {
+            return Cow::Borrowed(&self.claim);
+        }
+        Cow::Owned(self.claim.minus(&self.hollow))
+    }
+}
+
+/// The state of a lattice key: fragments sorted by claim, with no claim contained in another.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Fragments {
+    /// Incremented by each delete under delete-wins. Only the highest epoch's fragments survive.
+    pub epoch: u64,
+    /// The dots that deletes have seen, and the deletes' own dots.
+    pub removed: DotSet,
+    /// The highest stamp of any put or delete.
+    pub stamp: Stamp,
+    fragments: Vec<Fragment>,
+}
+
+impl Fragments {
+    /// Builds a state from decoded parts. Returns `None` unless they are in canonical form.
+    pub fn from_parts(
+        epoch: u64,
+        removed: DotSet,
+        stamp: Stamp,
+        fragments: Vec<Fragment>,
+    ) -> Option<Fragments> {
+        let ascending = fragments.windows(2).all(|pair| pair[0].claim < pair[1].claim);
+        let is_live = |fragment: &Fragment| {
+            fragment.hollow.within(&fragment.claim) && !fragment.written().within(&removed)
+        };
+        let live = fragments.iter().all(is_live);
+        if !(ascending && live) {
+            return None;
+        }
+        let claims: Vec<&DotSet> = fragments.iter().map(|fragment| &fragment.claim).collect();
+        let is_antichain = !within_another(&claims).contains(&true);
+        is_antichain.then_some(Fragments { epoch, removed, stamp, fragments })
+    }
+
+    /// Returns the fragments, sorted by claim.
+    pub fn iter(&self) -> impl Iterator<Item = &Fragment> {
+        self.fragments.iter()
+    }
+
+    /// Returns the validated fragments, which are the ones that get joined.
+    pub fn valid(&self) -> impl Iterator<Item = &Fragment> {
+        self.fragments.iter().filter(|fragment| fragment.validation_status.is_valid())
+    }
+
+    /// Returns the fragments that are excluded from joins: unvalidated or quarantined ones.
+    pub fn unjoined(&self) -> impl Iterator<Item = &Fragment> {
+        self.fragments.iter().filter(|fragment| !fragment.validation_status.is_valid())
+    }
+
+    /// Returns whether `context` overlaps at least one excluded fragment and no valid one.
+    pub fn is_of_unjoined(&self, context: &DotSet) -> bool {
+        let touches = |fragment: &Fragment| fragment.claim.minus(context) != fragment.claim;
+        self.unjoined().any(touches) && !self.valid().any(touches)
+    }
+
+    /// Returns the total size of the values.
+    pub fn size_bytes(&self) -> usize {
+        self.fragments.iter().map(|fragment| fragment.value.len()).sum()
+    }
+
+    /// Returns the number of fragments, which is 1 if every join has succeeded.
+    pub fn len(&self) -> usize {
+        self.fragments.len()
+    }
+
+    /// Returns whether there is no value, because the key was deleted or never written.
+    pub fn is_empty(&self) -> bool {
+        self.fragments.is_empty()
+    }
+
+    /// Returns whether the key was never written.
+    pub fn is_unwritten(&self) -> bool {
+        self.fragments.is_empty() && self.removed.is_empty()
+    }
+
+    /// Returns all dots that the state has seen.
+    pub fn seen(&self) -> DotSet {
+        let claims = self.fragments.iter().map(|fragment| &fragment.claim);
+        DotSet::union(std::iter::once(&self.removed).chain(claims))
+    }
+
+    /// Returns whether `dot` is in a fragment, or was deleted or reset.
+    pub fn covers(&self, dot: Dot) -> bool {
+        self.removed.contains(dot) || self.fragments.iter().any(|fragment| fragment.claim.contains(dot))
+    }
+
+    /// Adds a put as a separate operand. Its dot's span starts after `previous`.
+    pub fn put(
+        &mut self,
+        dot: Dot,
+        previous: u64,
+        stamp: Stamp,
+        value: Bytes,
+        validation_status: ValidationStatus,
+    ) {
+        self.fragments.push(Fragment::new(DotSet::single(dot, previous), value, validation_status));
+        self.stamp = self.stamp.max(stamp);
+        self.normalize();
+    }
+
+    /// Adds the result of an operation on the fragment that claimed `base`, or on no state. The result claims
+    /// `base` and the operation's dot. Fragments that arrived meanwhile are kept.
+    pub fn applied(
+        &mut self,
+        base: Option<&DotSet>,
+        dot: Dot,
+        previous: u64,
+        stamp: Stamp,
+        value: Bytes,
+        validation_status: ValidationStatus,
+    ) {
+        let mut claim = DotSet::single(dot, previous);
+        if let Some(base) = base {
+            claim.join(base);
+        }
+        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
+        self.stamp = self.stamp.max(stamp);
+    }
+
+    /// Implements `Mutant::LatticeOverwrite`, in which a put replaces the state.
+    pub(crate) fn put_over(
+        &mut self,
+        dot: Dot,
+        previous: u64,
+        stamp: Stamp,
+        value: Bytes,
+        validation_status: ValidationStatus,
+    ) {
+        let claims = DotSet::union(self.fragments.iter().map(|fragment| &fragment.claim));
+        self.fragments.clear();
+        self.applied(Some(&claims), dot, previous, stamp, value, validation_status);
+    }
+
+    /// Applies a delete that has seen `context`. With `reset`, it also wins against all concurrent writes.
+    pub fn delete(&mut self, context: &DotSet, dot: Dot, previous: u64, stamp: Stamp, reset: bool) {
+        if reset {
+            self.epoch += 1;
+            self.removed.join(&self.seen());
+            self.fragments.clear();
+        }
+        self.removed.join(context);
+        self.removed.join(&DotSet::single(dot, previous));
+        self.stamp = self.stamp.max(stamp);
+        self.normalize();
+    }
+
+    /// Merges `other` into this state. If equal claims have different bytes, the local ones are kept.
+    pub fn sync(&mut self, other: &Fragments) {
+        let (mine, theirs) = (self.seen(), other.seen());
+        if other.epoch > self.epoch {
+            self.fragments.clone_from(&other.fragments);
+            self.removed.join(&mine);
+            self.epoch = other.epoch;
+        } else if other.epoch == self.epoch {
+            self.fragments.extend(other.fragments.iter().cloned());
+        } else {
+            self.removed.join(&theirs);
+        }
+        self.removed.join(&other.removed);
+        self.stamp = self.stamp.max(other.stamp);
+        self.normalize();
+    }
+
+    /// Adds the plugin's join of `operands`, which replaces those that are still present.
+    pub fn joined(&mut self, operands: &[DotSet], value: Bytes, validation_status: ValidationStatus) {
+        let claim = DotSet::union(operands.iter());
+        self.add(Fragment { hollow: self.hollow_within(&claim), claim, value, validation_status });
+    }
+
+    /// Adds a fragment and drops those that it contains.
+    pub(super) fn add(&mut self, fragment: Fragment) {
+        self.fragments.push(fragment);
+        self.normalize();
+    }
+
+    /// Returns the hollow dots of the fragments that `claim` contains.
+    pub(super) fn hollow_within(&self, claim: &DotSet) -> DotSet {
+        let hollow = self.fragments.iter().filter(|fragment| !fragment.hollow.is_empty());
+        DotSet::union(hollow.filter(|fragment| fragment.claim.within(claim)).map(|fragment| &fragment.hollow))
+    }
+
+    /// Returns the state without the matching fragments, and does not mark them as removed.
+    pub(super) fn without(&self, mut goes: impl FnMut(&Fragment) -> bool) -> Fragments {
+        let left = self.fragments.iter().filter(|fragment| !goes(fragment)).cloned().collect();
+        Fragments { removed: self.removed.clone(), fragments: left, ..*self }
+    }
+
+    /// Returns the state with each fragment mapped by `each` and with a new `removed` set.
+    pub(super) fn with(&self, removed: DotSet, each: impl FnMut(&Fragment) -> Fragment) -> Fragments {
+        let mut with = Fragments { removed, fragments: self.fragments.iter().map(each).collect(), ..*self };
+        with.normalize();
+        with
+    }
+
+    /// Raises the validation status of the fragment whose claim is exactly `claim`. Returns whether it
+    /// changed.
+    pub fn set_validation_status(&mut self, claim: &DotSet, validation_status: ValidationStatus) -> bool {
+        let Ok(at) = self.fragments.binary_search_by(|fragment| fragment.claim.cmp(claim)) else {
+            return false;
+        };
+        let changes = self.fragments[at].validation_status < validation_status;
+        if changes {
+            self.fragments[at].validation_status = validation_status;
+        }
+        changes
+    }
+
+    /// Marks issued but unused dots as removed, so that nothing waits for them and contexts have no gaps.
+    pub fn fill(&mut self, dots: &DotSet) {
+        self.removed.join(dots);
+        self.normalize();
+    }
+
+    /// Restores canonical form: sorted by claim, with no fragment removed or contained in another. Of two
+    /// equal claims, keeps the earlier bytes and the greater validation status.
+    fn normalize(&mut self) {
+        loop {
+            let mut hollow = DotSet::new();
+            let removed = &self.removed;
+            self.fragments.retain(|fragment| {
+                let is_removed = fragment.written().within(removed);
+                if is_removed {
+                    hollow.join(&fragment.hollow);
+                }
+                !is_removed
+            });
+            if hollow.within(&self.removed) {
+                break;
+            }
+            // Removing all written dots of a fragment also removes its hollow ones.
+            self.removed.join(&hollow);
+        }
+        // The sort is stable, so the earlier of two equal claims stays first.
+        self.fragments.sort_by(|a, b| a.claim.cmp(&b.claim));
+        self.fragments.dedup_by(|later, earlier| {
+            let equal = later.claim == earlier.claim;
+            if equal && later.validation_status > earlier.validation_status {
+                std::mem::swap(&mut earlier.validation_status, &mut later.validation_status);
+            }
+            if equal {
+                earlier.hollow.join(&later.hollow);
+            }
+            equal
+        });
+        let claims: Vec<&DotSet> = self.fragments.iter().map(|fragment| &fragment.claim).collect();
+        let mut within = within_another(&claims).into_iter();
+        self.fragments.retain(|_| !within.next().unwrap_or(false));
+    }
+}
+
+#[cfg(test)]
+mod fragments_test;

@@ -1,0 +1,62 @@
+//! A compact mark of the request that stored a version. It distinguishes a retry from a different request
+//! with the same id (R19).
+//!
+//! ```text
+//!   12 bytes of the id's hash │ 4 bytes of the request's fingerprint
+//! ```
+//!
+//! Both hashes are unkeyed XXH3, because a client that makes two of its requests collide harms only itself.
+//! The id itself is not stored, because a lookup always supplies it.
+
+use crate::base::id::RequestId;
+use xxhash_rust::xxh3::xxh3_128;
+
+const ID_BYTES: usize = 12;
+
+/// Identifies a request and its retries. Marks with the same request id differ only in their last four bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestMark(pub [u8; 16]);
+
+impl RequestMark {
+    /// Returns the mark of the request with this id and fingerprint.
+    pub fn new(id: RequestId, fingerprint: u64) -> RequestMark {
+        let mut mark = xxh3_128(&id.0).to_be_bytes();
+        mark[ID_BYTES..].copy_from_slice(&(fingerprint as u32).to_be_bytes());
+        RequestMark(mark)
+    }
+
+    /// Returns the part that depends only on the request id.
+    pub fn id_hash(&self) -> &[u8] {
+        &self.0[..ID_BYTES]
+    }
+
+    /// Returns a predicate that matches the marks with this request id, whatever their fingerprint. The id is
+    /// hashed once.
+    pub fn with_id(id: RequestId) -> impl Fn(&RequestMark) -> bool + Copy {
+        let wanted = RequestMark::new(id, 0);
+        move |mark| mark.id_hash() == wanted.id_hash()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_knows_its_id_and_tells_two_requests_of_that_id_apart() {
+        let (id, other) = (RequestId([1; 16]), RequestId([2; 16]));
+        let marks = [RequestMark::new(id, 3), RequestMark::new(id, 4)];
+        assert_ne!(marks[0], marks[1]);
+        assert!(
+            marks.iter().all(|mark| RequestMark::with_id(id)(mark) && !RequestMark::with_id(other)(mark))
+        );
+    }
+
+    #[test]
+    fn marks_are_stored_and_so_stay_as_they_are() {
+        assert_eq!(
+            u128::from_be_bytes(RequestMark::new(RequestId([1; 16]), 3).0),
+            0xd357a981_fbaea2e5_7ac47fc4_00000003
+        );
+    }
+}

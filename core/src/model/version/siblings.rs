@@ -1,0 +1,236 @@
+//! The state of a key in a `siblings` or `resolver` keyspace: a causal context and the live versions.
+//!
+//! A merge keeps each version that is on both sides, or is on one side and not covered by the other's
+//! context. The merged context is the union. Resolution and sibling limits are handled elsewhere.
+
+use super::{Content, Done, DoneSet, DotSet, RequestMark, Version};
+use crate::base::id::{Dot, Millis, RequestId};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A causal context, and the live versions in dot order. The context contains every version's dot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Siblings {
+    seen: DotSet,
+    versions: Vec<(Dot, Version)>,
+    /// The requests of recently replaced versions. They do not affect the digest.
+    done: DoneSet,
+}
+
+impl Siblings {
+    /// Builds a state from decoded parts. Returns `None` unless the dots ascend and are in `seen`.
+    pub fn from_parts(seen: DotSet, versions: Vec<(Dot, Version)>) -> Option<Siblings> {
+        let ascending = versions.windows(2).all(|pair| pair[0].0 < pair[1].0);
+        let within = versions.iter().all(|(dot, _)| dot.counter > 0 && seen.contains(*dot));
+        (ascending && within).then(|| Siblings { seen, versions, done: DoneSet::default() })
+    }
+
+    /// Returns the state with these completed requests.
+    #[must_use]
+    pub fn with_done(mut self, done: DoneSet) -> Siblings {
+        self.done = done;
+        self
+    }
+
+    /// Returns the requests whose versions were recently replaced.
+    pub fn done(&self) -> &DoneSet {
+        &self.done
+    }
+
+    /// Returns all dots that the state has seen.
+    pub fn seen(&self) -> &DotSet {
+        &self.seen
+    }
+
+    /// Returns the live versions in dot order.
+    pub fn iter(&self) -> impl Iterator<Item = &(Dot, Version)> {
+        self.versions.iter()
+    }
+
+    /// Returns the number of live versions, including deletes.
+    pub fn len(&self) -> usize {
+        self.versions.len()
+    }
+
+    /// Returns whether there is no live version.
+    pub fn is_empty(&self) -> bool {
+        self.versions.is_empty()
+    }
+
+    /// Returns the number of unexpired versions at `now`, counting identical ones once (R1).
+    pub fn len_distinct(&self, now: Millis) -> usize {
+        if self.versions.len() <= 1 {
+            return self.versions.iter().filter(|(_, version)| !version.is_expired(now)).count();
+        }
+        let firsts = self.firsts();
+        let live = firsts.iter().zip(&self.versions).filter(|(_, (_, version))| !version.is_expired(now));
+        live.map(|(first, _)| first).collect::<BTreeSet<_>>().len()
+    }
+
+    /// Returns the total size of the values that `gone` does not cover, counting identical ones once.
+    pub fn size_bytes(&self, gone: &DotSet) -> usize {
+        if self.versions.len() <= 1 {
+            let left = self.versions.iter().filter(|(dot, _)| !gone.contains(*dot));
+            return left.map(|(_, version)| version.content.size_bytes()).sum();
+        }
+        let firsts = self.firsts();
+        let left = firsts.iter().zip(&self.versions).filter(|(_, (dot, _))| !gone.contains(*dot));
+        let left: BTreeSet<usize> = left.map(|(first, _)| *first).collect();
+        left.into_iter().map(|first| self.versions[first].1.content.size_bytes()).sum()
+    }
+
+    /// Returns, for each version, the index of the first one with the same content. Only values of equal
+    /// length are hashed, each once, so that a put does not compare many large siblings pairwise.
+    pub fn firsts(&self) -> Vec<usize> {
+        let mut firsts: Vec<usize> = (0..self.versions.len()).collect();
+        if firsts.len() <= 1 {
+            return firsts;
+        }
+        let mut by_length: BTreeMap<Option<usize>, Vec<usize>> = BTreeMap::new();
+        for (index, (_, version)) in self.versions.iter().enumerate() {
+            by_length.entry(version.content.value().map(Bytes::len)).or_default().push(index);
+        }
+        for (length, places) in by_length.into_iter().filter(|(_, places)| places.len() > 1) {
+            let mut known: BTreeMap<[u8; 32], usize> = BTreeMap::new();
+            for place in places {
+                let value = self.versions[place].1.content.value().filter(|_| length > Some(0));
+                let digest = value.map_or([0; 32], |value| *blake3::hash(value).as_bytes());
+                firsts[place] = *known.entry(digest).or_insert(place);
+            }
+        }
+        firsts
+    }
+
+    /// Returns the request with this id, if its version is live or was recently replaced.
+    pub fn of_request(&self, id: RequestId) -> Option<Done> {
+        let is_of_it = RequestMark::with_id(id);
+        let live = self.versions.iter().find_map(|(dot, version)| {
+            let request = version.request.filter(is_of_it)?;
+            Some(Done { stamp: version.stamp, dot: *dot, request })
+        });
+        live.or_else(|| self.done.iter().find(|done| is_of_it(&done.request)).copied())
+    }
+
+    /// Applies a write: drops the versions that `context` covers, and adds `version` under `dot`, whose span
+    /// starts after `previous`.
+    pub fn write(&mut self, context: &DotSet, dot: Dot, previous: u64, version: Version) {
+        assert!(!self.seen.contains(dot), "{dot} was issued before");
+        assert!(!context.contains(dot), "a client has seen {dot} before it was issued");
+        for (dot, gone) in self.versions.iter().filter(|(dot, _)| context.contains(*dot)) {
+            self.done.note(*dot, gone);
+        }
+        self.done.forget_older(version.stamp);
+        self.versions.retain(|(dot, _)| !context.contains(*dot));
+        self.seen.join(&DotSet::single(dot, previous));
+        self.seen.join(context);
+        let at = self.versions.partition_point(|(other, _)| *other < dot);
+        self.versions.insert(at, (dot, version));
+        self.check();
+    }
+
+    /// Merges `other` into this state. Returns the dots that have different content on the two sides, for
+    /// which the local content is kept.
+    #[must_use]
+    pub fn sync(&mut self, other: &Siblings) -> Vec<Dot> {
+        let mut reused = Vec::new();
+        self.done.join(&other.done);
+        if self.seen == other.seen && self.same_dots(other) {
+            for ((dot, mine), (_, theirs)) in self.versions.iter_mut().zip(&other.versions) {
+                if !mine.is_same_write(theirs) {
+                    reused.push(*dot);
+                }
+                mine.take_bytes(theirs);
+            }
+            return reused;
+        }
+        let mut joined = Vec::with_capacity(self.versions.len() + other.versions.len());
+        let (mut left, mut right) =
+            (std::mem::take(&mut self.versions).into_iter().peekable(), other.versions.iter().peekable());
+        loop {
+            let order = match (left.peek(), right.peek()) {
+                (None, None) => break,
+                (Some(_), None) => std::cmp::Ordering::Less,
+                (None, Some(_)) => std::cmp::Ordering::Greater,
+                (Some((mine, _)), Some((theirs, _))) => mine.cmp(theirs),
+            };
+            match order {
+                std::cmp::Ordering::Less => {
+                    if let Some((dot, mine)) = left.next() {
+                        match other.seen.contains(dot) {
+                            true => self.done.note(dot, &mine),
+                            false => joined.push((dot, mine)),
+                        }
+                    }
+                }
+                std::cmp::Ordering::Greater => {
+                    if let Some((dot, theirs)) = right.next() {
+                        match self.seen.contains(*dot) {
+                            true => self.done.note(*dot, theirs),
+                            false => joined.push((*dot, theirs.clone())),
+                        }
+                    }
+                }
+                std::cmp::Ordering::Equal => {
+                    if let (Some(mut mine), Some(theirs)) = (left.next(), right.next()) {
+                        if !mine.1.is_same_write(&theirs.1) {
+                            reused.push(mine.0);
+                        }
+                        mine.1.take_bytes(&theirs.1);
+                        joined.push(mine);
+                    }
+                }
+            }
+        }
+        self.versions = joined;
+        self.seen.join(&other.seen);
+        self.check();
+        reused
+    }
+
+    fn same_dots(&self, other: &Siblings) -> bool {
+        self.versions.len() == other.versions.len()
+            && self.versions.iter().zip(&other.versions).all(|(mine, theirs)| mine.0 == theirs.0)
+    }
+
+    /// Implements `Mutant::CollapseEqualBytes`, which keeps only one dot of identical siblings.
+    pub(crate) fn collapse_equal(&mut self) {
+        let mut kept: Vec<(Dot, Version)> = Vec::new();
+        for entry in std::mem::take(&mut self.versions) {
+            if kept.iter().all(|(_, version)| version.content != entry.1.content) {
+                kept.push(entry);
+            }
+        }
+        self.versions = kept;
+    }
+
+    /// Returns a state with the same history and different live versions.
+    pub(super) fn with_versions(&self, versions: Vec<(Dot, Version)>) -> Siblings {
+        let siblings = Siblings { seen: self.seen.clone(), versions, done: self.done.clone() };
+        siblings.check();
+        siblings
+    }
+
+    /// See [`super::KeyState::drop_expired`].
+    pub(super) fn drop_expired(&mut self, now: Millis) -> bool {
+        let mut any = false;
+        self.versions.iter_mut().for_each(|(_, version)| any |= version.drop_bytes(now));
+        any
+    }
+
+    /// Returns the live versions that are not deletes.
+    pub fn values(&self) -> impl Iterator<Item = &(Dot, Version)> {
+        self.versions.iter().filter(|(_, version)| version.content != Content::Tombstone)
+    }
+
+    /// Asserts that the dots ascend and lie within the context.
+    fn check(&self) {
+        assert!(
+            self.versions.windows(2).all(|pair| pair[0].0 < pair[1].0),
+            "siblings in dot order, once each"
+        );
+        assert!(
+            self.versions.iter().all(|(dot, _)| self.seen.contains(*dot)),
+            "every sibling's dot was seen"
+        );
+    }
+}

@@ -1,0 +1,201 @@
+//! [`KeyState`], which dispatches to the three kinds of state, and the types that states are built from.
+
+use super::{DotSet, Fragments, Register, RequestMark, Siblings, Stamp};
+use crate::base::id::{Dot, Millis, PluginHash};
+use crate::base::limits::RECORD_BYTES_MAX;
+use bytes::Bytes;
+
+/// The kind of state that a keyspace's keys hold. It follows from the policy and never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// Used by the `siblings` and `resolver` policies.
+    Causal,
+    /// Used by the `lww` policy.
+    Lww,
+    /// Used by the `lattice` policy.
+    Lattice,
+}
+
+/// A value or a delete.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// A value from a client or a plugin.
+    Value(Bytes),
+    /// A delete, or an expired version whose bytes were dropped.
+    Tombstone,
+}
+
+impl Content {
+    /// Returns the value, or `None` for a tombstone.
+    pub fn value(&self) -> Option<&Bytes> {
+        match self {
+            Content::Value(value) => Some(value),
+            Content::Tombstone => None,
+        }
+    }
+
+    /// Returns the size of the value, or 0 for a tombstone.
+    pub fn size_bytes(&self) -> usize {
+        self.value().map_or(0, Bytes::len)
+    }
+}
+
+/// Records how a stored resolution was produced (R3). It is informational and never affects causality (R4).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// The dots of the resolved siblings.
+    pub merged_from: Vec<Dot>,
+    /// The plugin that resolved them.
+    pub plugin: PluginHash,
+    /// The policy epoch.
+    pub epoch: u64,
+    /// Automatic resolutions since the last client write, this one included (R11).
+    pub generation: u32,
+}
+
+/// What one write stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Version {
+    /// A value or a delete.
+    pub content: Content,
+    /// The coordinator's hybrid logical timestamp.
+    pub stamp: Stamp,
+    /// The content type that the writer gave.
+    pub content_type: Option<Bytes>,
+    /// The mark of the client's request, by which a retry is recognized. Resolutions have none.
+    pub request: Option<RequestMark>,
+    /// Set if this version is a stored resolution.
+    pub receipt: Option<Receipt>,
+    /// When the version expires, by each reader's own clock (see `expiry`).
+    pub expires_at: Option<Millis>,
+}
+
+/// A hash of a state's causal metadata, not of its values. States that have seen and hold the same dots have
+/// the same digest (R10).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Digest(pub [u8; 16]);
+
+/// The state of one key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyState {
+    /// The state in a `siblings` or `resolver` keyspace.
+    Causal(Siblings),
+    /// The state in an `lww` keyspace.
+    Lww(Register),
+    /// The state in a lattice keyspace.
+    Lattice(Fragments),
+}
+
+impl KeyState {
+    /// Returns the state of a key that was never written.
+    pub fn empty(kind: Kind) -> KeyState {
+        match kind {
+            Kind::Causal => KeyState::Causal(Siblings::default()),
+            Kind::Lww => KeyState::Lww(Register::default()),
+            Kind::Lattice => KeyState::Lattice(Fragments::default()),
+        }
+    }
+
+    /// Returns the kind of state.
+    pub fn kind(&self) -> Kind {
+        match self {
+            KeyState::Causal(_) => Kind::Causal,
+            KeyState::Lww(_) => Kind::Lww,
+            KeyState::Lattice(_) => Kind::Lattice,
+        }
+    }
+
+    /// Merges `other` into this state, without calling a plugin. A state of another kind is ignored.
+    ///
+    /// Returns the dots that have different values on the two sides. The local values are kept, and the
+    /// caller must report the dots.
+    #[must_use]
+    pub fn sync(&mut self, other: &KeyState) -> Vec<Dot> {
+        match (self, other) {
+            (KeyState::Causal(mine), KeyState::Causal(theirs)) => mine.sync(theirs),
+            (KeyState::Lww(mine), KeyState::Lww(theirs)) => {
+                mine.sync(theirs);
+                Vec::new()
+            }
+            (KeyState::Lattice(mine), KeyState::Lattice(theirs)) => {
+                mine.sync(theirs);
+                Vec::new()
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Returns whether the state contains or supersedes the write with this dot.
+    pub fn covers(&self, dot: Dot, stamp: Stamp) -> bool {
+        match self {
+            KeyState::Causal(siblings) => siblings.seen().contains(dot),
+            KeyState::Lww(register) => register.covers(dot, stamp),
+            KeyState::Lattice(fragments) => fragments.covers(dot),
+        }
+    }
+
+    /// Returns all dots that the state has seen. For an `lww` key, that is the winner's dot.
+    pub fn seen(&self) -> DotSet {
+        match self {
+            KeyState::Causal(siblings) => siblings.seen().clone(),
+            KeyState::Lww(register) => register.seen(),
+            KeyState::Lattice(fragments) => fragments.seen(),
+        }
+    }
+
+    /// Returns the highest timestamp in the state.
+    pub fn stamp(&self) -> Stamp {
+        match self {
+            KeyState::Causal(siblings) => {
+                siblings.iter().map(|(_, version)| version.stamp).max().unwrap_or_default()
+            }
+            KeyState::Lww(register) => register.stamp(),
+            KeyState::Lattice(fragments) => fragments.stamp,
+        }
+    }
+
+    /// Returns the number of versions and, if known, when the second oldest was written. A lattice's valid
+    /// fragments count as one version.
+    pub(crate) fn versions(&self) -> (usize, Option<Millis>) {
+        match self {
+            KeyState::Causal(siblings) => {
+                // This runs on every write, so avoid sorting.
+                let (mut first, mut second) = (u64::MAX, u64::MAX);
+                for written in siblings.iter().map(|(_, version)| version.stamp.millis) {
+                    (first, second) = (first.min(written), second.min(first.max(written)));
+                }
+                (siblings.len(), (siblings.len() > 1).then_some(Millis(second)))
+            }
+            KeyState::Lww(register) => (usize::from(register.winner.is_some()), None),
+            KeyState::Lattice(fragments) => {
+                (usize::from(fragments.valid().next().is_some()) + fragments.unjoined().count(), None)
+            }
+        }
+    }
+
+    /// Returns whether the key was never written.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            KeyState::Causal(siblings) => siblings.seen().is_empty(),
+            KeyState::Lww(register) => register.is_empty(),
+            KeyState::Lattice(fragments) => fragments.is_unwritten(),
+        }
+    }
+
+    /// Returns whether the state is large enough that its encoded size needs checking.
+    pub(crate) fn may_be_too_large(&self) -> bool {
+        let size_bytes: usize = match self {
+            KeyState::Causal(siblings) => {
+                siblings.iter().map(|(_, version)| version.content.size_bytes()).sum()
+            }
+            KeyState::Lww(_) => 0,
+            KeyState::Lattice(fragments) => fragments.iter().map(|fragment| fragment.value.len()).sum(),
+        };
+        size_bytes > RECORD_BYTES_MAX / 4
+    }
+
+    /// Returns the state's [`Digest`].
+    pub fn digest(&self) -> Digest {
+        super::codec::digest(self)
+    }
+}

@@ -1,0 +1,677 @@
+//! Binary encoding of a client request that is forwarded between nodes, and of its outcome.
+//!
+//! This is not the public protocol, which is gRPC and belongs to the server.
+
+use super::*;
+use crate::base::id::{Millis, NodeId};
+use crate::base::key::SortRange;
+use crate::base::record::Durability;
+use crate::base::uptime::Uptime;
+use crate::model::catalog::{MissingRight, Right};
+use crate::model::request::{OutcomeReply, Piece, Segment, WriteEffect, WriteId};
+use crate::model::version::codec::{put_dot, put_receipt, put_stamp, read_dot, read_receipt};
+use crate::model::version::context::read_stamp;
+
+pub(super) fn put_request(b: &mut BytesMut, request: &Request) {
+    b.bytes(request.keyspace.as_bytes());
+    b.bytes(&request.key);
+    let level = match request.level {
+        Level::Keyspace => 0,
+        Level::One => 1,
+        Level::Quorum => 2,
+        Level::All => 3,
+        Level::Count(count) => 4 + u64::from(count),
+    };
+    b.varint(level);
+    b.put_u8(match request.sloppiness {
+        Sloppiness::Keyspace => 0,
+        Sloppiness::Strict => 1,
+        Sloppiness::Sloppy => 2,
+    });
+    b.varint(request.timeout_ms.map_or(0, |timeout| timeout.saturating_add(1)));
+    Uptime::put(request.until, b);
+    b.varint(request.retry_of_ms_ago.map_or(0, |ago| ago.saturating_add(1)));
+    match &request.operation {
+        Operation::Get { want, at_least } => {
+            b.put_u8(if at_least.is_empty() { 1 } else { 7 });
+            b.put_u8(u8::from(*want == Want::Siblings));
+            put_contexts(b, at_least);
+        }
+        Operation::Put { value, content_type, basis, request_id, ttl_ms } => {
+            b.put_u8(2);
+            b.bytes(value);
+            put_optional(b, content_type.as_ref());
+            put_basis(b, basis);
+            b.put_slice(&request_id.0);
+            b.varint(ttl_ms.map_or(0, |ttl| ttl.saturating_add(1)));
+        }
+        Operation::Delete { basis, request_id } => {
+            b.put_u8(3);
+            put_basis(b, basis);
+            b.put_slice(&request_id.0);
+        }
+        Operation::Apply { op, context, request_id } => {
+            b.put_u8(4);
+            b.bytes(op);
+            put_optional(b, context.as_ref());
+            b.put_slice(&request_id.0);
+        }
+        Operation::Query { path, at_least } if at_least.len() <= 1 => {
+            b.put_u8(5);
+            b.bytes(path);
+            put_optional(b, at_least.first());
+        }
+        Operation::Query { path, at_least } => {
+            b.put_u8(8);
+            b.bytes(path);
+            put_contexts(b, at_least);
+        }
+        Operation::Scan(scan) => {
+            b.put_u8(6);
+            b.bytes(&scan.sort.from);
+            b.bytes(&scan.sort.to);
+            b.put_u8(u8::from(scan.backwards));
+            b.varint(u64::from(scan.limit));
+            b.varint(match scan.show {
+                Show::Keys => 0,
+                Show::Counts => 1,
+                Show::KeptCounts => u64::MAX,
+                Show::Values { bytes_max } => u64::from(bytes_max) + 2,
+            });
+            put_optional(b, scan.page.as_ref());
+            b.varint(u64::from(scan.segment.index));
+            b.varint(u64::from(scan.segment.count));
+        }
+        Operation::GetOutcome(WriteId::Request(id)) => {
+            b.put_u8(9);
+            b.put_slice(&id.0);
+        }
+        Operation::GetOutcome(WriteId::Dot(dot)) => {
+            b.put_u8(10);
+            put_dot(b, *dot);
+        }
+    }
+}
+
+pub(super) fn read_request(r: &mut Reader) -> Result<Request, Malformed> {
+    let keyspace = r.string("keyspace")?;
+    let key = r.bytes("key")?;
+    let level = match r.varint("level")? {
+        0 => Level::Keyspace,
+        1 => Level::One,
+        2 => Level::Quorum,
+        3 => Level::All,
+        count => Level::Count(u32::try_from(count - 4).map_err(|_| Malformed("level"))?),
+    };
+    let sloppiness = match r.u8("sloppiness")? {
+        0 => Sloppiness::Keyspace,
+        1 => Sloppiness::Strict,
+        2 => Sloppiness::Sloppy,
+        _ => return Err(Malformed("sloppiness")),
+    };
+    let timeout_ms = r.varint("timeout")?.checked_sub(1);
+    let until = Uptime::read(r)?;
+    let retry_of_ms_ago = r.varint("retry")?.checked_sub(1);
+    let operation = match r.u8("operation")? {
+        1 => Operation::Get { want: read_want(r)?, at_least: Vec::new() },
+        2 => Operation::Put {
+            value: r.bytes("value")?,
+            content_type: read_optional(r)?,
+            basis: read_basis(r)?,
+            request_id: RequestId(r.array("request id")?),
+            ttl_ms: r.varint("ttl")?.checked_sub(1),
+        },
+        3 => Operation::Delete { basis: read_basis(r)?, request_id: RequestId(r.array("request id")?) },
+        4 => Operation::Apply {
+            op: r.bytes("operation")?,
+            context: read_optional(r)?,
+            request_id: RequestId(r.array("request id")?),
+        },
+        5 => Operation::Query { path: r.bytes("path")?, at_least: read_optional(r)?.into_iter().collect() },
+        7 => Operation::Get { want: read_want(r)?, at_least: read_contexts(r)? },
+        8 => Operation::Query { path: r.bytes("path")?, at_least: read_contexts(r)? },
+        6 => Operation::Scan(Scan {
+            sort: SortRange { from: r.bytes("from")?, to: r.bytes("to")? },
+            backwards: r.u8("direction")? != 0,
+            // A page that is sent over a link has the full item for each key.
+            is_bare: false,
+            limit: r.varint_u32("limit")?,
+            show: match r.varint("show")? {
+                0 => Show::Keys,
+                1 => Show::Counts,
+                u64::MAX => Show::KeptCounts,
+                bytes => Show::Values { bytes_max: u32::try_from(bytes - 2).map_err(|_| Malformed("show"))? },
+            },
+            page: read_optional(r)?,
+            segment: Segment { index: r.varint_u32("segment")?, count: r.varint_u32("segments")? },
+        }),
+        9 => Operation::GetOutcome(WriteId::Request(RequestId(r.array("request id")?))),
+        10 => Operation::GetOutcome(WriteId::Dot(read_dot(r)?)),
+        _ => return Err(Malformed("operation")),
+    };
+    Ok(Request { keyspace, key, level, sloppiness, timeout_ms, until, retry_of_ms_ago, operation })
+}
+
+fn read_want(r: &mut Reader) -> Result<Want, Malformed> {
+    Ok(if r.u8("want")? == 0 { Want::Resolved } else { Want::Siblings })
+}
+
+/// Encodes a list of contexts. An empty list takes no bytes.
+fn put_contexts(b: &mut BytesMut, contexts: &[Bytes]) {
+    if !contexts.is_empty() {
+        b.varint(contexts.len() as u64);
+        contexts.iter().for_each(|context| b.bytes(context));
+    }
+}
+
+fn read_contexts(r: &mut Reader) -> Result<Vec<Bytes>, Malformed> {
+    let count = r.count(1, "contexts")?;
+    (0..count).map(|_| r.bytes("context")).collect()
+}
+
+fn put_basis(b: &mut BytesMut, basis: &Basis) {
+    match basis {
+        Basis::Unsaid => b.put_u8(0),
+        Basis::Blind => b.put_u8(1),
+        Basis::Context(token) => {
+            b.put_u8(2);
+            b.bytes(token);
+        }
+        Basis::Unchanged(token) => {
+            b.put_u8(3);
+            b.bytes(token);
+        }
+        Basis::Absent => b.put_u8(4),
+    }
+}
+
+fn read_basis(r: &mut Reader) -> Result<Basis, Malformed> {
+    match r.u8("basis")? {
+        0 => Ok(Basis::Unsaid),
+        1 => Ok(Basis::Blind),
+        2 => Ok(Basis::Context(r.bytes("context")?)),
+        3 => Ok(Basis::Unchanged(r.bytes("context")?)),
+        4 => Ok(Basis::Absent),
+        _ => Err(Malformed("basis")),
+    }
+}
+
+fn put_optional(b: &mut BytesMut, bytes: Option<&Bytes>) {
+    b.put_u8(u8::from(bytes.is_some()));
+    if let Some(bytes) = bytes {
+        b.bytes(bytes);
+    }
+}
+
+fn read_optional(r: &mut Reader) -> Result<Option<Bytes>, Malformed> {
+    match r.u8("option")? {
+        0 => Ok(None),
+        1 => Ok(Some(r.bytes("option")?)),
+        _ => Err(Malformed("option")),
+    }
+}
+
+fn put_text(b: &mut BytesMut, text: Option<&String>) {
+    b.put_u8(u8::from(text.is_some()));
+    if let Some(text) = text {
+        b.bytes(text.as_bytes());
+    }
+}
+
+fn read_text(r: &mut Reader) -> Result<Option<String>, Malformed> {
+    match r.u8("option")? {
+        0 => Ok(None),
+        1 => Ok(Some(r.string("option")?)),
+        _ => Err(Malformed("option")),
+    }
+}
+
+fn put_acks(b: &mut BytesMut, acks: &Acks) {
+    b.varint(acks.replicas.len() as u64);
+    acks.replicas.iter().for_each(|node| b.put_u64(node.0));
+    b.varint(u64::from(acks.needed));
+    let bit = |(place, node)| u8::from(acks.fallbacks.contains(node)) << place;
+    let fallbacks = acks.replicas.iter().enumerate().take(NAMED_MAX).map(bit).sum::<u8>();
+    b.put_u8(if fallbacks == 0 { 0 } else { FALLBACKS_NAMED | fallbacks });
+}
+
+/// Marks a byte as a bitmap of the fallback replicas. Older releases send 1 if there are any, without
+/// identifying them.
+const FALLBACKS_NAMED: u8 = 0x80;
+/// The number of replicas that the bitmap covers.
+const NAMED_MAX: usize = 7;
+
+fn read_acks(r: &mut Reader) -> Result<Acks, Malformed> {
+    let count = r.count(8, "acks")?;
+    let replicas: Vec<NodeId> = (0..count).map(|_| r.u64("ack").map(NodeId)).collect::<Result<_, _>>()?;
+    let needed = r.varint_u32("needed")?;
+    let fallbacks = r.u8("fallback replicas")?;
+    // An older release does not identify them, so assume that it is the last to answer.
+    let is_fallback = |place: usize| match fallbacks & FALLBACKS_NAMED {
+        0 => fallbacks != 0 && place + 1 == count,
+        _ => place < NAMED_MAX && fallbacks & 1 << place != 0,
+    };
+    let fallbacks =
+        replicas.iter().enumerate().filter(|(place, _)| is_fallback(*place)).map(|(_, node)| *node).collect();
+    Ok(Acks { replicas, needed, fallbacks, under_replicated: None })
+}
+
+fn put_presence(b: &mut BytesMut, presence: Presence) {
+    b.put_u8(match presence {
+        Presence::NotFound => 0,
+        Presence::Found => 1,
+        Presence::Deleted => 2,
+    });
+}
+
+fn read_presence(r: &mut Reader) -> Result<Presence, Malformed> {
+    match r.u8("presence")? {
+        0 => Ok(Presence::NotFound),
+        1 => Ok(Presence::Found),
+        2 => Ok(Presence::Deleted),
+        _ => Err(Malformed("presence")),
+    }
+}
+
+pub(super) fn put_outcome(b: &mut BytesMut, outcome: &Outcome) {
+    match outcome {
+        Outcome::Got(reply) => {
+            b.put_u8(1);
+            put_got(b, reply);
+        }
+        Outcome::Wrote(reply) => {
+            b.put_u8(2);
+            put_dot(b, reply.dot);
+            b.bytes(&reply.context);
+            put_acks(b, &reply.acks);
+            b.varint(u64::from(reply.siblings));
+            put_text(b, reply.unvalidated.as_ref());
+        }
+        Outcome::Queried(reply) => {
+            b.put_u8(3);
+            put_presence(b, reply.presence);
+            b.bytes(&reply.result);
+            b.bytes(&reply.context);
+            put_resolution(b, &reply.resolution);
+            put_acks(b, &reply.acks);
+        }
+        Outcome::Scanned(reply) => {
+            b.put_u8(5);
+            let items = reply.items();
+            b.varint(items.len() as u64);
+            for item in items {
+                b.bytes(&item.key);
+                match item.got.as_deref() {
+                    None => b.put_u8(0),
+                    Some(Ok(reply)) => {
+                        b.put_u8(1);
+                        put_got(b, reply);
+                    }
+                    Some(Err(problem)) => {
+                        b.put_u8(2);
+                        put_problem(b, problem);
+                    }
+                }
+            }
+            put_optional(b, reply.next.as_ref());
+            reply.counts.put(b);
+            b.bytes(&reply.sort.from);
+            b.bytes(&reply.sort.to);
+        }
+        Outcome::LookedUp(OutcomeReply { effect, acks }) => {
+            b.put_u8(6);
+            let (kind, dot) = match *effect {
+                WriteEffect::Unknown => (0, None),
+                WriteEffect::Live(dot) => (1, Some(dot)),
+                WriteEffect::Replaced(dot) => (2, Some(dot)),
+            };
+            b.put_u8(kind);
+            dot.into_iter().for_each(|dot| put_dot(b, dot));
+            put_acks(b, acks);
+        }
+        Outcome::Failed(problem) => {
+            b.put_u8(4);
+            put_problem(b, problem);
+        }
+    }
+}
+
+pub(super) fn read_outcome(r: &mut Reader) -> Result<Outcome, Malformed> {
+    Ok(match r.u8("outcome")? {
+        1 => Outcome::Got(read_got(r)?),
+        2 => Outcome::Wrote(WriteReply {
+            dot: read_dot(r)?,
+            context: r.bytes("context")?,
+            acks: read_acks(r)?,
+            siblings: r.varint_u32("siblings")?,
+            unvalidated: read_text(r)?,
+            // The node that forwarded the write fills this in.
+            durability: Durability::None,
+        }),
+        3 => Outcome::Queried(QueryReply {
+            presence: read_presence(r)?,
+            result: r.bytes("result")?,
+            context: r.bytes("context")?,
+            resolution: read_resolution(r)?,
+            acks: read_acks(r)?,
+        }),
+        6 => {
+            let effect = match r.u8("effect")? {
+                0 => WriteEffect::Unknown,
+                1 => WriteEffect::Live(read_dot(r)?),
+                2 => WriteEffect::Replaced(read_dot(r)?),
+                _ => return Err(Malformed("effect")),
+            };
+            Outcome::LookedUp(OutcomeReply { effect, acks: read_acks(r)? })
+        }
+        4 => Outcome::Failed(read_problem(r)?),
+        5 => {
+            let count = r.count(2, "items")?;
+            let item = |r: &mut Reader| {
+                let key = r.bytes("key")?;
+                let got = match r.u8("item")? {
+                    0 => None,
+                    1 => Some(Ok(read_got(r)?).into()),
+                    2 => Some(Err(read_problem(r)?).into()),
+                    _ => return Err(Malformed("item")),
+                };
+                Ok(Piece::Item(Item { key, got }))
+            };
+            let pieces = (0..count).map(|_| item(r)).collect::<Result<_, _>>()?;
+            let next = read_optional(r)?;
+            let counts = Counts::read(r)?;
+            let sort = SortRange { from: r.bytes("from")?, to: r.bytes("to")? };
+            Outcome::Scanned(ScanReply { pieces, next, counts, sort })
+        }
+        _ => return Err(Malformed("outcome")),
+    })
+}
+
+fn put_got(b: &mut BytesMut, reply: &GetReply) {
+    put_presence(b, reply.presence);
+    b.varint(reply.siblings.len() as u64);
+    reply.siblings.iter().for_each(|sibling| put_sibling(b, sibling));
+    b.bytes(&reply.context);
+    put_resolution(b, &reply.resolution);
+    put_acks(b, &reply.acks);
+}
+
+fn read_got(r: &mut Reader) -> Result<GetReply, Malformed> {
+    let presence = read_presence(r)?;
+    let count = r.count(12, "siblings")?;
+    let siblings = (0..count).map(|_| read_sibling(r)).collect::<Result<_, _>>()?;
+    let context = r.bytes("context")?;
+    Ok(GetReply { presence, siblings, context, resolution: read_resolution(r)?, acks: read_acks(r)? })
+}
+
+fn put_sibling(b: &mut BytesMut, sibling: &SiblingView) {
+    put_optional(b, sibling.content.as_ref());
+    b.varint(sibling.dots.len() as u64);
+    sibling.dots.iter().for_each(|dot| put_dot(b, *dot));
+    put_stamp(b, sibling.stamp);
+    put_optional(b, sibling.content_type.as_ref());
+    b.put_u8(u8::from(sibling.receipt.is_some()));
+    if let Some(receipt) = &sibling.receipt {
+        put_receipt(b, receipt);
+    }
+    b.varint(sibling.expires_at.map_or(0, |at| at.0.saturating_add(1)));
+    put_text(b, sibling.apart.as_ref());
+    b.bytes(&sibling.context);
+}
+
+fn read_dots(r: &mut Reader) -> Result<Vec<crate::base::id::Dot>, Malformed> {
+    let count = r.count(9, "dots")?;
+    (0..count).map(|_| read_dot(r)).collect()
+}
+
+fn read_sibling(r: &mut Reader) -> Result<SiblingView, Malformed> {
+    Ok(SiblingView {
+        content: read_optional(r)?,
+        dots: read_dots(r)?,
+        stamp: read_stamp(r)?,
+        content_type: read_optional(r)?,
+        receipt: match r.u8("receipt")? {
+            0 => None,
+            _ => Some(read_receipt(r)?),
+        },
+        expires_at: r.varint("expiry")?.checked_sub(1).map(Millis),
+        apart: read_text(r)?,
+        context: r.bytes("context")?,
+    })
+}
+
+fn put_resolution(b: &mut BytesMut, resolution: &Resolution) {
+    match resolution {
+        Resolution::NoneNeeded => b.put_u8(0),
+        Resolution::Siblings => b.put_u8(1),
+        Resolution::Resolved { plugin, epoch } => {
+            b.put_u8(2);
+            b.put_slice(&plugin.0);
+            b.varint(*epoch);
+        }
+        Resolution::Unresolved { reason, plugin, epoch } => {
+            b.put_u8(3);
+            b.bytes(reason.as_bytes());
+            b.put_slice(&plugin.0);
+            b.varint(*epoch);
+        }
+    }
+}
+
+fn read_resolution(r: &mut Reader) -> Result<Resolution, Malformed> {
+    Ok(match r.u8("resolution")? {
+        0 => Resolution::NoneNeeded,
+        1 => Resolution::Siblings,
+        2 => Resolution::Resolved { plugin: PluginHash(r.array("plugin")?), epoch: r.varint("epoch")? },
+        3 => Resolution::Unresolved {
+            reason: r.string("reason")?,
+            plugin: PluginHash(r.array("plugin")?),
+            epoch: r.varint("epoch")?,
+        },
+        _ => return Err(Malformed("resolution")),
+    })
+}
+
+/// The names that [`Problem::TooLarge`] and [`Problem::InvalidArgument`] use, so that they can be decoded to
+/// static strings.
+const NAMES: [&str; 19] = [
+    "key",
+    "value",
+    "context",
+    "content type",
+    "operation",
+    "path",
+    "keyspace",
+    "level",
+    "result",
+    "reply",
+    "request",
+    "ttl_ms",
+    "state",
+    "limit",
+    "from",
+    "if_unchanged_since",
+    "if_absent",
+    "at_least",
+    "request_id",
+];
+
+fn put_name(b: &mut BytesMut, name: &str) {
+    b.bytes(name.as_bytes());
+}
+
+fn read_name(r: &mut Reader) -> Result<&'static str, Malformed> {
+    let name = r.string("name")?;
+    Ok(NAMES.iter().find(|known| **known == name).copied().unwrap_or("request"))
+}
+
+fn put_problem(b: &mut BytesMut, problem: &Problem) {
+    match problem {
+        Problem::NotEnoughReplicas { needed, reachable, rebuilding } => {
+            b.put_u8(1);
+            b.varint(u64::from(*needed));
+            b.varint(u64::from(*reachable));
+            b.varint(u64::from(*rebuilding));
+        }
+        Problem::Uncertain { dot, context, acks } => {
+            b.put_u8(if context.is_empty() { 2 } else { 26 });
+            b.put_u8(u8::from(dot.is_some()));
+            if let Some(dot) = dot {
+                put_dot(b, *dot);
+            }
+            put_acks(b, acks);
+            if !context.is_empty() {
+                b.bytes(context);
+            }
+        }
+        Problem::SiblingLimit { siblings, limit, size_bytes, limit_bytes, context } => {
+            b.put_u8(3);
+            b.varint(u64::from(*siblings));
+            b.varint(u64::from(*limit));
+            b.varint(*size_bytes);
+            b.varint(*limit_bytes);
+            b.bytes(context);
+        }
+        Problem::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context } => {
+            b.put_u8(20);
+            b.varint(u64::from(*operands));
+            b.varint(u64::from(*operands_max));
+            b.varint(*size_bytes);
+            b.varint(*size_bytes_max);
+            b.bytes(context);
+        }
+        Problem::Stale { missing } => {
+            b.put_u8(21);
+            b.varint(missing.len() as u64);
+            missing.iter().for_each(|dot| put_dot(b, *dot));
+        }
+        Problem::Changed { context } => {
+            b.put_u8(25);
+            b.bytes(context);
+        }
+        Problem::DiskFull { node } => {
+            b.put_u8(22);
+            b.bytes(node.as_bytes());
+        }
+        Problem::MissingRight(MissingRight { principal, right, keyspace }) => {
+            b.put_u8(24);
+            [principal.as_str(), right.name(), keyspace].iter().for_each(|text| b.bytes(text.as_bytes()));
+        }
+        Problem::TooLarge { what, size_bytes, limit_bytes } => {
+            b.put_u8(4);
+            put_name(b, what);
+            b.varint(*size_bytes);
+            b.varint(*limit_bytes);
+        }
+        Problem::InvalidValue { kind, reason } => {
+            b.put_u8(5);
+            b.bytes(kind.as_bytes());
+            b.bytes(reason.as_bytes());
+        }
+        Problem::ContextRequired => b.put_u8(6),
+        Problem::UnknownSeal => b.put_u8(27),
+        Problem::InvalidContext { forged } => {
+            b.put_u8(7);
+            b.put_u8(u8::from(*forged));
+        }
+        Problem::UnknownKeyspace { keyspace } => {
+            b.put_u8(8);
+            b.bytes(keyspace.as_bytes());
+        }
+        Problem::Overloaded { retry_after_ms } => {
+            b.put_u8(9);
+            b.varint(u64::from(*retry_after_ms));
+        }
+        Problem::InvalidArgument { field, reason } => {
+            b.put_u8(10);
+            put_name(b, field);
+            b.bytes(reason.as_bytes());
+        }
+        Problem::Unresolved { reason } => {
+            b.put_u8(11);
+            b.bytes(reason.as_bytes());
+        }
+        Problem::ClockSkew { node, ahead_ms } => {
+            b.put_u8(12);
+            b.bytes(node.as_bytes());
+            b.put_i64(*ahead_ms);
+        }
+        Problem::Storage { reason } => {
+            b.put_u8(13);
+            b.bytes(reason.as_bytes());
+        }
+        Problem::KeyTooHot { limit_per_s, retry_after_ms } => {
+            b.put_u8(14);
+            b.varint(u64::from(*limit_per_s));
+            b.varint(u64::from(*retry_after_ms));
+        }
+        Problem::Late => b.put_u8(15),
+        Problem::RequestIdReused => b.put_u8(16),
+        Problem::NotServing { node } => {
+            b.put_u8(23);
+            b.bytes(node.as_bytes());
+        }
+    }
+}
+
+fn read_problem(r: &mut Reader) -> Result<Problem, Malformed> {
+    Ok(match r.u8("problem")? {
+        1 => Problem::NotEnoughReplicas {
+            needed: r.varint_u32("needed")?,
+            reachable: r.varint_u32("reachable")?,
+            rebuilding: r.varint_u32("rebuilding")?,
+        },
+        kind @ (2 | 26) => {
+            let dot = if r.u8("dot")? == 0 { None } else { Some(read_dot(r)?) };
+            let acks = read_acks(r)?;
+            let context = if kind == 26 { r.bytes("context")? } else { Bytes::new() };
+            Problem::Uncertain { dot, context, acks }
+        }
+        3 => Problem::SiblingLimit {
+            siblings: r.varint_u32("siblings")?,
+            limit: r.varint_u32("limit")?,
+            size_bytes: r.varint("size")?,
+            limit_bytes: r.varint("limit")?,
+            context: r.bytes("context")?,
+        },
+        20 => Problem::OperandLimit {
+            operands: r.varint_u32("operands")?,
+            operands_max: r.varint_u32("limit")?,
+            size_bytes: r.varint("size")?,
+            size_bytes_max: r.varint("limit")?,
+            context: r.bytes("context")?,
+        },
+        21 => Problem::Stale { missing: read_dots(r)? },
+        25 => Problem::Changed { context: r.bytes("context")? },
+        22 => Problem::DiskFull { node: r.string("node")? },
+        23 => Problem::NotServing { node: r.string("node")? },
+        24 => {
+            let principal = r.string("principal")?;
+            let name = r.string("right")?;
+            let right = Right::ALL.into_iter().find(|right| right.name() == name);
+            let right = right.ok_or(Malformed("right"))?;
+            Problem::MissingRight(MissingRight { principal, right, keyspace: r.string("keyspace")? })
+        }
+        4 => Problem::TooLarge {
+            what: read_name(r)?,
+            size_bytes: r.varint("size")?,
+            limit_bytes: r.varint("limit")?,
+        },
+        5 => Problem::InvalidValue { kind: r.string("kind")?, reason: r.string("reason")? },
+        6 => Problem::ContextRequired,
+        27 => Problem::UnknownSeal,
+        7 => Problem::InvalidContext { forged: r.u8("forged")? != 0 },
+        8 => Problem::UnknownKeyspace { keyspace: r.string("keyspace")? },
+        9 => Problem::Overloaded { retry_after_ms: r.varint_u32("retry")? },
+        10 => Problem::InvalidArgument { field: read_name(r)?, reason: r.string("reason")? },
+        11 => Problem::Unresolved { reason: r.string("reason")? },
+        12 => Problem::ClockSkew { node: r.string("node")?, ahead_ms: r.u64("ahead")?.cast_signed() },
+        13 => Problem::Storage { reason: r.string("reason")? },
+        14 => {
+            Problem::KeyTooHot { limit_per_s: r.varint_u32("limit")?, retry_after_ms: r.varint_u32("retry")? }
+        }
+        15 => Problem::Late,
+        16 => Problem::RequestIdReused,
+        _ => return Err(Malformed("problem")),
+    })
+}

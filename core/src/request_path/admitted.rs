@@ -1,0 +1,51 @@
+//! Plain values that `coordinator`, `reads` and `writes` pass to each other through the node.
+
+use crate::base::id::{Millis, OpId};
+use crate::base::ring::Primaries;
+use crate::model::quorum::Need;
+use crate::model::request::{Problem, Want, WriteId};
+use crate::model::target::Target;
+use crate::model::version::KeyState;
+use crate::request_path::origin::Origin;
+use bytes::Bytes;
+
+/// A request for one key that this node coordinates.
+pub(crate) struct Admitted {
+    pub(crate) origin: Origin,
+    pub(crate) target: Target,
+    /// How many replicas must reply.
+    pub(crate) need: Need,
+    /// Whether fallback replicas count toward the quorum.
+    pub(crate) sloppy: bool,
+    pub(crate) deadline: Millis,
+    /// The key's primaries. This node is one of them, or a fallback replica.
+    pub(crate) primaries: Primaries,
+}
+
+/// The purpose of a read.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Goal {
+    /// A client's get.
+    Get(Want),
+    /// A client's query.
+    Query { path: Bytes },
+    /// A client's request for the outcome of an earlier write.
+    Outcome(WriteId),
+    /// A read that precedes the given write to the same key.
+    PreRead { write: OpId },
+    /// The owner's read before it writes back a resolution.
+    WriteBack,
+}
+
+/// The result of an internal read that this node made for one of its writes.
+pub(crate) struct PreReadResult {
+    pub(crate) target: Target,
+    /// The join of all replies.
+    pub(crate) state: KeyState,
+    /// The time against which expiry is evaluated.
+    pub(crate) viewed_at: Millis,
+    /// Whether enough replicas replied.
+    pub(crate) quorum: Result<(), Problem>,
+    /// Whether the state covers the context that the read was required to reach.
+    pub(crate) caught_up: Result<(), Problem>,
+}

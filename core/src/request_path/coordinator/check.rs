@@ -1,0 +1,66 @@
+//! Validates the sizes and counts in a request. Checks that depend on the keyspace happen later.
+
+use super::scan;
+use crate::base::key;
+use crate::model::catalog::TTL_MS_MAX;
+use crate::model::request::{
+    AT_LEAST_MAX, Basis, CONTENT_TYPE_BYTES_MAX, KEY_BYTES_MAX, OPERATION_BYTES_MAX, Operation, Problem,
+    Request, VALUE_BYTES_MAX,
+};
+use crate::model::version::context::CONTEXT_BYTES_MAX;
+use bytes::Bytes;
+
+pub(super) fn check(request: &Request) -> Result<(), Problem> {
+    limit("key", key::size_bytes(&request.key), KEY_BYTES_MAX)?;
+    if let Operation::Scan(scan) = &request.operation {
+        return scan::check(&request.key, scan);
+    }
+    if request.key.is_empty() {
+        return Err(Problem::InvalidArgument { field: "key", reason: "must not be empty".into() });
+    }
+    match &request.operation {
+        Operation::Scan(_) | Operation::GetOutcome(_) => {}
+        Operation::Get { at_least, .. } => check_contexts(at_least)?,
+        Operation::Put { value, content_type, basis, ttl_ms, .. } => {
+            limit("value", value.len(), VALUE_BYTES_MAX)?;
+            limit("content type", content_type.as_ref().map_or(0, Bytes::len), CONTENT_TYPE_BYTES_MAX)?;
+            check_basis(basis)?;
+            if let Some(ttl_ms) = ttl_ms.filter(|ttl_ms| *ttl_ms > TTL_MS_MAX) {
+                let reason = format!("must be at most {TTL_MS_MAX}, got {ttl_ms}");
+                return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
+            }
+        }
+        Operation::Delete { basis, .. } => check_basis(basis)?,
+        Operation::Apply { op, context, .. } => {
+            limit("operation", op.len(), OPERATION_BYTES_MAX)?;
+            limit("context", context.as_ref().map_or(0, Bytes::len), CONTEXT_BYTES_MAX)?;
+        }
+        Operation::Query { path, at_least } => {
+            limit("path", path.len(), OPERATION_BYTES_MAX)?;
+            check_contexts(at_least)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_contexts(tokens: &[Bytes]) -> Result<(), Problem> {
+    if tokens.len() > AT_LEAST_MAX {
+        let reason = format!("must be at most {AT_LEAST_MAX} contexts, got {}", tokens.len());
+        return Err(Problem::InvalidArgument { field: "at_least", reason });
+    }
+    tokens.iter().try_for_each(|token| limit("context", token.len(), CONTEXT_BYTES_MAX))
+}
+
+fn check_basis(basis: &Basis) -> Result<(), Problem> {
+    match basis {
+        Basis::Context(token) | Basis::Unchanged(token) => limit("context", token.len(), CONTEXT_BYTES_MAX),
+        Basis::Absent | Basis::Blind | Basis::Unsaid => Ok(()),
+    }
+}
+
+pub(super) fn limit(what: &'static str, size: usize, limit: usize) -> Result<(), Problem> {
+    if size > limit {
+        return Err(Problem::TooLarge { what, size_bytes: size as u64, limit_bytes: limit as u64 });
+    }
+    Ok(())
+}

@@ -1,0 +1,176 @@
+//! Chooses the node that coordinates a request, and forwards the request if that is another node.
+//!
+//! A forwarded request is the client's original request, with the same id. It is forwarded a second time only
+//! by a node that has a newer plan (riak_kv#1046). Retrying is left to the client.
+
+use super::Coordinator;
+use crate::base::id::{Millis, NodeId, OpId};
+use crate::base::mutant::mutant;
+use crate::base::record::Durability;
+use crate::base::ring::PlanVersion;
+use crate::cluster::membership::MemberState;
+use crate::model::request::{Acks, Outcome, Problem, Request};
+use crate::protocol::message::Message;
+use crate::request_path::admitted::Admitted;
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
+use crate::runtime::step::{StepContext, Timer};
+use bytes::Bytes;
+
+/// A request that another node coordinates.
+pub(super) struct Forwarding {
+    origin: Origin,
+    deadline: Millis,
+    is_write: bool,
+    needed: u32,
+    /// The keyspace's durability, which is reported in the reply to a write.
+    durability: Durability,
+}
+
+/// Returns the nodes that could coordinate a request, best first, or `None` if this node should.
+pub(super) fn candidates(
+    cluster_view: &ClusterView,
+    admitted: &Admitted,
+    is_write: bool,
+) -> Result<Option<Vec<NodeId>>, Problem> {
+    let Admitted { origin, ref target, need, sloppy, ref primaries, .. } = *admitted;
+    let (own, needed) = (cluster_view.config.node, need.among(primaries));
+    if let Some(second) = cluster_view.ring.second_primaries(target.token, target.n()).filter(|_| is_write) {
+        let fallbacks = if sloppy { cluster_view.reachable_fallbacks(target).len() as u32 } else { 0 };
+        let (needed, reachable) =
+            (need.among_second(second), cluster_view.count_reachable(second) + fallbacks);
+        if reachable < needed {
+            return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+        }
+    }
+    let primaries_up = cluster_view.count_reachable(primaries);
+    let (is_primary, is_forwarded) =
+        (primaries.contains(&own), matches!(origin, Origin::Peer { is_behind: false, .. }));
+    // Usually the primaries are enough.
+    let may_fallback = !is_primary && (primaries_up == 0 || is_forwarded);
+    let needs_fallbacks = sloppy && (primaries_up < needed || may_fallback);
+    let fallbacks = if needs_fallbacks { cluster_view.reachable_fallbacks(target) } else { Vec::new() };
+    let reachable = (primaries_up + fallbacks.len() as u32).min(primaries.len() as u32);
+    if reachable < needed {
+        return Err(Problem::NotEnoughReplicas { needed, reachable, rebuilding: 0 });
+    }
+    // A peer that cannot reach a primary has chosen this node as a fallback replica.
+    let is_asked = is_forwarded && fallbacks.contains(&own);
+    let is_first = primaries_up == 0 && fallbacks.first() == Some(&own);
+    // A drained node is about to stop, so it coordinates for its own clients only if no other primary can.
+    let is_up = |node: &NodeId| {
+        *node != own
+            && cluster_view.is_reachable(*node)
+            && cluster_view.membership.state_of(*node) == MemberState::Up
+    };
+    let passes_on = cluster_view.membership.drain.is_on()
+        && matches!(origin, Origin::Client { .. })
+        && primaries.iter().any(is_up);
+    if (is_primary && !passes_on) || is_asked || is_first {
+        return Ok(None);
+    }
+    let mut candidates = primaries.to_vec();
+    // A primary that just stopped responding may be dead, or paused for longer than the client's timeout.
+    candidates.sort_by_key(|node| cluster_view.membership.state_of(*node) != MemberState::Up);
+    candidates.extend(fallbacks);
+    Ok(Some(candidates))
+}
+
+impl Coordinator {
+    /// Forwards a request to the first candidate that can handle it.
+    pub(super) fn forward(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: &Admitted,
+        mut request: Request,
+        candidates: &[NodeId],
+    ) -> Result<(), Problem> {
+        let Admitted { origin, deadline, .. } = *admitted;
+        let needed = admitted.need.among(&admitted.primaries);
+        let (own, until_ms) = (ctx.config.node, cluster_view.membership.running_ms_at(ctx.now, deadline));
+        let is_write = request.operation.is_write();
+        let understands = |node: &NodeId| !request.operation.is_new() || cluster_view.speaks_v4(*node);
+        // Forward a write only to a member whose uptime is known, so that it can reject a write that was
+        // delayed past its deadline.
+        let to = candidates
+            .iter()
+            .filter(|node| **node != own && cluster_view.is_reachable(**node) && understands(node))
+            .find_map(|node| {
+                let until = cluster_view.membership.uptime_at(*node, until_ms).filter(|_| is_write);
+                (until.is_some() || !is_write).then_some((*node, until))
+            });
+        let (
+            Origin::Client { .. } | Origin::Scan { .. } | Origin::Peer { is_behind: true, .. },
+            Some((to, until)),
+        ) = (origin, to)
+        else {
+            // Peers may disagree about which nodes are up, so a request is never forwarded twice under one
+            // plan.
+            return Err(Problem::NotEnoughReplicas { needed, reachable: 0, rebuilding: 0 });
+        };
+        ctx.counters.forwards += 1;
+        let op = ctx.op();
+        request.until = until;
+        let durability = admitted.target.entry.settings.durability;
+        self.forwarding.insert(op, Forwarding { origin, deadline, is_write, needed, durability });
+        ctx.set_timer(deadline, Timer::Forward(op));
+        ctx.send(to, Message::Forward { plan: ctx.plan, op, request });
+        Ok(())
+    }
+
+    /// Handles a request forwarded by a peer. Duplicates of the message are ignored.
+    pub(crate) fn begin_for_peer(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        (node, op): (NodeId, OpId),
+        plan: PlanVersion,
+        request: Request,
+    ) {
+        if self.forwarded_here.is_first(node, op) || mutant!(ctx, RepeatedForwardIsDone) {
+            self.begin(
+                ctx,
+                cluster_view,
+                Origin::Peer { node, op, is_behind: plan < ctx.plan, cost: None },
+                request,
+            );
+        }
+    }
+
+    /// Handles the coordinator's reply to a forwarded request.
+    pub(crate) fn on_forward_reply(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        mut outcome: Outcome,
+    ) {
+        let Some(forwarding) = self.forwarding.remove(&op) else { return };
+        debug_assert!(
+            !matches!(forwarding.origin, Origin::Peer { is_behind: false, .. }),
+            "nothing is forwarded twice under one plan"
+        );
+        ctx.clear_timer(forwarding.deadline, Timer::Forward(op));
+        if let Outcome::Wrote(reply) = &mut outcome {
+            reply.durability = forwarding.durability;
+        }
+        self.answer(ctx, cluster_view, forwarding.origin, outcome);
+    }
+
+    pub(crate) fn forward_timed_out(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(Forwarding { origin, needed, is_write, .. }) = self.forwarding.remove(&op) else { return };
+        let problem = if is_write {
+            ctx.counters.uncertain += 1;
+            Problem::Uncertain { dot: None, context: Bytes::new(), acks: Acks { needed, ..Acks::default() } }
+        } else {
+            Problem::NotEnoughReplicas { needed, reachable: 0, rebuilding: 0 }
+        };
+        self.refuse(ctx, cluster_view, origin, problem);
+    }
+
+    /// Returns the number of forwarded requests that await a reply.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.forwarding.len()
+    }
+}

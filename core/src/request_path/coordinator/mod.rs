@@ -1,0 +1,237 @@
+//! Entry point for client requests: validation, admission control and routing.
+//!
+//! ```text
+//!   begin ─▶ checks ─▶ a primary of the key? ── no ─▶ forward, once, to a reachable primary
+//!                         │ yes                          └ none: a fallback replica coordinates, if sloppy
+//!                         ▼
+//!          `Action::Read`, `Action::Write`
+//! ```
+//!
+//! A request is always coordinated by a primary of its key, or by a fallback replica that uses its own actor.
+//! `reads` and `writes` execute admitted requests. This component also assembles the pages of scans.
+
+mod check;
+mod forward;
+mod scan;
+
+use crate::base::id::{Millis, OpId};
+use crate::base::key;
+use crate::base::mutant::mutant;
+use crate::model::catalog::Protocol;
+use crate::model::hot_keys::{HotKeyView, HotKeys};
+use crate::model::quorum::Need;
+use crate::model::recent::ForwardedHere;
+use crate::model::request::{Operation, Outcome, Problem, Request, Sloppiness, WriteId};
+use crate::model::target::Target;
+use crate::model::version::{Context, Kind};
+use crate::request_path::admitted::{Admitted, Goal};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
+use crate::runtime::step::load;
+use crate::runtime::step::{Actions, StepContext};
+use crate::services::scan::ScanRequest;
+use forward::Forwarding;
+use std::collections::BTreeMap;
+
+/// Follow-up actions that the node performs for the coordinator.
+pub(crate) enum Action {
+    /// Read a key until its state covers `at_least`. Reads of a hot key may share a result.
+    Read { admitted: Admitted, goal: Goal, at_least: Context, is_hot: bool },
+    /// Write a key.
+    Write { admitted: Admitted, request: Request },
+    /// Find the keys of a page, for [`Coordinator::page_found`].
+    Scan(OpId, ScanRequest),
+    /// Call [`Coordinator::coordinate`] for a get that a page needs, after the earlier gets have started.
+    Get { origin: Origin, request: Request, deadline: Millis },
+    /// Call [`Coordinator::poll_page`] after all gets of the page have started.
+    PollPage(OpId),
+}
+
+/// Admits and routes client requests, and tracks forwarded requests and scan pages.
+#[derive(Default)]
+pub(crate) struct Coordinator {
+    forwarding: BTreeMap<OpId, Forwarding>,
+    forwarded_here: ForwardedHere,
+    hot_keys: HotKeys,
+    pages: scan::ScanPages,
+    pub(crate) actions: Actions<Action>,
+}
+
+impl Coordinator {
+    /// Handles a new request: admits and routes it, or rejects it.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        request: Request,
+    ) {
+        match check_admission(ctx, cluster_view, &request) {
+            Ok((cost, deadline)) => {
+                self.coordinate(ctx, cluster_view, origin.with_cost(cost), request, deadline)
+            }
+            Err(problem) => self.refuse(ctx, cluster_view, origin, problem),
+        }
+    }
+
+    /// Routes a request that has passed admission control, or is part of one that has.
+    pub(crate) fn coordinate(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        request: Request,
+        deadline: Millis,
+    ) {
+        if let Err(problem) = self.route(ctx, cluster_view, origin, request, deadline) {
+            self.refuse(ctx, cluster_view, origin, problem);
+        }
+    }
+
+    fn route(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        request: Request,
+        deadline: Millis,
+    ) -> Result<(), Problem> {
+        let Some(entry) = cluster_view.keyspaces.by_name(&request.keyspace) else {
+            return Err(cluster_view.keyspaces.unknown_keyspace_problem(
+                cluster_view.config,
+                cluster_view.membership,
+                request.keyspace,
+            ));
+        };
+        let need = Need::of_level(&entry.settings, request.level, request.operation.is_write())?;
+        if !key::parts(&request.key).1.is_empty() && has_pre_v4_member(cluster_view) {
+            let reason = "a member runs an earlier release that does not support sort keys; upgrade it first";
+            return Err(Problem::InvalidArgument { field: "sort_key", reason: reason.into() });
+        }
+        if let Operation::Scan(scan) = request.operation {
+            let asked = scan::ValidatedScan {
+                entry,
+                partition: request.key,
+                scan,
+                level: request.level,
+                need,
+                deadline,
+            };
+            self.scan(ctx, cluster_view, origin, asked);
+            return Ok(());
+        }
+        let target = Target::new(entry, &request.key);
+        let primaries = cluster_view.primaries(&target).clone();
+        let origin = origin.with_copies(primaries.len(), target.n());
+        let sloppy = match request.sloppiness {
+            Sloppiness::Keyspace => target.entry.settings.sloppy,
+            Sloppiness::Strict => false,
+            Sloppiness::Sloppy => true,
+        };
+        let admitted = Admitted { origin, target, need, sloppy, deadline, primaries };
+        match forward::candidates(cluster_view, &admitted, request.operation.is_write())? {
+            Some(candidates) => self.forward(ctx, cluster_view, &admitted, request, &candidates),
+            None => self.admit(ctx, cluster_view, admitted, request),
+        }
+    }
+
+    /// Starts coordinating the request on this node, unless its key exceeds the rate limit.
+    fn admit(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        request: Request,
+    ) -> Result<(), Problem> {
+        let target = &admitted.target;
+        debug_assert!(
+            admitted.sloppy || admitted.primaries.contains(&ctx.config.node),
+            "only a primary coordinates a strict request"
+        );
+        self.hot_keys
+            .note(ctx.now, target, request.operation.is_write())
+            .inspect_err(|_| ctx.counters.too_hot += 1)?;
+        let (goal, tokens) = match request.operation {
+            Operation::Get { want, at_least } => (Goal::Get(want), at_least),
+            Operation::Query { path, at_least } => (Goal::Query { path }, at_least),
+            Operation::GetOutcome(WriteId::Request(_))
+                if target.entry.settings.policy.kind() == Kind::Lattice =>
+            {
+                let reason = "in a lattice keyspace, look up a write by its dot, or resend the write, which \
+                    is idempotent"
+                    .to_owned();
+                return Err(Problem::InvalidArgument { field: "request_id", reason });
+            }
+            Operation::GetOutcome(write) => (Goal::Outcome(write), Vec::new()),
+            _ => {
+                self.actions.push(Action::Write { admitted, request });
+                return Ok(());
+            }
+        };
+        let mut at_least = Context::default();
+        for token in tokens.iter().filter(|_| !mutant!(ctx, SessionIgnored)) {
+            let context = cluster_view.verify_context_token(target, token)?;
+            at_least.seen.join(&context.seen);
+            at_least.stamp = at_least.stamp.max(context.stamp);
+        }
+        if matches!(goal, Goal::Query { .. }) && target.entry.settings.policy.kind() != Kind::Lattice {
+            let reason = "queries need a lattice keyspace with a replicated type".to_owned();
+            return Err(Problem::InvalidArgument { field: "path", reason });
+        }
+        let is_hot = self.hot_keys.is_read_often(ctx.now, target, ctx.config.shared_reads_per_s);
+        self.actions.push(Action::Read { admitted, goal, at_least, is_hot });
+        Ok(())
+    }
+
+    /// Delivers the outcome to the request's origin, which may be a scan page.
+    pub(crate) fn answer(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        outcome: Outcome,
+    ) {
+        let Origin::Scan { page, place } = origin else { return origin.answer(ctx, cluster_view, outcome) };
+        ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
+        self.on_item_outcome(ctx, cluster_view, page, place, outcome);
+    }
+
+    fn refuse(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        problem: Problem,
+    ) {
+        self.answer(ctx, cluster_view, origin, Outcome::Failed(problem));
+    }
+
+    /// Returns the most requested keys, hottest first.
+    pub(crate) fn hot_keys(&self, now: Millis) -> Vec<HotKeyView> {
+        self.hot_keys.top(now)
+    }
+}
+
+/// Admits a request if it is valid, has not expired and the node has capacity. Returns its cost and deadline.
+fn check_admission(
+    ctx: &mut StepContext,
+    cluster_view: &ClusterView,
+    request: &Request,
+) -> Result<(u32, Millis), Problem> {
+    check::check(request)?;
+    let (now, config) = (ctx.now, ctx.config);
+    let timeout = request.timeout_ms.unwrap_or(config.timeout_ms).clamp(1, config.timeout_ms_max);
+    let timeout = cluster_view
+        .membership
+        .timeout_left(request.until, timeout)
+        .inspect_err(|_| ctx.counters.late += 1)?;
+    let cost = load::cost(&request.operation);
+    ctx.load().admit(now, cost, config).inspect_err(|_| ctx.counters.shed += 1)?;
+    Ok((cost, now.after(timeout)))
+}
+
+/// Returns whether this node or a connected peer does not support protocol version 4.
+fn has_pre_v4_member(cluster_view: &ClusterView) -> bool {
+    cluster_view.config.protocol < Protocol::V4
+        || cluster_view.membership.linked().any(|node| !cluster_view.speaks_v4(node))
+}

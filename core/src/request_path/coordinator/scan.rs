@@ -1,0 +1,372 @@
+//! Builds the pages that a scan returns to the client.
+//!
+//! ```text
+//!   request ─▶ checks ─▶ a range of storage keys ─▶ (scan) ─▶ states ─▶ views ────────────────────────▶ a page
+//!                                                                └ replicas differ, or a plugin is needed ─▶ a get of that key
+//! ```
+//!
+//! The `scan` component finds the keys. A page starts at most `GETS_MAX` gets, and ends before the next key
+//! that would need another. Keys on which replicas differ are repaired in the background.
+
+use super::{Action, Coordinator};
+use crate::base::id::{Millis, OpId};
+use crate::base::key::{self};
+use crate::base::ring::Slot;
+use crate::cluster::view::{self, View, ViewStep};
+use crate::model::catalog::KeyspaceEntry;
+use crate::model::quorum::Need;
+use crate::model::request::{
+    Acks, Counts, GetReply, Item, KEY_BYTES_MAX, Level, LoneValues, Operation, Outcome, Piece, Presence,
+    Problem, Request, SCAN_BYTES_MAX, SCAN_KEYS_MAX, SCAN_PAGE_BYTES_MAX, SCAN_SEGMENTS_MAX, Scan, ScanReply,
+    Segment, Show, Sloppiness, Want,
+};
+use crate::model::storage_key;
+use crate::model::target::Target;
+use crate::model::version::{BadToken, KeyState};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
+use crate::runtime::step::StepContext;
+use crate::services::scan::{Ended, Found, Held, Range, ScanRequest};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The maximum number of gets that one page may start.
+const GETS_MAX: usize = 64;
+
+/// A validated scan request.
+pub(super) struct ValidatedScan {
+    pub(super) entry: Arc<KeyspaceEntry>,
+    /// The partition key, or empty to scan the whole keyspace.
+    pub(super) partition: Bytes,
+    pub(super) scan: Scan,
+    pub(super) level: Level,
+    pub(super) need: Need,
+    pub(super) deadline: Millis,
+}
+
+/// The pages in progress.
+pub(crate) type ScanPages = BTreeMap<OpId, Page>;
+
+/// A scan page in progress.
+pub(crate) struct Page {
+    origin: Origin,
+    entry: Arc<KeyspaceEntry>,
+    /// The storage key of the bare partition key, or `None` when scanning the whole keyspace.
+    partition_start: Option<Bytes>,
+    /// The part of the scan that remained when this page started.
+    range: Range,
+    is_bare: bool,
+    level: Level,
+    wall: Millis,
+    deadline: Millis,
+    /// The part of the range that follows this page, if any.
+    rest: Option<Range>,
+    /// The page's contents. An item has no result while its get is in flight.
+    pieces: Vec<Piece>,
+    /// The number of gets in flight, plus one for the page itself.
+    awaited: usize,
+    counts: Counts,
+}
+
+impl Page {
+    /// Ends the page before this key.
+    fn end_before(&mut self, storage_key: &Bytes) {
+        let mut rest = self.range.clone();
+        rest.advance_to(if rest.backwards { storage_key::after(storage_key) } else { storage_key.clone() });
+        self.rest = Some(rest);
+    }
+}
+
+/// Validates the parts of a scan that do not depend on the keyspace.
+pub(super) fn check(partition: &[u8], scan: &Scan) -> Result<(), Problem> {
+    let invalid = |field, reason: String| Err(Problem::InvalidArgument { field, reason });
+    if !(1..=SCAN_KEYS_MAX).contains(&scan.limit) {
+        return invalid("limit", format!("must be 1 to {SCAN_KEYS_MAX}, got {}", scan.limit));
+    }
+    if let Show::Values { bytes_max } = scan.show
+        && !(1..=SCAN_BYTES_MAX).contains(&bytes_max)
+    {
+        return invalid("values_bytes", format!("must be 1 to {SCAN_BYTES_MAX}, got {bytes_max}"));
+    }
+    let Segment { index, count } = scan.segment;
+    if index >= count || count > SCAN_SEGMENTS_MAX {
+        return invalid(
+            "segment",
+            format!(
+                "got segment {index} of {count}; segments are numbered from 0, and there can be at most \
+                 {SCAN_SEGMENTS_MAX}"
+            ),
+        );
+    }
+    if count > 1 && !partition.is_empty() {
+        return invalid(
+            "segments",
+            "only a whole-keyspace scan can be segmented; split a partition by sort key instead".into(),
+        );
+    }
+    if scan.backwards && scan.show == Show::KeptCounts {
+        return invalid("backwards", "stored counts have no order".into());
+    }
+    let is_whole = scan.sort == Default::default() && !scan.backwards;
+    if partition.is_empty() && !is_whole {
+        return invalid("key", "sort keys and backward scans require a partition key".into());
+    }
+    if !key::parts(partition).1.is_empty() {
+        return invalid(
+            "key",
+            "must be a partition key without a sort key; give the sort key range separately".into(),
+        );
+    }
+    if scan.sort.is_empty() && scan.sort.from != scan.sort.to {
+        return invalid("sort_to", "the range ends before it begins".into());
+    }
+    super::check::limit("sort key", scan.sort.from.len().max(scan.sort.to.len()), KEY_BYTES_MAX)
+}
+
+/// Returns the half-open range of storage keys for a validated segment.
+fn objects_of(entry: &KeyspaceEntry, Segment { index, count }: Segment) -> (Bytes, Bytes) {
+    let edge = |index: u32| u64::from(index) * u64::from(SCAN_SEGMENTS_MAX) / u64::from(count);
+    let objects = |slot: u64| storage_key::object_range(entry.id, Slot(slot as u16));
+    (objects(edge(index)).0, objects(edge(index + 1) - 1).1)
+}
+
+impl Coordinator {
+    /// Starts a page of a validated scan.
+    pub(super) fn scan(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        origin: Origin,
+        asked: ValidatedScan,
+    ) {
+        let ValidatedScan { entry, partition, scan, level, need, deadline } = asked;
+        if scan.sort.is_empty() {
+            let reply = ScanReply { sort: scan.sort, ..ScanReply::default() };
+            return self.answer(ctx, cluster_view, origin, Outcome::Scanned(reply));
+        }
+        let partition_start = (!partition.is_empty()).then(|| storage_key::object(entry.id, &partition));
+        let (from, to) = match &partition_start {
+            Some(partition_start) => storage_key::of_sort_range(&scan.sort, partition_start),
+            None => objects_of(&entry, scan.segment),
+        };
+        let mut range = Range { from, to, backwards: scan.backwards };
+        if let Some(token) = &scan.page {
+            match cluster_view.keyspaces.token_signer().verify_page_token(entry.id, token) {
+                Ok(place) if range.reaches(&place) => range.advance_to(place),
+                Err(BadToken::UnknownKey) => {
+                    return self.refuse(ctx, cluster_view, origin, Problem::UnknownSeal);
+                }
+                Ok(_) | Err(_) => {
+                    let reason =
+                        "not a page token of this scan; pass the token that the previous page returned"
+                            .to_owned();
+                    let problem = Problem::InvalidArgument { field: "page", reason };
+                    return self.refuse(ctx, cluster_view, origin, problem);
+                }
+            }
+        }
+        let (wall, page) = (cluster_view.membership.wall_time(ctx.now), ctx.op());
+        let wanted = ScanRequest {
+            entry: entry.clone(),
+            range: range.clone(),
+            limit: scan.limit as usize,
+            show: scan.show,
+            need,
+            wall,
+            deadline,
+        };
+        let (rest, pieces, counts) = (None, Vec::new(), Counts::default());
+        let made = Page {
+            origin,
+            entry,
+            partition_start,
+            range,
+            is_bare: scan.is_bare,
+            level,
+            wall,
+            deadline,
+            rest,
+            pieces,
+            awaited: 1,
+            counts,
+        };
+        self.pages.insert(page, made);
+        self.actions.push(Action::Scan(page, wanted));
+    }
+
+    /// Handles the keys found for a page, and starts gets for those that need one.
+    pub(crate) fn page_found(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        ended: Ended,
+    ) {
+        let Some(mut page) = self.pages.remove(&op) else { return };
+        let (found, differing) = match ended {
+            Ended::Page { found, counts, differing, rest } => {
+                (page.rest, page.counts) = (rest, counts);
+                (found, differing)
+            }
+            Ended::Failed(problem) => return self.refuse(ctx, cluster_view, page.origin, problem),
+        };
+        let mut gets = Vec::new();
+        page.pieces.reserve(found.len());
+        for found in found {
+            let (storage_key, held) = match found {
+                Found::Key(storage_key, held) => (storage_key, held),
+                Found::Values(rows) => {
+                    let (keyspace, signing_key) =
+                        (page.entry.id, cluster_view.keyspaces.token_signer().key());
+                    page.pieces.push(Piece::Values(LoneValues {
+                        rows,
+                        keyspace,
+                        signing_key,
+                        is_bare: page.is_bare,
+                    }));
+                    continue;
+                }
+            };
+            let Some(key) = storage_key::into_key(storage_key) else { continue };
+            let target = || Target::new(page.entry.clone(), &key);
+            let reply = match &held {
+                Held::State(state) => Self::immediate_reply(cluster_view, &target(), state, page.wall),
+                Held::NotRequested | Held::NeedsGet => None,
+            };
+            if reply.is_none() && !matches!(held, Held::NotRequested) {
+                if gets.len() >= GETS_MAX {
+                    page.end_before(&target().storage_key);
+                    break;
+                }
+                gets.push((page.pieces.len(), key.clone()));
+            }
+            page.pieces.push(Piece::Item(Item { key, got: reply.map(|reply| Ok(reply).into()) }));
+        }
+        page.awaited += gets.len();
+        for (place, key) in &gets {
+            self.get(
+                &page,
+                Origin::Scan { page: op, place: *place },
+                key.clone(),
+                page.level,
+                Want::Resolved,
+            );
+        }
+        self.actions.push(Action::PollPage(op));
+        for target in
+            differing.into_iter().filter_map(|storage_key| Target::at(page.entry.clone(), storage_key))
+        {
+            if gets.iter().all(|(_, key)| *key != target.key) {
+                self.repair(ctx, cluster_view, &page, target);
+            }
+        }
+        self.pages.insert(op, page);
+    }
+
+    /// Triggers read repair with a get at all reachable replicas. The get belongs to no page, so its result
+    /// is discarded.
+    fn repair(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, page: &Page, target: Target) {
+        let level = Level::Count(cluster_view.count_reachable(cluster_view.primaries(&target)).max(1));
+        self.get(page, Origin::Scan { page: ctx.op(), place: 0 }, target.key, level, Want::Siblings);
+    }
+
+    fn get(&mut self, page: &Page, origin: Origin, key: Bytes, level: Level, want: Want) {
+        let request = Request {
+            keyspace: page.entry.name.clone(),
+            key,
+            level,
+            sloppiness: Sloppiness::Strict,
+            timeout_ms: None,
+            until: None,
+            retry_of_ms_ago: None,
+            operation: Operation::Get { want, at_least: Vec::new() },
+        };
+        self.actions.push(Action::Get { origin, request, deadline: page.deadline });
+    }
+
+    /// Returns the reply that a get would give for this state, or `None` if it needs a plugin call or other
+    /// work.
+    fn immediate_reply(
+        cluster_view: &ClusterView,
+        target: &Target,
+        state: &KeyState,
+        wall: Millis,
+    ) -> Option<GetReply> {
+        if matches!(state, KeyState::Lattice(fragments) if fragments.unjoined().next().is_some()) {
+            return None;
+        }
+        let ViewStep::Ready(View { presence, siblings, resolution }) =
+            view::view(target, &state.live_at(wall), Want::Resolved)
+        else {
+            return None;
+        };
+        let context = cluster_view.context_token_for_state(target, state);
+        Some(GetReply { presence, siblings, context, resolution, acks: Acks::default() })
+    }
+
+    /// Records the outcome of a get that a page started.
+    pub(super) fn on_item_outcome(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        place: usize,
+        outcome: Outcome,
+    ) {
+        let Some(page) = self.pages.get_mut(&op) else { return };
+        let Piece::Item(item) = &mut page.pieces[place] else {
+            unreachable!("gets are started only for items")
+        };
+        item.got = match outcome {
+            Outcome::Got(reply) => Some(Ok(GetReply { acks: Acks::default(), ..reply }).into()),
+            Outcome::Failed(problem) => Some(Err(problem).into()),
+            // A get has no other outcomes.
+            Outcome::Wrote(_) | Outcome::Queried(_) | Outcome::Scanned(_) | Outcome::LookedUp(_) => None,
+        };
+        self.poll_page(ctx, cluster_view, op);
+    }
+
+    /// Counts one pending step of the page as done, and replies after the last.
+    pub(crate) fn poll_page(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(page) = self.pages.get_mut(&op) else { return };
+        page.awaited -= 1;
+        if page.awaited > 0 {
+            return;
+        }
+        let Some(mut page) = self.pages.remove(&op) else { return };
+        let mut pieces = std::mem::take(&mut page.pieces);
+        pieces.retain(|piece| match piece {
+            Piece::Item(item) => {
+                !matches!(item.got.as_deref(), Some(Ok(reply)) if reply.presence != Presence::Found)
+            }
+            Piece::Values(_) => true,
+        });
+        let (mut bytes, mut fitting) = (0, 0);
+        for piece in &mut pieces {
+            let size = piece.size_bytes();
+            if fitting > 0 && bytes + size > SCAN_PAGE_BYTES_MAX {
+                page.end_before(&storage_key::object(page.entry.id, piece.first_key()));
+                break;
+            }
+            if size > SCAN_PAGE_BYTES_MAX
+                && let Piece::Item(item) = piece
+            {
+                let (size_bytes, limit_bytes) = (size as u64, SCAN_PAGE_BYTES_MAX as u64);
+                item.got = Some(Err(Problem::TooLarge { what: "item", size_bytes, limit_bytes }).into());
+            }
+            (bytes, fitting) = (bytes + piece.size_bytes(), fitting + 1);
+        }
+        pieces.truncate(fitting);
+        let mut reply = ScanReply { pieces, counts: page.counts, ..ScanReply::default() };
+        if let Some(alone) = &page.partition_start {
+            let (first, end) =
+                (page.range.beginning(), page.rest.as_ref().map_or(page.range.end(), Range::beginning));
+            reply.sort = storage_key::sort_range(alone, (first.min(end), first.max(end)));
+        }
+        reply.next = page.rest.map(|rest| {
+            cluster_view.keyspaces.token_signer().sign_page_token(page.entry.id, rest.beginning())
+        });
+        self.answer(ctx, cluster_view, page.origin, Outcome::Scanned(reply));
+    }
+}

@@ -1,0 +1,87 @@
+//! The source of a request, and delivery of its outcome to a local client or to the peer that forwarded it.
+
+use crate::base::id::{ClientTicket, NodeId, OpId};
+use crate::model::request::{Outcome, Problem, UnderReplicated};
+use crate::protocol::event::Effect;
+use crate::protocol::message::Message;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::StepContext;
+
+/// Where a request came from, and so where its outcome goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A client of this node. `cost` is set on admission, and `under_replicated` if the key has fewer than N
+    /// primaries.
+    Client { ticket: ClientTicket, cost: Option<u32>, under_replicated: Option<UnderReplicated> },
+    /// A peer that forwarded its client's request. `is_behind` is set if it used an older plan.
+    Peer { node: NodeId, op: OpId, is_behind: bool, cost: Option<u32> },
+    /// This node's own write-back (R3).
+    Owner,
+    /// This node's tombstone GC, when it retires dead actors (R14).
+    Collection,
+    /// A scan page that needs a full get for one key.
+    Scan { page: OpId, place: usize },
+}
+
+impl Origin {
+    /// Records the admitted cost, which is released when the request is answered.
+    pub(crate) fn with_cost(self, cost: u32) -> Origin {
+        let cost = Some(cost);
+        match self {
+            Origin::Client { ticket, under_replicated, .. } => {
+                Origin::Client { ticket, cost, under_replicated }
+            }
+            Origin::Peer { node, op, is_behind, .. } => Origin::Peer { node, op, is_behind, cost },
+            Origin::Owner | Origin::Collection | Origin::Scan { .. } => self,
+        }
+    }
+
+    /// Records that this node's plan is now newer than the one that the request was sent with.
+    pub(crate) fn overtaken(mut self) -> Origin {
+        if let Origin::Peer { is_behind, .. } = &mut self {
+            *is_behind = true;
+        }
+        self
+    }
+
+    /// Records whether the key is under-replicated: it has `copies` primaries, and its keyspace asks for `n`.
+    pub(crate) fn with_copies(mut self, copies: usize, n: usize) -> Origin {
+        if let Origin::Client { under_replicated, .. } = &mut self {
+            *under_replicated =
+                (copies < n).then_some(UnderReplicated { copies: copies as u8, wanted: n as u8 });
+        }
+        self
+    }
+
+    /// Delivers the outcome and releases the request's cost. For a scan page, use the coordinator's `answer`
+    /// instead.
+    pub(crate) fn answer(self, ctx: &mut StepContext, cluster_view: &ClusterView, mut outcome: Outcome) {
+        debug_assert!(!matches!(self, Origin::Scan { .. }), "the outcome of a scan's get goes to its page");
+        ctx.counters.refused += u64::from(matches!(outcome, Outcome::Failed(_)));
+        let cost = match self {
+            Origin::Client { ticket, cost, under_replicated } => {
+                outcome.acks_mut().into_iter().for_each(|acks| acks.under_replicated = under_replicated);
+                ctx.effects.push(Effect::Reply { ticket, outcome });
+                cost
+            }
+            Origin::Peer { node, op, cost, .. } => {
+                if let Outcome::Failed(Problem::Uncertain { context, .. }) = &mut outcome
+                    && !cluster_view.speaks_v4(node)
+                {
+                    // The earlier release does not support a context in an uncertain reply.
+                    context.clear();
+                }
+                ctx.send(node, Message::Forwarded { op, outcome });
+                cost
+            }
+            Origin::Owner | Origin::Collection | Origin::Scan { .. } => None,
+        };
+        if let Some(cost) = cost {
+            ctx.load().release(cost);
+        }
+    }
+
+    pub(crate) fn refuse(self, ctx: &mut StepContext, cluster_view: &ClusterView, problem: Problem) {
+        self.answer(ctx, cluster_view, Outcome::Failed(problem));
+    }
+}

@@ -1,0 +1,280 @@
+//! Gathers the replies for a read's quorum and joins them into one state.
+//!
+//! ```text
+//!   local copy ─▶ digests of R-1 others ─▶ enough ─▶ `at_least` is covered ─▶ `repair`
+//!                   │ differs: whole state ─▶ joined  └ not covered: ask all reachable replicas
+//!                   │ late: one more replica (hedge)
+//! ```
+
+use super::latency::Latencies;
+use super::{Action, Awaits, Read, Reads, Task};
+use crate::base::id::{Dot, Millis, NodeId, OpId, Ticket};
+use crate::cluster::placement::Copies;
+use crate::model::quorum::Verdict;
+use crate::model::quorum::read::Answer;
+use crate::model::version::{KeyState, codec};
+use crate::protocol::event::{Effect, Record, StorageFailure};
+use crate::protocol::message::{Message, ReadAnswer};
+use crate::request_path::admitted::Goal;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::{StepContext, Timer};
+use crate::services::tombstone_gc::GcMarkers;
+
+impl Reads {
+    /// Starts a read by fetching the local copy.
+    pub(crate) fn start(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        copies: &dyn Copies,
+        op: OpId,
+    ) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        debug_assert_eq!(read.awaits, Awaits::Start, "a read starts once");
+        read.awaits = Awaits::Replicas;
+        read.quorum.set_candidates(read.order(cluster_view, &self.latencies));
+        if read.is_orphaned {
+            return self.on_local_copy(
+                ctx,
+                cluster_view,
+                op,
+                Err("this node no longer replicates the key".to_owned()),
+            );
+        }
+        if !read.quorum.primaries.contains(&ctx.config.node) {
+            return self.actions.push(Action::Gather(op, read.target.clone()));
+        }
+        if let Some(state) = copies.state(&read.target.storage_key) {
+            return self.on_local_copy(ctx, cluster_view, op, Ok(state.clone()));
+        }
+        let ticket = self.tasks.ticket(ctx, Task(op));
+        ctx.effects.push(Effect::Read { ticket, key: read.target.storage_key.clone() });
+    }
+
+    /// Handles the storage read of the local copy.
+    pub(crate) fn read(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        ticket: Ticket,
+        result: Result<Option<Record>, StorageFailure>,
+    ) {
+        let Some(Task(op)) = self.tasks.remove(ticket) else { return };
+        let Some(read) = self.reads.get(&op) else { return };
+        let state = ctx.state_of(read.target.entry.settings.policy.kind(), &read.target.storage_key, result);
+        self.on_local_copy(ctx, cluster_view, op, state);
+    }
+
+    /// Records the local copy, or the failure to read it, and contacts as many other replicas as are still
+    /// needed.
+    pub(crate) fn on_local_copy(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        state: Result<KeyState, String>,
+    ) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        let answer = match &state {
+            Ok(state) if cluster_view.has_complete_data() => Answer::Holds(state.digest()),
+            Ok(state) => Answer::Rebuilding(state.digest()),
+            // A damaged copy must not count as "not found". Other replicas are asked instead.
+            Err(_) => Answer::Refused,
+        };
+        if let Ok(state) = state {
+            read.merged = state;
+        }
+        read.quorum.add_own(answer, read.has_value());
+        if read.quorum.tracker.is_met() {
+            return self.on_quorum_met(ctx, cluster_view, op);
+        }
+        for _ in 0..read.quorum.tracker.missing() {
+            read.ask_best(ctx, op);
+        }
+        // Occasionally probe the slowest replica, which would otherwise never be measured again.
+        let probes = self.latencies.record_read() && read.quorum.has_unasked() && self.latencies.spend();
+        if probes && let Some(slowest) = read.quorum.ask_worst(ctx.now) {
+            read.ask(ctx, op, slowest);
+            ctx.counters.probes += 1;
+        }
+        read.arm_hedge(ctx, &self.latencies, op);
+    }
+
+    /// Contacts one more replica because replies are late, if the budget allows.
+    pub(crate) fn hedge(&mut self, ctx: &mut StepContext, op: OpId) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        debug_assert_eq!(read.awaits, Awaits::Replicas, "a hedge timer fires only while gathering");
+        read.hedge_at = None;
+        if read.hedge_was_refused || self.latencies.spend() {
+            read.ask_best(ctx, op);
+            ctx.counters.hedges += 1;
+        } else {
+            read.hedge_was_refused = true;
+            ctx.counters.hedges_refused += 1;
+        }
+        read.arm_hedge(ctx, &self.latencies, op);
+    }
+
+    /// Handles a replica's reply.
+    pub(crate) fn on_reply(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        from: NodeId,
+        op: OpId,
+        answer: ReadAnswer,
+    ) {
+        let now = ctx.now;
+        let Some(read) = self.reads.get_mut(&op) else {
+            return self.latencies.record_late_reply(from, op, now);
+        };
+        let Some(asked_at) = read.quorum.awaited_since(from) else { return };
+        if read.awaits != Awaits::Replicas {
+            return self.latencies.record_late_reply(from, op, now);
+        }
+        // A refusal counts as slow, however fast it came.
+        let least_ms = if matches!(answer, ReadAnswer::Refused(_)) { ctx.config.hedge_ms } else { 0 };
+        self.latencies.record_reply(from, now.since(asked_at).max(least_ms));
+        let (answer, reused) = read.merge(ctx.config.node, answer);
+        let verdict = read.quorum.add_result(now, from, answer, read.has_value());
+        if let Verdict::Ask(next) = verdict {
+            read.ask(ctx, op, next);
+        }
+        ctx.dots_reused(reused, &read.target.storage_key);
+        // If the quorum cannot be met, the clients get an error at their deadlines.
+        if verdict == Verdict::Met {
+            self.on_quorum_met(ctx, cluster_view, op);
+        }
+    }
+
+    /// Continues once R replicas have replied. If their state does not cover `at_least`, asks all reachable
+    /// replicas.
+    fn on_quorum_met(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        read.exclude_collected(cluster_view.gc_markers);
+        if !read.is_caught_up() {
+            read.quorum.retain_candidates(|node| cluster_view.is_reachable(*node));
+            if read.quorum.tracker.is_sloppy() {
+                // A fallback replica may hold the missing write as a hint. It is asked only now, so that it
+                // cannot displace a primary in the quorum.
+                read.quorum.add_last_candidates(cluster_view.reachable_fallbacks(&read.target));
+            }
+            while read.quorum.has_unasked() {
+                read.ask_best(ctx, op);
+            }
+            if !read.quorum.is_exhausted() {
+                return;
+            }
+        }
+        read.awaits = Awaits::View;
+        read.viewed_at = cluster_view.membership.wall_time(ctx.now);
+        if let Some(left) = cluster_view.gc_markers.filter_read(&read.target.storage_key, &read.merged) {
+            read.merged = left;
+        }
+        if let Some(at) = read.hedge_at.take() {
+            ctx.clear_timer(at, Timer::Hedge(op));
+        }
+        read.record_missing_replies(ctx.now, &mut self.latencies, op);
+        self.repair(ctx, cluster_view, op);
+    }
+}
+
+impl Read {
+    /// Returns the other replicas, best last. Reachable replicas rank above unreachable ones, and fast above
+    /// slow.
+    fn order(&self, cluster_view: &ClusterView, latencies: &Latencies) -> Vec<NodeId> {
+        let (own, primaries, tracker) =
+            (cluster_view.config.node, &self.quorum.primaries, &self.quorum.tracker);
+        let mut others: Vec<NodeId> = primaries.iter().copied().filter(|node| *node != own).collect();
+        latencies.order(&mut others);
+        others.sort_by_key(|node| cluster_view.is_reachable(*node));
+        let reachable = cluster_view.count_reachable(primaries);
+        if tracker.is_sloppy() && reachable < tracker.needed() {
+            // Fallback replicas rank below reachable primaries and above unreachable ones.
+            let away = others.iter().filter(|node| !cluster_view.is_reachable(**node)).count();
+            let mut fallbacks = cluster_view.reachable_fallbacks(&self.target);
+            fallbacks.retain(|node| *node != own);
+            fallbacks.truncate(primaries.len() - reachable as usize);
+            others.splice(away..away, fallbacks.into_iter().rev());
+        }
+        others
+    }
+
+    fn ask_best(&mut self, ctx: &mut StepContext, op: OpId) {
+        if let Some(to) = self.quorum.ask_best(ctx.now) {
+            self.ask(ctx, op, to);
+        }
+    }
+
+    /// Requests a replica's state. The replica omits it if it equals the local copy.
+    fn ask(&self, ctx: &mut StepContext, op: OpId, to: NodeId) {
+        debug_assert!(self.quorum.awaited_since(to).is_some(), "the quorum has recorded the request");
+        let (keyspace, key) = (self.target.entry.id, self.target.key.clone());
+        let unless = self.quorum.digest_of(ctx.config.node);
+        let as_fallback = !self.quorum.primaries.contains(&to);
+        ctx.send(to, Message::Read { plan: ctx.plan, op, keyspace, key, unless, as_fallback });
+    }
+
+    /// Sets the timer that contacts one more replica if replies are late.
+    fn arm_hedge(&mut self, ctx: &mut StepContext, latencies: &Latencies, op: OpId) {
+        debug_assert!(self.hedge_at.is_none(), "a read has one hedge at a time");
+        if !self.quorum.has_unasked() {
+            return;
+        }
+        let expected_ms = latencies.timeout_ms(&self.quorum.others()).max(ctx.config.hedge_ms);
+        let at = ctx.now.after(match self.hedge_was_refused {
+            true => expected_ms.max(self.deadline.since(ctx.now) / 3),
+            false => expected_ms,
+        });
+        self.hedge_at = Some(at);
+        ctx.set_timer(at, Timer::Hedge(op));
+    }
+
+    /// Merges a replica's reply. Returns the reply as the quorum counts it, and any dots that have two
+    /// values.
+    fn merge(&mut self, own: NodeId, answer: ReadAnswer) -> (Answer, Vec<Dot>) {
+        let kind = self.target.entry.settings.policy.kind();
+        let holds =
+            if matches!(answer, ReadAnswer::Rebuilding(_)) { Answer::Rebuilding } else { Answer::Holds };
+        let digest = match answer {
+            ReadAnswer::Same => self.quorum.digest_of(own),
+            ReadAnswer::State(None) | ReadAnswer::Rebuilding(None) => Some(KeyState::empty(kind).digest()),
+            ReadAnswer::State(Some(record)) | ReadAnswer::Rebuilding(Some(record)) => {
+                match codec::state(&record) {
+                    Ok(state) if state.kind() == kind => {
+                        return (holds(state.digest()), self.merged.sync(&state));
+                    }
+                    _ => None,
+                }
+            }
+            ReadAnswer::Refused(_) => None,
+        };
+        (digest.map_or(Answer::Refused, holds), Vec::new())
+    }
+
+    /// Returns whether the read has a live value. A pre-read always counts as having one, because no client
+    /// sees its result and it must not delay the write (P2).
+    fn has_value(&self) -> bool {
+        self.merged.is_live(self.viewed_at) || matches!(self.goal, Goal::PreRead { .. })
+    }
+
+    /// Removes garbage collected writes from `at_least`, because no replica holds them any more.
+    fn exclude_collected(&mut self, gc_markers: &GcMarkers) {
+        if !self.at_least.is_empty()
+            && let Some(left) = gc_markers.collected_dots(&self.target.storage_key)
+        {
+            self.at_least.seen = self.at_least.seen.minus(&left);
+            if gc_markers.is_collected(&self.target) {
+                let buried = gc_markers.collected_stamp(&self.target);
+                self.at_least.stamp = self.at_least.stamp.filter(|stamp| *stamp > buried);
+            }
+        }
+    }
+
+    /// Records a lower bound on the latency of each replica that has not replied yet.
+    pub(super) fn record_missing_replies(&self, now: Millis, latencies: &mut Latencies, op: OpId) {
+        self.quorum
+            .awaited()
+            .for_each(|(node, asked_at)| latencies.record_missing_reply(node, op, asked_at, now));
+    }
+}

@@ -1,0 +1,237 @@
+//! The reads that this node coordinates: gets, queries, and internal reads before a write.
+//!
+//! ```text
+//!   begin ─▶ a flight (`waiters`) ─▶ local copy, R-1 others (`gather`) ─▶ `repair` ─▶ view, reply (`reply`)
+//! ```
+//!
+//! `quorum` decides which replies count, and `view` computes what the client sees. `replica` serves the reads
+//! that other nodes coordinate.
+
+mod effect;
+mod flights;
+mod gather;
+mod latency;
+#[cfg(test)]
+mod reads_test;
+mod repair;
+mod reply;
+mod view_cache;
+mod waiters;
+
+use crate::base::id::{Dot, Millis, NodeId, OpId};
+use crate::base::mutant::mutant;
+use crate::model::plugin::PluginAnswer;
+use crate::model::quorum::read::ReadQuorum;
+use crate::model::quorum::{Need, QuorumTracker};
+use crate::model::request::{Outcome, Problem};
+use crate::model::target::Target;
+use crate::model::version::{Context, KeyState, Stamp};
+use crate::protocol::event::Record;
+use crate::request_path::admitted::{Admitted, Goal, PreReadResult};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
+use crate::runtime::step::{Actions, Component, StepContext, Tasks, Timer};
+use flights::Flights;
+use latency::Latencies;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use view_cache::{CallId, ViewCache};
+use waiters::{Route, Waiter};
+
+/// The maximum number of writes that a `Stale` error lists. gRPC carries errors in headers, which are small.
+const MISSING_NAMED_MAX: usize = 16;
+
+/// Follow-up actions that the node performs for the read component.
+pub(crate) enum Action {
+    /// Call [`Reads::start`] with the copies that are in memory at that point.
+    Start(OpId),
+    /// This node is a fallback replica: read its hints for the key, and pass them to
+    /// [`Reads::on_local_copy`].
+    Gather(OpId, Target),
+    /// The local copy lags: merge this state into it, then call [`Reads::repair_others`].
+    Repair { op: OpId, target: Target, state: KeyState, record: Record, others: Vec<NodeId> },
+    /// Deliver the outcome to the request's origin.
+    Answer(Origin, Outcome),
+    /// Deliver the result of a pre-read to the write that waits for it.
+    PreReadDone(OpId, PreReadResult),
+    /// The resolver has answered for the siblings that the owner's write-back read found (R3).
+    Resolved(PreReadResult, PluginAnswer),
+    /// A key has siblings, the latest of which has this timestamp.
+    Conflict(Target, Stamp),
+    /// A key has operands that still need to be validated or joined.
+    ProcessOperands(Target),
+}
+
+/// The read that a storage or plugin result belongs to.
+struct Task(OpId);
+
+impl crate::runtime::step::Task for Task {
+    const COMPONENT: Component = Component::Reads;
+}
+
+/// The state of all reads that this node coordinates.
+#[derive(Default)]
+pub(crate) struct Reads {
+    // Boxed, because a read is large and the map moves its values on insertion and removal.
+    reads: BTreeMap<OpId, Box<Read>>,
+    flights: Flights<Route>,
+    latencies: Latencies,
+    view_cache: ViewCache,
+    tasks: Tasks<Task>,
+    pub(crate) actions: Actions<Action>,
+}
+
+/// A read in progress.
+#[derive(Clone)]
+struct Read {
+    waiters: Vec<Waiter>,
+    /// Set if the read may be shared.
+    route: Option<Route>,
+    target: Target,
+    goal: Goal,
+    /// The context that the merged state must cover.
+    at_least: Context,
+    quorum: ReadQuorum,
+    need: Need,
+    /// Whether the read started under an earlier plan, and this node is no longer a primary of the key.
+    is_orphaned: bool,
+    /// The join of all replies so far.
+    merged: KeyState,
+    /// The cache key of the plugin call in flight, if its result is cacheable.
+    call: Option<CallId>,
+    /// The time against which expiry is evaluated.
+    viewed_at: Millis,
+    /// The earliest deadline among the waiters.
+    deadline: Millis,
+    hedge_at: Option<Millis>,
+    /// Whether the budget denied a hedge once. The next hedge is then sent regardless of the budget.
+    hedge_was_refused: bool,
+    awaits: Awaits,
+}
+
+/// What a read is waiting for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaits {
+    /// The read has not started. It may have to wait for the running flight of its route.
+    Start,
+    Replicas,
+    /// The plugin's join of a query's fragments.
+    Join,
+    /// The final result for the client.
+    View,
+}
+
+impl Read {
+    /// Returns whether the merged state covers `at_least`.
+    fn is_caught_up(&self) -> bool {
+        self.at_least.is_within(&self.merged)
+    }
+
+    /// Returns the error that lists the required writes that were not found.
+    fn stale(&self) -> Problem {
+        let missing = self.at_least.seen.minus(&self.merged.seen());
+        let last = missing.spans().iter().map(|span| Dot { actor: span.actor, counter: span.upto });
+        Problem::Stale { missing: last.take(MISSING_NAMED_MAX).collect() }
+    }
+
+    /// Returns the merged state without expired values.
+    fn live(&self) -> Cow<'_, KeyState> {
+        self.merged.live_at(self.viewed_at)
+    }
+
+    fn into_pre_read_result(self) -> PreReadResult {
+        let quorum = self.quorum.result();
+        let caught_up = if self.is_caught_up() { Ok(()) } else { Err(self.stale()) };
+        PreReadResult {
+            target: self.target,
+            state: self.merged,
+            viewed_at: self.viewed_at,
+            quorum,
+            caught_up,
+        }
+    }
+}
+
+impl Reads {
+    /// Begins a read. Reads of a hot key may share a result.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        admitted: Admitted,
+        goal: Goal,
+        at_least: Context,
+        is_hot: bool,
+    ) {
+        let Admitted { origin, target, need, sloppy, deadline, primaries } = admitted;
+        debug_assert!(
+            sloppy || primaries.contains(&ctx.config.node),
+            "only a primary coordinates a strict read"
+        );
+        debug_assert!(!is_hot || origin != Origin::Owner, "only clients share a read");
+        ctx.counters.reads += 1;
+        let other = mutant!(ctx, JoinerAnswersReads)
+            .then(|| cluster_view.ring.other_primaries(target.token, target.n()));
+        let primaries = other
+            .flatten()
+            .filter(|(nodes, _)| nodes.contains(&ctx.config.node))
+            .map_or(primaries, |(nodes, _)| nodes.clone());
+        let tracker = QuorumTracker::new(need.among(&primaries), sloppy);
+        let read = Read {
+            waiters: vec![Waiter { origin, deadline }],
+            route: None,
+            merged: KeyState::empty(target.entry.settings.policy.kind()),
+            target,
+            goal,
+            at_least,
+            quorum: ReadQuorum::new(ctx.config.node, primaries, tracker),
+            need,
+            is_orphaned: false,
+            call: None,
+            viewed_at: cluster_view.membership.wall_time(ctx.now),
+            deadline,
+            hedge_at: None,
+            hedge_was_refused: false,
+            awaits: Awaits::Start,
+        };
+        self.start_or_coalesce(ctx, read, is_hot);
+    }
+
+    /// Restarts every read that is still gathering replies after a plan change. Each gets a new id, so that
+    /// replies from the old plan are ignored.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView) {
+        let own = ctx.config.node;
+        let is_gathering = |read: &Read| matches!(read.awaits, Awaits::Start | Awaits::Replicas);
+        let gathering: Vec<_> = self.reads.extract_if(.., |_, read| is_gathering(read)).collect();
+        for (mut op, mut read) in gathering {
+            let primaries = cluster_view.primaries(&read.target).clone();
+            let tracker = QuorumTracker::new(read.need.among(&primaries), read.quorum.tracker.is_sloppy());
+            read.is_orphaned = !primaries.contains(&own);
+            read.quorum = ReadQuorum::new(own, primaries, tracker);
+            if std::mem::replace(&mut read.awaits, Awaits::Start) == Awaits::Replicas {
+                let former = std::mem::replace(&mut op, ctx.op());
+                read.hedge_at.take().into_iter().for_each(|at| ctx.clear_timer(at, Timer::Hedge(former)));
+                ctx.clear_timer(read.deadline, Timer::Read(former));
+                ctx.set_timer(read.deadline, Timer::Read(op));
+                read.route.iter().for_each(|route| self.flights.restarted(route, op));
+                read.merged = KeyState::empty(read.merged.kind());
+                self.actions.push(Action::Start(op));
+            }
+            self.reads.insert(op, read);
+        }
+    }
+
+    /// Discards a peer's latency history when its link is re-established.
+    pub(crate) fn on_link_up(&mut self, peer: NodeId) {
+        self.latencies.forget(peer);
+    }
+
+    pub(crate) fn in_flight(&self) -> usize {
+        self.reads.len()
+    }
+
+    /// Returns the size of the cached plugin results.
+    pub(crate) fn view_cache_bytes(&self) -> usize {
+        self.view_cache.bytes()
+    }
+}

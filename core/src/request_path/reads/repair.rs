@@ -1,0 +1,65 @@
+//! Read repair: sends the joined raw state to the primaries that replied with less (R6).
+//!
+//! The read continues without waiting for their acknowledgements.
+
+use super::{Action, Reads};
+use crate::base::id::{NodeId, OpId};
+use crate::base::limits::RECORD_BYTES_MAX;
+use crate::model::version::codec;
+use crate::protocol::event::{Effect, Notice, Record};
+use crate::protocol::message::Message;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::step::StepContext;
+
+impl Reads {
+    /// Repairs the local copy first if it lags, then the other primaries.
+    pub(super) fn repair(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(read) = self.reads.get(&op) else { return };
+        let mut lagging: Vec<NodeId> = match read.merged.is_empty() {
+            true => Vec::new(),
+            false => read.quorum.lagging(read.merged.digest()).collect(),
+        };
+        let Some(&first) = lagging.first() else { return self.conclude(ctx, cluster_view, op) };
+        let record = codec::record(&read.merged);
+        let size_bytes = record.head.len() + record.body.len();
+        if size_bytes > RECORD_BYTES_MAX {
+            // The state is too large to store. The replicas stay as they are until a client replaces some of
+            // the siblings.
+            ctx.key_too_large(&read.target, size_bytes);
+            return self.conclude(ctx, cluster_view, op);
+        }
+        if first != ctx.config.node {
+            return self.repair_others(ctx, cluster_view, op, &record, &lagging);
+        }
+        note_repair(ctx, lagging.remove(0));
+        let (target, state) = (read.target.clone(), read.merged.clone());
+        self.actions.push(Action::Repair { op, target, state, record, others: lagging });
+    }
+
+    /// Sends the joined state to the lagging peers, and continues the read.
+    pub(crate) fn repair_others(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        record: &Record,
+        others: &[NodeId],
+    ) {
+        let Some(read) = self.reads.get(&op) else { return };
+        debug_assert!(!others.contains(&ctx.config.node), "the local copy is repaired first, and once");
+        // A read may outlast a membership change. Tombstone GC does not consult a node that has left the
+        // key's scope, so such a node must not send states.
+        let is_in_scope = cluster_view.ring.is_in_scope(ctx.config.node, read.target.token, read.target.n());
+        for &to in others.iter().filter(|_| is_in_scope) {
+            note_repair(ctx, to);
+            let (keyspace, key, record) = (read.target.entry.id, read.target.key.clone(), record.clone());
+            ctx.send(to, Message::Replicate { plan: ctx.plan, op: None, keyspace, key, record });
+        }
+        self.conclude(ctx, cluster_view, op);
+    }
+}
+
+fn note_repair(ctx: &mut StepContext, replica: NodeId) {
+    ctx.counters.read_repairs += 1;
+    ctx.effects.push(Effect::Notice(Notice::ReadRepair { replica }));
+}

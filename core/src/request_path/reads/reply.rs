@@ -1,0 +1,239 @@
+//! Finishes a read whose quorum is met: computes its view, calling the plugin if there is a conflict, and
+//! replies.
+//!
+//! ```text
+//!   joined state ─▶ view ─▶ (plugin) ─▶ reply
+//!                     └ a query ─▶ (plugin joins) ─▶ plugin projects ─▶ reply
+//! ```
+
+use super::{Action, Awaits, Read, Reads, Task, view_cache};
+use crate::base::id::{OpId, Ticket};
+use crate::cluster::view::{self, View, ViewStep};
+use crate::model::plugin::{PluginAnswer, PluginCall};
+use crate::model::request::{
+    GetReply, Outcome, OutcomeReply, Presence, Problem, QueryReply, Resolution, SiblingView, Want,
+};
+use crate::model::version::{Context, EffectiveStatus, Fragment, KeyState};
+use crate::protocol::event::Effect;
+use crate::request_path::admitted::Goal;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::plugin_calls::{key_info, plugin_failed, reason, within_limit};
+use crate::runtime::step::StepContext;
+use bytes::Bytes;
+
+impl Reads {
+    /// Computes the result of a read that has gathered all of its replies.
+    pub(super) fn conclude(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        assert!(read.quorum.tracker.is_met(), "a read has no result before R replicas have replied");
+        let want = match read.goal {
+            Goal::PreRead { write } => {
+                let Some(read) = self.finish(ctx, op) else { return };
+                return self.actions.push(Action::PreReadDone(write, read.into_pre_read_result()));
+            }
+            _ if !read.is_caught_up() => {
+                let stale = read.stale();
+                return self.fail(ctx, op, stale);
+            }
+            Goal::Outcome(write) => {
+                let Some(read) = self.finish(ctx, op) else { return };
+                let effect = super::effect::of(write, &read.merged, read.viewed_at);
+                let reply = OutcomeReply { effect, acks: read.quorum.tracker.into_acks() };
+                return self.answer(&read.waiters, Outcome::LookedUp(reply));
+            }
+            Goal::Get(want) => want,
+            Goal::Query { .. } | Goal::WriteBack => Want::Resolved,
+        };
+        let shown = view::view(&read.target, &read.live(), want);
+        let call = match shown {
+            ViewStep::Ready(view) => return self.on_immediate_view(ctx, cluster_view, op, view),
+            ViewStep::CallPlugin(call) => call,
+        };
+        if let Goal::Query { .. } = read.goal {
+            read.awaits = Awaits::Join;
+        }
+        // A resolution that will be stored never comes from the cache (R3).
+        if read.goal != Goal::WriteBack {
+            let id = view_cache::call_id(&read.target, &read.live(), &call);
+            if let Some(answer) = id.as_ref().and_then(|id| self.view_cache.get(id)) {
+                ctx.counters.view_hits += 1;
+                return self.view_done(ctx, cluster_view, op, answer);
+            }
+            read.call = id;
+        }
+        ctx.counters.views += 1;
+        self.call_plugin(ctx, op, call);
+    }
+
+    fn call_plugin(&mut self, ctx: &mut StepContext, op: OpId, call: PluginCall) {
+        let Some(read) = self.reads.get(&op) else { return };
+        let Some(plugin) = read.target.entry.settings.policy.plugin() else { return };
+        let ticket = self.tasks.ticket(ctx, Task(op));
+        ctx.effects.push(Effect::Plugin { ticket, plugin: plugin.hash, call });
+    }
+
+    /// Handles the result of a read's plugin call.
+    pub(crate) fn plugin_done(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        ticket: Ticket,
+        answer: PluginAnswer,
+    ) {
+        if let Some(Task(op)) = self.tasks.remove(ticket) {
+            self.view_done(ctx, cluster_view, op, answer);
+        }
+    }
+
+    /// Continues with the plugin's result, which may be fresh, cached or a timeout.
+    pub(super) fn view_done(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        answer: PluginAnswer,
+    ) {
+        let answer = within_limit(answer);
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        debug_assert!(read.quorum.tracker.is_met(), "a plugin receives the state of R replicas");
+        if let Some(id) = read.call.take() {
+            self.view_cache.put(id, &answer, ctx.config.view_cache_bytes);
+        }
+        if let PluginAnswer::Failed(reason) | PluginAnswer::Broke(reason) = &answer {
+            plugin_failed(ctx, &read.target.entry, reason.clone());
+        }
+        match (&read.goal, read.awaits) {
+            (Goal::Query { .. }, Awaits::View) => match result_of_query(answer) {
+                Ok(result) => {
+                    let resolution = view::of_query(&read.target.entry, &read.merged);
+                    self.reply_to_query(ctx, cluster_view, op, Presence::Found, result, resolution);
+                }
+                Err(problem) => self.fail(ctx, op, problem),
+            },
+            (Goal::Query { .. }, _) => match answer {
+                PluginAnswer::Value(state) => self.query(ctx, op, state),
+                other => self.fail(ctx, op, Problem::Unresolved { reason: reason(other) }),
+            },
+            (Goal::WriteBack, _) => {
+                let Some(read) = self.finish(ctx, op) else { return };
+                self.actions.push(Action::Resolved(read.into_pre_read_result(), answer));
+            }
+            (Goal::PreRead { .. } | Goal::Outcome(_), _) => {}
+            (Goal::Get(_), _) => {
+                let view = view::with_plugin_result(&read.target.entry, &read.live(), answer);
+                self.reply_to_get(ctx, cluster_view, op, view);
+            }
+        }
+    }
+
+    /// Continues with a view that needed no plugin call.
+    fn on_immediate_view(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, view: View) {
+        let Some(read) = self.reads.get(&op) else { return };
+        match &read.goal {
+            Goal::Get(_) => self.reply_to_get(ctx, cluster_view, op, view),
+            Goal::Query { .. } => {
+                match view.siblings.into_iter().next().and_then(|sibling| sibling.content) {
+                    Some(_) if has_no_valid_operand(&read.merged) => {
+                        let reason = match view.resolution {
+                            Resolution::Unresolved { reason, .. } => reason,
+                            _ => "no operand of the key is valid".to_owned(),
+                        };
+                        self.fail(ctx, op, Problem::Unresolved { reason });
+                    }
+                    Some(state) if view.presence == Presence::Found => self.query(ctx, op, state),
+                    _ => self.reply_to_query(
+                        ctx,
+                        cluster_view,
+                        op,
+                        view.presence,
+                        Bytes::new(),
+                        view.resolution,
+                    ),
+                }
+            }
+            // There is no conflict left to resolve.
+            Goal::WriteBack | Goal::PreRead { .. } | Goal::Outcome(_) => drop(self.finish(ctx, op)),
+        }
+    }
+
+    /// Replies to a get. The context covers everything that the read saw, including versions that are not
+    /// returned.
+    fn reply_to_get(&mut self, ctx: &mut StepContext, cluster_view: &ClusterView, op: OpId, view: View) {
+        let Some(read) = self.finish(ctx, op) else { return };
+        debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
+        if read.target.write_back_delay_ms().is_some() && view::distinct(ctx.now, &read.merged) > 1 {
+            self.actions.push(Action::Conflict(read.target.clone(), read.merged.stamp()));
+        }
+        let View { presence, mut siblings, resolution } = view;
+        self.operands_seen(cluster_view, &read, &mut siblings);
+        let (context, acks) = (
+            cluster_view.context_token_for_state(&read.target, &read.merged),
+            read.quorum.tracker.into_acks(),
+        );
+        self.answer(&read.waiters, Outcome::Got(GetReply { presence, siblings, context, resolution, acks }));
+    }
+
+    /// Gives each quarantined operand its own context token, so that it can be deleted alone. Schedules
+    /// pending operands to be joined in the background.
+    fn operands_seen(&mut self, cluster_view: &ClusterView, read: &Read, siblings: &mut [SiblingView]) {
+        let KeyState::Lattice(fragments) = &read.merged else { return };
+        let quarantined = siblings.iter_mut().filter(|sibling| sibling.apart.is_some());
+        for (sibling, fragment) in quarantined.zip(fragments.unjoined()) {
+            sibling.context =
+                cluster_view.context_token(&read.target, &Context::of(&fragment.claim, &read.merged));
+        }
+        let epoch = read.target.entry.epoch;
+        let waits =
+            |fragment: &Fragment| fragment.validation_status.in_epoch(epoch) == EffectiveStatus::Unvalidated;
+        if fragments.valid().count() > 1 || fragments.unjoined().any(waits) {
+            self.actions.push(Action::ProcessOperands(read.target.clone()));
+        }
+    }
+
+    /// Calls the plugin to run the query on a joined state.
+    fn query(&mut self, ctx: &mut StepContext, op: OpId, state: Bytes) {
+        let Some(read) = self.reads.get_mut(&op) else { return };
+        let Goal::Query { path } = &read.goal else { return };
+        read.awaits = Awaits::View;
+        let call = PluginCall::Query { key: key_info(&read.target), state, path: path.clone() };
+        self.call_plugin(ctx, op, call);
+    }
+
+    /// Replies to a query.
+    fn reply_to_query(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        op: OpId,
+        presence: Presence,
+        result: Bytes,
+        resolution: Resolution,
+    ) {
+        let Some(read) = self.finish(ctx, op) else { return };
+        debug_assert!(read.is_caught_up(), "a session never sees less than it saw before");
+        let (context, acks) = (
+            cluster_view.context_token_for_state(&read.target, &read.merged),
+            read.quorum.tracker.into_acks(),
+        );
+        let reply = QueryReply { presence, result, context, resolution, acks };
+        self.answer(&read.waiters, Outcome::Queried(reply));
+    }
+}
+
+fn has_no_valid_operand(state: &KeyState) -> bool {
+    matches!(state, KeyState::Lattice(fragments) if fragments.valid().next().is_none())
+}
+
+fn result_of_query(answer: PluginAnswer) -> Result<Bytes, Problem> {
+    match answer {
+        PluginAnswer::Value(result) => Ok(result),
+        PluginAnswer::Rejected { kind, message } if kind != "malformed" => {
+            Err(Problem::InvalidArgument { field: "path", reason: message })
+        }
+        PluginAnswer::TooLarge { size_bytes, limit_bytes } => {
+            Err(Problem::TooLarge { what: "result", size_bytes, limit_bytes })
+        }
+        // The plugin rejected the stored state, not the client's input.
+        other => Err(Problem::Unresolved { reason: reason(other) }),
+    }
+}

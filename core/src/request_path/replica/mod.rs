@@ -1,0 +1,289 @@
+//! The replica: this node's own copies of keys.
+//!
+//! All work on one key goes through one [`ActiveKey`], in order, while different keys proceed concurrently.
+//! An active key exists only while it has work in progress:
+//!
+//! ```text
+//!   job ─▶ read state (once) ─▶ run every waiting job ─▶ wait briefly for a lattice join ─▶ one write ─▶ acks
+//!                                  ▲────────── jobs that came meanwhile, together ──────────┘
+//! ```
+//!
+//! Many concurrent puts to one key therefore cost one join and one write. A slower join is written separately
+//! (see `operands`). An `lww` key skips the read, because storage keeps the maximum.
+//!
+//! A replica never resolves siblings, and acknowledges a state only once its *durable* state covers it.
+//! Quorums and the effect of a client's write are in `writes`.
+
+mod active;
+mod backoff;
+mod bisect;
+mod fallback;
+mod held_back;
+mod jobs;
+mod join;
+mod neighbours;
+mod operands;
+#[cfg(test)]
+mod operands_test;
+mod read;
+mod receive;
+mod store;
+
+pub(crate) use jobs::Completion;
+pub(crate) use neighbours::Neighbours;
+pub(crate) use read::PeerRead;
+pub(crate) use receive::PeerState;
+
+use crate::base::id::{KeyspaceId, NodeId, OpId};
+use crate::base::ring::Slot;
+use crate::cluster::placement::Copies;
+use crate::model::target::Target;
+use crate::model::version::{KeyState, Stamp};
+use crate::runtime::draft::{Applied, Destination, Draft, Phase};
+use crate::runtime::step::{Actions, Component, StepContext, Tasks};
+use crate::services::handoff::{Recipient, fallback_key};
+use crate::services::tombstone_gc::CloseOutcome;
+use active::{ActiveKey, Grace};
+use backoff::Backoffs;
+use bytes::Bytes;
+use jobs::Job;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use store::Batch;
+
+/// Follow-up actions that the node performs after a replica handler returns. Calls that cannot wait are in
+/// [`Neighbours`].
+pub(crate) enum Action {
+    /// This node is a fallback replica: read its hints for a key.
+    Gather(Target, Recipient),
+    /// A key has siblings, the latest of which has this timestamp.
+    Conflict(Target, Stamp),
+}
+
+/// The purpose of a pending storage operation or plugin call.
+enum Task {
+    /// Loading the state of the named active key.
+    Load(Bytes),
+    PeerRead(PeerRead),
+    Store(Batch),
+    /// A plugin call for an active key.
+    Call {
+        name: Bytes,
+        id: OpId,
+    },
+}
+
+impl crate::runtime::step::Task for Task {
+    const COMPONENT: Component = Component::Replica;
+}
+
+/// The keys that have work in progress on this node.
+#[derive(Default)]
+pub(crate) struct Replica {
+    /// Indexed by name: the storage key of a local copy, or [`fallback_key`]. Boxed, because the map moves
+    /// its values on insertion and removal.
+    active: BTreeMap<Bytes, Box<ActiveKey>>,
+    /// The active key that waits for each plugin call.
+    calls: BTreeMap<OpId, Bytes>,
+    backoffs: Backoffs,
+    /// For each import in progress, the slots whose keys must not be loaded.
+    held_back: BTreeMap<OpId, Arc<[(KeyspaceId, Slot)]>>,
+    tasks: Tasks<Task>,
+    pub(crate) actions: Actions<Action>,
+}
+
+impl Copies for Replica {
+    fn is_busy(&self, storage_key: &Bytes) -> bool {
+        self.active.contains_key(storage_key)
+    }
+
+    fn state(&self, storage_key: &Bytes) -> Option<&KeyState> {
+        self.active.get(storage_key)?.draft.state()
+    }
+}
+
+impl Replica {
+    /// Applies a locally coordinated write to its key's draft, and stores the draft. A write that needs no
+    /// state skips the queue.
+    pub(crate) fn write(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        op: OpId,
+        target: Target,
+        destination: Destination,
+        needs_state: bool,
+    ) {
+        if needs_state {
+            return self.enqueue(ctx, components, target, destination, Job::Write(op));
+        }
+        let mut register = ActiveKey::of_register(target, destination);
+        let applied = components.apply(ctx, &mut register.draft, op, None);
+        debug_assert!(matches!(applied, Applied::Done), "R15: an `lww` write never waits");
+        self.store(ctx, components, &mut register);
+    }
+
+    /// Garbage collects a key that all members have agreed on. The GC coordinator is notified once that is
+    /// durable.
+    pub(crate) fn close(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        (coordinator, round): (NodeId, OpId),
+    ) {
+        let completion = Completion::Closed { coordinator, round };
+        match components.cluster_view().is_foreign(&target) {
+            true => components.complete(ctx, vec![completion], Ok(())),
+            false => self.enqueue(ctx, components, target, Destination::Object, Job::Close(completion)),
+        }
+    }
+
+    /// Queues a job on a key, and runs as much as possible.
+    fn enqueue(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        destination: Destination,
+        job: Job,
+    ) {
+        let name = match &destination {
+            Destination::Object => target.storage_key.clone(),
+            Destination::Hints(primaries) => fallback_key(&target, primaries),
+        };
+        let mut active = match self.active.remove(&name) {
+            Some(mut active) => {
+                active.draft.target.entry = target.entry;
+                active
+            }
+            None => Box::new(ActiveKey::new(name, Draft::unread(target, destination))),
+        };
+        ctx.dots_reused(active.jobs.push(job), &active.name);
+        self.advance(ctx, components, active);
+    }
+
+    /// Runs as much as possible for the named active key.
+    pub(crate) fn work(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, name: &Bytes) {
+        if let Some(active) = self.active.remove(name) {
+            self.advance(ctx, components, active);
+        }
+    }
+
+    /// Runs as much as possible for an active key that was removed from the map, and puts it back unless it
+    /// is idle.
+    fn advance(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        mut active: Box<ActiveKey>,
+    ) {
+        match active.draft.phase() {
+            _ if active.grace == Grace::Running => {}
+            Phase::Unread
+                if active.draft.destination == Destination::Object
+                    && self.is_held_back(&active.draft.target) => {}
+            // A read would miss a batch that is still in flight, and the next batch would overwrite it.
+            Phase::Unread if active.has_work() && active.batches == 0 => self.load(ctx, &mut active),
+            Phase::Unread | Phase::Reading => {}
+            Phase::Clean | Phase::Changed | Phase::Removed => {
+                self.run_jobs(ctx, components, &mut active);
+                self.call_next(ctx, components, &mut active);
+                if active.grace != Grace::Running {
+                    self.store(ctx, components, &mut active);
+                    self.note_conflict(&active.draft);
+                }
+            }
+        }
+        debug_assert!(
+            !active.draft.is_dirty() || active.grace == Grace::Running,
+            "a changed state is written immediately unless it waits for a join"
+        );
+        debug_assert!(
+            active.grace != Grace::Running || active.call.is_some(),
+            "a state waits only for a join in flight"
+        );
+        if !active.is_idle() {
+            let other = self.active.insert(active.name.clone(), active);
+            assert!(other.is_none(), "all work on a key goes through one active key");
+        }
+    }
+
+    /// Runs a key's jobs in order until one has to wait.
+    fn run_jobs(&mut self, ctx: &mut StepContext, components: &mut impl Neighbours, active: &mut ActiveKey) {
+        while let Some(job) = active.jobs.pop() {
+            let applying = active.call.as_ref().and_then(|call| call.applying());
+            match job {
+                Job::Sync { state, record, completions } => {
+                    active.sync(ctx, components, state, record, completions)
+                }
+                Job::Replace { state, record } => {
+                    if active.draft.state().is_some_and(|own| own.digest() == state.digest()) {
+                        active.draft.replace(state, Some(record));
+                    }
+                }
+                Job::Write(op) => match components.apply(ctx, &mut active.draft, op, applying) {
+                    Applied::Done => {}
+                    Applied::Shrunk => self.backoffs.end(&active.draft.target.storage_key),
+                    Applied::NeedsPlugin => active.operations.push_back(op),
+                    Applied::NoDot => {
+                        components.membership().hold(active.name.clone());
+                        return active.jobs.push_front(job);
+                    }
+                },
+                // Operands are always processed after the last job.
+                Job::ProcessOperands => {}
+                // The plugin's result would bring back the state that is being collected.
+                Job::Close(_) if applying.is_some() => return active.jobs.push_front(job),
+                Job::Close(completion) => {
+                    active.completions.push(completion);
+                    // Later jobs start from the remaining state, in the next batch.
+                    match active
+                        .draft
+                        .state()
+                        .and_then(|state| components.collect(&active.draft.target, state))
+                    {
+                        Some(CloseOutcome::Shorter(state)) => return active.draft.replace(state, None),
+                        Some(CloseOutcome::Gone { remains, upto }) => {
+                            components.membership().record_collected(upto);
+                            return active.draft.remove(remains);
+                        }
+                        None => {}
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reports siblings that may need a write-back.
+    fn note_conflict(&mut self, draft: &Draft) {
+        if let Some(state @ KeyState::Causal(siblings)) = draft.state()
+            && siblings.len() > 1
+            && draft.target.write_back_delay_ms().is_some()
+        {
+            self.actions.push(Action::Conflict(draft.target.clone(), state.stamp()));
+        }
+    }
+
+    /// Returns the number of active keys.
+    pub(crate) fn in_flight(&self) -> usize {
+        self.active.len()
+    }
+
+    /// Returns the storage keys that have work in progress, as local copies or as hints.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.active.values().map(|active| &active.draft.target.storage_key).chain(self.registers())
+    }
+
+    /// Returns the storage keys of local copies that have work in progress.
+    pub(crate) fn own_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let own = self.active.values().filter(|active| active.draft.destination == Destination::Object);
+        own.map(|active| &active.name).chain(self.registers())
+    }
+
+    /// Returns whether any key in `from..to` has work in progress.
+    pub(crate) fn is_busy_within(&self, from: &Bytes, to: &Bytes) -> bool {
+        let is_active = self.active.range(from.clone()..to.clone()).next().is_some();
+        is_active || self.registers().any(|key| from <= key && key < to)
+    }
+}

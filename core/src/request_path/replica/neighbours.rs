@@ -1,0 +1,112 @@
+//! The synchronous calls that the replica makes to other components while it works on a key.
+//!
+//! One batch contains a key's state, Merkle leaf and markers, and the state contains the dots of local
+//! writes. These calls therefore cannot be deferred until the handler returns, as an
+//! [`Action`](super::Action) is. Only the node implements the trait, and none of its methods can re-enter the
+//! replica.
+
+use super::Completion;
+use crate::base::id::{Millis, NodeId, OpId};
+use crate::cluster::membership::Membership;
+use crate::model::leaf::Share;
+use crate::model::plugin::PluginAnswer;
+use crate::model::request::Problem;
+use crate::model::target::Target;
+use crate::model::version::KeyState;
+use crate::protocol::event::{Record, WriteOp};
+use crate::protocol::message::Refusal;
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::{Applied, Applying, Attempt, Draft};
+use crate::runtime::step::StepContext;
+use crate::services::anti_entropy::TreeWrite;
+use crate::services::handoff::Kept;
+use crate::services::tombstone_gc::{CloseOutcome, GcMarkers};
+
+/// The replica's interface to other components.
+pub(crate) trait Neighbours {
+    fn cluster_view(&self) -> ClusterView<'_>;
+
+    /// Returns the membership, which must observe incoming dots and timestamps.
+    fn membership(&mut self) -> &mut Membership;
+
+    /// Notifies the waiters that a state is durable, or why it is not.
+    fn complete(&mut self, ctx: &mut StepContext, completions: Vec<Completion>, result: Result<(), Refusal>);
+
+    // Provided by `writes`, which identifies each local write by its `OpId`:
+
+    /// Applies a write to a draft. `applying` is the draft's operation that awaits a plugin result, if any.
+    fn apply(
+        &mut self,
+        ctx: &mut StepContext,
+        draft: &mut Draft,
+        op: OpId,
+        applying: Option<&Applying>,
+    ) -> Applied;
+
+    /// Tries to start an operation on a draft while the plugin is free.
+    fn attempt(&mut self, ctx: &mut StepContext, draft: &mut Draft, op: OpId) -> Attempt;
+
+    /// Applies the plugin's result for an operation, which was computed under policy `epoch`.
+    fn on_operation_result(
+        &mut self,
+        ctx: &mut StepContext,
+        draft: &mut Draft,
+        applying: &Applying,
+        epoch: u64,
+        answer: PluginAnswer,
+    ) -> Applied;
+
+    /// Sends a draft's unsent writes to the other replicas. Returns the replication's id, and the primaries
+    /// that need a marker.
+    fn replicate(&mut self, ctx: &mut StepContext, draft: &Draft, record: &Record) -> (OpId, Vec<NodeId>);
+
+    /// Rejects a write that was not applied. Nothing is stored.
+    fn refuse(&mut self, ctx: &mut StepContext, op: OpId, problem: Problem);
+
+    /// Abandons a write whose draft was lost before it was replicated.
+    fn give_up(&mut self, ctx: &mut StepContext, op: OpId);
+
+    // Provided by tombstone GC:
+
+    /// Returns the GC markers, which filter out collected versions and record new writes to their keys.
+    fn gc_markers(&mut self) -> &mut GcMarkers;
+
+    /// Reports a state that is about to be stored, in case part of it can be collected later.
+    fn note_collectable(&mut self, now: Millis, target: &Target, state: &KeyState);
+
+    /// Returns how garbage collection changes a state whose GC marker is closed, or `None` if it does not.
+    fn collect(&mut self, target: &Target, state: &KeyState) -> Option<CloseOutcome>;
+
+    // Provided by `anti_entropy`:
+
+    /// Returns the Merkle leaf update to include in a batch. `shares` is the key's old and new contribution,
+    /// if both are known.
+    fn change_leaf(
+        &mut self,
+        target: &Target,
+        shares: Option<(Share, Share)>,
+    ) -> (Option<WriteOp>, TreeWrite);
+
+    /// Reports that the batch with a leaf update is durable or has failed.
+    fn leaf_written(&mut self, leaf: TreeWrite, is_ok: bool);
+
+    // Provided by `handoff`:
+
+    /// Returns the operations that store a state as hints for these primaries, or `None` if there is no space
+    /// for any of them.
+    fn keep_hints(
+        &mut self,
+        ctx: &mut StepContext,
+        of: &Target,
+        primaries: &[NodeId],
+        record: &Record,
+    ) -> Option<(Vec<WriteOp>, Vec<Kept>)>;
+
+    /// Returns the operations that mark the local copy as still to be sent to these primaries.
+    fn keep_markers(
+        &mut self,
+        ctx: &mut StepContext,
+        of: &Target,
+        primaries: &[NodeId],
+    ) -> (Vec<WriteOp>, Vec<Kept>);
+}

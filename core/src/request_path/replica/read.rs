@@ -1,0 +1,168 @@
+//! Reads the local copy of a key, to load an active key or to serve a peer.
+
+use super::{Action, ActiveKey, Job, Neighbours, Replica, Task};
+use crate::base::id::{KeyspaceId, NodeId, OpId, Ticket};
+use crate::cluster::placement::Copies;
+use crate::model::leaf::Share;
+use crate::model::request::Problem;
+use crate::model::storage_key;
+use crate::model::target::Target;
+use crate::model::version::{Digest, KeyState, codec};
+use crate::protocol::event::{Effect, Record, StorageFailure};
+use crate::protocol::message::{Message, ReadAnswer, Refusal};
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::Destination;
+use crate::runtime::step::StepContext;
+use crate::services::handoff::Recipient;
+use bytes::Bytes;
+
+/// A peer's request for a key's state. The state is omitted if its digest equals `unless`.
+#[derive(Clone, Copy)]
+pub(crate) struct PeerRead {
+    pub(crate) from: NodeId,
+    pub(crate) op: OpId,
+    pub(crate) unless: Option<Digest>,
+}
+
+impl Replica {
+    /// Starts reading an active key's state.
+    pub(super) fn load(&mut self, ctx: &mut StepContext, active: &mut ActiveKey) {
+        active.draft.begin_reading();
+        let name = active.name.clone();
+        if active.draft.destination != Destination::Object {
+            return self.actions.push(Action::Gather(active.draft.target.clone(), Recipient::Active(name)));
+        }
+        let ticket = self.tasks.ticket(ctx, Task::Load(name.clone()));
+        ctx.effects.push(Effect::Read { ticket, key: name });
+    }
+
+    /// Handles the result of a storage read.
+    pub(crate) fn read(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        ticket: Ticket,
+        result: Result<Option<Record>, StorageFailure>,
+    ) {
+        match self.tasks.remove(ticket) {
+            Some(Task::Load(name)) => {
+                let Some(active) = self.active.get(&name) else { return };
+                let value_bytes = result.iter().flatten().map(|record| record.body.len()).sum();
+                let state = ctx.state_of(active.draft.target.entry.settings.policy.kind(), &name, result);
+                self.loaded(ctx, components, &name, state, value_bytes);
+            }
+            Some(Task::PeerRead(read)) => read.answer_from_disk(ctx, &components.cluster_view(), result),
+            Some(Task::Store(_) | Task::Call { .. }) | None => {}
+        }
+    }
+
+    /// Continues an active key whose state was read, or could not be. For a local copy, `value_bytes` is the
+    /// size of the record's body.
+    pub(crate) fn loaded(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        name: &Bytes,
+        state: Result<KeyState, String>,
+        value_bytes: usize,
+    ) {
+        let Some(mut active) = self.active.remove(name) else { return };
+        assert_eq!(active.batches, 0, "a key is read only while none of its batches is in flight");
+        let state = match state {
+            Ok(state) => state,
+            Err(reason) => return self.unreadable(ctx, components, &mut active, &reason),
+        };
+        active.share = Some(Share::of(&active.draft.target.key, &state, value_bytes));
+        active.draft.load(match active.draft.destination {
+            Destination::Object => components.gc_markers().or_reaped_state(name, state),
+            Destination::Hints(_) => state,
+        });
+        self.advance(ctx, components, active);
+    }
+
+    /// Fails all work on a key whose state cannot be read. A damaged key must never be treated as "not
+    /// found".
+    fn unreadable(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        active: &mut ActiveKey,
+        reason: &str,
+    ) {
+        self.retry_operands_after_failure(ctx, active);
+        let operations = active.operations.drain(..).map(Job::Write);
+        for job in operations.chain(std::iter::from_fn(|| active.jobs.pop())) {
+            match job {
+                Job::Write(op) => components.refuse(ctx, op, Problem::Storage { reason: reason.to_owned() }),
+                Job::Close(completion) => components.complete(ctx, vec![completion], Err(Refusal::Storage)),
+                Job::Sync { completions, .. } => components.complete(ctx, completions, Err(Refusal::Storage)),
+                Job::Replace { .. } | Job::ProcessOperands => {}
+            }
+        }
+    }
+
+    /// Serves a peer's read from the local copy or, if `as_fallback` is set, from hints.
+    pub(crate) fn serve_read(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        read: PeerRead,
+        keyspace: KeyspaceId,
+        key: &[u8],
+        as_fallback: bool,
+    ) {
+        let Some(entry) = cluster_view.keyspaces.by_id(keyspace).filter(|_| !key.is_empty()) else {
+            return read.reply(ctx, ReadAnswer::Refused(Refusal::UnknownKeyspace));
+        };
+        if as_fallback {
+            let PeerRead { from: to, op, unless } = read;
+            return self
+                .actions
+                .push(Action::Gather(Target::new(entry, key), Recipient::Peer { to, op, unless }));
+        }
+        let storage_key = storage_key::object(keyspace, key);
+        if let Some(state) = self.state(&storage_key) {
+            let answer = match cluster_view.has_complete_data() {
+                true => read.answer(state, || codec::record(state)),
+                false => ReadAnswer::Rebuilding((!state.is_empty()).then(|| codec::record(state))),
+            };
+            return read.reply(ctx, answer);
+        }
+        let ticket = self.tasks.ticket(ctx, Task::PeerRead(read));
+        ctx.effects.push(Effect::Read { ticket, key: storage_key });
+    }
+}
+
+impl PeerRead {
+    fn answer_from_disk(
+        self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        result: Result<Option<Record>, StorageFailure>,
+    ) {
+        let answer = match result {
+            Ok(record) if !cluster_view.has_complete_data() => match record.as_ref().map(codec::state) {
+                Some(Err(_)) => ReadAnswer::Refused(Refusal::Storage),
+                _ => ReadAnswer::Rebuilding(record),
+            },
+            Ok(None) => ReadAnswer::State(None),
+            Ok(Some(record)) => match codec::state(&record) {
+                Ok(state) => self.answer(&state, || record),
+                Err(_) => ReadAnswer::Refused(Refusal::Storage),
+            },
+            Err(_) => ReadAnswer::Refused(Refusal::Storage),
+        };
+        self.reply(ctx, answer);
+    }
+
+    fn answer(self, state: &KeyState, record: impl FnOnce() -> Record) -> ReadAnswer {
+        if self.unless.is_some_and(|digest| digest == state.digest()) {
+            return ReadAnswer::Same;
+        }
+        ReadAnswer::State((!state.is_empty()).then(record))
+    }
+
+    fn reply(self, ctx: &mut StepContext, answer: ReadAnswer) {
+        ctx.send(self.from, Message::ReadReply { plan: ctx.plan, op: self.op, answer });
+    }
+}

@@ -1,0 +1,209 @@
+//! Merges states from other nodes into the local copy, for replication, hint replay and repair.
+
+use super::{ActiveKey, Completion, Job, Neighbours, Replica, jobs};
+use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::base::limits::RECORD_BYTES_MAX;
+use crate::base::mutant::mutant;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::target::Target;
+use crate::model::version::{KeyState, codec};
+use crate::protocol::event::{Durability, Record};
+use crate::protocol::message::{Message, Refusal};
+use crate::runtime::draft::Destination;
+use crate::runtime::step::StepContext;
+use crate::services::tombstone_gc::GcMarkers;
+use bytes::Bytes;
+
+/// A key's state as received from a peer.
+pub(crate) struct PeerState {
+    pub(crate) from: NodeId,
+    pub(crate) keyspace: KeyspaceId,
+    pub(crate) key: Bytes,
+    pub(crate) record: Record,
+}
+
+impl PeerState {
+    pub(super) fn decode(&self, keyspaces: &MetadataService) -> Result<(Target, KeyState), Refusal> {
+        let state = codec::state(&self.record).map_err(|_| Refusal::Malformed)?;
+        let entry = keyspaces.by_id(self.keyspace).ok_or(Refusal::UnknownKeyspace)?;
+        if self.key.is_empty() || state.kind() != entry.settings.policy.kind() {
+            return Err(Refusal::UnknownKeyspace);
+        }
+        Ok((Target::new(entry, &self.key), state))
+    }
+}
+
+impl Replica {
+    /// Handles a state from a peer. If `op` is set, acknowledges it once it is durable.
+    pub(crate) fn replicate(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        sent: PeerState,
+        op: Option<OpId>,
+    ) {
+        let completions = op.map(|op| Completion::Peer { to: sent.from, op }).into_iter().collect();
+        let cluster_view = components.cluster_view();
+        let (target, state) = match sent.decode(cluster_view.keyspaces) {
+            Ok(decoded) => decoded,
+            Err(refusal) => {
+                if mutant!(ctx, RefusalCostsActor) {
+                    components.membership().renew(ctx);
+                }
+                return components.complete(ctx, completions, Err(refusal));
+            }
+        };
+        if mutant!(ctx, LateHintOverwrites) && !cluster_view.primaries(&target).contains(&sent.from) {
+            let durability = target.entry.settings.durability;
+            return self.overwrite(ctx, components, &target, sent.record, completions, durability);
+        }
+        Replica::notify_of_gc_marker(ctx, cluster_view.gc_markers, sent.from, &target, &state);
+        self.receive(ctx, components, target, state, sent.record, completions);
+    }
+
+    /// Notifies a peer that still holds versions that were garbage collected here.
+    pub(crate) fn notify_of_gc_marker(
+        ctx: &mut StepContext,
+        gc_markers: &GcMarkers,
+        to: NodeId,
+        target: &Target,
+        state: &KeyState,
+    ) {
+        if let Some(message) = gc_markers.close_message_for(target, state).filter(|_| to != ctx.config.node) {
+            ctx.send(to, Message::TombstoneGc(ctx.plan, message));
+        }
+    }
+
+    /// Merges a state from another node into the local copy.
+    pub(crate) fn receive(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        state: KeyState,
+        record: Record,
+        completions: Vec<Completion>,
+    ) {
+        if components.cluster_view().is_foreign(&target) {
+            return components.complete(ctx, completions, Err(Refusal::NotHolder));
+        }
+        let Some((state, record)) = components.gc_markers().filter(&target, state, record) else {
+            // The whole state has been garbage collected.
+            return components.complete(ctx, completions, Ok(()));
+        };
+        let KeyState::Lww(register) = &state else {
+            if completions.is_empty() && self.is_held_back(&target) {
+                return;
+            }
+            let job = Job::Sync { state, record: Some(record), completions };
+            return self.enqueue(ctx, components, target, Destination::Object, job);
+        };
+        components.note_collectable(ctx.now, &target, &state);
+        if let Some((dot, _)) = &register.winner {
+            components.membership().observe_dot(ctx, *dot);
+        }
+        self.merge_register(ctx, components, target, state, record, completions);
+    }
+
+    /// Replaces the local copy with a peer's state, as the scrub decided. The local copy either has equal
+    /// causal metadata (`is_equal`) or does not decode.
+    pub(crate) fn replace(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        state: KeyState,
+        record: Record,
+        is_equal: bool,
+    ) {
+        if components.cluster_view().is_foreign(&target) {
+            return;
+        }
+        if let KeyState::Lww(_) = state {
+            self.merge_register(ctx, components, target, state, record, Vec::new());
+        } else if is_equal {
+            self.enqueue(ctx, components, target, Destination::Object, Job::Replace { state, record });
+        } else if !self.active.contains_key(&target.storage_key) {
+            // No work can use a record that does not decode, so overwriting it loses none.
+            self.found_on_disk(ctx, components, &target, &state);
+            self.overwrite(ctx, components, &target, record, Vec::new(), Durability::Sync);
+        }
+    }
+
+    fn merge_register(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        target: Target,
+        state: KeyState,
+        record: Record,
+        completions: Vec<Completion>,
+    ) {
+        let mut register = ActiveKey::of_register(target, Destination::Object);
+        register.draft.replace(state, None);
+        register.completions = completions;
+        self.submit(ctx, components, &mut register, record, &[]);
+    }
+}
+
+impl ActiveKey {
+    /// Joins a peer's state into the draft.
+    pub(super) fn sync(
+        &mut self,
+        ctx: &mut StepContext,
+        components: &mut impl Neighbours,
+        incoming: KeyState,
+        record: Option<Record>,
+        completions: Vec<Completion>,
+    ) {
+        let Some(state) = self.draft.state_mut() else { return };
+        components.membership().observe(ctx, &incoming.seen(), &state.seen());
+        let overwrite = match incoming {
+            KeyState::Lattice(_) => mutant!(ctx, LatticeOverwrite),
+            _ => mutant!(ctx, OverwriteInsteadOfSync),
+        };
+        if overwrite || state.is_empty() {
+            self.draft.replace(incoming, record);
+        } else {
+            let before = state.clone();
+            let reused = state.sync(&incoming);
+            if *state != before {
+                let mut record = record.filter(|_| *state == incoming);
+                if state.may_be_too_large() {
+                    let joined = record.get_or_insert_with(|| codec::record(state));
+                    let size_bytes = joined.head.len() + joined.body.len();
+                    if size_bytes > RECORD_BYTES_MAX {
+                        *state = before;
+                        ctx.key_too_large(&self.draft.target, size_bytes);
+                        return components.complete(ctx, completions, Err(Refusal::TooLarge));
+                    }
+                }
+                self.draft.changed(record);
+            }
+            ctx.dots_reused(reused, &self.name);
+        }
+        jobs::extend(&mut self.completions, completions);
+        self.resolve_by_mistake(ctx, components.membership());
+    }
+
+    /// Implements the mutants in which a replica resolves siblings.
+    fn resolve_by_mistake(&mut self, ctx: &mut StepContext, membership: &mut Membership) {
+        if mutant!(ctx, CollapseEqualBytes)
+            && let Some(KeyState::Causal(siblings)) = self.draft.state_mut()
+        {
+            siblings.collapse_equal();
+        }
+        if mutant!(ctx, MergeOnEveryReplica)
+            && self.draft.target.entry.settings.policy.plugin().is_some()
+            && let Some(dot) = membership.issue_dot(ctx)
+            && let Some(KeyState::Causal(siblings)) = self.draft.state_mut()
+            && siblings.len_distinct(Millis(0)) > 1
+            && let Some((_, version)) = siblings.values().last().cloned()
+        {
+            let seen = siblings.seen().clone();
+            siblings.write(&seen, dot, seen.last(dot.actor), version);
+            self.draft.changed(None);
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! Applies a write to its key's draft, for siblings, lattices and `lww` keys.
+//!
+//! Operations and checkpoints need the plugin, and continue in `operation`.
+
+use super::{AppliedWrite, Awaits, Change, DotIssuer, LastDots, LocalRegisters, Write, Writes};
+use crate::base::id::{Dot, Millis, OpId};
+use crate::base::limits::CLIENT_STATE_BYTES_MAX;
+use crate::base::mutant::mutant;
+use crate::cluster::view::distinct;
+use crate::model::catalog::DeleteSemantics;
+use crate::model::request::Problem;
+use crate::model::version::context::SPANS_ALERT;
+use crate::model::version::{Done, DotSet, KeyState, Kind, Register, ValidationStatus, Version, filled};
+use crate::protocol::event::{Effect, Notice};
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::{Applied, Applying, Destination, Draft, Issued};
+use crate::runtime::step::StepContext;
+use crate::services::tombstone_gc::GcMarkers;
+use bytes::Bytes;
+
+impl Writes {
+    /// Applies a write to its key's draft. `applying` is the draft's operation that awaits a plugin result,
+    /// if any.
+    pub(crate) fn apply(
+        &mut self,
+        ctx: &mut StepContext,
+        issuer: &mut DotIssuer,
+        draft: &mut Draft,
+        op: OpId,
+        applying: Option<&Applying>,
+    ) -> Applied {
+        // If the write timed out while it waited, nothing is stored.
+        let (Some(write), Some(state)) = (self.writes.get_mut(&op), draft.state()) else {
+            return Applied::Done;
+        };
+        debug_assert!(
+            matches!(write.awaits, Awaits::Key),
+            "a write is applied after its validation, and once"
+        );
+        debug_assert_eq!(
+            write.target.storage_key, draft.target.storage_key,
+            "a write is applied to its own key's draft"
+        );
+        let applied = match write.first_attempt(ctx, &issuer.cluster_view(), state) {
+            Ok(Some(issued)) => {
+                self.apply_retry(ctx, &issuer.cluster_view(), draft, op, issued);
+                Ok(Applied::Done)
+            }
+            Ok(None) if state.kind() == Kind::Lww => {
+                write.apply_to_register(ctx, issuer, &mut self.local_registers, draft, op)
+            }
+            Ok(None) => write.apply(ctx, issuer, &mut self.last_dots, draft, op, applying),
+            Err(problem) => Err(problem),
+        };
+        applied.unwrap_or_else(|problem| {
+            self.refuse(ctx, &issuer.cluster_view(), op, problem);
+            Applied::Done
+        })
+    }
+
+    /// Handles a retry: reuses the dot of the first attempt, and collects acknowledgements again.
+    fn apply_retry(
+        &mut self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        draft: &mut Draft,
+        op: OpId,
+        issued: Issued,
+    ) {
+        let (Some(write), Some(state)) = (self.writes.get_mut(&op), draft.state()) else { return };
+        if !state.covers(issued.dot, issued.stamp) {
+            // The first attempt was replicated but not stored here, so its outcome is unknown.
+            let applied_write = AppliedWrite { issued, seen: DotSet::new(), siblings: 0 };
+            write.awaits = Awaits::Replicas { applied_write, replication: None };
+            return self.give_up(ctx, cluster_view, op);
+        }
+        let mut seen = write.seen();
+        seen.join(&issued.claim());
+        if let KeyState::Causal(siblings) = state {
+            seen = filled(&seen, siblings);
+        }
+        let siblings = distinct(cluster_view.membership.wall_time(ctx.now), state) as u32;
+        if draft.destination != Destination::Object {
+            // A fallback replica may have the state only in memory, because its hints may have been replayed
+            // meanwhile.
+            draft.store_again();
+        }
+        write.attach_to(draft, op, AppliedWrite { issued, seen, siblings });
+    }
+}
+
+impl Write {
+    /// Returns the dot of an earlier attempt of this write, or `None` if the write is new and may take
+    /// effect.
+    fn first_attempt(
+        &self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+        state: &KeyState,
+    ) -> Result<Option<Issued>, Problem> {
+        if let Change::Retry(issued) = self.change {
+            return Ok(Some(issued));
+        }
+        self.may_take_effect(ctx, cluster_view)?;
+        let id = self.request_id.filter(|_| !mutant!(ctx, RetryGetsNewDot));
+        let (KeyState::Causal(siblings), Some(id)) = (state, id) else { return Ok(None) };
+        let Some(Done { stamp, dot, request }) = siblings.of_request(id) else { return Ok(None) };
+        let is_replaced = || siblings.iter().all(|(live, _)| *live != dot);
+        if mutant!(ctx, RetryElsewhereTakesEffect) && is_replaced() {
+            return Ok(None);
+        }
+        if Some(request) != self.mark() && !mutant!(ctx, ReusedIdIsARetry) {
+            return Err(Problem::RequestIdReused);
+        }
+        // Siblings are looked up by their dot, so the span need not be the exact one.
+        Ok(Some(Issued { dot, previous: dot.counter - 1, stamp }))
+    }
+
+    /// Applies an `lww` write. The new state is the write alone, because storage keeps the maximum (R15).
+    fn apply_to_register(
+        &mut self,
+        ctx: &mut StepContext,
+        issuer: &mut DotIssuer,
+        local_registers: &mut LocalRegisters,
+        draft: &mut Draft,
+        op: OpId,
+    ) -> Result<Applied, Problem> {
+        debug_assert!(
+            draft.state().is_some_and(KeyState::is_empty),
+            "R15: an `lww` key is written without a read"
+        );
+        if !mutant!(ctx, ConditionReadOnce) {
+            local_registers.check(&issuer.cluster_view(), issuer.membership.wall_time(ctx.now), self)?;
+        }
+        let issued = issuer.issue_for_register(ctx, self)?;
+        if let Some(version) = self.change.take_version(issued.stamp, self.mark()) {
+            let register = Register::of(issued.dot, version);
+            local_registers.record(&self.target.storage_key, &register);
+            draft.replace(KeyState::Lww(register), None);
+            self.attach_to(draft, op, AppliedWrite { issued, seen: issued.claim(), siblings: 1 });
+        }
+        Ok(Applied::Done)
+    }
+
+    /// Applies a write to siblings or a lattice: checks it against the state, issues a dot, and supersedes
+    /// what the client saw.
+    fn apply(
+        &mut self,
+        ctx: &mut StepContext,
+        issuer: &mut DotIssuer,
+        last_dots: &mut LastDots,
+        draft: &mut Draft,
+        op: OpId,
+        applying: Option<&Applying>,
+    ) -> Result<Applied, Problem> {
+        let Some(state) = draft.state() else { return Ok(Applied::Done) };
+        let wall = issuer.membership.wall_time(ctx.now);
+        // The key may have changed since the pre-read checked the condition.
+        if let (Some(condition), Some(context)) = (self.condition, &self.context)
+            && !mutant!(ctx, ConditionReadOnce)
+            && !condition.holds(wall, context, state)
+        {
+            return Err(Problem::Changed {
+                context: issuer.cluster_view().context_token_for_state(&draft.target, state),
+            });
+        }
+        let (known, seen) = (state.seen(), self.seen());
+        match draft.destination {
+            Destination::Object => issuer.membership.observe(ctx, &seen, &known),
+            Destination::Hints(_) => issuer.membership.observe_all(ctx, &seen),
+        }
+        match (state, &self.change) {
+            (KeyState::Lattice(_), Change::Op(_) | Change::Checkpoint { .. }) => {
+                self.awaits = Awaits::Plugin;
+                return Ok(Applied::NeedsPlugin);
+            }
+            (KeyState::Lattice(_), Change::Put { value, .. }) => {
+                check_operand_limit(&issuer.cluster_view(), draft, value.len())?
+            }
+            (_, change) => check_sibling_limit(&issuer.cluster_view(), wall, draft, &seen, change)?,
+        }
+        let with_operation =
+            applying.map(|applying| DotSet::union([&known, &applying.issued.claim()].into_iter()));
+        let Some(issued) = issuer.issue(ctx, last_dots, draft, with_operation.as_ref().unwrap_or(&known))
+        else {
+            return Ok(Applied::NoDot);
+        };
+        let is_lattice = state.kind() == Kind::Lattice;
+        let applied_write = match is_lattice {
+            true => self.change_operands(ctx, issuer.gc_markers, draft, issued, seen, &known),
+            false => self.add_sibling(ctx, wall, draft, issued, seen, &known),
+        };
+        let Some(applied_write) = applied_write else { return Ok(Applied::Done) };
+        draft.changed(None);
+        self.attach_to(draft, op, applied_write);
+        let has_shrunk = is_lattice && matches!(self.change, Change::Delete { .. });
+        Ok(if has_shrunk { Applied::Shrunk } else { Applied::Done })
+    }
+
+    fn add_sibling(
+        &mut self,
+        ctx: &mut StepContext,
+        wall: Millis,
+        draft: &mut Draft,
+        issued: Issued,
+        seen: DotSet,
+        known: &DotSet,
+    ) -> Option<AppliedWrite> {
+        let KeyState::Causal(siblings) = draft.state_mut()? else { return None };
+        let superseded = match (mutant!(ctx, ContextIgnored), mutant!(ctx, ContextInvented)) {
+            (false, false) => &seen,
+            (true, _) => &DotSet::new(),
+            (_, true) => known,
+        };
+        let version = self.change.take_version(issued.stamp, self.mark())?;
+        siblings.write(superseded, issued.dot, issued.previous, version);
+        let spans = siblings.seen().spans().len();
+        if spans >= SPANS_ALERT {
+            ctx.counters.large_contexts += 1;
+            // Report only the write that crosses the threshold.
+            if known.spans().len() < SPANS_ALERT {
+                let (keyspace, key) = (self.target.entry.name.clone(), self.target.key.clone());
+                ctx.effects.push(Effect::Notice(Notice::LargeContext { keyspace, key, spans }));
+            }
+        }
+        let seen = filled(&seen_after(ctx, seen, known, issued), siblings);
+        Some(AppliedWrite { issued, seen, siblings: siblings.len_distinct(wall) as u32 })
+    }
+
+    /// Applies a lattice write. A put adds an operand, and a delete removes the operands that its client saw.
+    fn change_operands(
+        &mut self,
+        ctx: &StepContext,
+        gc_markers: &GcMarkers,
+        draft: &mut Draft,
+        issued: Issued,
+        seen: DotSet,
+        known: &DotSet,
+    ) -> Option<AppliedWrite> {
+        let validation_status = match self.unvalidated.is_some() && !mutant!(ctx, UnvalidatedJoins) {
+            true => ValidationStatus::UNVALIDATED,
+            false => ValidationStatus::valid(draft.target.entry.epoch),
+        };
+        let delete_wins = draft.target.entry.settings.delete_semantics == DeleteSemantics::DeleteWins;
+        let KeyState::Lattice(fragments) = draft.state_mut()? else { return None };
+        let Issued { dot, previous, stamp } = issued;
+        match &mut self.change {
+            Change::Put { value, .. } if !mutant!(ctx, LatticeOverwrite) => {
+                fragments.put(dot, previous, stamp, std::mem::take(value), validation_status)
+            }
+            Change::Put { value, .. } => {
+                fragments.put_over(dot, previous, stamp, std::mem::take(value), validation_status);
+            }
+            _ => {
+                // Deleting only unvalidated or quarantined operands does not reset the rest.
+                let reset = delete_wins && !fragments.is_of_unjoined(&seen);
+                let widened = gc_markers.widened(&self.target.storage_key, &seen);
+                fragments.delete(widened.as_ref().unwrap_or(&seen), dot, previous, stamp, reset);
+            }
+        }
+        Some(AppliedWrite {
+            issued,
+            seen: seen_after(ctx, seen, known, issued),
+            siblings: fragments.len() as u32,
+        })
+    }
+}
+
+/// Returns what a client has seen after its write: its earlier context plus the write, but not what else the
+/// coordinator holds.
+fn seen_after(ctx: &StepContext, mut seen: DotSet, known: &DotSet, issued: Issued) -> DotSet {
+    if mutant!(ctx, ContextClaimsUnseen) {
+        seen.join(known);
+    }
+    seen.join(&issued.claim());
+    seen
+}
+
+/// Rejects a write that would exceed a key's sibling or size limit (R12). A write that covers no live sibling
+/// counts as blind, whether its context is empty, stale or absent.
+fn check_sibling_limit(
+    cluster_view: &ClusterView,
+    now: Millis,
+    draft: &Draft,
+    seen: &DotSet,
+    change: &Change,
+) -> Result<(), Problem> {
+    let Some(state @ KeyState::Causal(siblings)) = draft.state() else { return Ok(()) };
+    let limit = draft.target.entry.settings.siblings_max;
+    let count = siblings.len_distinct(now) as u32;
+    let is_blind = match mutant!(cluster_view.config, StaleContextPassesLimit) {
+        false => !siblings.iter().any(|(dot, _)| seen.contains(*dot)),
+        true => seen.is_empty(),
+    };
+    let is_one_too_many = is_blind && count >= limit;
+    let is_same = |(dot, version): &(Dot, Version), value: &Bytes| {
+        !seen.contains(*dot) && version.content.value() == Some(value)
+    };
+    let put_bytes = match change {
+        Change::Put { value, .. } if !siblings.iter().any(|entry| is_same(entry, value)) => value.len(),
+        _ => 0,
+    };
+    let after = siblings.size_bytes(seen) + put_bytes;
+    let grows = put_bytes > 0 && after > siblings.size_bytes(&DotSet::new());
+    let is_too_large =
+        grows && after > CLIENT_STATE_BYTES_MAX && !mutant!(cluster_view.config, KeyOutgrowsRecord);
+    if !is_one_too_many && !is_too_large {
+        return Ok(());
+    }
+    let context = cluster_view.context_token_for_state(&draft.target, state);
+    let (size_bytes, limit_bytes) = (after as u64, CLIENT_STATE_BYTES_MAX as u64);
+    Err(Problem::SiblingLimit { siblings: count, limit, size_bytes, limit_bytes, context })
+}
+
+/// Rejects a put or operation of `bytes` bytes if the lattice key is full (R12). These limits do not apply to
+/// replication, hints or repair.
+pub(super) fn check_operand_limit(
+    cluster_view: &ClusterView,
+    draft: &Draft,
+    bytes: usize,
+) -> Result<(), Problem> {
+    let Some(state @ KeyState::Lattice(fragments)) = draft.state() else { return Ok(()) };
+    let operands_max = draft.target.entry.settings.siblings_max;
+    let (operands, size_bytes) = (fragments.len() as u32, fragments.size_bytes() + bytes);
+    if operands < operands_max.max(2) && size_bytes <= CLIENT_STATE_BYTES_MAX {
+        return Ok(());
+    }
+    let context = cluster_view.context_token_for_state(&draft.target, state);
+    let (size_bytes, size_bytes_max) = (size_bytes as u64, CLIENT_STATE_BYTES_MAX as u64);
+    Err(Problem::OperandLimit { operands, operands_max, size_bytes, size_bytes_max, context })
+}

@@ -1,0 +1,114 @@
+//! The change that a write makes to its key, and the checks of a request against its keyspace's policy.
+
+use crate::base::id::{ActorId, Millis};
+use crate::model::catalog::Policy;
+use crate::model::request::{Basis, Problem};
+use crate::model::target::Target;
+use crate::model::version::{Content, Context, DotSet, Kind, Receipt, RequestMark, Stamp, Version};
+use crate::request_path::cluster_view::ClusterView;
+use crate::runtime::draft::Issued;
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// What a write does to a key.
+#[derive(Clone, Debug)]
+pub(super) enum Change {
+    /// Stores a value.
+    Put { value: Bytes, content_type: Option<Bytes>, receipt: Option<Receipt>, expires_at: Option<Millis> },
+    /// Stores a tombstone. It has a receipt if it comes from a resolution.
+    Delete { receipt: Option<Receipt> },
+    /// Applies an operation to a replicated type.
+    Op(Bytes),
+    /// Stores the value unchanged, under a dot that stands for `did`, the writes of these dead actors.
+    Checkpoint { actors: Vec<ActorId>, did: DotSet },
+    /// A retry of a write that already has this dot.
+    Retry(Issued),
+}
+
+impl Change {
+    /// Returns a hash of what the request does, excluding its context, to detect a reused request id. It is
+    /// unkeyed, because a client that makes two of its requests collide harms only itself.
+    pub(super) fn fingerprint(&self) -> u64 {
+        match self {
+            Change::Put { value, content_type, .. } => {
+                let content_type = content_type.as_deref().unwrap_or_default();
+                xxh3_64_with_seed(value, 1) ^ xxh3_64_with_seed(content_type, 2).rotate_left(1)
+            }
+            Change::Delete { .. } => 3,
+            Change::Op(op) => xxh3_64_with_seed(op, 4),
+            Change::Checkpoint { .. } | Change::Retry(_) => 0,
+        }
+    }
+
+    /// Returns whether the change's order or expiry depends on the clock.
+    pub(super) fn needs_clock(&self, policy: &Policy) -> bool {
+        let expires = matches!(self, Change::Put { expires_at: Some(_), .. });
+        expires || *policy == Policy::Lww
+    }
+
+    /// Returns the version that a put or delete stores, and moves the value into it.
+    pub(super) fn take_version(&mut self, stamp: Stamp, request: Option<RequestMark>) -> Option<Version> {
+        let (content, content_type, receipt, expires_at) = match self {
+            Change::Put { value, content_type, receipt, expires_at } => {
+                (Content::Value(std::mem::take(value)), content_type.take(), receipt.take(), *expires_at)
+            }
+            Change::Delete { receipt } => (Content::Tombstone, None, receipt.take(), None),
+            Change::Op(_) | Change::Checkpoint { .. } | Change::Retry(_) => return None,
+        };
+        Some(Version { content, stamp, content_type, request, receipt, expires_at })
+    }
+}
+
+/// Checks a write's basis against the keyspace's policy. Returns its context, or `None` for a blind write.
+pub(super) fn context_of(
+    cluster_view: &ClusterView,
+    target: &Target,
+    basis: &Basis,
+    change: &Change,
+) -> Result<Option<Context>, Problem> {
+    let policy = &target.entry.settings.policy;
+    if matches!(change, Change::Op(_)) {
+        if !matches!(policy, Policy::Lattice(_)) {
+            let reason = "operations need a lattice keyspace with a replicated type".to_owned();
+            return Err(Problem::InvalidArgument { field: "operation", reason });
+        }
+        return match basis {
+            Basis::Context(token) => cluster_view.verify_context_token(target, token).map(Some),
+            _ => Ok(None),
+        };
+    }
+    let is_delete = matches!(change, Change::Delete { .. });
+    if basis.is_condition() && matches!(policy, Policy::Lattice(_)) {
+        let field = if *basis == Basis::Absent { "if_absent" } else { "if_unchanged_since" };
+        let reason =
+            "a lattice keyspace does not support conditional writes, because it joins values instead \
+             of overwriting them"
+                .to_owned();
+        return Err(Problem::InvalidArgument { field, reason });
+    }
+    match basis {
+        Basis::Absent if is_delete => {
+            let reason = "cannot be used with a delete".to_owned();
+            Err(Problem::InvalidArgument { field: "if_absent", reason })
+        }
+        Basis::Absent => Ok(None),
+        Basis::Context(token) | Basis::Unchanged(token) => {
+            // Any timestamp is accepted, because only nodes create contexts. A client that saw one far in the
+            // future writes above it.
+            cluster_view.verify_context_token(target, token).map(Some)
+        }
+        Basis::Blind if !is_delete || *policy == Policy::Lww => Ok(None),
+        Basis::Unsaid if !is_delete && matches!(policy, Policy::Lattice(_)) => Ok(None),
+        Basis::Blind | Basis::Unsaid => Err(Problem::ContextRequired),
+    }
+}
+
+/// Returns when the value of a put made at `now` expires.
+pub(super) fn expiry(now: Millis, target: &Target, ttl_ms: Option<u64>) -> Result<Option<Millis>, Problem> {
+    let settings = &target.entry.settings;
+    if ttl_ms.is_some_and(|ttl_ms| ttl_ms > 0) && settings.policy.kind() == Kind::Lattice {
+        let reason = "a lattice's value is the join of many puts and does not expire".to_owned();
+        return Err(Problem::InvalidArgument { field: "ttl_ms", reason });
+    }
+    Ok(ttl_ms.or(settings.ttl_ms).filter(|ttl_ms| *ttl_ms > 0).map(|ttl_ms| now.after(ttl_ms)))
+}

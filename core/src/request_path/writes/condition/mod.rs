@@ -1,0 +1,111 @@
+//! Conditional writes, which take effect only if the key is unchanged since the client read it, or has no
+//! value.
+//!
+//! ```text
+//!   read R replicas ─▶ does the condition hold? ── no ─▶ `Changed`, with nothing done
+//!                                │ yes
+//!                                ▼
+//!      active key: does it still hold, with newer writes? ── no ─▶ the same
+//!                                │ yes
+//!                                ▼
+//!                            the write
+//! ```
+//!
+//! With R + W > N, the check sees every write that was acknowledged before the request. Of two concurrent
+//! writes at one coordinator, one is rejected. At different coordinators both may succeed, because replicas
+//! do not agree beforehand. They then become siblings, which a reply reports (see `race`). In an `lww`
+//! keyspace the later one wins.
+
+use super::Write;
+use crate::base::id::Millis;
+use crate::model::request::{Basis, Problem};
+use crate::model::version::{Context, KeyState, Version};
+use crate::request_path::admitted::PreReadResult;
+use crate::request_path::cluster_view::ClusterView;
+
+#[cfg(test)]
+mod condition_test;
+
+/// The condition of a conditional write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// The key holds nothing that the write's context does not cover.
+    Unchanged,
+    /// The key has no value.
+    Absent,
+}
+
+impl Condition {
+    /// Returns the condition of a basis, if it has one.
+    pub(super) fn of(basis: &Basis) -> Option<Condition> {
+        match basis {
+            Basis::Unchanged(_) => Some(Condition::Unchanged),
+            Basis::Absent => Some(Condition::Absent),
+            Basis::Context(_) | Basis::Blind | Basis::Unsaid => None,
+        }
+    }
+
+    /// Returns whether the condition holds for `state` at `now`.
+    pub(super) fn holds(self, now: Millis, context: &Context, state: &KeyState) -> bool {
+        match (self, state) {
+            (Condition::Absent, state) => !state.is_live(now),
+            (Condition::Unchanged, KeyState::Causal(siblings)) => {
+                siblings.iter().all(|(dot, _)| context.seen.contains(*dot))
+            }
+            (Condition::Unchanged, KeyState::Lww(register)) => {
+                register.winner.as_ref().is_none_or(|(dot, version)| {
+                    let seen = context.stamp.unwrap_or_default();
+                    version.stamp < seen || version.stamp == seen && context.seen.contains(*dot)
+                })
+            }
+            // Lattices do not support conditions.
+            (Condition::Unchanged, KeyState::Lattice(_)) => false,
+        }
+    }
+}
+
+impl Write {
+    /// Returns whether this version was stored by the write's first attempt.
+    pub(super) fn has_stored(&self, version: &Version) -> bool {
+        version.request.is_some() && version.request == self.mark()
+    }
+
+    /// Checks the condition against the result of the pre-read. Fails if fewer than R replicas replied.
+    pub(super) fn check_condition(
+        &mut self,
+        cluster_view: &ClusterView,
+        pre_read: &PreReadResult,
+    ) -> Result<(), Problem> {
+        let Some(condition) = self.condition else { return Ok(()) };
+        pre_read.quorum.clone()?;
+        let found = &pre_read.state;
+        // A retry of a write that took effect has already met its condition.
+        if self.is_known_in(found) {
+            return Ok(());
+        }
+        let context = self.context.get_or_insert_with(Context::default);
+        // What the client saw was deleted and collected, or has not arrived here yet.
+        let is_gone = condition == Condition::Unchanged && found.is_empty() && !context.is_empty();
+        if is_gone || !condition.holds(pre_read.viewed_at, context, found) {
+            return Err(Problem::Changed {
+                context: cluster_view.context_token_for_state(&pre_read.target, found),
+            });
+        }
+        if condition == Condition::Absent {
+            // The write supersedes the deletes that were found.
+            *context = Context::of(&found.seen(), found);
+        }
+        Ok(())
+    }
+
+    /// Returns whether a state records the write's first attempt.
+    fn is_known_in(&self, found: &KeyState) -> bool {
+        match found {
+            KeyState::Causal(siblings) => self.request_id.is_some_and(|id| siblings.of_request(id).is_some()),
+            KeyState::Lww(register) => {
+                register.winner.as_ref().is_some_and(|(_, version)| self.has_stored(version))
+            }
+            KeyState::Lattice(_) => false,
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Issues a write's dot and timestamp, and checks that it may still take effect.
+//!
+//! `membership` owns the actor and its counter, and tracks when the actor is durable.
+
+use super::{AppliedWrite, Awaits, Write, write_back};
+use crate::base::id::{Dot, OpId};
+use crate::base::mutant::mutant;
+use crate::base::ring::Ring;
+use crate::cluster::membership::Membership;
+use crate::cluster::metadata::MetadataService;
+use crate::model::config::Config;
+use crate::model::request::Problem;
+use crate::model::version::{DotSet, Stamp};
+use crate::request_path::cluster_view::ClusterView;
+use crate::request_path::origin::Origin;
+use crate::runtime::draft::{Destination, Draft, Issued};
+use crate::runtime::step::StepContext;
+use crate::services::tombstone_gc::{Checkpoints, GcMarkers, collector};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The maximum number of keys in [`LastDots`].
+const LAST_DOTS_MAX: usize = 10_000;
+
+/// Like a [`ClusterView`], but with mutable access to the membership for issuing dots and timestamps.
+pub(crate) struct DotIssuer<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) ring: &'a Ring,
+    pub(crate) keyspaces: &'a MetadataService,
+    pub(crate) gc_markers: &'a GcMarkers,
+    pub(crate) membership: &'a mut Membership,
+    /// Records the dots of checkpoints.
+    pub(crate) checkpoints: &'a mut Checkpoints,
+}
+
+/// The last dots that this node issued as a fallback replica, by storage key.
+#[derive(Default)]
+pub(super) struct LastDots(BTreeMap<Bytes, u64>);
+
+impl DotIssuer<'_> {
+    pub(crate) fn cluster_view(&self) -> ClusterView<'_> {
+        let DotIssuer { config, ring, keyspaces, gc_markers, .. } = *self;
+        ClusterView { config, ring, keyspaces, gc_markers, membership: self.membership }
+    }
+
+    /// Issues a dot and timestamp for a draft that has seen `known`. Returns `None` if the actor is not
+    /// durable yet.
+    pub(super) fn issue(
+        &mut self,
+        ctx: &mut StepContext,
+        last_dots: &mut LastDots,
+        draft: &Draft,
+        known: &DotSet,
+    ) -> Option<Issued> {
+        let dot = self.membership.issue_dot(ctx)?;
+        let stamp = self.membership.issue_stamp(self.membership.wall_time(ctx.now), Stamp::default());
+        let previous = match draft.destination {
+            Destination::Object => known.last(dot.actor),
+            Destination::Hints(_) => last_dots.previous(ctx.config, &draft.target.storage_key, known, dot),
+        };
+        Some(Issued { dot, previous, stamp })
+    }
+
+    /// Issues a dot for an `lww` write, with a timestamp above everything that its client saw (R15).
+    pub(super) fn issue_for_register(
+        &mut self,
+        ctx: &mut StepContext,
+        write: &Write,
+    ) -> Result<Issued, Problem> {
+        let wall = self.membership.wall_time(ctx.now);
+        let seen = write.context.as_ref().and_then(|context| context.stamp).unwrap_or_default();
+        let after = if !mutant!(ctx, ClockAlone) { seen } else { Stamp::default() };
+        let buried = self.gc_markers.collected_stamp(&write.target);
+        let ago_ms = write.retry_of_ms_ago().filter(|_| !mutant!(ctx, RetryElsewhereTakesEffect));
+        // A retry is timestamped as of its first attempt, so that later writes still win over it.
+        let first_attempt = ago_ms
+            .map(|ago_ms| Stamp { millis: wall.0.saturating_sub(ago_ms), logical: 0 }.max(after.next()));
+        if first_attempt.is_some_and(|stamp| stamp <= buried) {
+            // The first attempt may have taken effect and been deleted since.
+            return Err(write.first_attempt_unknown());
+        }
+        let dot = self.membership.issue_register_dot(ctx);
+        // The timestamp must also exceed that of a collected delete, which is no longer stored.
+        let stamp = self.membership.issue_stamp(wall, after.max(buried));
+        Ok(Issued { dot, previous: 0, stamp: first_attempt.map_or(stamp, |first| stamp.min(first)) })
+    }
+}
+
+impl LastDots {
+    /// Returns where the span of a fallback replica's new `dot` starts.
+    ///
+    /// A fallback replica forgets a key once its hints are replayed. A span that started at the last dot it
+    /// still holds would claim its own replayed dots, and a merge would treat those as overwritten (R13). The
+    /// span therefore starts there only if the key's last dot is both remembered and held. Otherwise it
+    /// covers just the new dot.
+    fn previous(&mut self, config: &Config, object: &Bytes, known: &DotSet, dot: Dot) -> u64 {
+        let held = known.last(dot.actor);
+        if mutant!(config, FallbackVouchesForAll) {
+            return held;
+        }
+        if self.0.len() >= LAST_DOTS_MAX {
+            self.0.clear();
+        }
+        match self.0.insert(object.clone(), dot.counter) {
+            Some(last) if held >= last && held < dot.counter => held,
+            _ => dot.counter - 1,
+        }
+    }
+}
+
+impl Write {
+    /// Checks that the write may still get a dot: its deadline has not passed and, for an internal write,
+    /// this node is still responsible for the key.
+    pub(super) fn may_take_effect(
+        &self,
+        ctx: &mut StepContext,
+        cluster_view: &ClusterView,
+    ) -> Result<(), Problem> {
+        if cluster_view.membership.is_late(self.until_ms) {
+            ctx.counters.late += 1;
+            return Err(Problem::Late);
+        }
+        let is_entitled = match self.origins.first() {
+            Some(Origin::Owner) => write_back::owns(cluster_view, &self.target, &self.primaries),
+            Some(Origin::Collection) => {
+                collector(cluster_view.ring, cluster_view.membership, &self.target) == Some(ctx.config.node)
+            }
+            Some(Origin::Client { .. } | Origin::Peer { .. } | Origin::Scan { .. }) | None => true,
+        };
+        if is_entitled { Ok(()) } else { Err(Problem::Stale { missing: Vec::new() }) }
+    }
+
+    /// Records that the write is in the draft's state, and will be replicated with it.
+    pub(super) fn attach_to(&mut self, draft: &mut Draft, op: OpId, applied_write: AppliedWrite) {
+        assert!(!self.has_dot(), "a write has one dot");
+        debug_assert!(
+            draft
+                .state()
+                .is_some_and(|state| state.covers(applied_write.issued.dot, applied_write.issued.stamp)),
+            "the state that replicas acknowledge covers the write's dot"
+        );
+        draft.unsent.push(op);
+        self.awaits = Awaits::Replicas { applied_write, replication: None };
+    }
+}

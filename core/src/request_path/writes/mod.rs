@@ -1,0 +1,190 @@
+//! The writes that this node coordinates: puts, deletes, operations, write-backs and lattice checkpoints.
+//!
+//! ```text
+//!   `begin` ─▶ (validate) ─▶ (`pre_read`) ─▶ `Action::Store` ┄▶ the replica lends the key's draft
+//!                                                                      │
+//!   reply (`outcome`) ◀─ W durable ◀─ `replication` ◀─ a dot (`apply`) ◀┘
+//! ```
+//!
+//! Every write gets exactly one outcome. Until it has a dot, it can be rejected with nothing stored. After
+//! that, the outcome is either W durable copies or
+//! [`Problem::Uncertain`](crate::model::request::Problem::Uncertain). `quorum` decides which acknowledgements count,
+//! and `replica` reads and stores drafts.
+
+mod apply;
+mod begin;
+mod change;
+mod condition;
+#[cfg(test)]
+mod expiry_test;
+mod issue;
+mod operation;
+mod outcome;
+mod pre_read;
+mod race;
+mod replication;
+#[cfg(test)]
+mod retry_test;
+mod write_back;
+
+pub(crate) use issue::DotIssuer;
+
+use crate::base::id::{Millis, NodeId, OpId, RequestId};
+use crate::base::ring::Primaries;
+use crate::model::quorum::Need;
+use crate::model::recent::Recent;
+use crate::model::request::{Acks, Request};
+use crate::model::target::Target;
+use crate::model::version::{Context, DotSet, KeyState, RequestMark};
+use crate::request_path::admitted::Admitted;
+use crate::request_path::origin::Origin;
+use crate::runtime::draft::{Destination, Issued};
+use crate::runtime::step::{Actions, Component, Numbered, Tasks};
+use bytes::Bytes;
+use change::Change;
+use condition::Condition;
+use issue::LastDots;
+use race::LocalRegisters;
+use replication::Replication;
+use write_back::WriteBacks;
+
+/// The retry delay for a write that is shed.
+const RETRY_AFTER_MS: u32 = 50;
+
+/// Follow-up actions that the node performs for the write component.
+pub(crate) enum Action {
+    /// Read a key until its state covers `at_least`, then call [`Writes::on_pre_read`].
+    PreRead { write: OpId, admitted: Admitted, at_least: Context },
+    /// This node is a fallback replica: merge the result of a pre-read into its draft of the key.
+    Learn { target: Target, destination: Destination, state: KeyState },
+    /// Pass the key's draft to [`Writes::apply`], then store it. Only a new `lww` write does not need the
+    /// stored state.
+    Store { write: OpId, target: Target, destination: Destination, needs_state: bool },
+    /// Store markers of the local copy for these primaries, because no fallback replica has a hint for them.
+    Mark(Target, Vec<NodeId>),
+}
+
+/// A client's write that must be routed again, because its key moved to other nodes before anything was
+/// stored.
+pub(crate) struct Displaced {
+    pub(crate) origin: Origin,
+    pub(crate) request: Request,
+    pub(crate) deadline: Millis,
+}
+
+/// The put that a pending validation belongs to.
+struct Task(OpId);
+
+impl crate::runtime::step::Task for Task {
+    const COMPONENT: Component = Component::Writes;
+}
+
+/// The state of all writes that this node coordinates.
+#[derive(Default)]
+pub(crate) struct Writes {
+    // Boxed, because these are large and the map moves its values on insertion and removal.
+    writes: Numbered<OpId, Box<Write>>,
+    replications: Numbered<OpId, Box<Replication>>,
+    recent: Recent,
+    last_dots: LastDots,
+    local_registers: LocalRegisters,
+    tasks: Tasks<Task>,
+    pub(crate) write_backs: WriteBacks,
+    pub(crate) actions: Actions<Action>,
+}
+
+/// A write in progress.
+struct Write {
+    /// The original request, and the retries that arrived while it was in progress.
+    origins: Vec<Origin>,
+    target: Target,
+    primaries: Primaries,
+    need: Need,
+    /// Whether fallback replicas count toward the quorum.
+    sloppy: bool,
+    request_id: Option<RequestId>,
+    /// Distinguishes a retry from a different request with the same id.
+    fingerprint: u64,
+    /// The client's request, kept in case it must be routed again. `None` for an internal write.
+    request: Option<Request>,
+    /// What the client had seen, or `None` for a blind write.
+    context: Option<Context>,
+    /// The condition of a conditional write.
+    condition: Option<Condition>,
+    change: Change,
+    deadline: Millis,
+    /// The deadline in node uptime. No dot is issued after it.
+    until_ms: u64,
+    /// Why the value could not be validated, if it was not.
+    unvalidated: Option<String>,
+    awaits: Awaits,
+}
+
+/// What a write is waiting for.
+enum Awaits {
+    /// The validation of its value, until this time.
+    Validation(Millis),
+    /// A pre-read of its key, or the key's draft.
+    Key,
+    /// The plugin, which applies an operation.
+    Plugin,
+    /// Its quorum. The write has a dot, and `replication` is set once the state has been sent.
+    Replicas { applied_write: AppliedWrite, replication: Option<OpId> },
+    /// The read that counts the siblings of a conditional write after it has met its quorum (see `race`).
+    SiblingCount { applied_write: AppliedWrite, acks: Acks },
+}
+
+/// What is known of a write once it has a dot.
+struct AppliedWrite {
+    issued: Issued,
+    /// What the client has seen after the write.
+    seen: DotSet,
+    siblings: u32,
+}
+
+impl Write {
+    fn has_dot(&self) -> bool {
+        matches!(self.awaits, Awaits::Replicas { .. } | Awaits::SiblingCount { .. })
+    }
+
+    /// For a retry, returns how long ago the first attempt was sent.
+    fn retry_of_ms_ago(&self) -> Option<u64> {
+        self.request.as_ref()?.retry_of_ms_ago
+    }
+
+    /// Returns the request mark to store with the version.
+    fn mark(&self) -> Option<RequestMark> {
+        self.request_id.map(|id| RequestMark::new(id, self.fingerprint))
+    }
+
+    /// Returns the dots that the client had seen.
+    fn seen(&self) -> DotSet {
+        self.context.as_ref().map(|context| context.seen.clone()).unwrap_or_default()
+    }
+
+    /// Returns where this node stores the write: in its own copy, or in hints.
+    fn destination(&self, own: NodeId) -> Destination {
+        if self.primaries.contains(&own) {
+            Destination::Object
+        } else {
+            Destination::Hints(self.primaries.clone())
+        }
+    }
+}
+
+impl Writes {
+    pub(crate) fn in_flight(&self) -> usize {
+        self.writes.len()
+    }
+
+    /// Removes a finished write.
+    fn remove(&mut self, op: OpId) -> Option<Box<Write>> {
+        self.writes.remove(&op).inspect(|write| self.local_registers.release(write))
+    }
+
+    /// Returns the storage keys that are being written, or whose state may still be sent.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        let replicated = self.replications.values().map(|replication| &replication.target.storage_key);
+        self.writes.values().map(|write| &write.target.storage_key).chain(replicated)
+    }
+}

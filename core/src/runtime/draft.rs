@@ -1,0 +1,254 @@
+//! A key's in-memory state, and whether it has been written to disk.
+//!
+//! ```text
+//!   Unread ─ Read ─▶ Reading ─ Load ─▶ Clean ─ Change ─▶ Changed ─ Submit ─▶ Clean
+//!      ▲                                 └──── Remove ─▶ Removed ─ Submit ─▶ Clean
+//!      └── Lose: a write failed, or a fallback replica has no space for hints
+//! ```
+//!
+//! `replica` keeps a draft for each key with work in progress, and orders that work. It lends the draft to
+//! `writes`, which applies the writes that this node coordinates.
+
+use crate::base::id::{Dot, Millis, OpId};
+use crate::base::ring::Primaries;
+use crate::model::plugin::PluginCall;
+use crate::model::target::Target;
+use crate::model::version::{DotSet, KeyState, Kind, Stamp, codec};
+use crate::protocol::event::Record;
+
+/// How a draft relates to the state on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// No state is in memory.
+    Unread,
+    /// A storage read is in flight.
+    Reading,
+    /// The state is on disk, or in a write that is in flight.
+    Clean,
+    /// The next write stores the state.
+    Changed,
+    /// The key was collected: the next write removes the key.
+    Removed,
+}
+
+/// An input to the state machine of [`Phase`].
+#[derive(Clone, Copy, Debug)]
+enum Input {
+    Read,
+    Load,
+    Change,
+    Remove,
+    Submit,
+    Lose,
+}
+
+impl Phase {
+    /// Returns the next phase, or `None` if the input is not allowed in this phase.
+    fn step(self, input: Input) -> Option<Phase> {
+        use Phase::*;
+        match (self, input) {
+            (Unread, Input::Read) => Some(Reading),
+            (Reading, Input::Load) | (Changed | Removed, Input::Submit) => Some(Clean),
+            (Clean | Changed, Input::Change) => Some(Changed),
+            (Removed, Input::Change) | (Clean | Changed | Removed, Input::Remove) => Some(Removed),
+            // A key is read only while none of its writes is in flight, so no write can fail in `Reading`.
+            (Unread | Clean | Changed | Removed, Input::Lose) => Some(Unread),
+            _ => None,
+        }
+    }
+}
+
+/// Where a key's state is stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// In this node's own copy of the key.
+    Object,
+    /// In hints for the key's primaries, because this node is a fallback replica.
+    Hints(Primaries),
+}
+
+/// The in-memory state of a key that has work in progress.
+pub(crate) struct Draft {
+    pub(crate) target: Target,
+    pub(crate) destination: Destination,
+    /// Locally coordinated writes to replicate when the state is next stored.
+    pub(crate) unsent: Vec<OpId>,
+    phase: Phase,
+    state: Option<KeyState>,
+    /// The encoded state, if cached.
+    record: Option<Record>,
+}
+
+impl Draft {
+    pub(crate) fn unread(target: Target, destination: Destination) -> Draft {
+        Draft { target, destination, unsent: Vec::new(), phase: Phase::Unread, state: None, record: None }
+    }
+
+    /// Creates an empty draft for an `lww` key. No read is needed, because storage keeps the greater of the
+    /// draft and the stored version (R15).
+    pub(crate) fn of_register(target: Target, destination: Destination) -> Draft {
+        Draft {
+            phase: Phase::Clean,
+            state: Some(KeyState::empty(Kind::Lww)),
+            ..Draft::unread(target, destination)
+        }
+    }
+
+    fn step(&mut self, input: Input) {
+        let Some(next) = self.phase.step(input) else {
+            panic!("unexpected input {input:?} for a draft in phase {:?}", self.phase)
+        };
+        self.phase = next;
+        let is_loaded = !matches!(next, Phase::Unread | Phase::Reading);
+        assert_eq!(self.state.is_some(), is_loaded, "a draft has a state exactly while it is loaded");
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase
+    }
+
+    /// Returns whether the draft has changes that were not submitted to storage.
+    pub(crate) fn is_dirty(&self) -> bool {
+        matches!(self.phase, Phase::Changed | Phase::Removed)
+    }
+
+    pub(crate) fn state(&self) -> Option<&KeyState> {
+        self.state.as_ref()
+    }
+
+    /// Returns the state for modification. The caller must then call [`Draft::changed`].
+    pub(crate) fn state_mut(&mut self) -> Option<&mut KeyState> {
+        self.state.as_mut()
+    }
+
+    /// Returns the encoded state, and caches it.
+    pub(crate) fn record(&mut self) -> Option<Record> {
+        let state = self.state.as_ref()?;
+        Some(self.record.get_or_insert_with(|| codec::record(state)).clone())
+    }
+
+    pub(crate) fn begin_reading(&mut self) {
+        self.step(Input::Read);
+    }
+
+    pub(crate) fn load(&mut self, state: KeyState) {
+        self.state = Some(state);
+        self.step(Input::Load);
+    }
+
+    /// Marks the state as modified in place. `record` is its new encoding, if available.
+    pub(crate) fn changed(&mut self, record: Option<Record>) {
+        self.record = record;
+        self.step(Input::Change);
+    }
+
+    /// Replaces the state.
+    pub(crate) fn replace(&mut self, state: KeyState, record: Option<Record>) {
+        self.state = Some(state);
+        self.changed(record);
+    }
+
+    /// Marks the unchanged state to be stored again.
+    pub(crate) fn store_again(&mut self) {
+        self.step(Input::Change);
+    }
+
+    /// Marks the key as garbage collected. Work still in progress sees `remains` as its state.
+    pub(crate) fn remove(&mut self, remains: KeyState) {
+        (self.state, self.record) = (Some(remains), None);
+        self.step(Input::Remove);
+    }
+
+    /// Marks the pending change as submitted to storage.
+    pub(crate) fn submitted(&mut self) {
+        debug_assert!(
+            self.unsent.is_empty(),
+            "local writes are replicated when they are submitted to storage"
+        );
+        self.step(Input::Submit);
+    }
+
+    /// Discards a state that will not reach the disk. Further work starts with a read.
+    pub(crate) fn lose(&mut self) {
+        (self.state, self.record) = (None, None);
+        self.step(Input::Lose);
+    }
+}
+
+/// The dot and timestamp issued to a write.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Issued {
+    pub(crate) dot: Dot,
+    /// The counter of this actor's previous dot for the key.
+    pub(crate) previous: u64,
+    pub(crate) stamp: Stamp,
+}
+
+impl Issued {
+    /// Returns the dots that the write claims.
+    pub(crate) fn claim(&self) -> DotSet {
+        DotSet::single(self.dot, self.previous)
+    }
+}
+
+/// An operation that the plugin is applying to a draft.
+pub(crate) struct Applying {
+    pub(crate) op: OpId,
+    /// The operation's dots, which are consumed whether or not it succeeds.
+    pub(crate) issued: Issued,
+    /// The claim of the fragment that was passed to the plugin.
+    pub(crate) base: Option<DotSet>,
+    /// How many times the state had been reset when the call started.
+    pub(crate) resets: u64,
+    /// When the client's request times out.
+    pub(crate) deadline: Millis,
+}
+
+/// The result of applying a write to a draft.
+pub(crate) enum Applied {
+    /// The write was applied or rejected.
+    Done,
+    /// The write was applied and deleted operands, so a join that failed may now succeed.
+    Shrunk,
+    /// The write waits for a durable actor.
+    NoDot,
+    /// The write is an operation, and waits for the plugin to be free.
+    NeedsPlugin,
+}
+
+/// The result of trying to start an operation on a draft while the plugin is free.
+pub(crate) enum Attempt {
+    /// The operation needs no further plugin call, or was rejected.
+    Over,
+    /// The operation waits for a durable actor.
+    NoDot,
+    /// The fragments must be joined into one state first.
+    JoinFirst,
+    /// The plugin must be called to apply the operation.
+    Call(Box<Applying>, Box<PluginCall>),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Input::*;
+    use super::Phase::*;
+
+    #[test]
+    fn a_key_is_read_before_it_changes_and_read_again_after_a_loss() {
+        for (inputs, expected) in [
+            (&[Read, Load, Change, Change, Submit][..], Some(Clean)),
+            (&[Read, Load, Change, Remove, Change], Some(Removed)),
+            (&[Read, Load, Remove, Submit, Change], Some(Changed)),
+            (&[Read, Load, Change, Submit, Lose, Lose, Read], Some(Reading)),
+            (&[Change], None),
+            (&[Read, Change], None),
+            (&[Read, Lose], None),
+            (&[Read, Load, Submit], None),
+            (&[Read, Load, Change, Load], None),
+            (&[Read, Load, Change, Lose, Submit], None),
+        ] {
+            let phase = inputs.iter().try_fold(Unread, |phase, input| phase.step(*input));
+            assert_eq!(phase, expected, "{inputs:?}");
+        }
+    }
+}

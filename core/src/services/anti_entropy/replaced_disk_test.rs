@@ -1,0 +1,112 @@
+//! Tests that a replaced disk is rebuilt at once, and does not count for reads until then (R17).
+
+use crate::model::catalog::{Policy, Settings};
+use crate::model::request::{Basis, Level, Outcome, Problem};
+use crate::protocol::event::Notice;
+use crate::scenario::*;
+
+/// Returns three nodes. The first two acknowledged a value, and then the second's disk was replaced.
+fn second_disk_is_lost() -> Cluster {
+    let mut cluster = Cluster::new(3);
+    let settings = Settings { sloppy: false, ..Settings::new(Policy::Siblings) };
+    cluster.keyspace_with("k", settings);
+    cluster.run_for(1_000);
+    cluster.crash(2, true);
+    cluster.wrote(1, Level::Quorum, "v", Basis::Blind);
+    cluster.crash(1, true);
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    cluster.boot(2);
+    assert!(cluster.nodes[1].is_rebuilding());
+    cluster
+}
+
+#[test]
+fn a_replaced_disk_does_not_count_in_strict_reads_until_it_was_proven_equal_and_the_error_says_why() {
+    let mut cluster = second_disk_is_lost();
+    cluster.isolate(0);
+    for at in [1, 2] {
+        match cluster.get_outcome(at, Level::Quorum) {
+            Outcome::Failed(Problem::NotEnoughReplicas { needed: 2, reachable: 1, rebuilding: 1 }) => {}
+            other => panic!("{other:?}"),
+        }
+    }
+    // The rebuilding state survives a restart.
+    cluster.blocked_links.clear();
+    cluster.boot(1);
+    assert!(cluster.nodes[1].is_rebuilding());
+    cluster.run_for(4_000);
+    assert!(!cluster.nodes[1].is_rebuilding(), "the rebuild does not wait for the anti-entropy period");
+    assert!(cluster.notices.contains(&Notice::Rebuilt));
+    cluster.isolate(0);
+    assert_eq!(values(&cluster.get(2, Level::Quorum)), ["v"]);
+}
+
+#[test]
+fn a_sloppy_read_counts_a_replaced_disk_for_a_value_and_never_for_not_found() {
+    let mut cluster = second_disk_is_lost();
+    cluster.isolate(0);
+    for at in [1, 2] {
+        let outcome = cluster.get_sloppy(at, Level::Quorum);
+        assert!(
+            matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { rebuilding: 1, .. })),
+            "{outcome:?}"
+        );
+    }
+    cluster.wrote(2, Level::Quorum, "later", Basis::Blind);
+    for at in [1, 2] {
+        match cluster.get_sloppy(at, Level::Quorum) {
+            Outcome::Got(reply) => {
+                assert!(reply.acks.is_sloppy() && values(&reply) == ["later"], "{reply:?}")
+            }
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn what_was_proven_of_a_disk_says_nothing_of_the_one_that_replaced_it() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace("k", Policy::Siblings);
+    cluster.wrote(0, Level::All, "v", Basis::Blind);
+    cluster.run_for(40_000);
+    let peer = cluster.id(1);
+    let proven = |cluster: &mut Cluster| {
+        let now = cluster.now;
+        let views = cluster.nodes[0].repair_views(now);
+        views.into_iter().find(|view| view.peer == peer).expect("they share keys").proven_equal_ms_ago
+    };
+    assert!(proven(&mut cluster).is_some());
+    cluster.crash(1, true);
+    cluster.disks[1].clear();
+    cluster.boot(1);
+    assert_eq!(proven(&mut cluster), None);
+}
+
+/// Seed 500000249.
+#[test]
+fn a_new_disk_does_not_vote_where_the_only_member_in_reach_never_knew_the_disk_before() {
+    let mut cluster = second_disk_is_lost();
+    cluster.isolate(0);
+    (1..3).for_each(|node| cluster.crash(node, true));
+    cluster.disks[1].clear();
+    cluster.disks[2].retain(|key, _| !key.starts_with(&crate::model::storage_key::members()));
+    (1..3).for_each(|node| cluster.boot(node));
+    cluster.run_for(3_000);
+    let outcome = cluster.get_outcome(2, Level::Quorum);
+    assert!(
+        matches!(outcome, Outcome::Failed(Problem::NotEnoughReplicas { rebuilding: 1, .. })),
+        "{outcome:?}"
+    );
+}
+
+#[test]
+fn a_new_disk_whose_keys_have_no_other_replica_waits_for_nobody() {
+    let mut cluster = Cluster::new(3);
+    cluster.keyspace_with("k", Settings { n: 1, r: 1, w: 1, ..Settings::new(Policy::Siblings) });
+    cluster.disks[0].clear();
+    cluster.boot(0);
+    assert!(cluster.nodes[0].is_rebuilding());
+    cluster.run_for(15_000);
+    assert!(!cluster.nodes[0].is_rebuilding());
+}

@@ -1,0 +1,402 @@
+//! The requesting side of anti-entropy: one round with one peer, keyspace by keyspace, from the root down to
+//! the keys.
+//!
+//! ```text
+//!   root ─▶ equal: proven
+//!     └▶ differing branches ─▶ rescan stale leaves ─▶ request the peer's ─▶ differing slots ─▶ slot_work
+//!   when done: the next keyspace; one that needed many repairs gets a second pass at the end
+//! ```
+//!
+//! At most [`BRANCHES_MAX`] branches and [`WORKS_MAX`] slot ranges are in flight, so memory is bounded and
+//! the responder sets the pace. `schedule` decides when a round begins, and `slot_work` compares the keys.
+
+use super::AntiEntropy;
+use super::rescans::AfterRescan;
+use super::shared::SlotSet;
+use super::slot_work::SlotWork;
+use super::tree::Tree;
+use crate::base::id::{KeyspaceId, Millis, NodeId, OpId};
+use crate::base::mutant::mutant;
+use crate::base::ring::Slot;
+use crate::cluster::placement::Placement;
+use crate::model::leaf::Sum;
+use crate::model::slot_range::SlotRange;
+use crate::protocol::message::Message;
+use crate::protocol::message::exchange::{Exchange, Sums};
+use crate::runtime::step::{StepContext, Timer};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// The maximum number of branches whose leaves are compared at a time.
+const BRANCHES_MAX: usize = 2;
+/// The maximum number of slot ranges whose keys are compared at a time.
+const WORKS_MAX: usize = 8;
+/// The budget charged for comparing one slot range, in addition to the states that it transfers.
+const WORK_COST_BYTES: usize = 4 << 10;
+/// The next branch is not started while this many slots are queued.
+const SLOTS_AHEAD: usize = 64;
+/// A pass that repaired this many keys is repeated after the round's other keyspaces.
+const REPEAT_PASS_KEYS_MIN: u64 = 64;
+/// The maximum number of passes over one keyspace in a round. Under a steady stream of writes every pass
+/// finds many differences, so without a limit other keyspaces and peers would starve.
+const PASSES_MAX: u32 = 2;
+/// The timeout of an anti-entropy request, as a multiple of the client request timeout.
+const TIMEOUT_FACTOR: u64 = 4;
+/// The round is abandoned after this many unanswered requests.
+const UNANSWERED_MAX: u32 = 4;
+
+/// A round with one peer.
+pub(crate) struct RepairRound {
+    pub(super) peer: NodeId,
+    /// The keyspaces whose roots have not been compared yet.
+    pub(super) unasked: VecDeque<KeyspaceId>,
+    /// The keyspaces that need a pass, each with the number of that pass.
+    pub(super) todo: VecDeque<(KeyspaceId, u32)>,
+    pub(super) pass: Option<Pass>,
+    /// The outstanding requests and their deadlines.
+    asked: BTreeMap<OpId, Outstanding>,
+    unanswered: u32,
+    /// Whether no difference has been found.
+    pub(super) idle: bool,
+}
+
+/// One comparison of one keyspace.
+pub(crate) struct Pass {
+    pub(super) keyspace: KeyspaceId,
+    pub(super) shared: Arc<SlotSet>,
+    number: u32,
+    branches: VecDeque<u8>,
+    /// The branches that are being rescanned or requested from the peer.
+    in_flight: BTreeSet<u8>,
+    slots: VecDeque<Slot>,
+    pub(super) works: BTreeMap<OpId, SlotWork>,
+    pub(super) repaired: u64,
+    /// The number of slots that differed.
+    differing: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Outstanding {
+    until: Millis,
+    about: RequestKind,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum RequestKind {
+    All,
+    Roots,
+    Root,
+    Branch(u8),
+    Work(OpId),
+}
+
+impl RepairRound {
+    pub(super) fn new(peer: NodeId, keyspaces: Vec<KeyspaceId>) -> RepairRound {
+        let (unasked, todo) = (keyspaces.into(), VecDeque::new());
+        RepairRound { peer, unasked, todo, pass: None, asked: BTreeMap::new(), unanswered: 0, idle: true }
+    }
+
+    /// Returns the slot work with this id, and its keyspace.
+    pub(super) fn work(&mut self, id: OpId) -> Option<(&mut SlotWork, KeyspaceId)> {
+        let pass = self.pass.as_mut()?;
+        pass.works.get_mut(&id).map(|work| (work, pass.keyspace))
+    }
+}
+
+/// Returns the sum over the shared slots of a branch, or `None` if one of them is stale.
+fn branch_sum(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Option<Sum> {
+    let Some(tree) = tree else { return Some(Sum::default()) };
+    if shared.has_all(branch) {
+        return tree.branch_sum(branch);
+    }
+    let mut all = Sum::default();
+    for slot in shared.of_branch(branch) {
+        all.join(tree.sum(slot)?);
+    }
+    Some(all)
+}
+
+/// Returns the sum over all shared slots, or `None` if one of them is stale.
+pub(super) fn root_sum(tree: Option<&Tree>, shared: &SlotSet) -> Option<Sum> {
+    let mut all = Sum::default();
+    for branch in tree.iter().flat_map(|tree| tree.known_branches()) {
+        all.join(branch_sum(tree, shared, branch)?);
+    }
+    Some(all)
+}
+
+/// Returns the sum of each branch over its shared slots.
+pub(super) fn branch_sums(tree: Option<&Tree>, shared: &SlotSet) -> Sums {
+    let mut sums = Sums::new();
+    for branch in shared.branches() {
+        sums.set(branch, branch_sum(tree, shared, branch));
+    }
+    sums
+}
+
+/// Returns the sums of the shared leaves of a branch.
+pub(super) fn leaf_sums(tree: Option<&Tree>, shared: &SlotSet, branch: u8) -> Sums {
+    let mut sums = Sums::new();
+    for slot in shared.of_branch(branch) {
+        let sum = tree.map_or(Some(Sum::default()), |tree| tree.sum(slot));
+        sums.set(slot.0 as u8, sum);
+    }
+    sums
+}
+
+pub(super) fn send(ctx: &mut StepContext, to: NodeId, exchange: Exchange) {
+    ctx.counters.exchange_bytes += exchange.size_bytes() as u64;
+    ctx.send(to, Message::Tree(ctx.plan, exchange));
+}
+
+impl AntiEntropy {
+    /// Sends a request to the round's peer.
+    pub(super) fn ask_peer(
+        &mut self,
+        ctx: &mut StepContext,
+        about: RequestKind,
+        question: impl FnOnce(OpId) -> Exchange,
+    ) {
+        if let Some((to, op)) = self.register_request(ctx, about) {
+            send(ctx, to, question(op));
+        }
+    }
+
+    /// Like [`AntiEntropy::ask_peer`], but subject to the rate limit.
+    pub(super) fn ask_peer_paced(
+        &mut self,
+        ctx: &mut StepContext,
+        about: RequestKind,
+        question: impl FnOnce(OpId) -> Exchange,
+    ) {
+        if let Some((to, op)) = self.register_request(ctx, about) {
+            self.send_paced(ctx, to, question(op));
+        }
+    }
+
+    fn register_request(&mut self, ctx: &mut StepContext, about: RequestKind) -> Option<(NodeId, OpId)> {
+        let op = ctx.op();
+        // The peer may have to read from disk first, and rate-limits its replies.
+        let until = ctx.now.after(TIMEOUT_FACTOR * ctx.config.timeout_ms);
+        let round = self.round.as_mut()?;
+        round.asked.insert(op, Outstanding { until, about });
+        Some((round.peer, op))
+    }
+
+    /// Advances the round as far as it can go without waiting.
+    pub(super) fn advance_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+        loop {
+            let Some(round) = self.round.as_mut() else { return };
+            let Some(pass) = round.pass.as_mut() else {
+                if !round.asked.is_empty() {
+                    return;
+                }
+                if !round.unasked.is_empty() {
+                    self.ask_roots(ctx, place);
+                    continue;
+                }
+                match round.todo.pop_front() {
+                    Some((keyspace, number)) => self.begin_comparison(ctx, place, keyspace, number),
+                    None => return self.end_round(ctx, place),
+                }
+                continue;
+            };
+            if pass.works.len() < WORKS_MAX && !pass.slots.is_empty() {
+                let rate = ctx.repair_rate();
+                match self.budget.check(ctx.now, rate) {
+                    Ok(()) => self.begin_next_slot_range(ctx),
+                    Err(at) => return ctx.set_timer(at, Timer::Budget),
+                }
+                continue;
+            }
+            if pass.in_flight.len() < BRANCHES_MAX
+                && pass.slots.len() < SLOTS_AHEAD
+                && let Some(branch) = pass.branches.pop_front()
+            {
+                pass.in_flight.insert(branch);
+                let (keyspace, shared) = (pass.keyspace, pass.shared.clone());
+                self.freshen(ctx, place, keyspace, &shared, branch, AfterRescan::Ask { branch });
+                continue;
+            }
+            let in_flight = !pass.works.is_empty() || !pass.in_flight.is_empty() || !round.asked.is_empty();
+            if in_flight {
+                return;
+            }
+            let (keyspace, number) = (pass.keyspace, pass.number);
+            let again = pass.repaired >= REPEAT_PASS_KEYS_MIN || (number == 0 && pass.differing > 0);
+            round.pass = None;
+            if again && (number + 1 < PASSES_MAX || mutant!(ctx, PassesWithoutEnd)) {
+                round.todo.push_back((keyspace, number + 1));
+            }
+        }
+    }
+
+    /// Starts comparing the next queued slots. The first pass groups consecutive slots. Later passes take one
+    /// slot at a time, because only a scan of a single slot can settle its leaf.
+    fn begin_next_slot_range(&mut self, ctx: &mut StepContext) {
+        let pass = self.round.as_mut().and_then(|round| round.pass.as_mut());
+        let Some((pass, first)) = pass.and_then(|pass| pass.slots.pop_front().map(|first| (pass, first)))
+        else {
+            return;
+        };
+        let mut slots = SlotRange::one(first);
+        while pass.number == 0
+            && let Some(longer) = pass.slots.front().and_then(|next| slots.and(*next))
+        {
+            slots = longer;
+            pass.slots.pop_front();
+        }
+        self.budget.spend(WORK_COST_BYTES);
+        self.begin_work(ctx, slots);
+    }
+
+    fn begin_comparison(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        keyspace: KeyspaceId,
+        number: u32,
+    ) {
+        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
+        let Some(shared) = self.shared_with(place, peer, keyspace) else { return };
+        let tree = self.trees.get(&keyspace);
+        let sum = root_sum(tree, &shared);
+        let Some(round) = self.round.as_mut() else { return };
+        round.pass = Some(Pass {
+            keyspace,
+            shared,
+            number,
+            branches: VecDeque::new(),
+            in_flight: BTreeSet::new(),
+            slots: VecDeque::new(),
+            works: BTreeMap::new(),
+            repaired: 0,
+            differing: 0,
+        });
+        let (stale, sum) = (sum.is_none(), sum.unwrap_or_default());
+        self.ask_peer(ctx, RequestKind::Root, |op| Exchange::Root { op, keyspace, sum, stale });
+    }
+
+    /// Handles a reply. Replies that do not match an outstanding request to the round's peer are ignored.
+    pub(super) fn on_reply(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        from: NodeId,
+        answer: Exchange,
+    ) {
+        let Some(round) = self.round.as_mut().filter(|round| round.peer == from) else { return };
+        let Some(question) = round.asked.remove(&answer.op()) else { return };
+        match (question.about, answer) {
+            (RequestKind::All, Exchange::Same { .. }) => self.all_answered(ctx),
+            (RequestKind::All, Exchange::Branches { sums, .. }) => self.groups_answered(ctx, place, &sums),
+            (RequestKind::Roots, Exchange::Equal { keyspaces, .. }) => self.roots_answered(ctx, &keyspaces),
+            (RequestKind::Root, Exchange::Same { .. }) => self.root_answered(ctx, from),
+            (RequestKind::Root, Exchange::Branches { sums, .. }) => self.branches_answered(ctx, sums),
+            (RequestKind::Branch(branch), Exchange::Leaves { sums, .. }) => {
+                self.leaves_answered(ctx, branch, &sums)
+            }
+            (RequestKind::Work(id), answer) => self.slot_answered(ctx, place, id, answer),
+            // The peer is unable to answer, or sent an unexpected reply.
+            (about, _) => self.unanswered(about),
+        }
+        self.resume_round(ctx, place);
+    }
+
+    fn root_answered(&mut self, ctx: &mut StepContext, peer: NodeId) {
+        let pass = self.round.as_ref().and_then(|round| round.pass.as_ref());
+        if let Some(keyspace) = pass.map(|pass| pass.keyspace) {
+            self.all_proven(ctx.now, peer, keyspace);
+        }
+    }
+
+    /// Gives up on a request that will not be answered.
+    fn unanswered(&mut self, about: RequestKind) {
+        let Some(round) = self.round.as_mut() else { return };
+        round.unanswered += 1;
+        let Some(pass) = round.pass.as_mut() else { return };
+        match about {
+            RequestKind::All | RequestKind::Roots | RequestKind::Root => {}
+            RequestKind::Branch(branch) => {
+                pass.in_flight.remove(&branch);
+            }
+            RequestKind::Work(id) => {
+                pass.works.remove(&id);
+            }
+        }
+    }
+
+    fn branches_answered(&mut self, ctx: &mut StepContext, theirs: Sums) {
+        let Some(round) = self.round.as_mut() else { return };
+        let Some(pass) = round.pass.as_mut() else { return };
+        let (keyspace, peer, shared) = (pass.keyspace, round.peer, pass.shared.clone());
+        let mine = branch_sums(self.trees.get(&keyspace), &shared);
+        let (same, others): (Vec<u8>, Vec<u8>) =
+            shared.branches().partition(|branch| mine.is_same(&theirs, *branch));
+        // Start at a random branch, so that two peers that repair a third node do not send it the same keys.
+        let first = ctx.random_below(others.len().max(1) as u64) as usize;
+        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
+            pass.branches.extend(others[first..].iter().chain(&others[..first]));
+        }
+        same.iter().for_each(|branch| self.proven(ctx.now, peer, keyspace, *branch));
+        self.differing(peer, keyspace, &others);
+    }
+
+    /// Requests the peer's leaves of a branch, after the local stale ones were rescanned.
+    pub(super) fn ask_leaves(&mut self, ctx: &mut StepContext, keyspace: KeyspaceId, branch: u8) {
+        // The round that started the rescan may be over.
+        let pass = self.round.as_ref().and_then(|round| round.pass.as_ref());
+        if pass.is_some_and(|pass| pass.keyspace == keyspace && pass.in_flight.contains(&branch)) {
+            let question = |op| Exchange::AskLeaves { op, keyspace, branch };
+            self.ask_peer(ctx, RequestKind::Branch(branch), question);
+        }
+    }
+
+    fn leaves_answered(&mut self, ctx: &mut StepContext, branch: u8, theirs: &Sums) {
+        let Some(round) = self.round.as_mut() else { return };
+        let Some(pass) = round.pass.as_mut() else { return };
+        let (keyspace, peer) = (pass.keyspace, round.peer);
+        pass.in_flight.remove(&branch);
+        let mine = leaf_sums(self.trees.get(&keyspace), &pass.shared, branch);
+        let before = pass.slots.len();
+        pass.slots.extend(pass.shared.of_branch(branch).filter(|slot| !mine.is_same(theirs, slot.0 as u8)));
+        let differing = (pass.slots.len() - before) as u64;
+        pass.differing += differing;
+        if differing == 0 {
+            self.proven(ctx.now, peer, keyspace, branch);
+        } else {
+            round.idle = false;
+        }
+    }
+
+    /// Expires overdue requests, and abandons the round if the peer is unresponsive or unreachable.
+    pub(crate) fn check_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+        let Some(round) = self.round.as_mut() else { return };
+        let late: Vec<OpId> =
+            round.asked.iter().filter(|(_, question)| question.until <= ctx.now).map(|(op, _)| *op).collect();
+        let peer = round.peer;
+        for op in late {
+            let round = self.round.as_mut();
+            if let Some(question) = round.and_then(|round| round.asked.remove(&op)) {
+                self.unanswered(question.about);
+            }
+        }
+        let silent = self.round.as_ref().is_some_and(|round| round.unanswered >= UNANSWERED_MAX);
+        if silent || !place.is_reachable(peer) {
+            self.round = None;
+            return self.after_round(ctx, place);
+        }
+        ctx.set_timer(ctx.now.after(ctx.config.timeout_ms), Timer::Exchange);
+        self.advance_round(ctx, place);
+    }
+
+    fn end_round(&mut self, ctx: &mut StepContext, place: &Placement) {
+        if let Some(round) = self.round.take()
+            && round.unanswered == 0
+        {
+            ctx.counters.exchanges += 1;
+            ctx.counters.exchanges_idle += u64::from(round.idle);
+        }
+        self.after_round(ctx, place);
+    }
+}

@@ -1,0 +1,387 @@
+//! Compares the keys of a slot range with the round's peer, page by page, and transfers the states that
+//! differ.
+//!
+//! ```text
+//!   local heads ─▶ Keys ─▶ Differing ─▶ which side lacks what ─▶ runs ─┬▶ read states ─▶ Take ─▶ Taken
+//!        ▲                                                             └▶ AskStates ─▶ States ─▶ ingest
+//!        └───────────────────────── the next range ◀────────────────────┘
+//! ```
+//!
+//! A *run* is a group of keys that lie close together, so that one scan reads them with few unneeded values
+//! in between. Every local head of a slot is either read or covered by a range digest, so this also detects a
+//! leaf that differs although no key does.
+//!
+//! `answer` is the responding side. Ranges that a disk cannot read are skipped: only `scrub::rebuild`
+//! rewrites them.
+
+use super::compare::lack;
+use super::ingest::Waiter;
+use super::range_digests::{PageNumber, Shares};
+use super::round::RequestKind;
+use super::schedule::count_and_bytes;
+use super::{AntiEntropy, Task};
+use crate::base::id::OpId;
+use crate::base::ring::Slot;
+use crate::cluster::placement::Placement;
+use crate::model::leaf::{Share, SlotCounts, Total};
+use crate::model::slot_range::SlotRange;
+use crate::model::storage_key;
+use crate::model::target::Target;
+use crate::model::version::{Digest, codec};
+use crate::protocol::event::{Record, ScanPage, StorageFailure};
+use crate::protocol::message::exchange::{BYTES_MAX, Exchange, KEYS_MAX};
+use crate::runtime::step::{PageSize, StepContext};
+use bytes::Bytes;
+use std::collections::VecDeque;
+
+/// The maximum number of keys in a run. A run is read, sent and merged in one go, which delays client
+/// requests on both nodes.
+const RUN_KEYS_MAX: usize = 16;
+/// The maximum number of unneeded local keys between two keys of a run.
+const RUN_GAP_MAX: usize = 8;
+
+/// The comparison of a range of slots whose leaves differ.
+pub(crate) struct SlotWork {
+    slots: SlotRange,
+    /// `from..to` is the range being compared, and `end` is the end of the last slot.
+    from: Bytes,
+    to: Bytes,
+    end: Bytes,
+    own: Vec<LocalKey>,
+    /// The page that `own` came from, or `None` if part of that page was unreadable.
+    page: Option<PageNumber>,
+    runs: VecDeque<Run>,
+    /// For a single slot: the slot, its write count when the scan began, and the total of its keys so far.
+    /// `None` if the result cannot settle the leaf.
+    sum: Option<(Slot, u64, Total)>,
+}
+
+struct LocalKey {
+    storage_key: Bytes,
+    key: Bytes,
+    digest: Digest,
+    share: Share,
+    head: Bytes,
+}
+
+/// Nearby keys that one side lacks, as (storage key, key) pairs.
+struct Run {
+    is_own: bool,
+    keys: VecDeque<(Bytes, Bytes)>,
+}
+
+/// What a scan for a [`SlotWork`] reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WorkScan {
+    /// Local heads.
+    Heads(PageNumber),
+    /// Local states.
+    States,
+}
+
+impl AntiEntropy {
+    pub(super) fn begin_work(&mut self, ctx: &mut StepContext, slots: SlotRange) {
+        let id = ctx.op();
+        let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) else {
+            return;
+        };
+        let (from, end) = slots.objects(pass.keyspace);
+        let sum = self.trees.get(&pass.keyspace).and_then(|tree| {
+            let slot = slots.only()?;
+            Some((slot, tree.begin_rescan(slot)?, Total::default()))
+        });
+        let to = end.clone();
+        let work = SlotWork { slots, from, to, end, own: Vec::new(), page: None, runs: VecDeque::new(), sum };
+        pass.works.insert(id, work);
+        self.read_heads(ctx, id);
+    }
+
+    fn read_heads(&mut self, ctx: &mut StepContext, id: OpId) {
+        let peer = self.round.as_ref().map(|round| round.peer);
+        let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        let (number, range) = self.range_digests.next_page((&work.from, &work.end), peer, |_, known| {
+            work.sum.iter_mut().for_each(|(.., sum)| sum.join(known));
+        });
+        (work.from, work.to) = range.clone();
+        let page = PageSize::heads(KEYS_MAX, BYTES_MAX);
+        self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::Heads(number) }, range, page);
+    }
+
+    /// Handles a page of a scan for a [`SlotWork`].
+    pub(crate) fn work_scanned(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        scan: WorkScan,
+        result: Result<ScanPage, StorageFailure>,
+    ) {
+        match (result, scan) {
+            (Ok(page), WorkScan::Heads(number)) => self.heads_scanned(ctx, id, number, page),
+            (Err(_), WorkScan::Heads(number)) => {
+                self.range_digests.read(number, None);
+                self.end_work(id);
+            }
+            (Ok(page), WorkScan::States) => self.states_scanned(ctx, id, page),
+            (Err(_), WorkScan::States) => self.end_work(id),
+        }
+        self.advance_round(ctx, place);
+    }
+
+    fn heads_scanned(&mut self, ctx: &mut StepContext, id: OpId, number: PageNumber, page: ScanPage) {
+        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return self.range_digests.read(number, None);
+        };
+        let is_truncated = page.next.is_some();
+        work.to = page.next.unwrap_or_else(|| work.to.clone());
+        work.page = page.damaged.is_empty().then_some(number);
+        work.own.clear();
+        for (storage_key, record) in page.entries {
+            let Some((_, key)) = storage_key::parse_object(&storage_key) else { continue };
+            match codec::outline_with_size(&record.head) {
+                Ok((state, value_bytes)) if !state.is_empty() => {
+                    let digest = state.digest();
+                    let share = Share::new(&key, digest, SlotCounts::of(&state, value_bytes));
+                    work.own.push(LocalKey { storage_key, key, digest, share, head: record.head });
+                }
+                Ok(_) => {}
+                // Treat the key as absent, so that the peer sends its copy. The undecodable record is
+                // reported separately.
+                Err(_) => work.page = None,
+            }
+        }
+        work.sum = work.page.and(work.sum);
+        let keys = work.own.iter().map(|own| (own.storage_key.clone(), own.share)).collect();
+        self.range_digests
+            .read(number, work.page.map(|_| Shares { keys, to: work.to.clone(), is_truncated }));
+        let (slots, from, to) = (work.slots, work.from.clone(), work.to.clone());
+        let keys = work.own.iter().map(|own| (own.key.clone(), own.digest)).collect();
+        // A state stored in a damaged range would stay hidden and be resent in every round. The rebuild
+        // restores it instead.
+        let mut unread = page.damaged;
+        unread.truncate(KEYS_MAX);
+        let question = |op| Exchange::Keys { op, keyspace, slots, from, to, keys, unread };
+        self.ask_peer(ctx, RequestKind::Work(id), question);
+    }
+
+    /// Handles the peer's reply to a request of a [`SlotWork`].
+    pub(super) fn slot_answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        answer: Exchange,
+    ) {
+        match answer {
+            Exchange::Differing { upto, heads, .. } => {
+                self.keys_answered(ctx, place, id, upto, heads);
+                self.next_run(ctx, id);
+            }
+            Exchange::States { processed, states, .. } => {
+                self.states_answered(ctx, place, id, processed, states);
+            }
+            Exchange::Taken { stored, .. } => {
+                self.count_repaired(u64::from(stored));
+                self.next_run(ctx, id);
+            }
+            _ => self.end_work(id),
+        }
+    }
+
+    /// Decides, for each differing key of a range, which side needs the other's state, and queues the runs.
+    fn keys_answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        upto: Option<Bytes>,
+        heads: Vec<(Bytes, Bytes)>,
+    ) {
+        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
+        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        let upto = upto.filter(|upto| *upto > work.from && *upto <= work.to).unwrap_or(work.to.clone());
+        let from = std::mem::replace(&mut work.from, upto.clone());
+        if let Some(page) = work.page.filter(|_| heads.is_empty()) {
+            self.range_digests.found_equal(page, (&from, &upto), peer);
+        }
+        let own = std::mem::take(&mut work.own);
+        let Some(entry) = place.keyspaces.by_id(keyspace) else { return };
+        let kind = entry.settings.policy.kind();
+        let (mut here, mut there) = (Vec::new(), Vec::new());
+        let mut differing = 0;
+        let mut too_large = Vec::new();
+        for (key, theirs) in heads {
+            if key.is_empty() {
+                continue;
+            }
+            let storage_key = storage_key::object(keyspace, &key);
+            if storage_key < from || storage_key >= upto {
+                continue;
+            }
+            let place = own.partition_point(|own| own.storage_key < storage_key);
+            let mine = own.get(place).filter(|own| own.storage_key == storage_key);
+            let mine = mine.map(|own| own.head.clone()).unwrap_or_default();
+            let Ok(lack) = lack(kind, &mine, &theirs) else { continue };
+            differing += u64::from(lack.here || lack.there || lack.too_large.is_some());
+            if let Some(size_bytes) = lack.too_large {
+                too_large.push((Target::new(entry.clone(), &key), size_bytes as usize));
+            }
+            if lack.here {
+                here.push((place, storage_key.clone(), key.clone()));
+            }
+            if lack.there {
+                there.push((place, storage_key, key));
+            }
+        }
+        ctx.counters.exchange_differences += differing;
+        for (target, size_bytes) in too_large {
+            ctx.key_too_large(&target, size_bytes);
+        }
+        let Some((work, _)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        if differing > 0 {
+            work.sum = None;
+        }
+        if let Some((_, _, sum)) = &mut work.sum {
+            let compared = own.iter().take_while(|own| own.storage_key < upto);
+            compared.for_each(|own| sum.add(own.share));
+        }
+        work.runs.extend(runs(here, false));
+        work.runs.extend(runs(there, true));
+    }
+
+    /// Continues with the next run or the next range, or finishes the work.
+    pub(super) fn next_run(&mut self, ctx: &mut StepContext, id: OpId) {
+        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        while work.runs.front().is_some_and(|run| run.keys.is_empty()) {
+            work.runs.pop_front();
+        }
+        match work.runs.front() {
+            Some(run) if run.is_own => {
+                let from = run.keys.front().map(|(storage_key, _)| storage_key.clone()).unwrap_or_default();
+                let to = run
+                    .keys
+                    .back()
+                    .map(|(storage_key, _)| storage_key::after(storage_key))
+                    .unwrap_or_default();
+                let page = PageSize::records(KEYS_MAX, BYTES_MAX);
+                self.tasks.scan(ctx, Task::Work { id, scan: WorkScan::States }, (from, to), page);
+            }
+            Some(run) => {
+                let keys = run.keys.iter().map(|(_, key)| key.clone()).collect();
+                let question = |op| Exchange::AskStates { op, keyspace, keys };
+                self.ask_peer(ctx, RequestKind::Work(id), question);
+            }
+            None if work.from < work.end => self.read_heads(ctx, id),
+            None => {
+                let sum = work.sum.take();
+                self.end_work(id);
+                if let Some((slot, begun, sum)) = sum {
+                    self.settle_leaf(ctx, keyspace, slot, begun, sum);
+                }
+            }
+        }
+    }
+
+    /// Sends the local states of a run to the peer, once they are read.
+    fn states_scanned(&mut self, ctx: &mut StepContext, id: OpId, page: ScanPage) {
+        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        let Some(run) = work.runs.front_mut() else { return };
+        let mut states = Vec::new();
+        let mut entries = page.entries.into_iter().peekable();
+        while let Some((storage_key, key)) = run.keys.pop_front() {
+            if page.next.as_ref().is_some_and(|next| storage_key >= *next) {
+                run.keys.push_front((storage_key, key));
+                break;
+            }
+            while entries.next_if(|(other, _)| *other < storage_key).is_some() {}
+            if let Some((_, record)) = entries.next_if(|(other, _)| *other == storage_key) {
+                states.push((key, record));
+            }
+        }
+        if states.is_empty() {
+            return self.next_run(ctx, id);
+        }
+        let Some(peer) = self.round.as_ref().map(|round| round.peer) else { return };
+        let (keys, bytes) = count_and_bytes(&states);
+        self.count_sent(ctx.counters, peer, keyspace, keys, bytes);
+        let question = |op| Exchange::Take { op, keyspace, states };
+        self.ask_peer_paced(ctx, RequestKind::Work(id), question);
+    }
+
+    /// Merges the states of a run that the peer sent.
+    fn states_answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        looked_at: u32,
+        states: Vec<(Bytes, Record)>,
+    ) {
+        let Some((work, keyspace)) = self.round.as_mut().and_then(|round| round.work(id)) else {
+            return;
+        };
+        let Some(run) = work.runs.front_mut() else { return };
+        let looked_at = (looked_at as usize).min(run.keys.len());
+        if looked_at == 0 {
+            run.keys.clear();
+            return self.next_run(ctx, id);
+        }
+        let asked: Vec<(Bytes, Bytes)> = run.keys.drain(..looked_at).collect();
+        let states =
+            states.into_iter().filter(|(key, _)| asked.iter().any(|(_, asked)| asked == key)).collect();
+        self.ingest_states(ctx, place, Waiter::Work(id), keyspace, states);
+    }
+
+    fn count_repaired(&mut self, keys: u64) {
+        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
+            pass.repaired += keys;
+        }
+    }
+
+    /// Continues the work after the received states have been stored, or have failed to be.
+    pub(super) fn on_work_ingested(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        id: OpId,
+        stored: u32,
+    ) {
+        self.count_repaired(u64::from(stored));
+        self.next_run(ctx, id);
+        self.advance_round(ctx, place);
+    }
+
+    pub(super) fn end_work(&mut self, id: OpId) {
+        if let Some(pass) = self.round.as_mut().and_then(|round| round.pass.as_mut()) {
+            pass.works.remove(&id);
+        }
+    }
+}
+
+/// Groups keys into runs that are each read by one scan. Each key comes with its position among the local
+/// keys.
+fn runs(mut keys: Vec<(usize, Bytes, Bytes)>, is_own: bool) -> Vec<Run> {
+    keys.sort_by(|a, b| a.1.cmp(&b.1));
+    let mut runs: Vec<Run> = Vec::new();
+    let mut last = 0;
+    for (place, storage_key, key) in keys {
+        match runs.last_mut() {
+            Some(run) if run.keys.len() < RUN_KEYS_MAX && place - last <= RUN_GAP_MAX => {
+                run.keys.push_back((storage_key, key));
+            }
+            _ => runs.push(Run { is_own, keys: VecDeque::from([(storage_key, key)]) }),
+        }
+        last = place;
+    }
+    runs
+}

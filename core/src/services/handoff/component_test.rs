@@ -1,0 +1,83 @@
+//! Tests of the hinted handoff component in isolation, through its handlers.
+
+use super::*;
+use crate::model::version::codec;
+use crate::protocol::event::{Effect, Effects, Notice, WriteOp};
+use crate::protocol::message::Message;
+use crate::runtime::step::Fixture;
+
+const AWAY: NodeId = NodeId(2);
+
+/// Returns a key whose primaries are members 2 to 4.
+fn target(alone: &mut Fixture) -> Target {
+    let mut of_others = |target: &Target| {
+        let mut primaries = Vec::new();
+        alone.step(|_, place| primaries = place.ring.primaries(target.token, target.n()).to_vec());
+        !primaries.contains(&NodeId(1))
+    };
+    (0..).map(|i| Fixture::target(&format!("key {i}"))).find(|target| of_others(target)).expect("one in four")
+}
+
+/// Returns member 1 after it has counted the hints of its empty disk, and has stored one for an unreachable
+/// member.
+fn fallback() -> (Hints, Fixture, Target, WriteOp) {
+    let (mut hints, mut alone) = (Hints::default(), Fixture::new(1, 4));
+    let target = target(&mut alone);
+    let effects = alone.step(|ctx, _| hints.count(ctx, None));
+    let [Effect::Scan { ticket, .. }] = effects[..] else { panic!("{effects:?}") };
+    alone.step(|ctx, place| hints.scanned(ctx, place, ticket, Ok(ScanPage::default())));
+    assert!(matches!(&hints.take_actions()[..], [Action::Damaged(ranges)] if ranges.is_empty()));
+    alone.members.reachable.retain(|node| *node != AWAY);
+    let mut kept = (Vec::new(), Vec::new());
+    let record = codec::record(&Fixture::state());
+    alone.step(|ctx, _| kept = hints.keep(ctx, &target, &[AWAY], Some(&record)));
+    kept.1.into_iter().for_each(|kept| hints.stored(kept));
+    (hints, alone, target, kept.0.remove(0))
+}
+
+fn ticket(effects: &Effects) -> Ticket {
+    match effects[..] {
+        [Effect::Scan { ticket, .. } | Effect::Write { ticket, .. }] => ticket,
+        _ => panic!("{effects:?}"),
+    }
+}
+
+#[test]
+fn a_hint_is_replayed_once_its_target_is_reachable_and_removed_after_delivery() {
+    let (mut hints, mut alone, target, op) = fallback();
+    assert!(alone.step(|ctx, place| hints.woken(ctx, place)).is_empty(), "the target is unreachable");
+    alone.members.reachable.push(AWAY);
+    let page = ticket(&alone.step(|ctx, place| hints.woken(ctx, place)));
+    let WriteOp::Merge { key, record } = op else { panic!("{op:?}") };
+    let read = Ok(ScanPage { entries: vec![(key, record)], ..ScanPage::default() });
+    let effects = alone.step(|ctx, place| hints.scanned(ctx, place, page, read));
+    let [Effect::Send { to: AWAY, message: Message::Replicate { op: Some(op), .. } }] = effects[..] else {
+        panic!("{effects:?}")
+    };
+    assert!(hints.is_replaying(op) && hints.holds(&target.storage_key));
+    let removal = ticket(&alone.step(|ctx, place| hints.answered(ctx, place, AWAY, op, Ok(()))));
+    assert_eq!(hints.totals().0, 1, "the hint counts until its removal is durable");
+    let effects = alone.step(|ctx, _| hints.written(ctx, removal, true));
+    assert!(matches!(effects[..], [Effect::Notice(Notice::HintsReplayed { target: AWAY })]), "{effects:?}");
+    assert_eq!(hints.totals(), (0, 0));
+    assert!(matches!(hints.take_actions()[..], [Action::PassFinished(AWAY)]));
+}
+
+#[test]
+fn what_is_kept_of_a_key_is_joined_for_whoever_asks() {
+    let (mut hints, mut alone, target, op) = fallback();
+    let WriteOp::Merge { key: kept, record } = op else { panic!("{op:?}") };
+    let wanted = Recipient::Read(OpId(7));
+    let effects = alone.step(|ctx, place| hints.gather(ctx, place, &target, wanted));
+    assert_eq!(effects.len(), 3, "a hint for each primary");
+    for effect in effects {
+        let Effect::Read { ticket, key } = effect else { panic!("{effect:?}") };
+        assert!(hints.take_actions().is_empty(), "not all are read");
+        let read = Ok((key == kept).then(|| record.clone()));
+        alone.step(|ctx, place| hints.read(ctx, place, ticket, read));
+    }
+    let Some(Action::Gathered(Recipient::Read(OpId(7)), Ok(gathered))) = hints.take_actions().pop() else {
+        panic!("expected the gathered state")
+    };
+    assert_eq!(gathered.digest(), Fixture::state().digest());
+}

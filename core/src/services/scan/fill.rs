@@ -1,0 +1,131 @@
+//! Fills a scan's page from the replies of enough replicas.
+//!
+//! This yields the keys or counts, the keys that need repair, and the rest of the range.
+
+use super::join::{Copies, Joined};
+use super::{Ended, Found, Held, Leg, RECORDS_MAX};
+use crate::base::mutant::mutant;
+use crate::model::request::{LoneValues, Show};
+use crate::model::storage_key;
+use crate::model::version::codec::Lone;
+use crate::runtime::step::StepContext;
+use bytes::Bytes;
+
+/// A lower bound on the number of records requested from a replica in later rounds.
+const RECORDS_MIN: usize = 16;
+/// The maximum number of keys that one page repairs. Anti-entropy handles a replica that lags by more.
+const REPAIRS_MAX: usize = 16;
+
+impl<W> Leg<W> {
+    pub(super) fn into_page(self) -> Ended {
+        let rest = Some(self.wanted.range).filter(|range| !range.is_empty());
+        Ended::Page { found: self.found, counts: self.counts, differing: self.differing, rest }
+    }
+
+    /// Adds the joined replies to the page. Returns whether the page is complete.
+    pub(super) fn merge_replies(&mut self, ctx: &StepContext) -> bool {
+        // Stop where the shortest reply ends, because that replica may hold keys beyond it.
+        let mut upto = self.part.end().clone();
+        for answer in &self.answers {
+            upto = self.part.earlier(&upto, &answer.upto).clone();
+        }
+        if mutant!(ctx, ListSkips) {
+            let far = self.answers.iter().map(|answer| &answer.upto);
+            upto = if self.part.backwards { far.min() } else { far.max() }.unwrap_or(&upto).clone();
+        }
+        let mut looked_at = self.part.clone();
+        if looked_at.backwards {
+            looked_at.from = upto.clone()
+        } else {
+            looked_at.to = upto.clone()
+        }
+        let with_values = matches!(self.wanted.show, Show::Values { .. });
+        let answers = std::mem::take(&mut self.answers);
+        let (mut joined, mut taken) = (Joined::new(&answers, &looked_at), 0);
+        loop {
+            taken += self.take_lone_values(&mut joined);
+            if let Some(last) = joined.last_key().filter(|_| self.remaining_capacity().is_none()) {
+                let last = Bytes::copy_from_slice(last);
+                self.wanted.range.advance_to(if looked_at.backwards {
+                    last
+                } else {
+                    storage_key::after(&last)
+                });
+                return true;
+            }
+            let Some((storage_key, copies)) = joined.next() else { break };
+            self.take_key(storage_key, copies, answers.len());
+            taken += 1;
+        }
+        self.wanted.range.advance_to(upto);
+        // With values, the byte limit bounds the number of keys, so the heads of many more would be read for
+        // nothing.
+        self.records_max =
+            (if with_values { taken.max(RECORDS_MIN) } else { self.records_max } * 2).min(RECORDS_MAX);
+        self.wanted.range.is_empty() || ctx.now >= self.enough_at
+    }
+
+    /// Returns how many more keys and bytes fit in the page, or `None` if it is full. The key that exceeds
+    /// the byte limit is the last one.
+    fn remaining_capacity(&self) -> Option<(usize, usize)> {
+        let (keys_max, bytes_max) = match self.wanted.show {
+            Show::Values { bytes_max } => (self.wanted.limit, bytes_max as usize),
+            Show::Keys => (self.wanted.limit, usize::MAX),
+            Show::Counts | Show::KeptCounts => (usize::MAX, usize::MAX),
+        };
+        (self.found_keys < keys_max && self.found_bytes < bytes_max)
+            .then(|| (keys_max - self.found_keys, bytes_max - self.found_bytes))
+    }
+
+    /// Adds the next keys that have one live value and are identical on all replicas, without decoding their
+    /// states. Returns their number.
+    fn take_lone_values(&mut self, joined: &mut Joined) -> usize {
+        let Some((keys_max, bytes_max)) = self.remaining_capacity() else { return 0 };
+        let (wall, with_values) = (self.wanted.wall, matches!(self.wanted.show, Show::Values { .. }));
+        let (mut keys, mut bytes, mut value_bytes) = (0, 0, 0);
+        let rows = joined.alike(|row| {
+            let Some(lone) = Lone::of(row.head) else { return false };
+            let row_bytes = row.key.len() + row.head.len() + row.body.len();
+            let fits = keys < keys_max
+                && bytes < bytes_max
+                && lone.value_bytes.max(row_bytes as u64) <= LoneValues::ROW_BYTES_MAX as u64;
+            let is_whole = !with_values || lone.value_bytes == row.body.len() as u64;
+            let takes = fits && is_whole && lone.is_live(wall) && storage_key::key_in(row.key).is_some();
+            if takes {
+                (keys, bytes, value_bytes) = (keys + 1, bytes + row_bytes, value_bytes + lone.value_bytes);
+            }
+            takes
+        });
+        let Some(rows) = rows else { return 0 };
+        self.found_keys += keys;
+        self.found_bytes += bytes;
+        match self.wanted.show {
+            Show::Values { .. } => self.found.push(Found::Values(rows)),
+            Show::Keys => {
+                self.found.extend(rows.iter().map(|row| Found::Key(rows.share(row.key), Held::NotRequested)))
+            }
+            Show::Counts | Show::KeptCounts => {
+                self.counts.keys += keys as u64;
+                self.counts.versions += keys as u64;
+                self.counts.value_bytes += value_bytes;
+            }
+        }
+        keys
+    }
+
+    /// Adds an arbitrary key. `replicas` is the number of replies.
+    fn take_key(&mut self, storage_key: Bytes, copies: Copies, replicas: usize) {
+        let (wall, show) = (self.wanted.wall, self.wanted.show);
+        if self.differing.len() < REPAIRS_MAX && !copies.are_equal(replicas) {
+            self.differing.push(storage_key.clone());
+        }
+        if show == Show::Counts {
+            return copies.count(wall, &mut self.counts);
+        }
+        let size_bytes = storage_key.len() + copies.size_bytes();
+        let Some(held) = copies.joined(wall, matches!(show, Show::Values { .. })) else { return };
+        self.found_keys += 1;
+        self.found_bytes += size_bytes;
+        self.found.push(Found::Key(storage_key, held));
+    }
+}

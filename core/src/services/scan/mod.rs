@@ -1,0 +1,421 @@
+//! Scans: lists the keys of a keyspace or partition in order, a page at a time, with or without their values.
+//!
+//! ```text
+//!   the rest of the range ─▶ next slots with the same primaries ─▶ records from R of them ─▶ joined by key ─▶ live keys ─┐
+//!    ▲                                                                                                                  │
+//!    └──────────────────────────────── the next slots, until the page is full ◀─────────────────────────────────────────┘
+//! ```
+//!
+//! One replica is asked for values, and the others only for heads. A key is returned with its state if R
+//! replicas agree on it, or if the first replica has all its values. Any other key needs a separate get.
+//!
+//! No state is kept between pages. A page says where the next one begins, as a storage key that stays valid
+//! across restarts and layout changes. Each key is found as a get with the same R would find it at that time,
+//! so a page is not a snapshot. Data that only fallback replicas hold is not found. `coordinator::scan` turns
+//! pages into client replies.
+
+mod fill;
+mod join;
+
+pub use crate::protocol::message::pages::{Pages, Range};
+
+use crate::base::id::{Millis, NodeId, OpId, Ticket};
+use crate::base::mutant::mutant;
+use crate::base::ring::{Primaries, Ring, Slot};
+use crate::cluster::placement::Placement;
+use crate::model::catalog::KeyspaceEntry;
+use crate::model::quorum::Need;
+use crate::model::request::{Counts, Problem, SCAN_BYTES_MAX, Show};
+use crate::model::storage_key;
+use crate::model::version::KeyState;
+use crate::protocol::event::{Rows, ScanPage, StorageFailure};
+use crate::protocol::message::Message;
+use crate::runtime::step::{self, Component, PageSize, StepContext, Tasks, Timer};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The maximum number of scans in progress on one node, and separately of peers' scan requests.
+const IN_FLIGHT_MAX: usize = 64;
+/// The maximum number of records in one reply of a replica.
+const RECORDS_MAX: usize = 1_024;
+/// The maximum size of a page of heads.
+const HEADS_BYTES_MAX: usize = 128 << 10;
+/// The maximum size of a page with values.
+const VALUES_BYTES_MAX: usize = SCAN_BYTES_MAX as usize + 1;
+/// The other replicas are also queried if replies are still missing after this long.
+const LATE_MS: u64 = 100;
+/// The retry delay suggested to a client whose scan is rejected for overload.
+const RETRY_AFTER_MS: u32 = 200;
+
+/// A request for one page of a scan.
+pub(crate) struct ScanRequest {
+    pub(crate) entry: Arc<KeyspaceEntry>,
+    /// The range to scan. A backward range lies within one slot.
+    pub(crate) range: Range,
+    /// The maximum number of keys.
+    pub(crate) limit: usize,
+    /// What to return for each key.
+    pub(crate) show: Show,
+    /// How many replicas must reply for each key.
+    pub(crate) need: Need,
+    /// The wall-clock time against which expiry is evaluated.
+    pub(crate) wall: Millis,
+    /// When the request times out.
+    pub(crate) deadline: Millis,
+}
+
+/// Live keys that a scan found.
+pub(crate) enum Found {
+    /// One key, by its storage key.
+    Key(Bytes, Held),
+    /// Keys with one live value each, identical on all R replicas.
+    Values(Rows),
+}
+
+/// What a scan knows of a key's contents.
+pub(crate) enum Held {
+    /// The contents were not requested.
+    NotRequested,
+    /// The joined state of R replicas.
+    State(Box<KeyState>),
+    /// No replica sent the whole state, or it does not decode, so the key needs a get.
+    NeedsGet,
+}
+
+/// The outcome of a scan request.
+pub(crate) enum Ended {
+    /// One page. More keys may follow even if it is short or empty.
+    Page {
+        found: Vec<Found>,
+        /// The counts, instead of `found`, if counts were requested.
+        counts: Counts,
+        /// A limited number of storage keys on which the replying replicas differ.
+        differing: Vec<Bytes>,
+        /// The rest of the range, or `None` if the scan is complete.
+        rest: Option<Range>,
+    },
+    Failed(Problem),
+}
+
+/// The scans in progress. `W` identifies the requester of each.
+pub(crate) struct Scans<W> {
+    /// The scans by the id of their current round of requests.
+    rounds: BTreeMap<OpId, Leg<W>>,
+    /// The number of peers' requests that are waiting for the disk.
+    serving: usize,
+    tasks: Tasks<Task>,
+    ended: Vec<(W, Ended)>,
+}
+
+/// The purpose of a page of records that is being read.
+enum Task {
+    Own(OpId),
+    Peer { to: NodeId, op: OpId, end: Bytes },
+}
+
+impl step::Task for Task {
+    const COMPONENT: Component = Component::Scans;
+}
+
+/// The state of one page, at its current range of slots.
+struct Leg<W> {
+    requester: W,
+    wanted: ScanRequest,
+    /// The part of the range that lies in these slots.
+    part: Range,
+    found: Vec<Found>,
+    found_keys: usize,
+    found_bytes: usize,
+    differing: Vec<Bytes>,
+    counts: Counts,
+    /// How many records to request from each replica: enough to fill the page, and more if few were live.
+    records_max: usize,
+    /// How many of these slots' replicas must answer.
+    needed: usize,
+    answers: Vec<Answer>,
+    unasked: Vec<NodeId>,
+    /// The replicas whose replies are outstanding. Each counts once, even if its reply is duplicated.
+    waiting: Vec<NodeId>,
+    rebuilding: u32,
+    /// When to query the other replicas, or to time out.
+    due: Millis,
+    /// After this time, the page ends with what has been found so far.
+    enough_at: Millis,
+}
+
+/// One replica's reply.
+struct Answer {
+    records: Rows,
+    /// How far the replica scanned.
+    upto: Bytes,
+}
+
+impl<W> Default for Scans<W> {
+    fn default() -> Scans<W> {
+        Scans { rounds: BTreeMap::new(), serving: 0, tasks: Tasks::default(), ended: Vec::new() }
+    }
+}
+
+impl<W: Copy> Scans<W> {
+    /// Takes the finished pages, each with its requester.
+    pub(crate) fn ended(&mut self) -> Vec<(W, Ended)> {
+        std::mem::take(&mut self.ended)
+    }
+
+    /// Returns the number of scans in progress.
+    pub(crate) fn len(&self) -> usize {
+        self.rounds.len()
+    }
+
+    /// Starts scanning a page.
+    pub(crate) fn begin(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        requester: W,
+        wanted: ScanRequest,
+    ) {
+        if self.rounds.len() >= IN_FLIGHT_MAX {
+            let problem = Problem::Overloaded { retry_after_ms: RETRY_AFTER_MS };
+            return self.ended.push((requester, Ended::Failed(problem)));
+        }
+        if wanted.range.is_empty() {
+            let (found, differing) = (Vec::new(), Vec::new());
+            let nothing = Ended::Page { found, counts: Counts::default(), differing, rest: None };
+            return self.ended.push((requester, nothing));
+        }
+        let enough_at = ctx.now.after(wanted.deadline.since(ctx.now) / 2);
+        let round = Leg {
+            requester,
+            part: wanted.range.clone(),
+            records_max: if wanted.show == Show::Counts {
+                RECORDS_MAX
+            } else {
+                wanted.limit.min(RECORDS_MAX)
+            },
+            wanted,
+            found: Vec::new(),
+            found_keys: 0,
+            found_bytes: 0,
+            differing: Vec::new(),
+            counts: Counts::default(),
+            needed: 0,
+            answers: Vec::new(),
+            unasked: Vec::new(),
+            waiting: Vec::new(),
+            rebuilding: 0,
+            due: ctx.now,
+            enough_at,
+        };
+        self.advance(ctx, place, round);
+    }
+
+    /// Handles a plan change: each scan repeats its requests for its current slots.
+    pub(crate) fn replan(&mut self, ctx: &mut StepContext, place: &Placement) {
+        for (op, round) in std::mem::take(&mut self.rounds) {
+            ctx.clear_timer(round.due, Timer::Scan(op));
+            self.advance(ctx, place, round);
+        }
+    }
+
+    /// Queries the replicas of the next slots.
+    fn advance(&mut self, ctx: &mut StepContext, place: &Placement, mut round: Leg<W>) {
+        let (end, primaries) = ahead(place.ring, &round.wanted.entry, &round.wanted.range.from);
+        let needed = round.wanted.need.among(&primaries) as usize;
+        round.needed = needed;
+        let mut replicas: Vec<NodeId> =
+            primaries.iter().copied().filter(|node| place.is_reachable(*node)).collect();
+        // Prefer this node, which needs no network message.
+        replicas.sort_by_key(|node| *node != place.own);
+        let reachable = replicas.len();
+        if reachable < needed {
+            return self.give_up(round, reachable as u32);
+        }
+        round.unasked = replicas.split_off(needed);
+        round.part = round.wanted.range.clone();
+        round.part.to = round.part.to.min(end);
+        round.answers.clear();
+        round.waiting.clear();
+        round.rebuilding = 0;
+        let op = ctx.op();
+        for (nth, replica) in replicas.into_iter().enumerate() {
+            self.ask(ctx, place, (op, replica), &mut round, nth == 0);
+        }
+        round.due = ctx.now.after(LATE_MS).min(round.wanted.deadline);
+        ctx.set_timer(round.due, Timer::Scan(op));
+        self.rounds.insert(op, round);
+    }
+
+    fn ask(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        (op, replica): (OpId, NodeId),
+        round: &mut Leg<W>,
+        gives_values: bool,
+    ) {
+        round.waiting.push(replica);
+        let (range, records_max) = (round.part.clone(), round.records_max);
+        let (with_values, bytes_max) = match round.wanted.show {
+            Show::Values { bytes_max } if gives_values => {
+                (true, (bytes_max as usize).saturating_sub(round.found_bytes) + 1)
+            }
+            _ => (false, HEADS_BYTES_MAX),
+        };
+        if replica == place.own {
+            let page = page(records_max, bytes_max, with_values);
+            return self.tasks.page(ctx, Task::Own(op), range, page);
+        }
+        let (records_max, bytes_max) = (records_max as u32, bytes_max as u32);
+        ctx.send(
+            replica,
+            Message::Pages(ctx.plan, Pages::Request { op, range, records_max, bytes_max, with_values }),
+        );
+    }
+
+    /// Handles a scan's timer: ends the scan at its deadline, or else queries the remaining replicas.
+    pub(crate) fn woken(&mut self, ctx: &mut StepContext, place: &Placement, op: OpId) {
+        let Some(mut round) = self.rounds.remove(&op) else { return };
+        if ctx.now >= round.wanted.deadline {
+            let answered = round.answers.len() as u32;
+            return self.give_up(round, answered);
+        }
+        for replica in std::mem::take(&mut round.unasked) {
+            if place.is_reachable(replica) {
+                self.ask(ctx, place, (op, replica), &mut round, true);
+            }
+        }
+        round.due = round.wanted.deadline;
+        ctx.set_timer(round.due, Timer::Scan(op));
+        self.rounds.insert(op, round);
+    }
+
+    /// Handles a peer's scan request or reply.
+    pub(crate) fn message(&mut self, ctx: &mut StepContext, place: &Placement, from: NodeId, message: Pages) {
+        match message {
+            Pages::Request { op, range, records_max, bytes_max, with_values } => {
+                let keyspace = storage_key::keyspace_of(&range.from);
+                let (begin, end) = storage_key::objects(keyspace);
+                let is_outside = keyspace.0 == 0 || range.from < begin || range.to > end;
+                if is_outside || range.is_empty() || self.serving >= IN_FLIGHT_MAX {
+                    return ctx.send(from, Message::Pages(ctx.plan, Pages::Unable { op }));
+                }
+                self.serving += 1;
+                let task = Task::Peer { to: from, op, end: range.end().clone() };
+                let page = page(records_max as usize, bytes_max as usize, with_values);
+                self.tasks.page(ctx, task, range, page);
+            }
+            Pages::Reply { op, records, upto, in_full } => {
+                self.answered(ctx, place, (op, from), Some(Answer { records, upto }), in_full);
+            }
+            Pages::Unable { op } => self.answered(ctx, place, (op, from), None, true),
+        }
+    }
+
+    /// Handles a page of this node's own records.
+    pub(crate) fn scanned(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        ticket: Ticket,
+        result: Result<ScanPage, StorageFailure>,
+    ) {
+        let in_full = !place.members.is_rebuilding || mutant!(ctx, ListsUnfilled);
+        // It is unknown which keys a damaged range holds, so the page is unusable.
+        let page = result.ok().filter(|page| page.damaged.is_empty());
+        match self.tasks.remove(ticket) {
+            Some(Task::Own(op)) => {
+                let Some(end) = self.rounds.get(&op).map(|round| round.part.end().clone()) else { return };
+                let answer = page.map(|page| Answer { records: page.rows, upto: page.next.unwrap_or(end) });
+                self.answered(ctx, place, (op, place.own), answer, in_full);
+            }
+            Some(Task::Peer { to, op, end }) => {
+                self.serving -= 1;
+                let reply = match page {
+                    Some(ScanPage { rows: records, next, .. }) => {
+                        Pages::Reply { op, records, upto: next.unwrap_or(end), in_full }
+                    }
+                    None => Pages::Unable { op },
+                };
+                ctx.send(to, Message::Pages(ctx.plan, reply));
+            }
+            None => {}
+        }
+    }
+
+    /// Handles a replica's reply. `answer` is `None` if the replica is unable to reply.
+    fn answered(
+        &mut self,
+        ctx: &mut StepContext,
+        place: &Placement,
+        (op, by): (OpId, NodeId),
+        answer: Option<Answer>,
+        in_full: bool,
+    ) {
+        let waits = |round: &mut Leg<W>| round.waiting.iter().position(|replica| *replica == by);
+        let Some(at) = self.rounds.get_mut(&op).and_then(waits) else { return };
+        let Some(mut round) = self.rounds.remove(&op) else { return };
+        round.waiting.swap_remove(at);
+        round.rebuilding += u32::from(!in_full);
+        round.unasked.retain(|replica| place.is_reachable(*replica));
+        // A replica that is being rebuilt may lack acknowledged writes (R17).
+        match answer.filter(|_| in_full) {
+            Some(answer) => round.answers.push(answer),
+            None => match round.unasked.pop() {
+                Some(replica) => self.ask(ctx, place, (op, replica), &mut round, true),
+                None if round.answers.len() + round.waiting.len() < round.needed => {
+                    ctx.clear_timer(round.due, Timer::Scan(op));
+                    let answered = round.answers.len() as u32;
+                    return self.give_up(round, answered);
+                }
+                None => {}
+            },
+        }
+        if round.answers.len() < round.needed {
+            self.rounds.insert(op, round);
+            return;
+        }
+        ctx.clear_timer(round.due, Timer::Scan(op));
+        if round.merge_replies(ctx) {
+            return self.ended.push((round.requester, round.into_page()));
+        }
+        self.advance(ctx, place, round);
+    }
+
+    /// Ends a scan for lack of replicas. Returns what was found so far, if anything, and otherwise an error.
+    fn give_up(&mut self, round: Leg<W>, reachable: u32) {
+        let whose = round.requester;
+        let ended = match round.found.is_empty() && round.counts.keys == 0 {
+            false => round.into_page(),
+            true => Ended::Failed(Problem::NotEnoughReplicas {
+                needed: round.needed as u32,
+                reachable,
+                rebuilding: round.rebuilding,
+            }),
+        };
+        self.ended.push((whose, ended));
+    }
+}
+
+fn page(records: usize, bytes: usize, with_values: bool) -> PageSize {
+    let (records, bytes) = (records.clamp(1, RECORDS_MAX), bytes.clamp(1, VALUES_BYTES_MAX));
+    let size = if with_values { PageSize::records } else { PageSize::heads };
+    size(records, bytes).in_rows()
+}
+
+/// Returns the end of the consecutive slots at `from` that have the same primaries, and those primaries.
+fn ahead(ring: &Ring, entry: &KeyspaceEntry, from: &Bytes) -> (Bytes, Primaries) {
+    let (slot, n) = (storage_key::slot_at(from), entry.settings.n as usize);
+    let primaries = ring.primaries(slot.first_token(), n).clone();
+    let are_same = |others: &Primaries| {
+        others.len() == primaries.len() && others.iter().all(|node| primaries.contains(node))
+    };
+    let last =
+        ring.overlaps_between(slot, Slot(u16::MAX), n).take_while(|overlap| are_same(overlap.read)).last();
+    let last = last.map_or(slot, |overlap| overlap.last);
+    (storage_key::object_range(entry.id, last).1, primaries)
+}
+
+#[cfg(test)]
+mod scan_test;

@@ -1,0 +1,194 @@
+//! The GC markers of a member. A marker is created when the member confirms a key, and expires long after any
+//! older state could still be in flight.
+//!
+//! Markers age only with the periods that this node actually runs, so a node that was paused for an hour
+//! resumes with the markers it had. A marker also does not age while a member of its key's scope is down,
+//! because that member's messages may be delayed for just as long.
+
+use super::gc_marker::GcMarker;
+use crate::base::id::{NodeId, OpId};
+use crate::base::ring::Scope;
+use crate::model::version::DotSet;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// No more keys are confirmed while this many markers exist. They take about 100 MB.
+const GC_MARKERS_MAX: usize = 250_000;
+
+/// A member's GC markers and the keys that await confirmation, by storage key.
+#[derive(Default)]
+pub(crate) struct GcMarkers {
+    gc_markers: BTreeMap<Bytes, MarkerEntry>,
+    cohorts: BTreeMap<Arc<[NodeId]>, Cohort>,
+    watched: BTreeMap<Bytes, Watch>,
+    /// The number of incoming states that were rejected because they had been collected.
+    pub(super) refused: u64,
+    /// Disables filtering, for mutants such as `Mutant::NoGcMarker`.
+    pub(super) is_disabled: bool,
+}
+
+/// A GC marker and its expiry.
+struct MarkerEntry {
+    gc_marker: GcMarker,
+    scope: Arc<[NodeId]>,
+    /// The age of the scope's cohort at which the marker expires.
+    expires_at_ms: u64,
+}
+
+/// The markers of one scope, which age together.
+#[derive(Default)]
+struct Cohort {
+    age_ms: u64,
+    by_expiry: BTreeSet<(u64, Bytes)>,
+}
+
+/// A key of a `Confirm` request that has not been answered yet.
+struct Watch {
+    round: OpId,
+    touched: bool,
+}
+
+impl GcMarkers {
+    /// Returns whether there are no markers and no watched keys.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.gc_markers.is_empty() && self.watched.is_empty()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.gc_markers.len()
+    }
+
+    /// Returns whether `keys` more markers fit.
+    pub(super) fn has_capacity(&self, keys: usize) -> bool {
+        self.gc_markers.len() + self.watched.len() + keys <= GC_MARKERS_MAX
+    }
+
+    pub(crate) fn get(&self, storage_key: &Bytes) -> Option<&GcMarker> {
+        self.gc_markers.get(storage_key).map(|entry| &entry.gc_marker)
+    }
+
+    /// Returns the marker by which to filter a key's incoming and outgoing states.
+    pub(super) fn in_force(&self, storage_key: &Bytes) -> Option<&GcMarker> {
+        self.get(storage_key).filter(|_| !self.is_disabled)
+    }
+
+    /// Returns the dots that remembered rounds removed from a key's context. Every node that holds the key
+    /// has the state that contained them.
+    pub(crate) fn collected_dots(&self, storage_key: &Bytes) -> Option<DotSet> {
+        self.get(storage_key).map(GcMarker::collected_dots)
+    }
+
+    /// Records a write to a key.
+    pub(crate) fn touch(&mut self, storage_key: &Bytes) {
+        if self.is_empty() {
+            return;
+        }
+        if let Some(asked) = self.watched.get_mut(storage_key) {
+            asked.touched = true;
+        }
+        if let Some(entry) = self.gc_markers.get_mut(storage_key) {
+            entry.gc_marker.touched = true;
+        }
+    }
+
+    /// Records that all writes to a key since its marker was created have completed or failed, so a read sees
+    /// their effect.
+    pub(super) fn settle(&mut self, storage_key: &Bytes) {
+        if let Some(entry) = self.gc_markers.get_mut(storage_key) {
+            entry.gc_marker.touched = false;
+        }
+    }
+
+    /// Starts tracking writes to a key for `round`.
+    pub(super) fn watch(&mut self, storage_key: Bytes, round: OpId) {
+        self.watched.insert(storage_key, Watch { round, touched: false });
+    }
+
+    /// Returns whether a key has not been written since `round` began to watch it.
+    pub(super) fn is_untouched(&self, storage_key: &Bytes, round: OpId) -> bool {
+        self.watched.get(storage_key).is_some_and(|asked| asked.round == round && !asked.touched)
+    }
+
+    /// Stops tracking writes to a key for `round`.
+    pub(super) fn unwatch(&mut self, storage_key: &Bytes, round: OpId) {
+        if self.watched.get(storage_key).is_some_and(|asked| asked.round == round) {
+            self.watched.remove(storage_key);
+        }
+    }
+
+    /// Inserts a marker, replacing the key's previous one. It expires once all of `scope` have been up for
+    /// `lasts_ms`.
+    pub(super) fn insert(&mut self, storage_key: Bytes, gc_marker: GcMarker, scope: Scope, lasts_ms: u64) {
+        self.forget(&storage_key);
+        let cohort = self.cohorts.entry(scope.into());
+        let scope = cohort.key().clone();
+        let cohort = cohort.or_default();
+        let expires_at_ms = cohort.age_ms.saturating_add(lasts_ms);
+        cohort.by_expiry.insert((expires_at_ms, storage_key.clone()));
+        self.gc_markers.insert(storage_key, MarkerEntry { gc_marker, scope, expires_at_ms });
+    }
+
+    fn forget(&mut self, storage_key: &Bytes) {
+        if let Some(MarkerEntry { scope, expires_at_ms, .. }) = self.gc_markers.remove(storage_key)
+            && let Some(cohort) = self.cohorts.get_mut(&scope)
+        {
+            cohort.by_expiry.remove(&(expires_at_ms, storage_key.clone()));
+        }
+    }
+
+    /// Drops all markers that are not closed.
+    pub(super) fn forget_unclosed(&mut self) {
+        let unclosed =
+            self.gc_markers.iter().filter(|(_, entry)| !entry.gc_marker.closed).map(|(key, _)| key.clone());
+        unclosed.collect::<Vec<_>>().iter().for_each(|storage_key| self.forget(storage_key));
+    }
+
+    /// Returns whether a key has the marker of `round`.
+    pub(super) fn holds(&self, storage_key: &Bytes, round: OpId) -> bool {
+        self.get(storage_key).is_some_and(|gc_marker| gc_marker.round == round)
+    }
+
+    /// Ages the markers by `by_ms`, except those whose scope includes a member in `away`, and drops the
+    /// expired ones.
+    pub(super) fn age(&mut self, by_ms: u64, away: &[NodeId]) {
+        self.cohorts.retain(|scope, cohort| {
+            if !away.iter().any(|node| scope.contains(node)) {
+                cohort.age_ms = cohort.age_ms.saturating_add(by_ms);
+            }
+            while cohort.by_expiry.first().is_some_and(|(expires_at_ms, _)| *expires_at_ms <= cohort.age_ms)
+                && let Some((_, storage_key)) = cohort.by_expiry.pop_first()
+            {
+                self.gc_markers.remove(&storage_key);
+            }
+            !cohort.by_expiry.is_empty()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::version::{KeyState, Kind, codec};
+    use crate::protocol::message::tombstone_gc::GcAction;
+
+    #[test]
+    fn a_gc_marker_grows_old_only_while_its_own_scope_is_there() {
+        let (mut gc_markers, state) = (GcMarkers::default(), KeyState::empty(Kind::Causal));
+        let gc_marker = GcMarker::new(OpId(1), state.clone(), codec::record(&state), GcAction::Remove, None);
+        for (key, scope) in [("near", [1, 2]), ("far", [1, 3])] {
+            gc_markers.insert(key.into(), gc_marker.clone(), scope.map(NodeId).to_vec(), 100);
+        }
+        let rows: [(u64, &[NodeId], _); 4] = [
+            (60, &[], [true, true]),
+            (1_000, &[NodeId(2)], [true, false]),
+            (39, &[], [true, false]),
+            (1, &[], [false; 2]),
+        ];
+        for (by_ms, away, left) in rows {
+            gc_markers.age(by_ms, away);
+            assert_eq!(["near", "far"].map(|key| gc_markers.get(&key.into()).is_some()), left, "{by_ms}");
+        }
+        assert!(gc_markers.cohorts.is_empty());
+    }
+}

@@ -1,0 +1,109 @@
+//! Computes which slots this node sends to which receivers. This module is pure.
+//!
+//! Routes are derived from the layout and its ring, and cached per replica count. `layout::preview` explains
+//! why these receivers are sufficient.
+
+use crate::base::id::{KeyspaceId, NodeId};
+use crate::base::mutant::{Mutant, mutant};
+use crate::base::ring::{Arcs, Overlap, SECTORS, Slot};
+use crate::cluster::placement::Placement;
+use crate::model::catalog::KeyspaceEntry;
+use crate::model::storage_key;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Why keys are being sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Other nodes gain the keys. Each of them is sent the keys once, in chunks.
+    Copy,
+    /// The gaining nodes must hold everything that this node has acknowledged.
+    Pass,
+    /// Like `Pass`, but ahead of the arc's `Join` phase, so that the real pass is short and succeeds.
+    Rehearsal,
+    /// This node no longer holds the keys, and removes them afterwards.
+    Sweep,
+}
+
+/// Consecutive slots, and the nodes that must receive their keys.
+pub(super) struct Route {
+    pub(super) first: Slot,
+    pub(super) last: Slot,
+    pub(super) receivers: Vec<NodeId>,
+}
+
+/// The routes of one node in some arcs, under one plan.
+pub(super) struct Routes {
+    pub(super) purpose: Purpose,
+    pub(super) arcs: Arcs,
+    mutant: Option<Mutant>,
+    by_copies: BTreeMap<usize, Vec<Route>>,
+}
+
+impl Routes {
+    pub(super) fn new(purpose: Purpose, arcs: Arcs, mutant: Option<Mutant>) -> Routes {
+        Routes { purpose, arcs, mutant, by_copies: BTreeMap::new() }
+    }
+
+    /// Returns the route of `slot`, if it has one, and all routes after that slot.
+    pub(super) fn from(&mut self, place: &Placement, copies: usize, slot: Slot) -> &[Route] {
+        let Routes { purpose, arcs, mutant, .. } = *self;
+        let routes = self.by_copies.entry(copies).or_insert_with(|| {
+            let mut routes: Vec<Route> = Vec::new();
+            for overlap in arcs.split(SECTORS).flat_map(|arc| place.ring.overlaps(arc, copies)) {
+                let (Overlap { first, last, .. }, receivers) =
+                    (&overlap, receivers(place, purpose, mutant, &overlap));
+                match routes.last_mut() {
+                    Some(before) if before.last.0 + 1 == first.0 && before.receivers == receivers => {
+                        before.last = *last
+                    }
+                    _ if receivers.is_empty() => {}
+                    _ => routes.push(Route { first: *first, last: *last, receivers }),
+                }
+            }
+            routes
+        });
+        &routes[routes.partition_point(|route| route.last < slot)..]
+    }
+}
+
+/// Returns the keyspaces with storage keys at or after `cursor`, each with the first such slot.
+pub(super) fn keyspaces_from<'a>(
+    place: &'a Placement,
+    cursor: &Bytes,
+) -> impl Iterator<Item = (Arc<KeyspaceEntry>, Slot)> + 'a {
+    let (at, slot) = (storage_key::keyspace_of(cursor), storage_key::slot_at(cursor));
+    let entries = place.keyspaces.ids_from(at).filter_map(|id| place.keyspaces.by_id(id));
+    entries.map(move |entry| (entry.clone(), if entry.id == at { slot } else { Slot(0) }))
+}
+
+/// Returns the fraction of the keys in the slots from `first` to `last` that lies before `cursor`, assuming
+/// equally large keyspaces.
+pub(super) fn share_before(place: &Placement, (first, last): (Slot, Slot), cursor: &Bytes) -> f64 {
+    let all = place.keyspaces.ids_from(KeyspaceId(0)).count().max(1);
+    let left = place.keyspaces.ids_from(storage_key::keyspace_of(cursor)).count();
+    let slots = storage_key::slot_at(cursor).clamp(first, last).0 - first.0;
+    ((all.saturating_sub(left) as f64 + f64::from(slots) / (f64::from(last.0 - first.0) + 1.0)) / all as f64)
+        .min(1.0)
+}
+
+fn receivers(place: &Placement, purpose: Purpose, mutant: Option<Mutant>, overlap: &Overlap) -> Vec<NodeId> {
+    let (layout, Overlap { read, other, .. }) = (place.keyspaces.layout(), overlap);
+    let correct = match purpose {
+        Purpose::Copy => {
+            let source_of = |to| read.iter().find(|node| layout.receivers(**node, read, other).contains(&to));
+            let mut receivers = layout.receivers(place.own, read, other);
+            receivers.retain(|to| !read.contains(to) && source_of(*to) == Some(&place.own));
+            receivers
+        }
+        Purpose::Pass | Purpose::Rehearsal => layout.receivers(place.own, read, other),
+        Purpose::Sweep if read.contains(&place.own) || other.contains(&place.own) => Vec::new(),
+        Purpose::Sweep => layout.present_or_all(read),
+    };
+    if !mutant!(mutant, PassFromAnyReplica) || matches!(purpose, Purpose::Sweep) {
+        return correct;
+    }
+    let source = read.iter().find(|node| other.contains(node)).or(read.first());
+    other.iter().copied().filter(|node| source == Some(&place.own) && !read.contains(node)).collect()
+}
