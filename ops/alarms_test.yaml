@@ -1,11 +1,11 @@
-# Outages of real clusters of three nodes, and which alarms they raise: `promtool test rules ops/alarms_test.yaml`.
+# Recorded outages of three-node clusters, and the alerts that they raise: `promtool test rules ops/alarms_test.yaml`.
 #
-# Of each outage `/metrics` of all nodes was read before, and twice within a minute while it lasted. Ten minutes are as before;
-# then counts go on as they did in that minute, states stay, and what tells time since something grows with time.
+# For each outage, `/metrics` of all nodes was scraped once before it and twice within a minute during it. Each series
+# starts with ten healthy minutes. Then counters grow at the measured rate, gauges stay constant, and ages increase.
 rule_files: [alarms.yaml]
 evaluation_interval: 1m
 tests:
-  # C was killed.
+  # Node c was killed.
   - name: node_killed
     interval: 1m
     input_series:
@@ -102,7 +102,7 @@ tests:
         eval_time: 135m
         exp_samples:
           - {labels: '{alertname="MerganserNodeDown"}', value: 1}
-  # The disk of c was filled up.
+  # The disk of node c is full.
   - name: disk_full
     interval: 1m
     input_series:
@@ -200,7 +200,7 @@ tests:
         eval_time: 135m
         exp_samples:
           - {labels: '{alertname="MerganserDiskFull"}', value: 1}
-  # A plugin that traps settles conflicts of the keyspace tags.
+  # The resolver of the keyspace `tags` traps.
   - name: plugin_tripped
     interval: 1m
     input_series:

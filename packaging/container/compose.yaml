@@ -1,4 +1,4 @@
-# Three nodes that know one another by certificates, on one machine:
+# A three-node cluster with mutual TLS, on one machine:
 #
 #   docker compose up --detach --build       (or podman-compose, or docker-compose)
 #   docker compose exec a merganser keyspace create carts
@@ -6,7 +6,7 @@
 #   docker compose kill c
 #   docker compose exec a merganser get carts ada
 #
-# All containers share one volume of certificates, the authority's key with them: good for this, and not for more.
+# All containers share one volume of certificates, including the CA's private key. Do not use this in production.
 x-node: &node
   image: localhost/merganser
   restart: unless-stopped

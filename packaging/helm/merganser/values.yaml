@@ -1,4 +1,4 @@
-# The cluster's name, as `merganser cert ca NAME` was told.
+# The cluster's name, as given to `merganser cert ca NAME`.
 cluster: merganser
 
 # How many pods run. Changing it is one step of growing or shrinking the cluster: see docs/how-to/kubernetes.md.
@@ -12,21 +12,21 @@ founders: 0
 # have that key. The Secrets that cert-manager writes do not.
 clusterSecret: ""
 
-# An extra pause between the pods of an update. Readiness already waits until a pod is linked to the other nodes.
+# An extra pause between the pods of an update. Readiness already waits until a pod is connected to the other nodes.
 minReadySeconds: 0
 
 # The StatefulSet's update strategy; a rolling update if empty. With {type: OnDelete}, you decide when each pod is replaced.
 updateStrategy: {}
 
 image:
-  # `packaging/build image` makes it; push it to where your machines find it.
+  # Build the image with `packaging/build image`, and push it to your registry.
   repository: localhost/merganser
   # The chart's appVersion if empty.
   tag: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Of each node.
+# The persistent volume of each node.
 storage:
   size: 10Gi
   # The default class if empty.
@@ -34,7 +34,7 @@ storage:
 
 resources: {}
 
-# Further keys of the configuration (`merganser serve --keys`), such as {"limits.timeout_ms": 500, "log.format": json}.
+# Additional configuration settings (`merganser serve --keys`), such as {"limits.timeout_ms": 500, "log.format": json}.
 settings: {}
 
 podAnnotations: {}

@@ -1,10 +1,10 @@
-{{/* The release's name is the service's; node N is the pod `RELEASE-N`. */}}
+{{/* The service is named after the release, and node N is the pod `RELEASE-N`. */}}
 {{- define "merganser.labels" -}}
 app.kubernetes.io/name: merganser
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
-{{/* Where node N is found: the name that its certificate holds for. */}}
+{{/* The DNS name of node N, for which its certificate must be valid. */}}
 {{- define "merganser.host" -}}
 {{ .release.Name }}-{{ .node }}.{{ .release.Name }}.{{ .release.Namespace }}.svc
 {{- end }}

@@ -12,7 +12,7 @@ metadata:
 spec:
   serviceName: {{ .Release.Name }}
   replicas: {{ int .Values.nodes }}
-  # All at once at first; an upgrade goes on to the next node when the last one serves.
+  # Pods start in parallel. An upgrade still replaces them one at a time, and waits until each is ready.
   podManagementPolicy: Parallel
   {{- with .Values.minReadySeconds }}
   minReadySeconds: {{ int . }}
@@ -87,7 +87,7 @@ spec:
             - { name: clients, containerPort: 7401 }
             - { name: peers, containerPort: 7501 }
             - { name: metrics, containerPort: 7601 }
-          # It listens once it has read its logs; that may take a while after a crash.
+          # A node listens only after it has replayed its logs, which can take a while after a crash.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
@@ -111,7 +111,7 @@ spec:
       volumes:
         - name: configuration
           configMap: { name: {{ .Release.Name }}-founders }
-        # A node takes new certificates while it runs, so all of them are mounted as a whole and it reads its own.
+        # Nodes reload certificates while they run, so the volume is mounted whole and each node reads its own directory.
         - name: certificates
           projected:
             defaultMode: 0440

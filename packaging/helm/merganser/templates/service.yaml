@@ -5,7 +5,7 @@ metadata:
   labels: {{- include "merganser.labels" . | nindent 4 }}
 spec:
   clusterIP: None
-  # Nodes find one another before they serve.
+  # Nodes must reach each other before they are ready.
   publishNotReadyAddresses: true
   selector: {{- include "merganser.labels" . | nindent 4 }}
   ports:
