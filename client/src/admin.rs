@@ -54,12 +54,15 @@ pub struct UploadProgress {
     pub total_bytes: u64,
 }
 
-impl Admin {
-    pub(crate) fn new(client: Client) -> Admin {
-        let timeout = client.inner.settings.timeout.max(Duration::from_secs(30));
-        Admin { client, timeout }
+impl Client {
+    /// Returns a handle for administrative calls.
+    pub fn admin(&self) -> Admin {
+        let timeout = self.shared.settings.timeout.max(Duration::from_secs(30));
+        Admin { client: self.clone(), timeout }
     }
+}
 
+impl Admin {
     /// Returns a handle with a different timeout. The default is 30 s, or the client's timeout if that is
     /// longer, because plugins are compiled on every node.
     #[must_use]
@@ -217,6 +220,7 @@ impl Admin {
 
     /// Adds a user. Adding the first user also creates the user `operator`. The reply contains the access
     /// token, which cannot be retrieved later.
+    #[doc(alias = "add_user")]
     pub async fn add_principal(&self, request: v1::AddPrincipalRequest) -> Result<v1::PrincipalReply, Error> {
         self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             principals(&link).add(request).await
@@ -225,6 +229,7 @@ impl Admin {
     }
 
     /// Grants or revokes a user's rights.
+    #[doc(alias = "update_user")]
     pub async fn update_principal(
         &self,
         request: v1::UpdatePrincipalRequest,
@@ -244,6 +249,7 @@ impl Admin {
     }
 
     /// Removes a user and their access tokens.
+    #[doc(alias = "remove_user")]
     pub async fn remove_principal(&self, name: &str) -> Result<v1::PrincipalReply, Error> {
         let request = v1::RemovePrincipalRequest { name: name.into() };
         self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
@@ -253,6 +259,7 @@ impl Admin {
     }
 
     /// Lists all users. An empty list means that access control is off.
+    #[doc(alias = "users")]
     pub async fn principals(&self) -> Result<Vec<v1::Principal>, Error> {
         let request = v1::ListPrincipalsRequest {};
         let reply = self.call(RetryMode::Read, request, |link, request| async move {
@@ -304,12 +311,17 @@ impl Admin {
     }
 
     /// Returns whether a change that failed with [`Error::UncertainChange`] was applied. The answer is final.
-    pub async fn change_holds(&self, change: &str) -> Result<bool, Error> {
+    pub async fn change_applied(&self, change: &str) -> Result<bool, Error> {
         let request = v1::GetChangeRequest { change: change.into() };
         let reply = self.call_slow(RetryMode::Read, request, |link, request| async move {
             cluster(&link).get_change(request).await
         });
         Ok(reply.await?.holds)
+    }
+
+    /// An alias of [`Admin::change_applied`].
+    pub async fn change_holds(&self, change: &str) -> Result<bool, Error> {
+        self.change_applied(change).await
     }
 
     /// Makes cluster metadata changes possible again after a majority of the voters have lost their disks.
@@ -369,13 +381,18 @@ impl Admin {
         required_field(reply.await?.members)
     }
 
-    /// Pauses, resumes or aborts the running membership change.
-    pub async fn steer(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
+    /// Pauses, resumes or aborts the running membership change, or clears the queue of changes.
+    pub async fn control_rebalance(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
         let request = v1::SteerRequest { steer: steer.into() };
         let reply = self.call_slow(RetryMode::IfNoEffect, request, |link, request| async move {
             cluster(&link).steer(request).await
         });
         required_field(reply.await?.members)
+    }
+
+    /// An alias of [`Admin::control_rebalance`].
+    pub async fn steer(&self, steer: v1::steer_request::Steer) -> Result<v1::Members, Error> {
+        self.control_rebalance(steer).await
     }
 
     /// Returns statistics on the hints that the node at `address` stores for other nodes.
@@ -389,9 +406,14 @@ impl Admin {
     }
 
     /// Returns the tombstone garbage collection status of the node at `address`.
-    pub async fn collection_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
+    pub async fn gc_status_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
         self.call_one(address, |mut node| async move { node.collection(v1::CollectionRequest {}).await })
             .await
+    }
+
+    /// An alias of [`Admin::gc_status_of`].
+    pub async fn collection_of(&self, address: &str) -> Result<v1::CollectionReply, Error> {
+        self.gc_status_of(address).await
     }
 
     /// Returns the most frequently requested keys of the node at `address`.
@@ -429,7 +451,7 @@ impl Admin {
         // Admin reads fail over to the next node in the same way as key reads.
         let times = Timeouts {
             total: self.timeout,
-            attempt: self.client.inner.settings.attempt_timeout,
+            attempt: self.client.shared.settings.attempt_timeout,
             hedged: true,
         };
         self.call_with_timeouts(times, repeat, request, call).await

@@ -3,9 +3,9 @@
 //! Converts the basis to request fields, of which at most one is set. The server checks whether the keyspace
 //! allows it.
 
-use crate::Context;
+use crate::context::Context;
 use bytes::Bytes;
-use merganser_proto::v1;
+use merganser_proto::v1::{self, pipeline_request::Request};
 
 /// What a write is based on.
 #[derive(Clone, Copy, Debug)]
@@ -47,4 +47,18 @@ impl Basis<'_> {
             Basis::Unspecified => (none(), false, none(), false),
         }
     }
+}
+
+/// Returns the context that a write replaces, if any. The context in the write's reply covers it.
+pub(crate) fn basis_of(request: &Request) -> Vec<Bytes> {
+    let (context, unchanged_since) = match request {
+        Request::Put(put) => (&put.context, &put.if_unchanged_since),
+        Request::Delete(delete) => (&delete.context, &delete.if_unchanged_since),
+        Request::Apply(_)
+        | Request::Get(_)
+        | Request::Query(_)
+        | Request::Scan(_)
+        | Request::GetOutcome(_) => return Vec::new(),
+    };
+    [context, unchanged_since].into_iter().filter(|context| !context.is_empty()).cloned().collect()
 }

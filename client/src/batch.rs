@@ -10,14 +10,16 @@
 //! id. The client never waits to accumulate more items.
 
 use crate::{
-    Keyspace,
-    basis::Basis,
-    client::{PendingWrite, basis_of, check_key, with_timeout},
+    basis::{Basis, basis_of},
+    client::with_timeout,
     context::Context,
     entry::{Entry, Written},
     error::Error,
-    link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, until_of},
+    keyspace::Keyspace,
+    limits::check_key,
+    link::{Link, MESSAGE_BYTES_MAX, is_reply_too_large, traced, until_of},
     retry::{self, WriteAttempts},
+    uncertain::PendingWrite,
 };
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
@@ -120,9 +122,7 @@ impl Keyspace {
         let entries = outcomes.into_iter().zip(asked);
         entries
             .map(|(outcome, asked)| match (outcome?, asked) {
-                (Outcome::Get(reply), Some(Request::Get(asked))) => {
-                    Entry::from_wire(self.clone(), &asked, reply)
-                }
+                (Outcome::Get(reply), Some(Request::Get(asked))) => self.entry_from_wire(&asked, reply),
                 _ => Err(Error::protocol("unexpected reply type for a get")),
             })
             .collect()
@@ -144,8 +144,8 @@ impl Keyspace {
                 }
                 (Ok(_), _) => Err(Error::protocol("unexpected reply type for a write")),
                 (Err(Error::Uncertain(mut facts)), Some(request)) => {
-                    let keyspace = self.clone();
-                    facts.pending = Some(PendingWrite { keyspace, request, sent_before: Some(began) });
+                    let keyspace = self.to_ref();
+                    facts.pending = Some(PendingWrite { keyspace, request, first_sent: began });
                     Err(Error::Uncertain(facts))
                 }
                 (Err(error), _) => Err(error),
@@ -187,7 +187,7 @@ impl Keyspace {
             match request {
                 Ok(request) => {
                     let key = key_of(Some(&request));
-                    let node = self.client().inner.candidates(Some((self.name(), &key))).swap_remove(0);
+                    let node = self.client().shared.candidates(Some((self.name(), &key))).swap_remove(0);
                     parts.entry(node).or_default().push((index, request));
                 }
                 Err(error) => outcomes[index] = Some(Err(error)),
@@ -222,10 +222,10 @@ impl Keyspace {
         node: Arc<str>,
         items: Vec<(usize, Request)>,
     ) -> Vec<(usize, Request, Result<Outcome, Error>)> {
-        let limit = self.timeout().min(self.client().inner.settings.attempt_timeout);
+        let limit = self.timeout().min(self.client().shared.settings.attempt_timeout);
         let attempt = |link: Arc<Link>, limit| {
             let part = items.iter().map(|(_, request)| with_timeout(request.clone(), limit)).collect();
-            send_part(link, part, limit)
+            send_part(link, part, limit, self.client().traceparent())
         };
         let outcomes = match self.client().attempt(&node, limit, &attempt).await {
             Ok(outcomes) if outcomes.len() == items.len() => outcomes,
@@ -268,6 +268,7 @@ async fn send_part(
     link: Arc<Link>,
     mut part: Vec<Request>,
     limit: Duration,
+    traceparent: &str,
 ) -> Result<Vec<Result<Outcome, Error>>, Error> {
     let deadline = Instant::now() + limit;
     if part.iter_mut().any(|request| until_of(request).is_some()) {
@@ -288,19 +289,20 @@ async fn send_part(
     }
     assert!(gets.is_empty() || writes.is_empty(), "a batch must not mix gets and writes");
     if writes.is_empty() {
-        let reply = link.kv().batch_get(with_reply_limit(v1::BatchGetRequest { items: gets })).await;
+        let reply = link.kv().batch_get(batch_call(v1::BatchGetRequest { items: gets }, traceparent)).await;
         let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
         return Ok(items.into_iter().map(get_result).collect());
     }
     let items = writes.into_iter().map(|write| v1::WriteItem { write: Some(write) }).collect();
-    let reply = link.kv().batch_write(with_reply_limit(v1::BatchWriteRequest { items })).await;
+    let reply = link.kv().batch_write(batch_call(v1::BatchWriteRequest { items }, traceparent)).await;
     let items = reply.map_err(|status| link.error(&status))?.into_inner().items;
     Ok(items.into_iter().map(write_result).collect())
 }
 
-/// Wraps a batch in a request whose header announces the largest reply that this client accepts.
-fn with_reply_limit<T>(batch: T) -> tonic::Request<T> {
-    let mut call = tonic::Request::new(batch);
+/// Wraps a batch in a request whose headers carry the caller's span and the largest reply that this client
+/// accepts.
+fn batch_call<T>(batch: T, traceparent: &str) -> tonic::Request<T> {
+    let mut call = traced(batch, traceparent);
     call.metadata_mut().insert(merganser_proto::metadata::MAX_REPLY_BYTES, MESSAGE_BYTES_MAX.into());
     call
 }

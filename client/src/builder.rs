@@ -1,21 +1,11 @@
-//! Client settings, and the [`Builder`] that sets them and connects.
+//! Connecting to a cluster: [`Client::connect`], and the [`Builder`] for custom settings.
 
-use crate::{Client, error::Error, link::Connect, retry::RetryPolicy, tls::Tls, token::Token};
+use crate::{
+    client::Client, error::Error, link::Connect, settings::Settings, shared::Shared, tls::Tls, token::Token,
+    topology,
+};
 use std::{sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint};
-
-#[derive(Clone, Debug)]
-pub(crate) struct Settings {
-    pub(crate) timeout: Duration,
-    pub(crate) attempt_timeout: Duration,
-    pub(crate) connect_timeout: Duration,
-    pub(crate) connect: Connect,
-    pub(crate) hedge_after: Duration,
-    pub(crate) seed: Option<u64>,
-    pub(crate) retry_policy: RetryPolicy,
-    pub(crate) pipelined: bool,
-    pub(crate) follow_topology: bool,
-}
 
 /// Configures and connects a [`Client`]. Created by [`Client::builder`].
 #[derive(Clone, Debug)]
@@ -23,23 +13,32 @@ pub struct Builder {
     settings: Settings,
 }
 
-impl Builder {
-    pub(crate) fn new() -> Builder {
-        Builder {
-            settings: Settings {
-                timeout: Duration::from_secs(10),
-                attempt_timeout: Duration::from_secs(3),
-                connect_timeout: Duration::from_secs(2),
-                connect: Connect::new(|endpoint| endpoint.connect_lazy()),
-                hedge_after: Duration::from_millis(250),
-                seed: None,
-                retry_policy: RetryPolicy::default(),
-                pipelined: false,
-                follow_topology: true,
-            },
-        }
+impl Client {
+    /// Connects with the default settings. The address of any one node is enough, but several allow
+    /// connecting while one is down.
+    pub async fn connect(addresses: impl IntoIterator<Item = impl Into<String>>) -> Result<Client, Error> {
+        Client::builder().connect(addresses).await
     }
 
+    /// Returns a [`Builder`] for connecting with custom settings.
+    pub fn builder() -> Builder {
+        Builder { settings: Settings::default() }
+    }
+
+    /// Connects to the cluster. `seeds` must not be empty.
+    async fn start(settings: Settings, seeds: Vec<Arc<str>>) -> Result<Client, Error> {
+        let client = Client::new(Arc::new(Shared::new(settings, seeds)));
+        for seed in &client.shared.seeds {
+            client.shared.link(seed)?;
+        }
+        if client.shared.settings.follow_topology {
+            topology::follow(&client).await?;
+        }
+        Ok(client)
+    }
+}
+
+impl Builder {
     /// Sets the timeout for a whole request, including retries.
     /// [`Keyspace::with_timeout`](crate::Keyspace::with_timeout) overrides it. Default: 10 s.
     pub fn timeout(mut self, timeout: Duration) -> Builder {

@@ -1,60 +1,35 @@
-//! The [`Client`], its connections to nodes, and the request loop.
+//! The [`Client`] and its request loop.
 //!
 //! The loop makes attempts until a request succeeds, fails permanently or reaches its deadline. It only
 //! carries out the decisions of `routing`, `retry` and `hedge`. The requests themselves are built in
-//! `keyspace` and `entry`.
+//! `keyspace`, `batch` and `scan`.
 
 use crate::{
-    Admin, Builder, KEY_BYTES_MAX, Keyspace,
-    builder::Settings,
-    entry::Written,
     error::Error,
-    hedge::Hedge,
     link::Link,
     retry::{self, RetryState, Step, WriteAttempts},
-    routing::Topology,
-    topology,
+    routing::{Target, Topology},
+    shared::Shared,
 };
-use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use merganser_primitives::id::RequestId;
-use merganser_primitives::key;
 use merganser_proto::v1::{pipeline_reply::Outcome, pipeline_request::Request};
-use parking_lot::{Mutex, RwLock};
-use rand::{Rng, SeedableRng, rngs::StdRng};
+use rand::Rng;
 use std::{
-    collections::HashMap,
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicU32, Ordering},
     },
     time::Duration,
 };
-use tokio::{task::AbortHandle, time::Instant};
+use tokio::time::Instant;
 
 /// A client for one cluster. It is cheap to clone, and all clones share their connections.
 #[derive(Clone)]
 pub struct Client {
-    pub(crate) inner: Arc<Inner>,
+    pub(crate) shared: Arc<Shared>,
     /// The caller's span; see [`Client::within_trace`].
     trace: Option<Arc<str>>,
-}
-
-pub(crate) struct Inner {
-    pub(crate) settings: Settings,
-    seeds: Vec<Arc<str>>,
-    pub(crate) links: Mutex<HashMap<Arc<str>, Arc<Link>>>,
-    pub(crate) topology: RwLock<Arc<Topology>>,
-    random: Mutex<StdRng>,
-    /// The first half of this client's request ids, chosen at random.
-    client_id: u64,
-    /// The second half of the most recent request id.
-    sequence: AtomicU64,
-    hedge: Hedge,
-    follower: Mutex<Option<AbortHandle>>,
-    /// The task that probes members that have never responded; see `reach`.
-    pub(crate) search: Mutex<Option<AbortHandle>>,
 }
 
 /// The timeouts of a request.
@@ -92,46 +67,8 @@ pub(crate) enum RetryMode {
 }
 
 impl Client {
-    /// Connects to the cluster. `seeds` must not be empty.
-    pub(crate) async fn start(settings: Settings, seeds: Vec<Arc<str>>) -> Result<Client, Error> {
-        let mut random = settings.seed.map_or_else(StdRng::from_os_rng, StdRng::seed_from_u64);
-        let client_id = random.random();
-        let inner = Inner {
-            hedge: Hedge::new(settings.hedge_after),
-            settings,
-            seeds,
-            links: Mutex::default(),
-            topology: RwLock::new(Arc::new(Topology::empty())),
-            random: Mutex::new(random),
-            client_id,
-            sequence: AtomicU64::new(0),
-            follower: Mutex::default(),
-            search: Mutex::default(),
-        };
-        let client = Client::from_inner(Arc::new(inner));
-        for seed in &client.inner.seeds {
-            client.inner.link(seed)?;
-        }
-        if client.inner.settings.follow_topology {
-            topology::follow(&client).await?;
-        }
-        Ok(client)
-    }
-
-    /// Connects with the default settings. The address of any one node is enough, but several allow
-    /// connecting while one is down.
-    pub async fn connect(addresses: impl IntoIterator<Item = impl Into<String>>) -> Result<Client, Error> {
-        Client::builder().connect(addresses).await
-    }
-
-    /// Returns a [`Builder`] for connecting with custom settings.
-    pub fn builder() -> Builder {
-        Builder::new()
-    }
-
-    /// Returns a handle to a keyspace. Whether the keyspace exists is not checked until the first request.
-    pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
-        Keyspace::new(self.clone(), name.into())
+    pub(crate) fn new(shared: Arc<Shared>) -> Client {
+        Client { shared, trace: None }
     }
 
     /// Returns a client whose requests the nodes record as part of the caller's trace. `traceparent`
@@ -142,18 +79,14 @@ impl Client {
         Client { trace: Some(traceparent.into()), ..self.clone() }
     }
 
-    pub(crate) fn from_inner(inner: Arc<Inner>) -> Client {
-        Client { inner, trace: None }
-    }
-
-    /// Returns a handle for administrative calls.
-    pub fn admin(&self) -> Admin {
-        Admin::new(self.clone())
+    /// Returns the caller's span, or an empty string outside a trace.
+    pub(crate) fn traceparent(&self) -> &str {
+        self.trace.as_deref().unwrap_or_default()
     }
 
     /// Returns the client's current view of the ring.
     pub fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.inner.topology.read())
+        Arc::clone(&self.shared.topology.read())
     }
 
     /// Sends a request for one key, retrying until it succeeds, fails permanently or times out.
@@ -178,7 +111,7 @@ impl Client {
     }
 
     /// Like [`Client::request`], and counts the attempts in `attempts`.
-    async fn request_counted(
+    pub(crate) async fn request_counted(
         &self,
         target: Target<'_>,
         timeout: Duration,
@@ -194,7 +127,7 @@ impl Client {
         };
         // A scan page takes far longer than a get, so its latency does not indicate a slow node.
         let hedged = !matches!(request, Request::Scan(_));
-        let times = Timeouts { total: timeout, attempt: self.inner.settings.attempt_timeout, hedged };
+        let times = Timeouts { total: timeout, attempt: self.shared.settings.attempt_timeout, hedged };
         let began = Instant::now();
         self.call_with_retries(Some(target), times, repeat, |link, limit| {
             let mut request = with_timeout(request.clone(), limit);
@@ -202,8 +135,7 @@ impl Client {
             if let Some(first) = sent_before.or((!is_first).then_some(began)) {
                 mark_as_retry(&mut request, first.elapsed());
             }
-            let traceparent = self.trace.as_deref().unwrap_or_default().to_owned();
-            async move { link.call(request, limit, &traceparent).await }
+            async move { link.call(request, limit, self.traceparent()).await }
         })
         .await
     }
@@ -220,9 +152,9 @@ impl Client {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let settings = &self.inner.settings;
+        let settings = &self.shared.settings;
         let deadline = Instant::now() + times.total;
-        let candidates = self.inner.candidates(target);
+        let candidates = self.shared.candidates(target);
         let hedged = times.hedged && repeat == RetryMode::Read && candidates.len() > 1;
         let mut fate = WriteAttempts::default();
         let mut attempts = 0;
@@ -250,7 +182,7 @@ impl Client {
                     next = NextAttempt::None;
                     if alone {
                         silent = Some(candidate);
-                        if hedged && self.inner.hedge.delay() < limit && attempts < settings.retry_policy.attempts_max {
+                        if hedged && self.shared.hedge.delay() < limit && attempts < settings.retry_policy.attempts_max {
                             next = NextAttempt::Hedge { candidate, since: began };
                         }
                     }
@@ -263,11 +195,11 @@ impl Client {
             let error = match outcome {
                 Ok(reply) => {
                     if hedged {
-                        self.inner.hedge.record(began.elapsed());
+                        self.shared.hedge.record(began.elapsed());
                     }
                     let isolated = too_few.map(|(node, _)| node).filter(|node| *node != candidate);
                     for slower in silent.into_iter().chain(isolated) {
-                        self.inner.demote(&candidates[slower]);
+                        self.shared.demote(&candidates[slower]);
                     }
                     return Ok(reply);
                 }
@@ -286,7 +218,7 @@ impl Client {
             if matches!(error, Error::Unavailable { .. }) && !state.remaining.is_zero() {
                 unreached = Some(error.clone());
             }
-            let jitter = self.inner.random.lock().random();
+            let jitter = self.shared.random.lock().random();
             let step = match repeat {
                 RetryMode::IfNoEffect if matches!(error, Error::Unavailable { sent: true, .. }) => {
                     tracing::debug!(%error, "no response to an admin change");
@@ -329,7 +261,7 @@ impl Client {
                 candidate
             }
             NextAttempt::Hedge { candidate, since } => {
-                tokio::time::sleep_until(since + self.inner.hedge.delay()).await;
+                tokio::time::sleep_until(since + self.shared.hedge.delay()).await;
                 (candidate + 1) % candidates
             }
         }
@@ -346,7 +278,7 @@ impl Client {
         F: Future<Output = Result<T, Error>>,
     {
         // The address may come from a node's topology. If it is malformed, try the next node.
-        let link = self.inner.link(address).map_err(|error| Error::Unavailable {
+        let link = self.shared.link(address).map_err(|error| Error::Unavailable {
             node: address.to_string(),
             reason: error.what(),
             sent: false,
@@ -360,26 +292,16 @@ impl Client {
                     sent: true,
                 }),
             };
-        self.inner.record_result(&link, outcome.as_ref().err());
+        self.shared.record_result(&link, outcome.as_ref().err());
         outcome
-    }
-
-    /// Returns a new request id: the client's random id followed by a sequence number. Replicated types store
-    /// runs of consecutive ids compactly.
-    pub(crate) fn request_id(&self) -> [u8; 16] {
-        let sequence = self.inner.sequence.fetch_add(1, Ordering::Relaxed) + 1;
-        (u128::from(self.inner.client_id) << 64 | u128::from(sequence)).to_be_bytes()
     }
 }
 
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("seeds", &self.inner.seeds).finish_non_exhaustive()
+        f.debug_struct("Client").field("seeds", &self.shared.seeds).finish_non_exhaustive()
     }
 }
-
-/// A keyspace and a key in it.
-pub(crate) type Target<'a> = (&'a str, &'a [u8]);
 
 /// Returns the timeout to send to a node. It is slightly shorter than the client's own, so that the node's
 /// typed error arrives before the client gives up.
@@ -418,131 +340,5 @@ fn mark_as_retry(request: &mut Request, ago: Duration) {
         | Request::Query(_)
         | Request::Scan(_)
         | Request::GetOutcome(_) => {}
-    }
-}
-
-impl Inner {
-    /// Returns the nodes to try, in order. Never empty, because there is at least one seed.
-    pub(crate) fn candidates(&self, target: Option<Target<'_>>) -> Vec<Arc<str>> {
-        let topology = Arc::clone(&self.topology.read());
-        let candidates = topology.candidates(target, &self.seeds, |address| self.reach(address));
-        assert!(!candidates.is_empty(), "a client has seeds");
-        candidates
-    }
-
-    pub(crate) fn link(&self, address: &Arc<str>) -> Result<Arc<Link>, Error> {
-        let mut links = self.links.lock();
-        if let Some(link) = links.get(address) {
-            return Ok(Arc::clone(link));
-        }
-        let settings = &self.settings;
-        let (pipelined, timeout) = (settings.pipelined, settings.connect_timeout);
-        let link = Arc::new(Link::new(Arc::clone(address), pipelined, timeout, &settings.connect)?);
-        links.insert(Arc::clone(address), Arc::clone(&link));
-        Ok(link)
-    }
-
-    pub(crate) fn set_topology(&self, topology: Topology) {
-        // Close connections to nodes that have left. Keep the seeds, which the client needs to rediscover the
-        // cluster.
-        let kept = |address: &str| {
-            topology.members().any(|member| *member.address == *address)
-                || self.seeds.iter().any(|seed| **seed == *address)
-        };
-        self.links.lock().retain(|address, _| kept(address));
-        *self.topology.write() = Arc::new(topology);
-    }
-
-    pub(crate) fn set_follower(&self, follower: AbortHandle) {
-        *self.follower.lock() = Some(follower);
-    }
-}
-
-impl Drop for Inner {
-    fn drop(&mut self) {
-        for task in [self.follower.get_mut(), self.search.get_mut()].into_iter().flatten() {
-            task.abort();
-        }
-    }
-}
-
-/// A logical write: everything that its attempts have in common.
-#[derive(Clone, Debug)]
-pub(crate) struct PendingWrite {
-    pub(crate) keyspace: Keyspace,
-    pub(crate) request: Request,
-    /// When the write was first sent, or `None` if it has not been sent yet.
-    pub(crate) sent_before: Option<Instant>,
-}
-
-impl PendingWrite {
-    pub(crate) fn request_id(&self) -> Option<RequestId> {
-        let id = match &self.request {
-            Request::Put(put) => &put.request_id,
-            Request::Delete(delete) => &delete.request_id,
-            Request::Apply(apply) => &apply.request_id,
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => return None,
-        };
-        id[..].try_into().ok().map(RequestId)
-    }
-
-    pub(crate) fn key(&self) -> Result<&Bytes, Error> {
-        match &self.request {
-            Request::Put(put) => Ok(&put.key),
-            Request::Delete(delete) => Ok(&delete.key),
-            Request::Apply(apply) => Ok(&apply.key),
-            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
-                Err(Error::protocol("expected a write request, found a read"))
-            }
-        }
-    }
-
-    pub(crate) async fn send(&self) -> Result<Written, Error> {
-        let key = self.key()?;
-        check_key(key)?;
-        let attempts = AtomicU32::new(0);
-        let target = (self.keyspace.name(), key.as_ref());
-        let began = self.sent_before.unwrap_or_else(Instant::now);
-        let sent_before = self.sent_before;
-        let (client, timeout) = (self.keyspace.client(), self.keyspace.timeout());
-        match client.request_counted(target, timeout, &self.request, &attempts, sent_before).await {
-            Ok(Outcome::Write(reply)) => {
-                let written = Written::from_wire(reply, Some(attempts.load(Ordering::Relaxed)));
-                self.keyspace.update_session(key, &basis_of(&self.request), &written.context);
-                Ok(written)
-            }
-            Ok(_) => Err(Error::protocol("unexpected reply type for the request")),
-            Err(Error::Uncertain(mut facts)) => {
-                facts.pending = Some(PendingWrite { sent_before: Some(began), ..self.clone() });
-                Err(Error::Uncertain(facts))
-            }
-            Err(error) => Err(error),
-        }
-    }
-}
-
-/// Returns the context that a write replaces, if any. The context in the write's reply covers it.
-pub(crate) fn basis_of(request: &Request) -> Vec<Bytes> {
-    let (context, unchanged_since) = match request {
-        Request::Put(put) => (&put.context, &put.if_unchanged_since),
-        Request::Delete(delete) => (&delete.context, &delete.if_unchanged_since),
-        Request::Apply(_)
-        | Request::Get(_)
-        | Request::Query(_)
-        | Request::Scan(_)
-        | Request::GetOutcome(_) => return Vec::new(),
-    };
-    [context, unchanged_since].into_iter().filter(|context| !context.is_empty()).cloned().collect()
-}
-
-pub(crate) fn check_key(key: &[u8]) -> Result<(), Error> {
-    match key::size_bytes(key) {
-        0 => Err(Error::InvalidArgument { field: "key".into(), reason: "it is empty".into() }),
-        1..=KEY_BYTES_MAX => Ok(()),
-        size => Err(Error::TooLarge {
-            what: "key".into(),
-            size_bytes: size as u64,
-            limit_bytes: KEY_BYTES_MAX as u64,
-        }),
     }
 }

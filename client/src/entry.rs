@@ -2,16 +2,11 @@
 //!
 //! An [`Entry`] holds a key's versions together with the context of the read. It writes with that context and
 //! then keeps the context that the write returns, so callers do not have to track contexts. It never merges
-//! siblings.
+//! siblings. This module has the data; `write_back` has the methods that can fail.
 
-use crate::{
-    Keyspace,
-    context::Context,
-    error::{self, Error, Uncertain},
-    keyspace::check_session,
-};
+use crate::{context::Context, keyspace_ref::KeyspaceRef, uncertain::Uncertain};
 use bytes::Bytes;
-use merganser_primitives::id::Dot;
+use merganser_primitives::id::{ActorId, Dot};
 use merganser_proto::v1;
 
 /// Whether a key has a value.
@@ -41,6 +36,7 @@ pub struct Sibling {
     pub receipt: Option<v1::Receipt>,
     /// Why this lattice operand is excluded from the merged value: it has not been validated yet, or it is
     /// quarantined. Empty for all other versions.
+    #[doc(alias = "quarantined")]
     pub apart: String,
     /// If `apart` is set, a context that covers only this operand. A delete with it removes the operand and
     /// nothing else.
@@ -65,15 +61,15 @@ impl Sibling {
         }
     }
 
-    fn from_wire(sibling: v1::Sibling) -> Result<Sibling, Error> {
-        let content = match sibling.content {
-            Some(v1::sibling::Content::Value(value)) => Content::Value(value),
-            Some(v1::sibling::Content::Tombstone(_)) => Content::Tombstone,
-            None => return Err(Error::protocol("sibling has no content")),
+    /// Returns `None` if the sibling has no content.
+    pub(crate) fn from_wire(sibling: v1::Sibling) -> Option<Sibling> {
+        let content = match sibling.content? {
+            v1::sibling::Content::Value(value) => Content::Value(value),
+            v1::sibling::Content::Tombstone(_) => Content::Tombstone,
         };
-        Ok(Sibling {
+        Some(Sibling {
             content,
-            dots: sibling.dots.into_iter().map(error::dot).collect(),
+            dots: sibling.dots.into_iter().map(dot_from_wire).collect(),
             stamp: sibling.stamp.unwrap_or_default(),
             content_type: sibling.content_type,
             receipt: sibling.receipt,
@@ -96,7 +92,7 @@ pub enum Expiry {
 }
 
 impl Expiry {
-    fn from_wire(sibling: &v1::Sibling) -> Expiry {
+    pub(crate) fn from_wire(sibling: &v1::Sibling) -> Expiry {
         match sibling.expires_at_ms {
             None => Expiry::Unknown,
             Some(0) => Expiry::Never,
@@ -170,7 +166,7 @@ pub struct Written {
 impl Written {
     pub(crate) fn from_wire(reply: v1::WriteReply, attempts: Option<u32>) -> Written {
         Written {
-            dot: reply.dot.map(error::dot),
+            dot: reply.dot.map(dot_from_wire),
             context: Context::from_bytes(reply.context),
             acks: reply.acks.unwrap_or_default(),
             durability: reply.durability.and_then(|durability| durability.try_into().ok()),
@@ -184,51 +180,19 @@ impl Written {
 /// The result of reading a key. It keeps the causal context, so that writes through it replace what was read.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    keyspace: Keyspace,
-    key: Bytes,
-    state: State,
-    siblings: Vec<Sibling>,
-    expiries: Vec<Expiry>,
-    context: Context,
-    resolution: Resolution,
-    acks: v1::Acks,
-    uncertain: Option<(Uncertain, Option<Bytes>)>,
+    pub(crate) keyspace: KeyspaceRef,
+    pub(crate) key: Bytes,
+    pub(crate) state: State,
+    pub(crate) siblings: Vec<Sibling>,
+    pub(crate) expiries: Vec<Expiry>,
+    pub(crate) context: Context,
+    pub(crate) resolution: Resolution,
+    pub(crate) acks: v1::Acks,
+    /// The last write, if it was uncertain, and its value (`None` for a delete).
+    pub(crate) uncertain: Option<(Uncertain, Option<Bytes>)>,
 }
 
 impl Entry {
-    /// Builds an entry from the reply to a get.
-    pub(crate) fn from_wire(
-        keyspace: Keyspace,
-        request: &v1::GetRequest,
-        reply: v1::GetReply,
-    ) -> Result<Entry, Error> {
-        check_session(&request.at_least, reply.heeds_at_least)?;
-        let state = match reply.state() {
-            v1::State::NotFound => State::NotFound,
-            v1::State::Found => State::Found,
-            v1::State::Deleted => State::Deleted,
-        };
-        let expiries = reply.siblings.iter().map(Expiry::from_wire).collect();
-        let siblings: Vec<Sibling> =
-            reply.siblings.into_iter().map(Sibling::from_wire).collect::<Result<_, _>>()?;
-        if state == State::Found && siblings.is_empty() {
-            return Err(Error::protocol("key is reported as found but has no value"));
-        }
-        let (key, context) = (request.key.clone(), Context::from_bytes(reply.context));
-        keyspace.update_session(&key, &request.at_least, &context);
-        Ok(Entry {
-            keyspace,
-            key,
-            state,
-            siblings,
-            expiries,
-            context,
-            resolution: Resolution::from_wire(reply.resolution),
-            acks: reply.acks.unwrap_or_default(),
-            uncertain: None,
-        })
-    }
-
     /// Returns the key.
     pub fn key(&self) -> &[u8] {
         &self.key
@@ -237,28 +201,6 @@ impl Entry {
     /// Returns whether the key has a value.
     pub fn state(&self) -> State {
         self.state
-    }
-
-    /// Returns the value, or `None` if the key is missing or deleted.
-    ///
-    /// Fails with [`Error::Unresolved`] if the key has siblings. In that case, merge [`Entry::siblings`] and
-    /// write the result with [`Entry::put`].
-    pub fn value(&self) -> Result<Option<&Bytes>, Error> {
-        // Unvalidated and quarantined operands are listed next to the value, but do not conflict with it.
-        let shown: Vec<&Sibling> = self.siblings.iter().filter(|sibling| sibling.apart.is_empty()).collect();
-        match (self.state, shown.as_slice()) {
-            (State::Found, [one]) => Ok(one.value()),
-            (State::Found, _) => {
-                let several = &self.siblings;
-                let why = match &self.resolution {
-                    Resolution::Unresolved { reason } => reason.as_str(),
-                    _ => "the keyspace keeps siblings",
-                };
-                let reason = format!("{} concurrent versions ({why})", several.len());
-                Err(Error::Unresolved { reason })
-            }
-            (State::NotFound | State::Deleted, _) => Ok(None),
-        }
     }
 
     /// Returns all versions that the read returned. A resolved conflict has a single version.
@@ -285,77 +227,8 @@ impl Entry {
     pub fn acks(&self) -> &v1::Acks {
         &self.acks
     }
+}
 
-    /// Replaces all versions in this entry with `value`. In a lattice keyspace, merges `value` into the
-    /// state.
-    pub async fn put(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
-        let value = value.into();
-        let written = match self.context.is_empty() {
-            // The read found no versions, so there is no context to send.
-            true => self.keyspace.put_blind(&self.key, value.clone()).await,
-            false => self.keyspace.put(&self.key, value.clone(), &self.context).await,
-        };
-        self.record_write(written, Some(value))
-    }
-
-    /// Like [`Entry::put`], but only if the key has not changed since this entry was read or written.
-    /// Otherwise writes nothing and fails with [`Error::Changed`]; call [`Entry::refresh`] and decide again.
-    pub async fn put_if_unchanged(&mut self, value: impl Into<Bytes>) -> Result<Written, Error> {
-        let value = value.into();
-        let written = self.keyspace.put_if_unchanged(&self.key, value.clone(), &self.context).await;
-        self.record_write(written, Some(value))
-    }
-
-    /// Deletes all versions in this entry.
-    pub async fn delete(&mut self) -> Result<Written, Error> {
-        let written = self.keyspace.delete(&self.key, &self.context).await;
-        self.record_write(written, None)
-    }
-
-    /// Retries the last write if it failed with [`Error::Uncertain`]. The retry has the same request id, so a
-    /// node that knows of the write does not apply it again. Returns `None` if there is no such write.
-    pub async fn retry(&mut self) -> Option<Result<Written, Error>> {
-        let (uncertain, value) = self.uncertain.clone()?;
-        let written = uncertain.retry().await;
-        Some(self.record_write(written, value))
-    }
-
-    /// Reads the key again.
-    pub async fn refresh(&mut self) -> Result<(), Error> {
-        *self = self.keyspace.get(&self.key).await?;
-        Ok(())
-    }
-
-    fn record_write(
-        &mut self,
-        written: Result<Written, Error>,
-        value: Option<Bytes>,
-    ) -> Result<Written, Error> {
-        self.uncertain = match &written {
-            Err(Error::Uncertain(facts)) => Some(((**facts).clone(), value.clone())),
-            _ => None,
-        };
-        let written = written?;
-        self.context = written.context.clone();
-        self.acks = written.acks.clone();
-        self.resolution = Resolution::NoneNeeded;
-        (self.state, self.siblings) = match value {
-            Some(value) => (State::Found, vec![self.version(value, &written)]),
-            None => (State::Deleted, Vec::new()),
-        };
-        self.expiries = vec![Expiry::Unknown; self.siblings.len()];
-        Ok(written)
-    }
-
-    fn version(&self, value: Bytes, written: &Written) -> Sibling {
-        Sibling {
-            content: Content::Value(value),
-            dots: written.dot.into_iter().collect(),
-            stamp: v1::Stamp::default(),
-            content_type: self.keyspace.content_type().to_owned(),
-            receipt: None,
-            apart: String::new(),
-            context: Context::from_bytes(Bytes::new()),
-        }
-    }
+pub(crate) fn dot_from_wire(dot: v1::Dot) -> Dot {
+    Dot { actor: ActorId(dot.actor), counter: dot.counter }
 }

@@ -5,18 +5,29 @@
 //! [`Keyspace::put_blind`] deliberately has no context, and [`Keyspace::join`] merges into a lattice.
 
 use crate::{
-    VALUE_BYTES_MAX,
-    basis::Basis,
-    client::{Client, PendingWrite, check_key},
+    basis::{Basis, basis_of},
+    client::Client,
     context::Context,
-    entry::{Entry, Resolution, State, Written},
+    entry::{Entry, Expiry, Resolution, Sibling, State, Written},
     error::Error,
+    keyspace_ref::{ErasedOptions, KeyspaceRef},
+    limits::{check_key, check_size},
     session::Session,
+    uncertain::PendingWrite,
 };
 use bytes::Bytes;
 use merganser_primitives::id::AT_LEAST_MAX;
 use merganser_proto::v1::{self, pipeline_reply::Outcome, pipeline_request::Request, quorum::Level};
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    any::Any,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::Instant;
 
 /// How many of a key's N replicas must respond to a read or acknowledge a write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,8 +108,14 @@ impl fmt::Display for Quorum {
 
 /// A handle for reading and writing one keyspace, created by [`Client::keyspace`]. It is cheap to clone. The
 /// `with_*` methods return a copy with different options.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Keyspace {
+    options: Arc<Options>,
+}
+
+/// The client, name and options of a [`Keyspace`], which its clones and its entries share.
+#[derive(Clone)]
+struct Options {
     client: Client,
     name: String,
     read: Quorum,
@@ -110,7 +127,34 @@ pub struct Keyspace {
     session: Option<Arc<Session>>,
 }
 
+impl ErasedOptions for Options {}
+
+impl fmt::Debug for Keyspace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.options.fmt(f)
+    }
+}
+
+impl fmt::Debug for Options {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keyspace")
+            .field("client", &self.client)
+            .field("name", &self.name)
+            .field("read", &self.read)
+            .field("write", &self.write)
+            .field("strictness", &self.strictness)
+            .field("timeout", &self.timeout)
+            .field("content_type", &self.content_type)
+            .field("ttl", &self.ttl)
+            .field("session", &self.session)
+            .finish()
+    }
+}
+
 /// The result of a [`Keyspace::query`].
+pub type QueryResult = Queried;
+
+/// The same type as [`QueryResult`], which is the preferred name.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Queried {
     /// Whether the key has a value.
@@ -126,26 +170,46 @@ pub struct Queried {
     pub acks: v1::Acks,
 }
 
-impl Keyspace {
-    pub(crate) fn new(client: Client, name: String) -> Keyspace {
-        let timeout = client.inner.settings.timeout;
-        let (read, write) = (Quorum::Keyspace, Quorum::Keyspace);
-        Keyspace {
-            client,
-            name,
-            read,
-            write,
+impl Client {
+    /// Returns a handle to a keyspace. Whether the keyspace exists is not checked until the first request.
+    pub fn keyspace(&self, name: impl Into<String>) -> Keyspace {
+        Keyspace::new(Options {
+            client: self.clone(),
+            name: name.into(),
+            read: Quorum::Keyspace,
+            write: Quorum::Keyspace,
             strictness: Strictness::Keyspace,
-            timeout,
+            timeout: self.shared.settings.timeout,
             content_type: String::new(),
             ttl: None,
             session: None,
-        }
+        })
+    }
+}
+
+impl Keyspace {
+    fn new(options: Options) -> Keyspace {
+        Keyspace { options: Arc::new(options) }
+    }
+
+    fn clone_options(&self) -> Options {
+        Options::clone(&self.options)
+    }
+
+    /// Returns a reference to this handle, for an entry or an uncertain write to hold.
+    pub(crate) fn to_ref(&self) -> KeyspaceRef {
+        Arc::<Options>::clone(&self.options)
+    }
+
+    /// The inverse of [`Keyspace::to_ref`].
+    pub(crate) fn from_ref(keyspace: &KeyspaceRef) -> Keyspace {
+        let options: Arc<dyn Any + Send + Sync> = KeyspaceRef::clone(keyspace);
+        Keyspace { options: options.downcast().expect("only `Options` implements `ErasedOptions`") }
     }
 
     /// Returns the name of the keyspace.
     pub fn name(&self) -> &str {
-        &self.name
+        &self.options.name
     }
 
     /// Returns a handle with a new read-your-writes session.
@@ -156,22 +220,22 @@ impl Keyspace {
     /// read fails with [`Error::Stale`], which includes the data that is available.
     #[must_use]
     pub fn with_session(&self) -> Keyspace {
-        Keyspace { session: Some(Arc::default()), ..self.clone() }
+        Keyspace::new(Options { session: Some(Arc::default()), ..self.clone_options() })
     }
 
     pub(crate) fn session(&self) -> Option<&Session> {
-        self.session.as_deref()
+        self.options.session.as_deref()
     }
 
     /// Returns the contexts that a read of `key` must cover in this session.
     fn at_least(&self, key: &[u8]) -> Vec<Bytes> {
-        self.session.as_ref().map(|session| session.known(key)).unwrap_or_default()
+        self.options.session.as_ref().map(|session| session.known(key)).unwrap_or_default()
     }
 
     /// Records the `context` of a reply in the session, if there is one. It supersedes the `covered`
     /// contexts.
     pub(crate) fn update_session(&self, key: &Bytes, covered: &[Bytes], context: &Context) {
-        if let Some(session) = &self.session {
+        if let Some(session) = &self.options.session {
             session.record(key, covered, context);
         }
     }
@@ -179,54 +243,54 @@ impl Keyspace {
     /// Returns a handle that reads with the given quorum.
     #[must_use]
     pub fn with_read(&self, read: Quorum) -> Keyspace {
-        Keyspace { read, ..self.clone() }
+        Keyspace::new(Options { read, ..self.clone_options() })
     }
 
     /// Returns a handle that uses strict or sloppy quorums.
     #[must_use]
     pub fn with_strictness(&self, strictness: Strictness) -> Keyspace {
-        Keyspace { strictness, ..self.clone() }
+        Keyspace::new(Options { strictness, ..self.clone_options() })
     }
 
     /// Returns a handle whose puts expire after `ttl` and then read as deleted. With [`Duration::ZERO`] they
     /// never expire, regardless of the keyspace's default TTL.
     #[must_use]
     pub fn with_ttl(&self, ttl: Duration) -> Keyspace {
-        Keyspace { ttl: Some(ttl), ..self.clone() }
+        Keyspace::new(Options { ttl: Some(ttl), ..self.clone_options() })
     }
 
     /// Returns a handle that writes with the given quorum.
     #[must_use]
     pub fn with_write(&self, write: Quorum) -> Keyspace {
-        Keyspace { write, ..self.clone() }
+        Keyspace::new(Options { write, ..self.clone_options() })
     }
 
     /// Returns a handle with a different timeout for each request, including its retries.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Keyspace {
-        Keyspace { timeout, ..self.clone() }
+        Keyspace::new(Options { timeout, ..self.clone_options() })
     }
 
     /// Returns a handle whose puts store the given content type with the value.
     #[must_use]
     pub fn with_content_type(&self, content_type: impl Into<String>) -> Keyspace {
-        Keyspace { content_type: content_type.into(), ..self.clone() }
+        Keyspace::new(Options { content_type: content_type.into(), ..self.clone_options() })
     }
 
     pub(crate) fn content_type(&self) -> &str {
-        &self.content_type
+        &self.options.content_type
     }
 
     pub(crate) fn client(&self) -> &Client {
-        &self.client
+        &self.options.client
     }
 
     pub(crate) fn timeout(&self) -> Duration {
-        self.timeout
+        self.options.timeout
     }
 
     pub(crate) fn read_to_wire(&self) -> Option<v1::Quorum> {
-        self.read.to_wire(self.strictness)
+        self.options.read.to_wire(self.options.strictness)
     }
 
     /// Reads a key, and resolves conflicts according to the keyspace's policy.
@@ -256,12 +320,12 @@ impl Keyspace {
 
     async fn send_get(&self, mut get: v1::GetRequest) -> Result<Entry, Error> {
         check_key(&get.key)?;
-        let began = tokio::time::Instant::now();
-        match self.get_within(&get, self.timeout).await {
+        let began = Instant::now();
+        match self.get_within(&get, self.options.timeout).await {
             // A gRPC status cannot carry values, so read the available data separately.
             Err(Error::Stale { missing, .. }) => {
                 get.at_least.clear();
-                let found = self.get_within(&get, self.timeout.saturating_sub(began.elapsed())).await;
+                let found = self.get_within(&get, self.options.timeout.saturating_sub(began.elapsed())).await;
                 Err(Error::Stale { missing, found: found.ok().map(Box::new) })
             }
             got => got,
@@ -270,15 +334,48 @@ impl Keyspace {
 
     async fn get_within(&self, get: &v1::GetRequest, timeout: Duration) -> Result<Entry, Error> {
         let request = Request::Get(get.clone());
-        match self.client.request((&self.name, &get.key), timeout, &request).await? {
-            Outcome::Get(reply) => Entry::from_wire(self.clone(), get, reply),
+        match self.options.client.request((&self.options.name, &get.key), timeout, &request).await? {
+            Outcome::Get(reply) => self.entry_from_wire(get, reply),
             _ => Err(Error::protocol("unexpected reply type for a get")),
         }
     }
 
+    /// Builds an entry from the reply to a get.
+    pub(crate) fn entry_from_wire(
+        &self,
+        request: &v1::GetRequest,
+        reply: v1::GetReply,
+    ) -> Result<Entry, Error> {
+        check_session(&request.at_least, reply.heeds_at_least)?;
+        let state = match reply.state() {
+            v1::State::NotFound => State::NotFound,
+            v1::State::Found => State::Found,
+            v1::State::Deleted => State::Deleted,
+        };
+        let expiries = reply.siblings.iter().map(Expiry::from_wire).collect();
+        let siblings: Option<Vec<Sibling>> = reply.siblings.into_iter().map(Sibling::from_wire).collect();
+        let siblings = siblings.ok_or_else(|| Error::protocol("sibling has no content"))?;
+        if state == State::Found && siblings.is_empty() {
+            return Err(Error::protocol("key is reported as found but has no value"));
+        }
+        let (key, context) = (request.key.clone(), Context::from_bytes(reply.context));
+        self.update_session(&key, &request.at_least, &context);
+        Ok(Entry {
+            keyspace: self.to_ref(),
+            key,
+            state,
+            siblings,
+            expiries,
+            context,
+            resolution: Resolution::from_wire(reply.resolution),
+            acks: reply.acks.unwrap_or_default(),
+            uncertain: None,
+        })
+    }
+
     pub(crate) fn get_request(&self, key: &[u8], want: v1::Want) -> v1::GetRequest {
         v1::GetRequest {
-            keyspace: self.name.clone(),
+            keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
             read: self.read_to_wire(),
             want: want as i32,
@@ -387,7 +484,7 @@ impl Keyspace {
     }
 
     /// Queries the state of a replicated type through its plugin. An empty `path` selects the whole state.
-    pub async fn query(&self, key: impl AsRef<[u8]>, path: impl Into<Bytes>) -> Result<Queried, Error> {
+    pub async fn query(&self, key: impl AsRef<[u8]>, path: impl Into<Bytes>) -> Result<QueryResult, Error> {
         self.query_of(key, path.into(), Bytes::new()).await
     }
 
@@ -398,14 +495,19 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         path: impl Into<Bytes>,
         context: &Context,
-    ) -> Result<Queried, Error> {
+    ) -> Result<QueryResult, Error> {
         self.query_of(key, path.into(), Bytes::copy_from_slice(context.as_bytes())).await
     }
 
-    async fn query_of(&self, key: impl AsRef<[u8]>, path: Bytes, context: Bytes) -> Result<Queried, Error> {
+    async fn query_of(
+        &self,
+        key: impl AsRef<[u8]>,
+        path: Bytes,
+        context: Bytes,
+    ) -> Result<QueryResult, Error> {
         check_key(key.as_ref())?;
         let mut query = v1::QueryRequest {
-            keyspace: self.name.clone(),
+            keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key.as_ref()),
             path,
             read: self.read_to_wire(),
@@ -418,7 +520,8 @@ impl Keyspace {
         query.at_least.truncate(AT_LEAST_MAX - 1);
         let (key, covered) = (query.key.clone(), query.at_least.clone());
         let request = Request::Query(query);
-        let Outcome::Query(reply) = self.client.request((&self.name, &key), self.timeout, &request).await?
+        let Outcome::Query(reply) =
+            self.options.client.request((&self.options.name, &key), self.options.timeout, &request).await?
         else {
             return Err(Error::protocol("unexpected reply type for a query"));
         };
@@ -430,7 +533,7 @@ impl Keyspace {
         };
         let context = Context::from_bytes(reply.context);
         self.update_session(&key, &covered, &context);
-        Ok(Queried {
+        Ok(QueryResult {
             state,
             result: reply.result,
             context,
@@ -439,8 +542,35 @@ impl Keyspace {
         })
     }
 
-    pub(crate) async fn send(&self, request: Request) -> Result<Written, Error> {
-        PendingWrite { keyspace: self.clone(), request, sent_before: None }.send().await
+    async fn send(&self, request: Request) -> Result<Written, Error> {
+        self.send_write(&request, None).await
+    }
+
+    /// Sends a write, with retries. `sent_before` is when it was first sent, if an earlier call sent it.
+    pub(crate) async fn send_write(
+        &self,
+        request: &Request,
+        sent_before: Option<Instant>,
+    ) -> Result<Written, Error> {
+        let key = key_of_write(request)?;
+        check_key(key)?;
+        let attempts = AtomicU32::new(0);
+        let target = (self.name(), key.as_ref());
+        let first_sent = sent_before.unwrap_or_else(Instant::now);
+        match self.client().request_counted(target, self.timeout(), request, &attempts, sent_before).await {
+            Ok(Outcome::Write(reply)) => {
+                let written = Written::from_wire(reply, Some(attempts.load(Ordering::Relaxed)));
+                self.update_session(key, &basis_of(request), &written.context);
+                Ok(written)
+            }
+            Ok(_) => Err(Error::protocol("unexpected reply type for the request")),
+            Err(Error::Uncertain(mut facts)) => {
+                facts.pending =
+                    Some(PendingWrite { keyspace: self.to_ref(), request: request.clone(), first_sent });
+                Err(Error::Uncertain(facts))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     pub(crate) fn put_request(
@@ -451,22 +581,22 @@ impl Keyspace {
     ) -> Result<v1::PutRequest, Error> {
         check_size("value", &value)?;
         Ok(v1::PutRequest {
-            keyspace: self.name.clone(),
+            keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
             value,
-            write: self.write.to_wire(self.strictness),
+            write: self.options.write.to_wire(self.options.strictness),
             request_id: self.request_id(),
-            content_type: self.content_type.clone(),
-            ttl_ms: self.ttl.map(ttl_ms),
+            content_type: self.options.content_type.clone(),
+            ttl_ms: self.options.ttl.map(ttl_ms),
             ..basis.put()
         })
     }
 
     pub(crate) fn delete_request(&self, key: &[u8], basis: Basis) -> v1::DeleteRequest {
         v1::DeleteRequest {
-            keyspace: self.name.clone(),
+            keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
-            write: self.write.to_wire(self.strictness),
+            write: self.options.write.to_wire(self.options.strictness),
             request_id: self.request_id(),
             ..basis.delete()
         }
@@ -475,10 +605,10 @@ impl Keyspace {
     pub(crate) fn apply_request(&self, key: &[u8], op: Bytes) -> Result<v1::ApplyRequest, Error> {
         check_size("operation", &op)?;
         Ok(v1::ApplyRequest {
-            keyspace: self.name.clone(),
+            keyspace: self.options.name.clone(),
             key: Bytes::copy_from_slice(key),
             op,
-            write: self.write.to_wire(self.strictness),
+            write: self.options.write.to_wire(self.options.strictness),
             request_id: self.request_id(),
             timeout_ms: 0,
             until: None,
@@ -488,12 +618,23 @@ impl Keyspace {
     }
 
     fn request_id(&self) -> Bytes {
-        Bytes::copy_from_slice(&self.client.request_id())
+        Bytes::copy_from_slice(&self.options.client.shared.request_id())
+    }
+}
+
+pub(crate) fn key_of_write(request: &Request) -> Result<&Bytes, Error> {
+    match request {
+        Request::Put(put) => Ok(&put.key),
+        Request::Delete(delete) => Ok(&delete.key),
+        Request::Apply(apply) => Ok(&apply.key),
+        Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => {
+            Err(Error::protocol("expected a write request, found a read"))
+        }
     }
 }
 
 /// Fails if the node ignored the session's contexts, as nodes of earlier releases do.
-pub(crate) fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
+fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), Error> {
     match asked.is_empty() || is_supported {
         true => Ok(()),
         false => Err(Error::protocol("the node runs an earlier release that does not support sessions")),
@@ -503,16 +644,4 @@ pub(crate) fn check_session(asked: &[Bytes], is_supported: bool) -> Result<(), E
 /// Converts a TTL to milliseconds. Zero means no expiry, so a nonzero TTL becomes at least 1 ms.
 fn ttl_ms(ttl: Duration) -> u64 {
     u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(u64::from(!ttl.is_zero()))
-}
-
-/// Rejects an oversized value locally, to avoid sending it at all.
-fn check_size(what: &str, bytes: &Bytes) -> Result<(), Error> {
-    if bytes.len() <= VALUE_BYTES_MAX {
-        return Ok(());
-    }
-    Err(Error::TooLarge {
-        what: what.into(),
-        size_bytes: bytes.len() as u64,
-        limit_bytes: VALUE_BYTES_MAX as u64,
-    })
 }

@@ -31,7 +31,19 @@
 //!                          topology · reach   track the ring and which nodes respond
 //! ```
 //!
-//! Routing uses the ring of `merganser-core` (see docs/decisions/code-structure.md).
+//! The modules form layers without cycles. Each module uses only its own layer and those below it.
+//!
+//! | Layer | Modules |
+//! |---|---|
+//! | Public calls | `builder`, `keyspace`, `write_back`, `batch`, `scan`, `outcome`, `admin`, `operations` |
+//! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
+//! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
+//! | Decisions | `routing`, `retry`, `hedge`, `limits` |
+//! | Errors | `error`, `tls_failure` |
+//! | Data | `entry`, `uncertain`, `keyspace_ref`, `session`, `basis`, `context` |
+//!
+//! A type's methods are in the layer that they need: `Client::keyspace` is in `keyspace`, and `Entry::put` is
+//! in `write_back`. Routing uses the same ring as the nodes, from `merganser-primitives`.
 
 mod admin;
 mod basis;
@@ -43,6 +55,8 @@ mod entry;
 mod error;
 mod hedge;
 mod keyspace;
+mod keyspace_ref;
+mod limits;
 mod link;
 mod node_time;
 mod operations;
@@ -53,9 +67,14 @@ mod retry;
 mod routing;
 mod scan;
 mod session;
+mod settings;
+mod shared;
 mod tls;
+mod tls_failure;
 mod token;
 mod topology;
+mod uncertain;
+mod write_back;
 
 pub use admin::{Admin, KeyspaceUpdate, UploadProgress};
 pub use batch::Write;
@@ -63,18 +82,15 @@ pub use builder::Builder;
 pub use client::Client;
 pub use context::Context;
 pub use entry::{Content, Entry, Expiry, Resolution, Sibling, State, Written};
-pub use error::{Error, Uncertain};
-pub use keyspace::{Keyspace, Queried, Quorum, Strictness};
+pub use error::Error;
+pub use keyspace::{Keyspace, Queried, QueryResult, Quorum, Strictness};
+pub use limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 pub use merganser_primitives::id::{ActorId, Dot, RequestId};
 pub use merganser_primitives::id::{WriteEffect, WriteId};
 /// The generated gRPC messages. Admin calls take and return them as plain data.
 pub use merganser_proto::v1 as proto;
 pub use routing::{Member, Topology};
-pub use scan::{Bare, Page, Scan, add_counts, key, key_parts};
+pub use scan::{Bare, Page, Scan, ScanValue, add_counts, key, key_parts};
 pub use tls::Tls;
 pub use token::Token;
-
-/// Maximum length of a key in bytes, including its sort key.
-pub const KEY_BYTES_MAX: usize = 256;
-/// Maximum size of a value in bytes.
-pub const VALUE_BYTES_MAX: usize = 1 << 20;
+pub use uncertain::Uncertain;

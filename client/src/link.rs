@@ -8,7 +8,8 @@ use crate::{
     error::Error,
     node_time::NodeTime,
     pipeline::Pipeline,
-    tls::{self, Tls},
+    tls::Tls,
+    tls_failure,
     token::{Channel, ClientHeaders, Token},
 };
 use bytes::{Bytes, BytesMut};
@@ -240,7 +241,7 @@ impl Link {
         };
         match (outcome, get) {
             (Err(error), Some(get)) if is_reply_too_large(&error) => {
-                self.get_stream(get).await.map(Outcome::Get)
+                self.get_stream(get, traceparent).await.map(Outcome::Get)
             }
             (outcome, _) => outcome,
         }
@@ -296,8 +297,9 @@ impl Link {
     }
 
     /// Performs a get whose reply is streamed in chunks.
-    pub(crate) async fn get_stream(&self, get: v1::GetRequest) -> Result<v1::GetReply, Error> {
-        let mut frames = self.kv().get_stream(get).await.map_err(|status| self.error(&status))?.into_inner();
+    async fn get_stream(&self, get: v1::GetRequest, traceparent: &str) -> Result<v1::GetReply, Error> {
+        let reply = self.kv().get_stream(traced(get, traceparent)).await;
+        let mut frames = reply.map_err(|status| self.error(&status))?.into_inner();
         let mut assembly: Option<Assembly> = None;
         while let Some(frame) = frames.message().await.map_err(|status| self.error(&status))? {
             match (frame.frame, &mut assembly) {
@@ -312,7 +314,7 @@ impl Link {
     pub(crate) fn error(&self, status: &Status) -> Error {
         match Error::from_status(&self.address, status) {
             Error::Unavailable { node, reason, .. }
-                if !self.has_answered() && tls::is_handshake_refusal(&reason) =>
+                if !self.has_answered() && tls_failure::is_handshake_refusal(&reason) =>
             {
                 Error::Unavailable { node, reason, sent: false }
             }
@@ -341,7 +343,7 @@ fn check_address(address: &str) -> Result<(), &'static str> {
 
 /// Wraps `message` in a request with a `traceparent` header, unless the value is empty or not a valid header
 /// value.
-fn traced<T>(message: T, traceparent: &str) -> tonic::Request<T> {
+pub(crate) fn traced<T>(message: T, traceparent: &str) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     if let (false, Ok(value)) = (traceparent.is_empty(), traceparent.parse()) {
         request.metadata_mut().insert("traceparent", value);

@@ -118,10 +118,15 @@ impl Admin {
     }
 
     /// Runs diagnostic checks on the node at `address` and its machine.
-    pub async fn examine(&self, address: &str) -> Result<Vec<v1::Finding>, Error> {
+    pub async fn diagnose(&self, address: &str) -> Result<Vec<v1::Finding>, Error> {
         let call =
             |mut node: OperationsClient<Channel>| async move { node.examine(v1::ExamineRequest {}).await };
         Ok(self.call_node(address, call).await?.findings)
+    }
+
+    /// An alias of [`Admin::diagnose`].
+    pub async fn examine(&self, address: &str) -> Result<Vec<v1::Finding>, Error> {
+        self.diagnose(address).await
     }
 
     async fn call_node<R, F>(

@@ -1,10 +1,17 @@
-//! Looks up the outcome of a write whose result was uncertain or never arrived.
+//! Looks up the outcome of a write whose result was uncertain or never arrived, or retries the write.
 //!
 //! A write is identified by its key and its request id or dot. A lookup can confirm that a write was applied,
 //! but never that it was not, because an unreachable replica may have it.
 
-use crate::{Error, Keyspace, RequestId, Uncertain, WriteEffect, WriteId, error};
+use crate::{
+    entry::{Written, dot_from_wire},
+    error::Error,
+    keyspace::{Keyspace, key_of_write},
+    limits::check_key,
+    uncertain::Uncertain,
+};
 use bytes::Bytes;
+use merganser_primitives::id::{WriteEffect, WriteId};
 use merganser_proto::v1::{
     self, outcome_reply::Effect, outcome_request::Write, pipeline_reply::Outcome, pipeline_request::Request,
 };
@@ -13,6 +20,7 @@ impl Keyspace {
     /// Looks up the outcome of a write to `key` on a read quorum of replicas. See `OutcomeRequest` in
     /// `kv.proto` for how long replicas remember a write.
     pub async fn outcome(&self, key: impl AsRef<[u8]>, write: WriteId) -> Result<WriteEffect, Error> {
+        check_key(key.as_ref())?;
         let write = match write {
             WriteId::Request(id) => Write::RequestId(Bytes::copy_from_slice(&id.0)),
             WriteId::Dot(dot) => Write::Dot(v1::Dot { actor: dot.actor.0, counter: dot.counter }),
@@ -29,7 +37,7 @@ impl Keyspace {
         else {
             return Err(Error::protocol("unexpected reply type for an outcome request"));
         };
-        match (reply.effect(), reply.dot.map(error::dot)) {
+        match (reply.effect(), reply.dot.map(dot_from_wire)) {
             (Effect::Unknown, _) => Ok(WriteEffect::Unknown),
             (Effect::Live, Some(dot)) => Ok(WriteEffect::Live(dot)),
             (Effect::Replaced, Some(dot)) => Ok(WriteEffect::Replaced(dot)),
@@ -39,9 +47,20 @@ impl Keyspace {
 }
 
 impl Uncertain {
-    /// Returns the write's request id, with which any process can look up its [outcome](Keyspace::outcome).
-    pub fn request_id(&self) -> Option<RequestId> {
-        self.pending.as_ref()?.request_id()
+    /// Retries the write with the same request id and a new full timeout.
+    ///
+    /// A node that knows the outcome of an earlier attempt does not apply the write again; see `request_id`
+    /// in `kv.proto` for the limits of this deduplication. In an `lww` keyspace, the write keeps the time of
+    /// its first attempt.
+    pub async fn retry(&self) -> Result<Written, Error> {
+        match &self.pending {
+            Some(pending) => {
+                Keyspace::from_ref(&pending.keyspace)
+                    .send_write(&pending.request, Some(pending.first_sent))
+                    .await
+            }
+            None => Err(Error::Uncertain(Box::new(self.clone()))),
+        }
     }
 
     /// Returns whether a contacted replica has the write or a version that replaced it.
@@ -52,12 +71,11 @@ impl Uncertain {
         let Some((pending, id)) = self.pending.as_ref().zip(self.request_id()) else {
             return Err(Error::Uncertain(Box::new(self.clone())));
         };
+        let (keyspace, key) = (Keyspace::from_ref(&pending.keyspace), key_of_write(&pending.request)?);
         if self.context.is_empty() {
-            return Ok(
-                pending.keyspace.outcome(pending.key()?, WriteId::Request(id)).await? != WriteEffect::Unknown
-            );
+            return Ok(keyspace.outcome(key, WriteId::Request(id)).await? != WriteEffect::Unknown);
         }
-        match pending.keyspace.get_after(pending.key()?, &self.context).await {
+        match keyspace.get_after(key, &self.context).await {
             Ok(_) => Ok(true),
             Err(Error::Stale { .. }) => Ok(false),
             Err(error) => Err(error),

@@ -6,7 +6,12 @@
 //! last, and probes all of them concurrently in the background until each has responded. `routing` uses the
 //! resulting [`Reach`] to order the nodes.
 
-use crate::{client::Inner, error::Error, link::Link, routing::Topology};
+use crate::{
+    error::Error,
+    link::Link,
+    routing::{Reach, Target, Topology},
+    shared::Shared,
+};
 use futures::future::join_all;
 use std::{
     sync::{Arc, Weak},
@@ -17,19 +22,16 @@ use tokio::{task::AbortHandle, time::Instant};
 /// The delay between probes of members that have not responded.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How reachable an address has been, from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reach {
-    /// The node has responded and has not failed recently.
-    Responsive,
-    /// The node has not responded yet, but there is no reason to suspect it.
-    Untried,
-    /// The node failed recently, or has never responded while another member is known to be unreachable.
-    Failing,
-}
+impl Shared {
+    /// Returns the nodes to try, in order. Never empty, because there is at least one seed.
+    pub(crate) fn candidates(&self, target: Option<Target<'_>>) -> Vec<Arc<str>> {
+        let topology = Arc::clone(&self.topology.read());
+        let candidates = topology.candidates(target, &self.seeds, |address| self.reach(address));
+        assert!(!candidates.is_empty(), "a client has seeds");
+        candidates
+    }
 
-impl Inner {
-    pub(crate) fn reach(&self, address: &str) -> Reach {
+    fn reach(&self, address: &str) -> Reach {
         let link = self.links.lock().get(address).cloned();
         match link {
             Some(link) if link.failing() => Reach::Failing,
@@ -108,9 +110,9 @@ fn warn_unreachable(link: &Link, reason: &str) {
 }
 
 /// Probes members until all have responded. `warned` is true if the warning has already been logged.
-async fn probe_members(inner: Weak<Inner>, mut warned: bool) {
+async fn probe_members(shared: Weak<Shared>, mut warned: bool) {
     loop {
-        let Some(client) = inner.upgrade() else { return };
+        let Some(client) = shared.upgrade() else { return };
         let unheard = client.unconfirmed_members();
         let limit = client.settings.attempt_timeout;
         drop(client);

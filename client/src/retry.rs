@@ -9,8 +9,7 @@
 //! 3. Once an attempt has had an unknown outcome, the write is reported as uncertain, however later attempts
 //!    fail ([`WriteAttempts`]).
 
-use crate::context::Context;
-use crate::error::{Error, Uncertain};
+use crate::{context::Context, error::Error, uncertain::Uncertain};
 use std::time::Duration;
 use tonic::Code;
 

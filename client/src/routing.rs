@@ -6,7 +6,6 @@
 //! candidate is one that has responded before, if there is one, so that a request waits for at most one
 //! unreachable address.
 
-use crate::reach::Reach;
 use merganser_primitives::id::{KeyspaceId, NodeId};
 use merganser_primitives::ring::{self, Arcs, Ring, RingNode, Transition};
 use merganser_proto::v1;
@@ -18,6 +17,20 @@ use std::{
 /// The most virtual nodes that the client creates for one member, so that a reply cannot cause unbounded
 /// allocation.
 const POINTS_MAX: f64 = 65_536.0;
+
+/// A keyspace and a key in it.
+pub(crate) type Target<'a> = (&'a str, &'a [u8]);
+
+/// How reachable an address has been, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    /// The node has responded and has not failed recently.
+    Responsive,
+    /// The node has not responded yet, but there is no reason to suspect it.
+    Untried,
+    /// The node failed recently, or has never responded while another member is known to be unreachable.
+    Failing,
+}
 
 /// A member of the cluster, as reported in the [`Topology`].
 #[derive(Clone, Debug, PartialEq)]
@@ -111,7 +124,7 @@ impl Topology {
     /// Returns all addresses that a request for `target` may be sent to, best first and without duplicates.
     pub(crate) fn candidates(
         &self,
-        target: Option<(&str, &[u8])>,
+        target: Option<Target<'_>>,
         seeds: &[Arc<str>],
         reach: impl Fn(&str) -> Reach,
     ) -> Vec<Arc<str>> {

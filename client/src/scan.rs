@@ -16,9 +16,9 @@
 //! returned at some time after its page was requested.
 
 use crate::{
-    Keyspace,
     entry::{Entry, State},
     error::Error,
+    keyspace::Keyspace,
 };
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt, stream};
@@ -63,6 +63,9 @@ pub struct Page<T> {
 }
 
 /// An item of [`Scan::page_of_values`].
+pub type ScanValue = Bare;
+
+/// The same type as [`ScanValue`], which is the preferred name.
 #[derive(Debug)]
 pub enum Bare {
     /// A key with a single value, without its context.
@@ -165,8 +168,8 @@ impl Scan {
 
     /// Like [`Scan::page`], for callers that will not write: most keys are returned without a context, which
     /// is cheaper for the node, the network and the client.
-    pub async fn page_of_values(&self, from: Option<Bytes>) -> Result<Page<Result<Bare, Error>>, Error> {
-        let whole = |entry: Result<Entry, Error>| entry.map(|entry| Bare::Entry(Box::new(entry)));
+    pub async fn page_of_values(&self, from: Option<Bytes>) -> Result<Page<Result<ScanValue, Error>>, Error> {
+        let whole = |entry: Result<Entry, Error>| entry.map(|entry| ScanValue::Entry(Box::new(entry)));
         // A session needs the contexts to check the page.
         if self.keyspace.session().is_some() {
             let page = self.page(from).await?;
@@ -177,7 +180,7 @@ impl Scan {
         let page = scan.fetch_page(from, Show::Values).await?;
         let item = |item: v1::ScanItem| match &item.outcome {
             Some(scan_item::Outcome::Value(value)) => {
-                Ok(Bare::Value { key: whole_key(&item)?, value: value.clone() })
+                Ok(ScanValue::Value { key: whole_key(&item)?, value: value.clone() })
             }
             _ => whole(self.entry(item)),
         };
@@ -194,7 +197,7 @@ impl Scan {
             }
             None => return Err(Error::protocol("scanned key has no value")),
         };
-        Entry::from_wire(self.keyspace.clone(), &v1::GetRequest { key, ..Default::default() }, reply)
+        self.keyspace.entry_from_wire(&v1::GetRequest { key, ..Default::default() }, reply)
     }
 
     /// Returns the keys in a page's range for which the session has seen something other than what the page

@@ -9,7 +9,7 @@
 //! Contexts are signed, so the client cannot merge them. It keeps several for a key if requests for that key
 //! ran concurrently. A session guarantees no ordering between different keys.
 
-use crate::Context;
+use crate::context::Context;
 use bytes::Bytes;
 use merganser_primitives::id::AT_LEAST_MAX;
 use parking_lot::Mutex;

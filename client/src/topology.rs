@@ -4,9 +4,10 @@
 //! Requests do not depend on it: without a topology they go to any node, at the cost of one hop.
 
 use crate::{
-    client::{Client, Inner, RetryMode, Timeouts},
+    client::{Client, RetryMode, Timeouts},
     error::Error,
     routing::Topology,
+    shared::Shared,
 };
 use merganser_proto::v1::{self, cluster_client::ClusterClient};
 use std::{
@@ -23,23 +24,23 @@ const REOPEN_LATER: Duration = Duration::from_secs(1);
 /// Waits for the first topology, and then follows updates until the client is dropped.
 pub(crate) async fn follow(client: &Client) -> Result<(), Error> {
     let stream = open(client).await?;
-    let inner = Arc::downgrade(&client.inner);
-    let follower = tokio::spawn(run(inner, stream));
-    client.inner.set_follower(follower.abort_handle());
+    let shared = Arc::downgrade(&client.shared);
+    let follower = tokio::spawn(run(shared, stream));
+    client.shared.set_follower(follower.abort_handle());
     Ok(())
 }
 
-async fn run(inner: Weak<Inner>, mut stream: Streaming<v1::TopologyReply>) {
+async fn run(shared: Weak<Shared>, mut stream: Streaming<v1::TopologyReply>) {
     loop {
         while let Ok(Some(reply)) = stream.message().await {
-            let Some(inner) = inner.upgrade() else { return };
-            inner.set_topology(Topology::from_wire(reply));
+            let Some(shared) = shared.upgrade() else { return };
+            shared.set_topology(Topology::from_wire(reply));
         }
         let mut pause = REOPEN_AFTER;
         stream = loop {
             tokio::time::sleep(pause).await;
-            let Some(inner) = inner.upgrade() else { return };
-            match open(&Client::from_inner(inner)).await {
+            let Some(shared) = shared.upgrade() else { return };
+            match open(&Client::new(shared)).await {
                 Ok(stream) => break stream,
                 Err(error) => tracing::debug!(%error, "failed to fetch the topology from any node"),
             }
@@ -50,7 +51,7 @@ async fn run(inner: Weak<Inner>, mut stream: Streaming<v1::TopologyReply>) {
 
 /// Opens a topology stream and applies its first reply.
 async fn open(client: &Client) -> Result<Streaming<v1::TopologyReply>, Error> {
-    let settings = &client.inner.settings;
+    let settings = &client.shared.settings;
     let times = Timeouts { total: settings.timeout, attempt: settings.attempt_timeout, hedged: true };
     let (reply, stream) = client
         .call_with_retries(None, times, RetryMode::Read, |link, _| async move {
@@ -67,6 +68,6 @@ async fn open(client: &Client) -> Result<Streaming<v1::TopologyReply>, Error> {
             }
         })
         .await?;
-    client.inner.set_topology(Topology::from_wire(reply));
+    client.shared.set_topology(Topology::from_wire(reply));
     Ok(stream)
 }

@@ -4,7 +4,7 @@ use crate::fake::{Answer, Node, nodes, topology};
 use bytes::Bytes;
 use futures::TryStreamExt;
 use merganser_client::{
-    Client, Context, Entry, Error, State, Write,
+    Client, Context, Entry, Error, KEY_BYTES_MAX, RequestId, State, Write, WriteEffect, WriteId,
     proto::{self as v1, pipeline_request::Request as Asked, problem::Detail},
 };
 use parking_lot::Mutex;
@@ -480,4 +480,53 @@ async fn a_stale_get_brings_what_there_is_and_the_session_goes_on_asking_for_mor
     carts.get("ada").await.unwrap();
     let Some(Asked::Get(last)) = node.seen().pop() else { panic!("the last request is a get") };
     assert!(last.at_least.iter().any(|context| context == written.context.as_bytes()));
+}
+
+#[tokio::test]
+async fn an_outcome_lookup_with_an_invalid_key_is_not_sent() {
+    let nodes = nodes(["a"]).await;
+    let carts = client(&nodes).await.keyspace("carts");
+    let write = || WriteId::Request(RequestId([7; 16]));
+    assert_eq!(carts.outcome("", write()).await.unwrap_err().code(), "invalid_argument");
+    assert_eq!(carts.outcome([b'k'; KEY_BYTES_MAX + 1], write()).await.unwrap_err().code(), "too_large");
+    assert!(nodes[0].seen().is_empty());
+    assert_eq!(carts.outcome([b'k'; KEY_BYTES_MAX], write()).await.unwrap(), WriteEffect::Unknown);
+}
+
+const TRACEPARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+
+#[tokio::test]
+async fn batches_carry_the_callers_trace() {
+    let nodes = nodes(["a"]).await;
+    let client = client(&nodes).await;
+    for client in [client.within_trace(TRACEPARENT), client] {
+        let carts = client.keyspace("carts");
+        carts.batch_get(["ada"]).await.remove(0).unwrap();
+        carts.batch_write([Write::DeleteBlind { key: "ada".into() }]).await.remove(0).unwrap();
+    }
+    assert_eq!(nodes[0].traceparents(), [Some(TRACEPARENT.into()), Some(TRACEPARENT.into()), None, None]);
+}
+
+#[tokio::test]
+async fn a_streamed_get_carries_the_callers_trace() {
+    let nodes = nodes(["a"]).await;
+    for client in
+        [client(&nodes).await.within_trace(TRACEPARENT), pipelined(&nodes).await.within_trace(TRACEPARENT)]
+    {
+        let too_large = v1::TooLarge { what: "reply".into(), size_bytes: 5, limit_bytes: 4 };
+        nodes[0].script([Answer::Problem(Code::ResourceExhausted, Detail::TooLarge(too_large))]);
+        client.keyspace("carts").get("ada").await.unwrap();
+    }
+    assert_eq!(nodes[0].traceparents(), [Some(TRACEPARENT.into()), Some(TRACEPARENT.into())]);
+}
+
+#[tokio::test]
+async fn an_entry_writes_with_the_options_of_the_handle_that_read_it() {
+    let nodes = nodes(["a"]).await;
+    let carts = client(&nodes).await.keyspace("carts");
+    let mut cart = carts.with_content_type("text/plain").get("ada").await.unwrap();
+    drop(carts);
+    cart.put("3 apples").await.unwrap();
+    let Some(Asked::Put(put)) = nodes[0].seen().pop() else { panic!("the last request is a put") };
+    assert_eq!((put.keyspace.as_str(), put.content_type.as_str()), ("carts", "text/plain"));
 }

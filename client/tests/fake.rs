@@ -46,6 +46,8 @@ struct Inner {
     seen: Mutex<Vec<Asked>>,
     uploaded: Mutex<Vec<v1::UploadRequest>>,
     topology: Mutex<v1::TopologyReply>,
+    /// The `traceparent` header of each batch and streamed get.
+    traceparents: Mutex<Vec<Option<String>>>,
     /// The node's clock, which is frozen unless a test changes it.
     now: Mutex<v1::Moment>,
     /// The number of `Now` calls received.
@@ -104,6 +106,15 @@ impl Node {
 
     pub(crate) fn uploaded(&self) -> Vec<v1::UploadRequest> {
         self.inner.uploaded.lock().clone()
+    }
+
+    pub(crate) fn traceparents(&self) -> Vec<Option<String>> {
+        self.inner.traceparents.lock().clone()
+    }
+
+    fn record_traceparent<T>(&self, request: &Request<T>) {
+        let header = request.metadata().get("traceparent");
+        self.inner.traceparents.lock().push(header.map(|value| value.to_str().unwrap().to_owned()));
     }
 
     pub(crate) fn set_topology(&self, topology: v1::TopologyReply) {
@@ -271,9 +282,10 @@ impl kv_server::Kv for Node {
 
     async fn get_stream(
         &self,
-        _: Request<v1::GetRequest>,
+        request: Request<v1::GetRequest>,
     ) -> Result<Response<Answers<v1::GetFrame>>, Status> {
         use v1::get_frame::{Chunk, Frame};
+        self.record_traceparent(&request);
         let header = v1::GetReply {
             state: v1::State::Found as i32,
             siblings: vec![v1::Sibling::default(); 2],
@@ -333,6 +345,7 @@ impl kv_server::Kv for Node {
         &self,
         request: Request<v1::BatchGetRequest>,
     ) -> Result<Response<v1::BatchGetReply>, Status> {
+        self.record_traceparent(&request);
         let items = request.into_inner().items.into_iter().map(|get| {
             let outcome = match outcome(self.answer(Asked::Get(get))) {
                 Outcome::Get(reply) => v1::get_outcome::Outcome::Reply(reply),
@@ -348,6 +361,7 @@ impl kv_server::Kv for Node {
         &self,
         request: Request<v1::BatchWriteRequest>,
     ) -> Result<Response<v1::BatchWriteReply>, Status> {
+        self.record_traceparent(&request);
         let items = request.into_inner().items.into_iter().map(|item| {
             let asked = match item.write.expect("a client leaves no item empty") {
                 Write::Put(put) => Asked::Put(put),

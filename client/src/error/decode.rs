@@ -1,0 +1,179 @@
+//! Decodes an [`Error`] from a gRPC status, or from a `Problem` in status details, a batch or a pipeline.
+
+use super::types::Error;
+use crate::{context::Context, entry::dot_from_wire, tls_failure, uncertain::Uncertain};
+use merganser_proto::v1::{self, problem::Detail};
+use prost::Message;
+use std::time::Duration;
+use tonic::{Code, Status};
+
+/// The type name of a `Problem` in gRPC status details.
+const PROBLEM_TYPE: &str = "merganser.v1.Problem";
+
+impl Error {
+    /// Converts the status of a unary call to `node`.
+    pub(crate) fn from_status(node: &str, status: &Status) -> Error {
+        if let Some(problem) = problem_of(status) {
+            return Error::from_problem(problem);
+        }
+        // tonic attaches a source to errors that occurred locally. A status sent by a node has none.
+        let local = std::error::Error::source(status).is_some();
+        match status.code() {
+            Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Aborted => {
+                Error::Unavailable {
+                    node: node.into(),
+                    reason: reason(status),
+                    sent: !never_connected(status),
+                }
+            }
+            // Every node implements these services and ends each response with a gRPC status, so something
+            // else is listening at that address. It may be a proxy that lost its backend, so only
+            // `Unimplemented` proves that the request had no effect.
+            code if code == Code::Unimplemented || is_no_grpc(status) => Error::Unavailable {
+                node: node.into(),
+                reason: "the server at that address is not a Merganser node, or runs a different version"
+                    .into(),
+                sent: code != Code::Unimplemented,
+            },
+            _ if local => Error::Unavailable { node: node.into(), reason: reason(status), sent: true },
+            code => from_code(code as u32, status.message().to_owned()),
+        }
+    }
+
+    /// Converts a `Problem` from a batch, a pipeline or the details of a status.
+    pub(crate) fn from_problem(problem: v1::Problem) -> Error {
+        let Some(detail) = problem.detail else { return from_code(problem.code, problem.message) };
+        match detail {
+            Detail::NotEnoughReplicas(d) if d.of_voters => {
+                Error::NoMajority { needed: d.needed, reachable: d.reachable }
+            }
+            Detail::Uncertain(d) if !d.change.is_empty() => Error::UncertainChange { change: Some(d.change) },
+            Detail::NotEnoughReplicas(d) => {
+                Error::NotEnoughReplicas { needed: d.needed, reachable: d.reachable, refilling: d.refilling }
+            }
+            Detail::Uncertain(d) => {
+                let acks = d.acks.unwrap_or_default();
+                Error::Uncertain(Box::new(Uncertain {
+                    dot: d.dot.map(dot_from_wire),
+                    replicas: acks.replicas,
+                    needed: acks.needed,
+                    cause: problem.message,
+                    context: Context::from_bytes(d.context),
+                    pending: None,
+                }))
+            }
+            Detail::SiblingLimit(d) => Error::SiblingLimit {
+                siblings: d.siblings,
+                limit: d.limit,
+                size_bytes: d.size_bytes,
+                limit_bytes: d.limit_bytes,
+                context: Context::from_bytes(d.context),
+            },
+            Detail::OperandLimit(d) => Error::OperandLimit {
+                operands: d.operands,
+                operands_max: d.operands_max,
+                size_bytes: d.size_bytes,
+                size_bytes_max: d.size_bytes_max,
+                context: Context::from_bytes(d.context),
+            },
+            Detail::Changed(d) => Error::Changed { context: Context::from_bytes(d.context) },
+            Detail::Stale(d) => {
+                Error::Stale { missing: d.missing.into_iter().map(dot_from_wire).collect(), found: None }
+            }
+            Detail::DiskFull(d) => Error::DiskFull { node: d.node },
+            Detail::NotServing(d) => Error::NotServing { node: d.node },
+            Detail::TooLarge(d) => {
+                Error::TooLarge { what: d.what, size_bytes: d.size_bytes, limit_bytes: d.limit_bytes }
+            }
+            Detail::InvalidValue(d) => Error::InvalidValue { kind: d.kind, reason: d.reason },
+            Detail::ContextRequired(_) => Error::ContextRequired,
+            Detail::InvalidContext(d) => match d.reason() {
+                v1::invalid_context::Reason::UnknownSeal => Error::UnknownSeal,
+                reason => Error::InvalidContext { forged: reason == v1::invalid_context::Reason::Forged },
+            },
+            Detail::UnknownKeyspace(d) => Error::UnknownKeyspace { keyspace: d.keyspace },
+            Detail::Overloaded(d) => {
+                Error::Overloaded { retry_after: Duration::from_millis(d.retry_after_ms.into()) }
+            }
+            Detail::KeyTooHot(d) => {
+                Error::KeyTooHot { retry_after: Duration::from_millis(d.retry_after_ms.into()) }
+            }
+            Detail::Late(_) => Error::Late,
+            Detail::MissingRight(d) => Error::MissingRight {
+                principal: d.principal,
+                right: d.right,
+                keyspace: d.keyspace,
+                reason: problem.message,
+            },
+            Detail::RequestIdReused(_) => Error::RequestIdReused,
+            Detail::Conflict(d) => Error::Conflict { what: problem.message, revision: d.revision },
+            Detail::LimitReached(d) => Error::LimitReached { what: d.what, limit: d.limit, unused: d.unused },
+            Detail::InvalidArgument(d) => Error::InvalidArgument { field: d.field, reason: d.reason },
+            Detail::Unresolved(d) => Error::Unresolved { reason: d.reason },
+            Detail::ClockSkew(d) => Error::ClockSkew { node: d.node, ahead_ms: d.ahead_ms },
+        }
+    }
+
+    /// Returns the error for a reply that violates the protocol.
+    pub(crate) fn protocol(reason: impl Into<String>) -> Error {
+        Error::Server { code: Code::Internal as u32, reason: reason.into() }
+    }
+}
+
+/// Extracts the `Problem` from a status's details. Undecodable details are ignored, because the status code
+/// is enough to classify the error.
+fn problem_of(status: &Status) -> Option<v1::Problem> {
+    let details = tonic_types::Status::decode(status.details()).ok()?.details;
+    let problem = details.into_iter().find(|any| any.type_url.ends_with(PROBLEM_TYPE))?;
+    v1::Problem::decode(problem.value.as_slice()).ok()
+}
+
+/// Classifies an error that has no details by its gRPC code.
+fn from_code(code: u32, message: String) -> Error {
+    match Code::from(code as i32) {
+        Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Aborted => {
+            Error::Unavailable { node: "the node".into(), reason: message, sent: true }
+        }
+        Code::InvalidArgument | Code::OutOfRange => {
+            Error::InvalidArgument { field: "request".into(), reason: message }
+        }
+        Code::AlreadyExists => Error::AlreadyExists { what: message },
+        Code::NotFound => Error::NotFound { what: message },
+        Code::FailedPrecondition | Code::PermissionDenied | Code::Unauthenticated => {
+            Error::Refused { reason: message }
+        }
+        _ => Error::Server { code, reason: message },
+    }
+}
+
+/// Returns whether connecting failed, in which case the node cannot have seen the request.
+fn never_connected(status: &Status) -> bool {
+    causes(status).any(|cause| cause.is::<tonic::ConnectError>())
+}
+
+/// Returns whether the response was HTTP without a gRPC status. tonic reports this only in the message text.
+fn is_no_grpc(status: &Status) -> bool {
+    let message = status.message();
+    message.contains("grpc-status header missing") || message.contains("missing grpc-status trailer")
+}
+
+/// Describes the innermost cause, which is the most specific: "Connection refused (os error 111)".
+fn reason(status: &Status) -> String {
+    match causes(status).last() {
+        Some(cause) => tls_failure::explain(cause).unwrap_or_else(|| match cause.to_string() {
+            // This is how a TLS alert looks to a client that expects plaintext HTTP/2.
+            words if words.contains("frame with invalid size") => tls_failure::NO_PLAINTEXT.into(),
+            words => tls_failure::explain_message(&words).unwrap_or(words),
+        }),
+        None => status.message().to_owned(),
+    }
+}
+
+fn causes(status: &Status) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    let first = std::error::Error::source(status);
+    std::iter::successors(first, |error| error.source())
+}
+
+#[cfg(test)]
+#[path = "decode_test.rs"]
+mod decode_test;

@@ -1,0 +1,34 @@
+//! The settings of a client, and their defaults.
+
+use crate::{link::Connect, retry::RetryPolicy};
+use std::time::Duration;
+
+/// The settings of one client. The methods of [`Builder`](crate::Builder) describe each of them.
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) timeout: Duration,
+    pub(crate) attempt_timeout: Duration,
+    pub(crate) connect_timeout: Duration,
+    pub(crate) connect: Connect,
+    pub(crate) hedge_after: Duration,
+    pub(crate) seed: Option<u64>,
+    pub(crate) retry_policy: RetryPolicy,
+    pub(crate) pipelined: bool,
+    pub(crate) follow_topology: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            timeout: Duration::from_secs(10),
+            attempt_timeout: Duration::from_secs(3),
+            connect_timeout: Duration::from_secs(2),
+            connect: Connect::new(|endpoint| endpoint.connect_lazy()),
+            hedge_after: Duration::from_millis(250),
+            seed: None,
+            retry_policy: RetryPolicy::default(),
+            pipelined: false,
+            follow_topology: true,
+        }
+    }
+}

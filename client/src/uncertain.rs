@@ -1,0 +1,53 @@
+//! The data of a write whose outcome is unknown. `outcome` has the methods that retry and check it.
+
+use crate::{context::Context, keyspace_ref::KeyspaceRef};
+use merganser_primitives::id::{Dot, RequestId};
+use merganser_proto::v1::pipeline_request::Request;
+use tokio::time::Instant;
+
+/// A write that may or may not take effect. It can be [retried](Uncertain::retry) or
+/// [checked](Uncertain::is_visible).
+#[derive(Clone, Debug)]
+pub struct Uncertain {
+    /// The dot that the write has if it takes effect. `None` if no coordinator reported one.
+    pub dot: Option<Dot>,
+    /// The replicas that are known to have the write.
+    pub replicas: Vec<String>,
+    /// The number of acknowledgements that the quorum required.
+    pub needed: u32,
+    /// The most recent failure.
+    pub cause: String,
+    /// A context that covers the write. Empty if no coordinator reported one.
+    pub(crate) context: Context,
+    /// The write, for retrying. `None` in an error that was only decoded from a reply.
+    pub(crate) pending: Option<PendingWrite>,
+}
+
+impl Uncertain {
+    /// Returns the write's request id, with which any process can look up its
+    /// [outcome](crate::Keyspace::outcome).
+    pub fn request_id(&self) -> Option<RequestId> {
+        self.pending.as_ref()?.request_id()
+    }
+}
+
+/// Everything that is needed to send a write again.
+#[derive(Clone, Debug)]
+pub(crate) struct PendingWrite {
+    pub(crate) keyspace: KeyspaceRef,
+    pub(crate) request: Request,
+    /// When the write was first sent.
+    pub(crate) first_sent: Instant,
+}
+
+impl PendingWrite {
+    fn request_id(&self) -> Option<RequestId> {
+        let id = match &self.request {
+            Request::Put(put) => &put.request_id,
+            Request::Delete(delete) => &delete.request_id,
+            Request::Apply(apply) => &apply.request_id,
+            Request::Get(_) | Request::Query(_) | Request::Scan(_) | Request::GetOutcome(_) => return None,
+        };
+        id[..].try_into().ok().map(RequestId)
+    }
+}
