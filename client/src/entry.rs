@@ -2,7 +2,7 @@
 //!
 //! An [`Entry`] holds a key's versions together with the context of the read. It writes with that context and
 //! then keeps the context that the write returns, so callers do not have to track contexts. It never merges
-//! siblings. This module has the data; `write_back` has the methods that can fail.
+//! siblings. This module has the data; `update` has the methods that can fail.
 
 use crate::{context::Context, keyspace_ref::KeyspaceRef, uncertain::Uncertain};
 use bytes::Bytes;

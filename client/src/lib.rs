@@ -35,7 +35,7 @@
 //!
 //! | Layer | Modules |
 //! |---|---|
-//! | Public calls | `builder`, `keyspace`, `write_back`, `batch`, `scan`, `outcome`, `admin`, `operations` |
+//! | Public calls | `builder`, `keyspace`, `update`, `batch`, `scan`, `outcome`, `admin`, `operations` |
 //! | Request loop | `client`, `topology`, `reach`, `shared`, `settings` |
 //! | Connections | `link`, `pipeline`, `node_time`, `tls`, `token` |
 //! | Decisions | `routing`, `retry`, `hedge`, `limits` |
@@ -43,7 +43,7 @@
 //! | Data | `entry`, `uncertain`, `keyspace_ref`, `session`, `basis`, `context` |
 //!
 //! A type's methods are in the layer that they need: `Client::keyspace` is in `keyspace`, and `Entry::put` is
-//! in `write_back`. Routing uses the same ring as the nodes, from `merganser-primitives`.
+//! in `update`. Routing uses the same ring as the nodes, from `merganser-primitives`.
 
 mod admin;
 mod basis;
@@ -74,7 +74,7 @@ mod tls_failure;
 mod token;
 mod topology;
 mod uncertain;
-mod write_back;
+mod update;
 
 pub use admin::{Admin, KeyspaceUpdate, UploadProgress};
 pub use batch::Write;

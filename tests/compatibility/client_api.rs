@@ -19,8 +19,7 @@ pub(crate) fn sample_program(recording: &Recording) -> String {
     let exported = exported(&recording.read_source("client/src/lib.rs"));
     let names: Vec<&str> = exported.iter().map(String::as_str).collect();
     let mut program = format!("{HEAD}use merganser_client::{{{}}};\n", names.join(", "));
-    let files = fs::read_dir(recording.source.join("client/src")).unwrap().map(|entry| entry.unwrap().path());
-    let files: BTreeSet<_> = files.filter(|path| path.is_file()).collect();
+    let files = files_below(&recording.source.join("client/src"));
     let mut count = 0;
     for file in files {
         let source = fs::read_to_string(file).unwrap();
@@ -121,4 +120,10 @@ fn methods(name: &str, body: &[&str], number: usize) -> String {
             "\ntrait Methods{number}: Sized {{\n{declared}}}\nimpl Methods{number} for {name} {{\n{implemented}}}\n"
         ),
     }
+}
+
+/// Returns the files in a directory and its subdirectories.
+fn files_below(directory: &std::path::Path) -> BTreeSet<std::path::PathBuf> {
+    let paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { [path].into() }).collect()
 }

@@ -214,7 +214,7 @@ impl World {
         });
         c29_conditions::on_sole_winner(&self.history, self.options.read_quorum as u32)?;
         if reply.acks.is_sloppy() {
-            self.count("wrote with stand-ins");
+            self.count("wrote with fallbacks");
         }
         Ok(Memory { token: reply.context.clone(), seen })
     }
@@ -246,7 +246,7 @@ impl World {
                 let context = self.decode_context(key, token)?;
                 self.count("condition held: unchanged");
                 c29_conditions::on_unchanged(&self.history, op, needed, &context)?;
-                let keeps_copies = self.options.no_room_permille == 0 && self.history.losses.disks() == 0;
+                let keeps_copies = self.options.disk_full_permille == 0 && self.history.losses.disks() == 0;
                 if keeps_copies && self.history.keys[key].policy != Policy::Lww {
                     c29_conditions::on_one_coordinator(&self.history, op, reply.dot, &context)?;
                 }

@@ -103,7 +103,7 @@ impl World {
             return Ok(());
         }
         let Some((others, error_ms)) = self.clocks_known_to(node) else { return Ok(()) };
-        self.count("stamp judged");
+        self.count("stamp checked");
         let ahead_ms = i64::try_from(i128::from(stamp.millis) - i128::from(EPOCH_MS + self.now_us / 1000))
             .unwrap_or(i64::MAX);
         c20_clocks::on_stamp(&self.machines[node].name, ahead_ms, others, error_ms as i64)
@@ -118,7 +118,7 @@ impl World {
         }
         let Some((others, error_ms)) = self.clocks_known_to(node) else { return Ok(()) };
         let check = c20_clocks::on_refusal(&machine.name, machine.ahead_ms(), others, error_ms as i64);
-        self.count("refusal judged");
+        self.count("refusal checked");
         check
     }
 }

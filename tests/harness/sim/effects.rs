@@ -54,7 +54,7 @@ impl World {
             c32_moves::on_routing(&machine.name, &process.node.metadata().layout, process.node.ring())?;
         }
         let counted = self.unverified.take().map_or(Ok(()), |peer| {
-            self.count("word of keys that was not judged");
+            self.count("key message from an unverified disk");
             c13_presence::on_unverified(&self.machines[node].name, peer, &effects)
         });
         let counted = if is_outdated {
@@ -364,7 +364,7 @@ impl World {
         process.disk_due = false;
         let no_space = self.faults_enabled
             && process.db.pending_commit() > 0
-            && self.rng.chance(self.options.no_room_permille);
+            && self.rng.chance(self.options.disk_full_permille);
         if no_space {
             self.machines[node].fs.inject(Fault::next(OpKind::Write, FaultEffect::NoSpace));
         }
@@ -453,7 +453,7 @@ impl World {
         let boot_id = self.boot_id_of(node);
         match (fate, boot) {
             (Fate::Lost, _) => self.count("message lost"),
-            (Fate::Cut, _) => self.count("message cut"),
+            (Fate::Partitioned, _) => self.count("message cut"),
             (_, None) => self.count("message to nobody"),
             (Fate::Arrives(after, again), Some(boot)) => {
                 if let Some(again) = again {
@@ -542,7 +542,7 @@ impl World {
 fn fate_number(fate: Fate) -> u64 {
     match fate {
         Fate::Lost => 0,
-        Fate::Cut => 1,
+        Fate::Partitioned => 1,
         Fate::Arrives(after, again) => 2 + after * 4 + again.unwrap_or_default(),
     }
 }

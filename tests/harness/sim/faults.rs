@@ -32,7 +32,7 @@ pub enum FaultKind {
     /// A network partition splits the nodes into two groups.
     Partition,
     /// One direction of one link is blocked.
-    OneWayCut,
+    OneWayPartition,
     /// One direction of one link has a long delay.
     Clog,
     /// A clock jumps forwards or backwards by seconds, or jumps far away and returns after a while.
@@ -82,7 +82,7 @@ impl FaultKind {
         FaultKind::ShutdownThenPowerLoss,
         FaultKind::Pause,
         FaultKind::Partition,
-        FaultKind::OneWayCut,
+        FaultKind::OneWayPartition,
         FaultKind::Clog,
         FaultKind::ClockJump,
         FaultKind::SlowDisk,
@@ -208,7 +208,7 @@ impl World {
                 self.record_fault(kind, node, side);
                 self.partition(side, lasts);
             }
-            FaultKind::OneWayCut => {
+            FaultKind::OneWayPartition => {
                 self.record_fault(kind, node, peer as u64);
                 self.block_links(vec![(node, peer)], lasts);
             }
@@ -301,7 +301,7 @@ impl World {
                 self.plugins_out = true;
                 self.schedule(lasts, Due::Undo(Undo::PluginsAnswer));
             }
-            _ => self.count("fault spared by the atlas"),
+            _ => self.count("fault skipped as not survivable"),
         }
         Ok(())
     }
@@ -317,7 +317,7 @@ impl World {
         let machine = &self.machines[node];
         let up = machine.process.is_some() && machine.paused_until_us.is_none();
         if !up || !self.may_stop() || !self.may_lose_a_disk() {
-            return self.count("fault spared by the atlas");
+            return self.count("fault skipped as not survivable");
         }
         self.record_fault(FaultKind::RolledBackDisk, node, lasts);
         self.kill(node, "KI", None);

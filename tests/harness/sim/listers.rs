@@ -98,7 +98,7 @@ impl World {
                 cursor.scan.sort.from = Bytes::from_static(b"k1");
             }
             let alone = storage_key::object(self.history.keys[of].keyspace_id, PARTITION);
-            cursor.left = cursor.scan.sort.storage_keys(&alone);
+            cursor.left = storage_key::of_sort_range(&cursor.scan.sort, &alone);
         }
         if !cursor.scan.backwards && self.listers.rng.chance(100) {
             cursor.scan.show = Show::KeptCounts;

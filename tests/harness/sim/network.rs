@@ -12,7 +12,7 @@ pub(super) enum Fate {
     /// The message is dropped.
     Lost,
     /// The link is blocked by a network partition.
-    Cut,
+    Partitioned,
     /// The message arrives after this many microseconds, and optionally again after the second delay.
     Arrives(u64, Option<u64>),
 }
@@ -46,7 +46,7 @@ impl Network {
     pub(super) fn send(&mut self, options: &Options, from: usize, to: usize) -> Fate {
         let link = from * self.nodes + to;
         if self.blocks[link] > 0 {
-            return Fate::Cut;
+            return Fate::Partitioned;
         }
         let delay = self.delay(options, link);
         if !self.faults_enabled {

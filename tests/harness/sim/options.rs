@@ -79,7 +79,7 @@ options! {
     /// The longest time from submitting a write to its group commit.
     disk_us_max,
     /// The share of commits that fail for lack of disk space.
-    no_room_permille,
+    disk_full_permille,
     /// The share of storage reads that complete after a delay.
     slow_read_permille,
     /// The longest duration of a plugin call.
@@ -298,7 +298,7 @@ impl Options {
         options.straggler_permille = some(rng, 500, 1, 100);
         options.disk_us_max = [200, 2_000, 15_000][rng.below(3) as usize];
         options.slow_read_permille = some(rng, 700, 50, 1_000);
-        options.no_room_permille = some(rng, 450, 50, 300);
+        options.disk_full_permille = some(rng, 450, 50, 300);
         options.plugin_us_max = [10, 3_000, 30_000][rng.below(3) as usize];
         options.plugin_failure_permille = some(rng, 600, 20, 500);
         options.faults = rng.next() & FaultKind::mask_all();
@@ -379,7 +379,7 @@ impl Options {
         self.retry_permille = rng.between(500, 1_000);
         self.delay_us_max = self.delay_us_min + 500;
         (self.disk_us_max, self.plugin_us_max) = (200, 10);
-        (self.no_room_permille, self.slow_read_permille, self.late_request_permille) = (0, 0, 0);
+        (self.disk_full_permille, self.slow_read_permille, self.late_request_permille) = (0, 0, 0);
         (self.interval_keyspaces, self.none_keyspaces, self.image_one_in) = (0, 0, 0);
         self.straggler_permille = self.straggler_permille.min(5);
         self.loss_permille = self.loss_permille.min(10);
@@ -403,7 +403,8 @@ impl Options {
         self.keyspaces = lattices[rng.below(5) as usize] | lattices[rng.below(5) as usize];
         (self.keys, self.clients) = (rng.between(1, 2), rng.between(2, 5));
         let stops = [FaultKind::Kill, FaultKind::PowerLoss, FaultKind::Shutdown];
-        let others = [FaultKind::Partition, FaultKind::Pause, FaultKind::OneWayCut, FaultKind::DiskLoss];
+        let others =
+            [FaultKind::Partition, FaultKind::Pause, FaultKind::OneWayPartition, FaultKind::DiskLoss];
         let any = others[rng.below(4) as usize];
         self.faults = stops.into_iter().chain([any]).fold(0, |mask, kind| mask | kind.bit());
         self.fault_period_us = rng.between(10_000, 60_000);
@@ -468,7 +469,7 @@ impl Options {
     fn tune_for_calm(&mut self, rng: &mut SeededRng) {
         (self.calm, self.faults, self.forget_ms, self.skew_ms_max) = (1, 0, 0, 0);
         (self.loss_permille, self.straggler_permille, self.late_request_permille) = (0, 0, 0);
-        (self.no_room_permille, self.plugin_failure_permille, self.refused_permille) = (0, 0, 0);
+        (self.disk_full_permille, self.plugin_failure_permille, self.refused_permille) = (0, 0, 0);
         self.plugin_us_max = self.plugin_us_max.min(300);
         self.disk_us_max = self.disk_us_max.min(500);
         (self.delay_us_min, self.delay_us_max) = (self.delay_us_min.min(200), self.delay_us_max.min(1_000));

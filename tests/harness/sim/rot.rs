@@ -36,7 +36,7 @@ impl World {
         let tables: Vec<_> = files.into_iter().filter(|(path, len)| *len > 0 && is_table(path)).collect();
         let Some((path, len)) = self.fault_rng.pick(&tables).cloned() else { return };
         if !self.may_lose_a_disk() {
-            return self.count("fault spared by the atlas");
+            return self.count("fault skipped as not survivable");
         }
         let (at, bit) = (self.fault_rng.below(len), self.fault_rng.below(8));
         if self.machines[node].fs.flip_bit(&path, at, bit as u8).is_ok() {

@@ -96,7 +96,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
         // counts.
         (options.keyspaces, options.interval_keyspaces, options.none_keyspaces) = (1 << 4, 0, 0);
         (options.clients, options.keys, options.think_us_max) = (12, 1, 2_000);
-        (options.no_room_permille, options.disk_us_max, options.plugin_us_max) = (200, 5_000, 4_000);
+        (options.disk_full_permille, options.disk_us_max, options.plugin_us_max) = (200, 5_000, 4_000);
         (options.write_quorum, options.blind_permille) = (options.replicas, 900);
         (options.faults, options.loss_permille, options.delay_us_max) = (0, 0, options.delay_us_min + 1_000);
     }
@@ -138,7 +138,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if bug == Bug::Core(Mutant::SignsWithUnknownKey) {
         // The signing key changes while some members are poorly connected.
         (options.upgrade, options.forget_ms) = (2, 0);
-        options.faults |= FaultKind::Partition.bit() | FaultKind::OneWayCut.bit();
+        options.faults |= FaultKind::Partition.bit() | FaultKind::OneWayPartition.bit();
     }
     if bug == Bug::AnothersDiskStarts {
         options.faults |= FaultKind::AnothersDisk.bit();
@@ -146,7 +146,8 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if bug == Bug::Core(Mutant::MinorityOutdates) {
         // Links break while a duplicate process runs, for long enough that a member considers the original
         // gone.
-        let faults = [FaultKind::SecondProcess, FaultKind::Partition, FaultKind::OneWayCut, FaultKind::Pause];
+        let faults =
+            [FaultKind::SecondProcess, FaultKind::Partition, FaultKind::OneWayPartition, FaultKind::Pause];
         options.faults = faults.into_iter().fold(0, |mask, kind| mask | kind.bit());
         options.nodes = options.nodes.max(4);
         (options.gossip_period_ms, options.forget_ms) = (25, 0);
@@ -218,7 +219,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
             (options.keyspaces, options.keys, options.clients, options.blind_permille) = (1, 1, 8, 500);
             (options.faults, options.fault_period_us) = (FaultKind::SlowDisk.bit(), 50_000);
             (options.slow_read_permille, options.disk_us_max, options.loss_permille) = (1_000, 200, 200);
-            (options.no_room_permille, options.forget_ms, options.think_us_max) = (0, 0, 40_000);
+            (options.disk_full_permille, options.forget_ms, options.think_us_max) = (0, 0, 40_000);
             options.collect_period_ms = 0;
         }
         if bug == Bug::Core(Mutant::CollectsWhileMoving) {
@@ -239,7 +240,7 @@ fn tune_for_mutant(bug: Bug, drawn: Options) -> Options {
     if unread.into_iter().any(|mutant| bug == Bug::Core(mutant)) {
         // Many clients write one key conditionally.
         (options.keyspaces, options.condition_permille, options.keys) = (1, 900, 1);
-        (options.no_room_permille, options.blind_permille) = (0, 0);
+        (options.disk_full_permille, options.blind_permille) = (0, 0);
     }
     if bug == Bug::Core(Mutant::QuarantineStopsOthers) {
         // Lattice keys get unvalidated operands.

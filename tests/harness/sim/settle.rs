@@ -133,7 +133,7 @@ impl World {
         let begun = self.now_us;
         self.wait_until_converged()?;
         let seconds = (self.now_us - begun).div_ceil(1_000_000);
-        self.count(&format!("came together within {seconds:>2} s"));
+        self.count(&format!("converged within {seconds:>2} s"));
         if ["fault BitRot", "notice Amnesia"].iter().any(|what| self.coverage.contains_key(*what)) {
             // A node that found data missing has a new actor, which the others still have to learn.
             self.run_for(LULL_US)?;

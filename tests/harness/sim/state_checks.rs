@@ -111,7 +111,7 @@ impl World {
         let Ok(state) = codec::state(&record) else { return Ok(()) };
         self.last_seen.remove(&(node, index));
         self.ingested.remove(&(node, index));
-        self.count("a replica let go of a key");
+        self.count("a replica collected a key");
         // Each node decided on expiry by its own clock, which may have been set back since.
         c4_no_resurrection::on_collected(&mut self.history, index, &state, self.latest_clock)
     }

@@ -20,8 +20,8 @@ pub type Code = &'static str;
 pub const LEGEND: &str = "\
   time ms (virtual) | who | what
   c2         client 2            n1        node 1 (its boot is in [brackets])
-  ->  c asks   <-  c is told   ??  c gives up
-  >>  n sends (lost: dropped, cut: by a partition)   >|  n takes a message in
+  ->  c sends a request   <-  c gets a reply   ??  c gives up
+  >>  n sends (Lost: dropped, Partitioned: by a partition)   >|  n receives
   w+  n submits a write   w=  n's group commit is done   rd  n's read is done   pl  plugin answers
   up  boots   KI killed   PW loses power   SD shuts down cleanly   PA paused   RE resumed
   **  a fault, or its end    !!  a notice of core    ==  phase";

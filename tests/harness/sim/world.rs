@@ -473,7 +473,7 @@ impl World {
                 Ok(())
             }
             Err(BootFailure::Disk(why)) => {
-                self.count(if why.contains("no space") { "boot without room" } else { "boot failed" });
+                self.count(if why.contains("no space") { "boot with a full disk" } else { "boot failed" });
                 self.machines[node].fs.heal();
                 let later = self.rng.between(1_000, 50_000);
                 self.schedule(later, Due::Undo(Undo::Restart { node }));
