@@ -168,7 +168,7 @@ fn check_disk(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-fn free_ports(count: usize) -> Result<Vec<u16>> {
+pub(crate) fn free_ports(count: usize) -> Result<Vec<u16>> {
     let first = SmallRng::from_os_rng().random_range(PORTS);
     let free = |port: &u16| TcpListener::bind(("127.0.0.1", *port)).is_ok();
     let ports: Vec<u16> = (first..=u16::MAX).filter(free).take(count).collect();

@@ -20,6 +20,7 @@
 mod baseline;
 mod caller;
 mod cluster;
+mod compare;
 mod disk;
 mod load;
 mod metrics;
@@ -89,6 +90,14 @@ enum Command {
         #[command(flatten)]
         how: RunOptions,
     },
+    /// Run the same puts and gets against Merganser, etcd and Redis, and print a Markdown table.
+    Compare {
+        /// Directory for the servers' data; it must be on a disk, not in memory.
+        #[arg(long, value_name = "DIR", default_value_os_t = std::env::temp_dir())]
+        dir: PathBuf,
+        #[command(flatten)]
+        times: Times,
+    },
     /// Run the baseline gRPC server (started by the benchmark itself).
     #[command(hide = true)]
     Floor { value_bytes: usize },
@@ -135,6 +144,7 @@ pub fn main() -> Result<()> {
 async fn run(command: Command) -> Result<()> {
     match command {
         Command::Floor { value_bytes } => baseline::serve(value_bytes).await,
+        Command::Compare { dir, times } => compare::run(Settings { dir, times }).await,
         Command::Outage { outage, how } => {
             outage::run(&outage, &cluster::binary()?, &how.settings()?.dir, how.json).await
         }

@@ -165,7 +165,7 @@ impl Report {
         let _ = writeln!(
             text,
             "\n| three nodes, N=3, synced | server µs/op | client µs/op | ops/s | p50 / p99 / p99.9 ms | \
-             events a turn | appends a sync | written B/op | others' CPU | to reach |\n\
+             events per iteration | appends per sync | written B/op | others' CPU | target |\n\
              |---|--:|--:|--:|--:|--:|--:|--:|--:|---|"
         );
         for Row { figures: metrics, goal } in cluster {
