@@ -19,7 +19,7 @@ pub(crate) fn of(matches: &ArgMatches) -> Vec<&'static str> {
     let (action, arguments) = arguments.subcommand().unwrap_or(("", arguments));
     let is_offline = match (command, action) {
         ("serve" | "dev" | "inspect" | "cert" | "completions" | "manual", _) => true,
-        ("plugin", "new" | "build" | "check") => true,
+        ("plugin", "new" | "build" | "run" | "test" | "check") => true,
         ("config", "show") | ("doctor", _) => arguments.contains_id("config"),
         _ => false,
     };

@@ -103,7 +103,7 @@ fn released_replicated_types_count_and_recognize_retries() {
         let retired = value(counter, Call::Retire { key: key(), state: merged, actors: vec![1] });
         assert_eq!(count(apply(Some(retired), "+1", (2, 2), "third")), "4", "{release}");
 
-        let report = laws::check(&HOST, &counter.hash, &laws::Corpus::default(), 1, 10);
+        let report = laws::check(&HOST, &counter.hash, &laws::Corpus::default(), laws::Options::new(1, 10));
         assert!(!report.refused(), "{release}: {report}");
     });
 }

@@ -12,7 +12,9 @@ use tokio::process::Command;
 const PAGES: [&str; 3] = ["README.md", "docs/tutorials/first-plugin.md", "docs/tutorials/first-cluster.md"];
 
 /// What the plugin tutorial tells readers without a Wasm toolchain to type instead.
-const WITHOUT_WASM_TARGET: [(&str, &str); 2] = [
+const WITHOUT_WASM_TARGET: [(&str, &str); 4] = [
+    ("--plugin my-cart", "--plugin plugins/artifacts/template-cart.wasm"),
+    ("plugin test my-cart", "plugin test plugins/artifacts/template-cart.wasm --conflicts my-cart/conflicts"),
     ("plugin check my-cart", "plugin check plugins/artifacts/template-cart.wasm"),
     ("plugin push my-cart", "plugin push plugins/artifacts/template-cart.wasm --name my-cart"),
 ];
@@ -21,7 +23,7 @@ const WITHOUT_WASM_TARGET: [(&str, &str); 2] = [
 const READS: [&str; 3] = ["merganser get ", "merganser query ", "merganser cluster status"];
 
 /// Subcommands that send no request to a node, and would warn about `--timeout`.
-const LOCAL: [&str; 3] = ["dev ", "plugin new ", "plugin check "];
+const LOCAL: [&str; 5] = ["dev ", "plugin new ", "plugin run ", "plugin test ", "plugin check "];
 
 struct Step {
     command: String,

@@ -1,23 +1,35 @@
 //! `plugin check`: tests the plugin laws offline, with the engine and the limits of a node.
 //!
 //! The command prints one line for each law, with the smallest counterexample that it found if the law is
-//! violated. The exit code is 1 if the plugin must be rejected. This is randomized testing, not a proof; the
-//! same seed tries the same cases.
+//! violated. The exit code is 1 if the plugin must be rejected, or if a law could not be tried. This is
+//! randomized testing, not a proof; the same seed tries the same cases.
 
-use super::build::loaded_json;
-use crate::{
-    failure::{Exit, Failure},
-    output::{Output, bytes_json},
+use super::{
+    build::loaded_json,
+    local::{self, CallArgs},
+    report_json,
 };
-use anyhow::{Context as _, Result};
+use crate::{
+    args::duration,
+    failure::{Exit, Failure},
+    output::Output,
+};
+use anyhow::Result;
 use bytes::Bytes;
 use clap::Args;
 use merganser_plugin_host::{
-    BUDGET_MAX, KeyInfo, Loaded, Revision, World,
-    laws::{self, Corpus, Counterexample, Finding, Report, Verdict},
+    Host, KeyInfo, Loaded, World,
+    laws::{self, Corpus, Options, Report},
 };
-use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
+use serde_json::json;
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// The check before an upload is shorter than the default one.
+const CASES_BEFORE_PUSH: u32 = 50;
+const DEADLINE_BEFORE_PUSH: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Args)]
 pub(crate) struct CheckArgs {
@@ -30,162 +42,118 @@ pub(crate) struct CheckArgs {
     /// For replicated types: a file with a sample operation, or a directory of such files.
     #[arg(long, value_name = "PATH")]
     operation: Vec<PathBuf>,
-    /// The plugin's configuration file, as in `keyspace create --plugin-config`.
-    #[arg(long, value_name = "FILE")]
-    plugin_config: Option<PathBuf>,
-    /// The budget of each call, as in `keyspace create --plugin-budget` [default: what the plugin declares].
-    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=BUDGET_MAX.into()))]
-    plugin_budget: Option<u32>,
+    #[command(flatten)]
+    call: CallArgs,
     /// The random seed; the same seed tries the same cases.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Number of test cases for each law.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     cases: u32,
+    /// Stop after this much time, even if not all cases were tried.
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "60s")]
+    deadline: Duration,
+    /// Run only the counterexamples in this file, which holds the output of `plugin check --json`.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["sample", "operation", "seed", "cases", "deadline", "key"])]
+    replay: Option<PathBuf>,
 }
 
 pub(super) fn run(args: CheckArgs, output: Output) -> Result<Exit> {
     let (path, module) = super::module(&args.path, output)?;
-    let host = super::host()?;
-    let loaded = host.load(&module).map_err(|error| {
-        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would reject {}: {error}", path.display()), hint)
-    })?;
-    note_revision(&loaded, output);
+    let (host, loaded) = local::load(path.display(), &module, output)?;
+    let key = args.call.key_info(output)?;
+    if let Some(file) = &args.replay {
+        return replay(&host, &loaded, &key, file, output);
+    }
     if !args.operation.is_empty() && loaded.world != World::ReplicatedType {
         output.warn(format!(
             "warning: --operation has no effect, because a {} has no operations",
             loaded.world
         ));
     }
-    let config = match &args.plugin_config {
-        Some(file) => read(file, output)?,
-        None => Bytes::new(),
-    };
-    let corpus = Corpus {
-        key: KeyInfo { config, budget: args.plugin_budget, ..KeyInfo::default() },
-        values: samples(&args.sample, output)?,
-        conflicts: Vec::new(),
-        operations: samples(&args.operation, output)?,
-    };
-    let report = laws::check(&host, &loaded.hash, &corpus, args.seed, args.cases);
+    let (values, operations) = (samples(&args.sample, output)?, samples(&args.operation, output)?);
+    let corpus = Corpus { key, values, conflicts: Vec::new(), operations };
+    let options = Options { deadline: Some(args.deadline), ..Options::new(args.seed, args.cases) };
+    let report = check(&host, &loaded, &corpus, options, output);
     output.result(
         || format!("{} {} ({})\n{report}", loaded.description.name, loaded.description.version, loaded.world),
         || {
-            let mut value = report_json(&report);
+            let mut value = report_json::of(&report);
             value["plugin"] = loaded_json(&loaded);
             value
         },
     )?;
-    Ok(if report.refused() { Exit::Error } else { Exit::Ok })
+    Ok(if report.refused() || !report.is_complete() { Exit::Error } else { Exit::Ok })
 }
 
-fn note_revision(loaded: &Loaded, output: Output) {
-    if loaded.revision == Revision::First {
-        output.note(format!(
-            "the plugin was built for the plugin contract of release 7e2c27e, or has no WIT metadata \
-             that says otherwise: its budget is {}, and it declares no content types",
-            loaded.description.budget
-        ));
-    }
+/// Checks the laws, with a progress bar.
+fn check(host: &Host, loaded: &Loaded, corpus: &Corpus, options: Options<'_>, output: Output) -> Report {
+    let bar = output.bar(options.cases.into(), "{bar:32} {pos}/{len} cases of each law");
+    let progress = |rounds: u32| bar.set_position(rounds.into());
+    let report = laws::check(host, &loaded.hash, corpus, Options { progress: &progress, ..options });
+    bar.finish_and_clear();
+    report
 }
 
-/// The number of cases for each law before an upload: enough to find obvious violations in a second or two.
-const CASES_BEFORE_PUSH: u32 = 50;
+/// Evaluates the counterexamples of an earlier check, and fails if any of them still violates a law.
+fn replay(host: &Host, loaded: &Loaded, key: &KeyInfo, file: &Path, output: Output) -> Result<Exit> {
+    let cases = report_json::counterexamples(file)?;
+    let count = cases.len();
+    let replayed =
+        cases.into_iter().filter_map(|(law, case)| laws::replay(host, &loaded.hash, key, law, case));
+    let violated: Vec<_> = replayed.collect();
+    output.result(
+        || {
+            let lines = violated.iter().map(|(law, example)| {
+                format!("  BROKEN  {}  {}\n{example}\n", law.number(), law.meaning(loaded.world))
+            });
+            format!(
+                "{}{} of {count} counterexamples still violate a law",
+                lines.collect::<String>(),
+                violated.len()
+            )
+        },
+        || {
+            let findings = violated.iter().map(|(law, example)| {
+                json!({ "law": law.number(), "counterexample": report_json::of_example(example) })
+            });
+            json!({ "replayed": count, "findings": findings.collect::<Vec<_>>() })
+        },
+    )?;
+    Ok(if violated.is_empty() { Exit::Ok } else { Exit::Error })
+}
 
-/// Fails if the module violates a law. Nodes do not repeat this check, so a plugin that is pushed with
-/// `--unchecked` is the operator's responsibility.
+/// Fails if the module violates a binding law, and prints all warnings. Nodes do not repeat this check, so a
+/// plugin that is pushed with `--unchecked` is the operator's responsibility.
 pub(super) fn before_push(module: &[u8], output: Output) -> Result<()> {
-    let host = super::host()?;
-    let loaded = host.load(module).map_err(|error| {
-        let hint = "start from `merganser plugin new`, or read docs/reference/plugins.md";
-        Failure::new("refused", format!("a node would reject the module: {error}"), hint)
-    })?;
-    note_revision(&loaded, output);
-    let report = laws::check(&host, &loaded.hash, &Corpus::default(), 1, CASES_BEFORE_PUSH);
+    let (host, loaded) = local::load("the module", module, output)?;
+    let options = Options { deadline: Some(DEADLINE_BEFORE_PUSH), ..Options::new(1, CASES_BEFORE_PUSH) };
+    let report = check(&host, &loaded, &Corpus::default(), options, output);
     if report.refused() {
         let hint = "investigate with `merganser plugin check`, or upload it anyway with `--unchecked`";
         return Err(Failure::new("unlawful", format!("the plugin violates a law:\n{report}"), hint).into());
     }
-    let (has, needs) = (report.budget, report.budget_needed);
-    if has < needs {
-        output.note(format!(
-            "the plugin's budget is {has}, but the test cases need {needs}: see `merganser plugin \
-             check`"
-        ));
+    // A push takes no samples, so a plugin without a generator must remain possible to upload.
+    let unchecked = (!report.is_complete()).then(|| "the laws could not be checked".to_owned());
+    let violated = report.warnings().map(|finding| {
+        format!("the plugin violates {}, {}", finding.law.number(), finding.law.meaning(loaded.world))
+    });
+    for warning in unchecked.into_iter().chain(violated).chain(report.notes()) {
+        output.warn(format!("warning: {warning}; see `merganser plugin check`"));
     }
     Ok(())
 }
 
 /// Reads the samples. A directory contributes its files, sorted by name.
 fn samples(paths: &[PathBuf], output: Output) -> Result<Vec<Bytes>> {
-    let mut samples = Vec::new();
+    let mut files = Vec::new();
     for path in paths {
-        if !path.is_dir() {
-            samples.push(read(path, output)?);
-            continue;
-        }
-        let entries = std::fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let mut files: Vec<PathBuf> = entries
-            .with_context(|| format!("failed to read directory {}", path.display()))?
-            .into_iter()
-            .map(|entry| entry.path())
-            .filter(|path| path.is_file())
-            .collect();
-        files.sort();
-        for file in files {
-            samples.push(read(&file, output)?);
+        match path.is_dir() {
+            true => files.extend(local::entries(path)?.into_iter().filter(|entry| entry.is_file())),
+            false => files.push(path.clone()),
         }
     }
-    Ok(samples)
-}
-
-fn read(path: &Path, output: Output) -> Result<Bytes> {
-    super::read_input(path, output).map(Bytes::from)
-}
-
-fn report_json(report: &Report) -> Value {
-    let finding = |Finding { law, cases, verdict }: &Finding| {
-        let (name, example) = match verdict {
-            Verdict::Holds => ("holds", None),
-            Verdict::NotTried => ("not_tried", None),
-            Verdict::Warned(example) => ("warned", Some(example)),
-            Verdict::Refused(example) => ("refused", Some(example)),
-        };
-        json!({
-            "law": law.number(),
-            "meaning": report.world.map(|world| law.meaning(world)),
-            "cases": cases,
-            "verdict": name,
-            "counterexample": example.map(example_json),
-        })
-    };
-    let rejected = report.rejected_samples.iter();
-    json!({
-        "refused": report.refused(),
-        "seed": report.seed,
-        "cases": report.cases(),
-        "findings": report.findings.iter().map(finding).collect::<Vec<_>>(),
-        "rejected_samples": rejected
-            .map(|(index, message)| json!({ "sample": index, "message": message }))
-            .collect::<Vec<_>>(),
-        "most": {
-            "fuel": report.most.fuel,
-            "memory_bytes": report.most.memory_bytes,
-            "micros": report.most.micros,
-        },
-        "budget": report.budget,
-        "budget_needed": report.budget_needed,
-    })
-}
-
-fn example_json(example: &Counterexample) -> Value {
-    let item = |(label, item): (&String, &merganser_plugin_host::Sibling)| json!({ "label": label, "content": item.content.as_ref().map(|bytes| bytes_json(bytes)) });
-    json!({
-        "items": example.labels.iter().zip(&example.items).map(item).collect::<Vec<_>>(),
-        "left": example.left,
-        "right": example.right,
-    })
+    files.iter().map(|file| local::read(file, output)).collect()
 }
 
 #[cfg(test)]

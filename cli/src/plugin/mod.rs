@@ -1,16 +1,21 @@
-//! `plugin new | build | check | push | list | rearm | remove`: the life cycle of a plugin.
+//! `plugin new | build | run | test | check | push | list | rearm | remove`: the life cycle of a plugin.
 //!
 //! ```text
 //!   new ──▶ a project ──▶ build ──▶ .wasm ──▶ check ──▶ push ──▶ keyspace set --policy resolver:NAME
 //!                                     laws, offline       every node compiles it
 //! ```
 //!
-//! `build` and `check` use the same Wasm engine as a node. Pushing a plugin does not attach it to a keyspace;
+//! `build`, `run`, `test` and `check` use the same Wasm engine as a node. Pushing a plugin does not attach it to a keyspace;
 //! `keyspace set` does.
 
 mod build;
 mod check;
+mod local;
 mod new;
+mod report_json;
+mod run;
+
+pub(crate) use local::read_input;
 
 use crate::{
     args::Global,
@@ -21,11 +26,10 @@ use crate::{
     output::{Output, size, table},
     watch::Watch,
 };
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use merganser_client::{Error, proto};
-use merganser_plugin_host::{Compiler, Host, Limits};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -41,6 +45,10 @@ enum Action {
     New(new::NewArgs),
     /// Compile a plugin project to WebAssembly.
     Build(build::BuildArgs),
+    /// Merge values from files with a plugin, without a cluster, and print the result.
+    Run(run::RunArgs),
+    /// Run a plugin on a directory of example conflicts, and compare the results with the expected ones.
+    Test(run::TestArgs),
     /// Check offline that a plugin obeys the plugin laws, using the same engine as a node.
     Check(check::CheckArgs),
     /// Upload a plugin to the cluster. This changes no keyspace.
@@ -80,6 +88,8 @@ pub(crate) fn run(args: PluginArgs, global: &Global, output: Output) -> Result<E
     match args.action {
         Action::New(args) => new::run(args, output),
         Action::Build(args) => build::run(args, output),
+        Action::Run(args) => run::run(args, output),
+        Action::Test(args) => run::test(args, output),
         Action::Check(args) => check::run(args, output),
         Action::Push(args) => connect::block_on(push(args, global, output)),
         Action::List { watch } => {
@@ -98,27 +108,6 @@ fn module(path: &Path, output: Output) -> Result<(PathBuf, Vec<u8>)> {
         Failure::new("file", what, "pass a .wasm file, or the directory of a plugin project")
     })?;
     Ok((artifact, module))
-}
-
-/// Reads a sample, an operation or a configuration. A plugin gets the bytes unchanged, so this warns about an
-/// unusual encoding.
-pub(crate) fn read_input(path: &Path, output: Output) -> Result<Vec<u8>> {
-    let bytes = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
-    if let Some(note) = merganser_text::encoding_note(&bytes) {
-        output.note(format!(
-            "warning: the plugin gets {} unchanged, and {note}; if the plugin expects text, save it \
-             as UTF-8 without a byte order mark",
-            path.display()
-        ));
-    }
-    Ok(bytes)
-}
-
-/// Creates the same plugin host as a node's. It also compiles in a child process, so that no module can crash
-/// this program.
-fn host() -> Result<Host> {
-    let compiler = Compiler::this_program(merganser_server::COMPILE_COMMAND)?;
-    Ok(Host::with(Limits::default(), compiler, None)?)
 }
 
 async fn push(args: PushArgs, global: &Global, output: Output) -> Result<Exit> {

@@ -53,16 +53,22 @@ const SDK: [File; 9] = files! {
     "sdk/wit/plugin.wit": "wit/plugin.wit",
 };
 
-const RESOLVER: [File; 3] = files! {
+const RESOLVER: [File; 6] = files! {
     "Cargo.toml": "template/resolver/Cargo.toml.template",
     "src/lib.rs": "template/resolver/src/lib.rs",
     ".cargo/config.toml": "template/resolver/.cargo/config.toml",
+    "conflicts/both-add/a.json": "template/resolver/conflicts/both-add/a.json",
+    "conflicts/both-add/b.json": "template/resolver/conflicts/both-add/b.json",
+    "conflicts/both-add/expected.json": "template/resolver/conflicts/both-add/expected.json",
 };
 
-const LATTICE: [File; 3] = files! {
+const LATTICE: [File; 6] = files! {
     "Cargo.toml": "template/lattice/Cargo.toml.template",
     "src/lib.rs": "template/lattice/src/lib.rs",
     ".cargo/config.toml": "template/lattice/.cargo/config.toml",
+    "conflicts/both-add/a.txt": "template/lattice/conflicts/both-add/a.txt",
+    "conflicts/both-add/b.txt": "template/lattice/conflicts/both-add/b.txt",
+    "conflicts/both-add/expected.txt": "template/lattice/conflicts/both-add/expected.txt",
 };
 
 fn crate_name(text: &str) -> Result<String, String> {
@@ -91,9 +97,8 @@ pub(super) fn run(args: NewArgs, output: Output) -> Result<Exit> {
     output.result(
         || {
             format!(
-                "created {shown}\nnext:  cd {shown} && cargo test\n       merganser plugin build \
-                 {shown}\n       merganser plugin check {shown}\n       merganser plugin push \
-                 {shown}"
+                "created {shown}\nnext:  cd {shown}\n       merganser plugin test\n       merganser plugin check\n       \
+                 merganser plugin push"
             )
         },
         || json!({ "directory": directory.to_string_lossy(), "name": args.name }),

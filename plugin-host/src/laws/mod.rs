@@ -1,36 +1,51 @@
 //! Checks the plugin laws on a compiled plugin, with the same engine and limits that will run it.
 //!
 //! ```text
-//!   recorded conflicts, samples ─┐
-//!   the plugin's own generator ──┼─► pool ──► cases ──► property of each law ──► shrink ──► Report
-//!   byte mutations, plain text ──┘   (valid by `validate`)         (broken)
+//!   samples, the plugin's generators ─┐
+//!   near copies and enlarged copies ──┼─► pool ──► case ──► evaluate a law ──► shrink ──► Report
+//!   the plugin's own results ─────────┘   (valid by `validate`)       (violated)
 //! ```
 //!
-//! [`check`] takes a loaded plugin, a [`Corpus`], a seed and the number of cases per law, and returns a
-//! deterministic [`Report`]. This is testing rather than proof, and the report says how many cases were
-//! tried.
+//! [`check`] runs rounds. Each round adds new values to the pool and tries one case for every law, so the
+//! inputs grow with the number of cases, and all laws have been tried equally often if the deadline ends the
+//! check. Without a deadline, the same seed gives the same report. This is testing rather than proof.
 //!
 //! L7 (a new version reads what the old one wrote) needs outputs recorded by a cluster. To check it, add them
 //! to the corpus and inspect [`Report::rejected_samples`].
 
+mod case;
+mod checker;
+#[cfg(test)]
+mod corpus_test;
+mod difference;
+mod evaluate;
+mod history;
+mod lattice;
+mod law;
+mod mutate;
 mod pool;
-mod properties;
 mod report;
+mod resolver;
+mod search;
 mod shrink;
+
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use crate::call::{KeyInfo, Sibling};
 use crate::host::Host;
-use crate::plugin::{PluginHash, World};
-use pool::Pool;
-use properties::{Checker, Outcome};
-pub use report::{Counterexample, Finding, Law, Report, Verdict};
+use crate::plugin::PluginHash;
+pub use case::{Case, Step, canonical};
+use checker::{Checker, Hosted};
+pub use difference::{describe, difference};
+pub use law::Law;
+pub use report::{Counterexample, Finding, Report, Results, Verdict};
 
 /// Inputs to test in addition to those that the plugin generates.
 #[derive(Debug, Clone, Default)]
 pub struct Corpus {
-    /// The key to pass with each call. Its `config` is the plugin's configuration.
+    /// The key that most cases use. Its `config` is the plugin's configuration.
     pub key: KeyInfo,
     /// Values or states that should be valid.
     pub values: Vec<Bytes>,
@@ -40,50 +55,44 @@ pub struct Corpus {
     pub operations: Vec<Bytes>,
 }
 
-/// Checks a loaded plugin, trying `cases` generated cases for each law.
-pub fn check(host: &Host, plugin: &PluginHash, corpus: &Corpus, seed: u64, cases: u32) -> Report {
-    let Some(loaded) = host.get(plugin) else { return Report::missing(*plugin, seed) };
-    let checker = Checker::new(host, &loaded, &corpus.key);
-    let mut pool = Pool::fill(&checker, corpus, seed);
-    let budget = corpus.key.budget.unwrap_or(loaded.description.budget);
-    let mut report = Report::new(&loaded, budget, seed, pool.rejected_samples());
-    for law in Law::ALL {
-        if !law.applies_to(loaded.world) {
-            continue;
-        }
-        let finding = try_law(&checker, &mut pool, corpus, law, cases);
-        report.findings.push(finding);
-    }
-    report.most = checker.most();
-    report.budget_needed = checker.budget();
-    report
+/// How much to test.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// The same seed generates the same cases.
+    pub seed: u64,
+    /// The number of generated cases for each law.
+    pub cases: u32,
+    /// No case starts after this much time. A call that is running ends within [`crate::Limits::wall`].
+    pub deadline: Option<Duration>,
+    /// Called with the number of finished rounds.
+    pub progress: &'a dyn Fn(u32),
 }
 
-fn try_law(checker: &Checker<'_>, pool: &mut Pool, corpus: &Corpus, law: Law, cases: u32) -> Finding {
-    let recorded = corpus.conflicts.iter().filter(|_| checker.world() == World::Resolver).cloned();
-    let mut tried = 0;
-    let generated = (0..cases).map_while(|_| pool.case(law, checker.world()));
-    for case in recorded.chain(generated) {
-        if case.len() < law.items_min(checker.world()) {
-            continue;
-        }
-        match checker.outcome(law, &case) {
-            Outcome::Holds => tried += 1,
-            Outcome::Inapplicable => {}
-            Outcome::Broken { .. } => {
-                let (items, outcome) = shrink::shrink(checker, law, case);
-                let counterexample = Counterexample::new(law, checker.world(), items, outcome);
-                let verdict = match law.refuses(checker.world()) {
-                    true => Verdict::Refused(counterexample),
-                    false => Verdict::Warned(counterexample),
-                };
-                return Finding { law, cases: tried + 1, verdict };
-            }
-        }
+impl Options<'_> {
+    /// Returns options without a deadline or progress reports.
+    pub fn new(seed: u64, cases: u32) -> Options<'static> {
+        Options { seed, cases, deadline: None, progress: &|_| {} }
     }
-    let verdict = match tried {
-        0 => Verdict::NotTried,
-        _ => Verdict::Holds,
-    };
-    Finding { law, cases: tried, verdict }
+}
+
+/// Checks a loaded plugin.
+pub fn check(host: &Host, plugin: &PluginHash, corpus: &Corpus, options: Options<'_>) -> Report {
+    let Some(loaded) = host.get(plugin) else { return Report::empty(*plugin, options.seed) };
+    let subject = Hosted { host, plugin };
+    let checker = Checker::new(&subject, loaded.world, host.limits(), &corpus.key, options.deadline);
+    let budget = corpus.key.budget.unwrap_or(loaded.description.budget);
+    Report { plugin: *plugin, budget, ..search::run(&checker, corpus, options) }
+}
+
+/// Evaluates the `case` of an earlier [`Counterexample`] again, as `check` did under the law `found_under`.
+/// Returns the law that it violates, or `None` if it violates none any more.
+pub fn replay(
+    host: &Host,
+    plugin: &PluginHash,
+    key: &KeyInfo,
+    found_under: Law,
+    case: Case,
+) -> Option<(Law, Counterexample)> {
+    let (subject, world) = (Hosted { host, plugin }, host.get(plugin)?.world);
+    search::replay(&Checker::new(&subject, world, host.limits(), key, None), found_under, case)
 }

@@ -1,189 +1,368 @@
-//! The pool of valid values from which test cases are built.
+//! The pool of valid values, and the cases that are drawn from it.
+//!
+//! The pool grows in every round, with generated values, near copies and the plugin's own results. A value
+//! enters it only if `validate` accepts it for the default key.
 
 use bytes::Bytes;
 
-use crate::call::Sibling;
-use crate::laws::properties::Checker;
-use crate::laws::{Corpus, Law};
+use crate::call::{Answer, Sibling};
+use crate::laws::case::{Case, Step, canonical};
+use crate::laws::checker::{Checker, Stop};
+use crate::laws::difference::describe;
+use crate::laws::history;
+use crate::laws::law::Law;
+use crate::laws::mutate::{Rng, enlarged, near_copy};
 use crate::plugin::World;
 
-/// The number of values to request from the plugin's generator.
-const GENERATED: u64 = 48;
-/// The number of mutations to try. Those that `validate` accepts join the pool.
-const MUTATIONS: u32 = 64;
-/// Simple fallback values for plugins without a generator.
-const PLAIN: [&[u8]; 9] = [b"a", b"b", b"abc", b"", b"1", b"2", b"{}", b"[]", b"\xff\x00"];
+/// The number of times that the generators are called before the first round.
+const GENERATED_FIRST: usize = 32;
+/// The most values or operations of one kind. A new one then replaces a random one.
+const KEPT_MAX: usize = 2_048;
+/// The largest derived value that is kept for ordinary cases.
+const KEPT_BYTES_MAX: usize = 2 << 10;
+/// The size at which the accumulated result starts over.
+const ACCUMULATED_BYTES_MAX: usize = 128 << 10;
+/// The most siblings or states of a case, which is a keyspace's default limit.
+const ITEMS_MAX: usize = 64;
+/// How often a mutation is tried until its result is valid.
+const MUTATION_ATTEMPTS: usize = 4;
+/// Values and operations for plugins without a generator.
+const COMMON: [&[u8]; 22] = [
+    b"a",
+    b"b",
+    b"abc",
+    b"",
+    b"1",
+    b"2",
+    b"10",
+    b"+1",
+    b"true",
+    b"a,b",
+    b"a\nb\n",
+    b"b\nc\n",
+    b"{}",
+    b"[]",
+    b"[1,2]",
+    br#"["a","b"]"#,
+    br#"{"a":1}"#,
+    br#"{"a":2,"b":1}"#,
+    br#"{"a":"x","b":{"c":"y"}}"#,
+    br#"{"add":"a"}"#,
+    b"\xff\x00",
+    b"\0\0\0\0\0\0\0\x01",
+];
+const KEYS: [&[u8]; 6] =
+    [b"k", b"user:42", b"carts/Ada/7", "schl\u{fc}ssel \u{1f986}".as_bytes(), b"\xff\x00", &[b'x'; 256]];
+const CONTENT_TYPES: [&str; 4] =
+    ["application/json", "text/plain", "text/plain; charset=utf-8", "application/octet-stream"];
 
-/// A SplitMix64 generator, so that a seed gives the same cases on every machine and in every version.
-pub(super) struct Choices(u64);
-
-impl Choices {
-    pub(super) fn new(seed: u64) -> Choices {
-        Choices(seed)
-    }
-
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    fn below(&mut self, bound: usize) -> usize {
-        debug_assert!(bound > 0);
-        (self.next() % bound as u64) as usize
-    }
+/// What the cases of a round stress.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Shape {
+    /// A few values, often near copies of each other.
+    Few,
+    /// Up to [`ITEMS_MAX`] values.
+    Many,
+    /// A value of about this size, with a near copy or another large value.
+    Large(usize),
 }
 
-/// Values that the plugin accepts, and operations, from which cases are drawn.
-pub(super) struct Pool {
-    choices: Choices,
-    values: Vec<Bytes>,
+pub(super) struct Pool<'a> {
+    checker: &'a Checker<'a>,
+    rng: Rng,
+    /// Samples and generated values.
+    originals: Vec<Bytes>,
+    /// Mutations and results.
+    derived: Vec<Bytes>,
     operations: Vec<Bytes>,
-    /// Values on which `validate` failed, to be reported under L8.
-    poisons: Vec<Bytes>,
-    rejected_samples: Vec<(usize, String)>,
+    /// The result of merging ever more values. It is the only large value of a format that mutations break.
+    accumulated: Option<Bytes>,
+    /// Cases on which `validate` or a generator failed, to be evaluated under L8.
+    pub(super) failed: Vec<Case>,
+    /// How many values the generator made that `validate` rejects.
+    pub(super) rejected_generated: u32,
 }
 
-impl Pool {
-    pub(super) fn fill(checker: &Checker<'_>, corpus: &Corpus, seed: u64) -> Pool {
-        let choices = Choices::new(seed);
-        let (values, operations, poisons, rejected_samples) = Default::default();
-        let mut pool = Pool { choices, values, operations, poisons, rejected_samples };
-        for (index, value) in corpus.values.iter().enumerate() {
-            if let Err(message) = pool.offer(checker, value.clone()) {
-                pool.rejected_samples.push((index, message));
-            }
-        }
-        for value in corpus.conflicts.iter().flatten().filter_map(|sibling| sibling.content.clone()) {
-            let _ = pool.offer(checker, value);
-        }
-        for n in 0..GENERATED {
-            let seed: Vec<u8> = (0..=n % 4).flat_map(|_| pool.choices.next().to_le_bytes()).collect();
-            let seed = &seed[..seed.len() - (n % 8) as usize];
-            if let Some(value) = checker.generate(seed) {
-                let _ = pool.offer(checker, value);
-            }
-            pool.operations.extend(checker.generate_operation(seed));
-        }
-        pool.operations.extend(corpus.operations.iter().cloned());
-        if pool.values.len() < 3 {
-            for plain in PLAIN {
-                let _ = pool.offer(checker, Bytes::from_static(plain));
-            }
-        }
-        let whole = pool.values.len();
-        for _ in 0..if whole == 0 { 0 } else { MUTATIONS } {
-            let at = pool.choices.below(whole);
-            let mutated = pool.mutate(&pool.values[at].clone());
-            let _ = pool.offer(checker, mutated);
-        }
-        pool
-    }
-
-    /// Adds `value` to the pool if the plugin accepts it.
-    fn offer(&mut self, checker: &Checker<'_>, value: Bytes) -> Result<(), String> {
-        match checker.accepts(&value) {
-            Ok(true) if self.values.contains(&value) => Ok(()),
-            Ok(true) => {
-                self.values.push(value);
-                Ok(())
-            }
-            Ok(false) => Err(checker.why_rejected(&value)),
-            Err(failure) => {
-                self.poisons.push(value);
-                Err(failure.to_string())
-            }
+impl<'a> Pool<'a> {
+    pub(super) fn new(checker: &'a Checker<'a>, seed: u64, operations: Vec<Bytes>) -> Pool<'a> {
+        let (originals, derived, accumulated, failed, rejected_generated) = Default::default();
+        Pool {
+            checker,
+            rng: Rng(seed),
+            originals,
+            derived,
+            operations,
+            accumulated,
+            failed,
+            rejected_generated,
         }
     }
 
-    fn mutate(&mut self, value: &Bytes) -> Bytes {
-        let mut bytes = value.to_vec();
-        for _ in 0..=self.choices.below(3) {
-            let at = self.choices.below(bytes.len() + 1);
-            match self.choices.below(4) {
-                0 => bytes.truncate(at),
-                1 => bytes.insert(at, self.choices.next() as u8),
-                2 if at < bytes.len() => _ = bytes.remove(at),
-                _ if at < bytes.len() => bytes[at] ^= 1 << self.choices.below(8),
-                _ => bytes.push(0xff),
-            }
-        }
-        bytes.into()
+    /// Returns the number of distinct valid values.
+    pub(super) fn len(&self) -> usize {
+        self.originals.len() + self.derived.len()
     }
 
-    pub(super) fn rejected_samples(&self) -> Vec<(usize, String)> {
-        self.rejected_samples.clone()
+    /// Adds a value that the author vouches for. The error says why it is not valid.
+    pub(super) fn add_original(&mut self, value: Bytes) -> Result<(), String> {
+        if !self.originals.contains(&value) {
+            self.validate(&value)?;
+            self.derived.retain(|derived| *derived != value);
+            let mut known = self.checker.originals.borrow_mut();
+            if let Some(replaced) = keep(&mut self.rng, &mut self.originals, value.clone()) {
+                known.remove(&replaced);
+            }
+            known.insert(value);
+        }
+        Ok(())
     }
 
-    /// Generates a case for `law`, or returns `None` if the pool lacks the inputs.
-    pub(super) fn case(&mut self, law: Law, world: World) -> Option<Vec<Sibling>> {
-        if law == Law::Resources
-            && let Some(poison) = self.poisons.pop()
-        {
-            return Some(vec![self.sibling(Some(poison))]);
-        }
-        if self.values.is_empty() {
-            return None;
-        }
-        if law == Law::Inflation {
-            if self.operations.is_empty() {
-                return None;
+    /// Returns `value` if it is valid, and keeps it if it is small.
+    fn add_derived(&mut self, value: Bytes) -> Option<Bytes> {
+        if !self.derived.contains(&value) && !self.originals.contains(&value) {
+            self.validate(&value).ok()?;
+            if value.len() <= KEPT_BYTES_MAX {
+                keep(&mut self.rng, &mut self.derived, value.clone());
             }
-            let (state, op) =
-                (self.choices.below(self.values.len()), self.choices.below(self.operations.len()));
-            let (state, op) = (self.values[state].clone(), self.operations[op].clone());
-            return Some(vec![self.sibling(Some(state)), self.sibling(Some(op))]);
         }
-        let fewest = law.items_min(world);
-        let most = match law {
-            Law::Resources => 64,
-            Law::Associative | Law::Idempotent => fewest,
-            _ => 5,
+        Some(value)
+    }
+
+    fn validate(&mut self, value: &Bytes) -> Result<(), String> {
+        match self.checker.validate(value) {
+            Ok(Answer::Valid) => Ok(()),
+            Ok(Answer::Rejected { message, .. }) => Err(message),
+            Ok(other) => Err(describe(&other)),
+            Err(Stop::Inapplicable) => Err("it could not be validated in time".into()),
+            Err(Stop::Violated(violation)) => {
+                let case = self.case_of(vec![value.clone()]);
+                self.failed.push(case);
+                Err(violation.left)
+            }
+        }
+    }
+
+    /// Fills the pool before the first round.
+    pub(super) fn fill(&mut self) {
+        for _ in 0..GENERATED_FIRST {
+            if self.failed.is_empty() {
+                self.generate();
+            }
+        }
+        if self.operations.is_empty() {
+            self.operations = COMMON.map(Bytes::from_static).into();
+        }
+        let lacks_values = self.len() < 3;
+        for common in COMMON.into_iter().filter(|_| lacks_values) {
+            self.add_derived(Bytes::from_static(common));
+            self.grow();
+        }
+    }
+
+    /// Adds new values for the next round.
+    pub(super) fn grow(&mut self) {
+        self.generate();
+        if self.checker.world == World::ReplicatedType && self.rng.one_in(2) {
+            let history = self.history();
+            let states = history::run(self.checker, &history, true).map(|(states, _)| states);
+            // L5 reports a history that fails.
+            for state in states.unwrap_or_default().into_iter().filter(|state| state.len() <= KEPT_BYTES_MAX)
+            {
+                self.add_derived(state);
+            }
+        }
+        let (Some(one), Some(other)) = (self.any(), self.any()) else { return };
+        self.merged(one.clone(), other);
+        let accumulated = self.accumulated.take().filter(|value| value.len() <= ACCUMULATED_BYTES_MAX);
+        let newest = self.originals.last().cloned().unwrap_or_else(|| one.clone());
+        self.accumulated = self.merged(accumulated.unwrap_or(one), newest);
+    }
+
+    fn generate(&mut self) {
+        let length = self.rng.pick(&[0, 1, 4, 8, 8, 16, 16, 32, 64]).unwrap_or(0);
+        // Seeds from few byte values make generators repeat themselves in part, which gives ties.
+        let spread = self.rng.pick(&[4, 256, 256]).unwrap_or(0);
+        let seed: Bytes = (0..length).map(|_| self.rng.below(spread) as u8).collect();
+        match self.checker.generate(&seed) {
+            Ok((value, operation)) => {
+                if let Some(value) = value {
+                    self.rejected_generated += u32::from(self.add_original(value).is_err());
+                }
+                if let Some(operation) = operation {
+                    keep(&mut self.rng, &mut self.operations, operation);
+                }
+            }
+            Err(Stop::Violated(_)) => {
+                let case = Case { generator_seed: Some(seed), ..self.case_of(Vec::new()) };
+                self.failed.push(case);
+            }
+            Err(Stop::Inapplicable) => {}
+        }
+    }
+
+    /// Feeds the plugin's own result back into the pool. The laws report a call that fails.
+    fn merged(&mut self, one: Bytes, other: Bytes) -> Option<Bytes> {
+        let result = match self.checker.world {
+            _ if one == other => one,
+            World::Resolver => match self.checker.resolve(&self.case_of(vec![one, other]).items) {
+                Ok(Answer::Keep { value, .. }) => value,
+                _ => return None,
+            },
+            _ => self.checker.merge(&[&one, &other]).ok()?,
         };
-        let count = fewest + self.choices.below(most - fewest + 1);
-        // Include tombstones, except for laws that concern only values.
-        let deletions = matches!(law, Law::Deterministic | Law::Order) && world == World::Resolver;
-        let mut case: Vec<Sibling> = (0..count)
-            .map(|n| {
-                let deleted = deletions && n > 0 && self.choices.below(10) == 0;
-                let at = self.choices.below(self.values.len());
-                let value = self.values[at].clone();
-                self.sibling((!deleted).then_some(value))
-            })
-            .collect();
-        if world == World::Resolver {
-            case = canonical(case);
+        self.add_derived(result)
+    }
+
+    fn any(&mut self) -> Option<Bytes> {
+        let (first, second) = match self.rng.one_in(2) {
+            true => (&self.originals, &self.derived),
+            false => (&self.derived, &self.originals),
+        };
+        self.rng.pick(first).or_else(|| self.rng.pick(second))
+    }
+
+    fn near(&mut self, value: &Bytes) -> Option<Bytes> {
+        (0..MUTATION_ATTEMPTS).find_map(|_| {
+            let donor = self.any()?;
+            let copy = near_copy(&mut self.rng, value, &donor);
+            if copy == value { None } else { self.add_derived(copy) }
+        })
+    }
+
+    fn large(&mut self, size: usize) -> Option<Bytes> {
+        let large = (0..MUTATION_ATTEMPTS).find_map(|_| {
+            let value = self.any()?;
+            let large = enlarged(&mut self.rng, &value, size)?;
+            self.validate(&large).is_ok().then_some(large)
+        });
+        large.or_else(|| self.accumulated.clone())
+    }
+
+    /// Draws a case for `law`, or returns `None` if the pool lacks the inputs.
+    pub(super) fn case(&mut self, law: Law, shape: Shape) -> Option<Case> {
+        if law == Law::Inflation {
+            return Some(self.history());
+        }
+        let fewest = if matches!(law, Law::Associative | Law::Canonical | Law::Settling) { 3 } else { 2 };
+        let values = match shape {
+            Shape::Few => {
+                let count = fewest + self.rng.below(3).saturating_sub(1);
+                self.few(count)?
+            }
+            Shape::Many => self.many()?,
+            Shape::Large(size) => {
+                let first = self.large(size)?;
+                let second = if self.rng.one_in(2) { self.near(&first) } else { self.large(size) };
+                let mut values = vec![first, second.or_else(|| self.any())?, self.any()?];
+                values.truncate(fewest);
+                values
+            }
+        };
+        let mut case = self.case_of(values);
+        // L9 compares the results of many cases, so they differ in nothing but their values.
+        if law != Law::Merges {
+            self.vary(&mut case, law);
         }
         Some(case)
     }
 
-    fn sibling(&mut self, content: Option<Bytes>) -> Sibling {
-        let dot = (1 + self.choices.below(5) as u64, 1 + self.choices.next() % (1 << 40));
-        let (millis, logical) = (1_000 + self.choices.below(4) as u64, self.choices.below(2) as u32);
-        Sibling { dots: vec![dot], millis, logical, content, content_type: None }
+    fn few(&mut self, count: usize) -> Option<Vec<Bytes>> {
+        let mut values = vec![self.any()?];
+        let are_related = !self.rng.one_in(3);
+        while values.len() < count {
+            let relative = self.rng.pick(&values).filter(|_| are_related);
+            values.push(relative.and_then(|value| self.near(&value)).or_else(|| self.any())?);
+        }
+        Some(values)
+    }
+
+    fn many(&mut self) -> Option<Vec<Bytes>> {
+        let count = if self.rng.one_in(3) { ITEMS_MAX } else { 6 + self.rng.below(ITEMS_MAX - 6) };
+        if self.checker.world == World::Resolver || self.rng.one_in(2) {
+            return (0..count).map(|_| self.any()).collect();
+        }
+        // Many random states cover each other, which hides one that is ignored. So only one differs here.
+        let mut values = vec![self.any()?; count];
+        let at = self.rng.below(count);
+        values[at] = self.any()?;
+        Some(values)
+    }
+
+    /// Makes siblings with few distinct actors and timestamps, so that ties are common.
+    fn case_of(&mut self, values: Vec<Bytes>) -> Case {
+        let start_ms = self.rng.pick(&[1_000, u64::from(u32::MAX) - 1, 1_700_000_000_000]).unwrap_or(0);
+        let actor_step = self.rng.pick(&[1, u64::MAX / 5]).unwrap_or(1);
+        let items = (1..).zip(values).map(|(number, value)| Sibling {
+            dots: vec![(
+                (1 + self.rng.below(5) as u64) * actor_step,
+                number + 100 * self.rng.below(3) as u64,
+            )],
+            millis: start_ms + self.rng.below(3) as u64,
+            logical: self.rng.below(2) as u32,
+            content: Some(value),
+            content_type: None,
+        });
+        let items = items.collect();
+        let items = if self.checker.world == World::Resolver { canonical(items) } else { items };
+        Case { key: self.checker.default_key.clone(), items, ..Case::default() }
+    }
+
+    /// Varies what surrounds the values: the key, content types and tombstones.
+    fn vary(&mut self, case: &mut Case, law: Law) {
+        if self.rng.one_in(3) {
+            case.key = Bytes::from_static(self.rng.pick(&KEYS).unwrap_or_default());
+        }
+        if self.checker.world != World::Resolver {
+            return;
+        }
+        if self.rng.one_in(2) {
+            for item in &mut case.items {
+                item.content_type =
+                    self.rng.pick(&CONTENT_TYPES).filter(|_| !self.rng.one_in(4)).map(String::from);
+            }
+        }
+        let tombstones = match self.rng.below(20) {
+            0 if law == Law::Resources && case.items.len() == 2 => 0..2,
+            0..=3 => {
+                let at = self.rng.below(case.items.len());
+                at..at + 1
+            }
+            _ => 0..0,
+        };
+        for item in &mut case.items[tombstones] {
+            (item.content, item.content_type) = (None, None);
+        }
+    }
+
+    /// Draws a history of three new actors. Their dots must not occur in any other state of the pool.
+    fn history(&mut self) -> Case {
+        let actors = [(); 3].map(|()| self.rng.next() >> 1);
+        let start = self.rng.pick(&self.originals).filter(|_| self.rng.one_in(4));
+        let length = if self.rng.one_in(20) { 40 } else { 1 + self.rng.below(8) };
+        // Few distinct operations meet each other often.
+        let operations: Vec<Bytes> = (0..4).filter_map(|_| self.rng.pick(&self.operations)).collect();
+        let steps = (0..length).filter_map(|_| {
+            let actor = self.rng.pick(&actors)?;
+            if self.rng.one_in(3) {
+                return Some(Step::Sync {
+                    from: self.rng.pick(&actors).filter(|from| *from != actor)?,
+                    to: actor,
+                });
+            }
+            let mut operation = self.rng.pick(&operations)?;
+            if self.rng.one_in(4) {
+                operation = near_copy(&mut self.rng, &operation, &operations[0]);
+            }
+            Some(Step::Apply { actor, operation, with_context: self.rng.one_in(3) })
+        });
+        let steps = steps.collect();
+        Case { steps, ..self.case_of(start.into_iter().collect()) }
     }
 }
 
-/// Puts siblings in canonical form (R1): ordered by dot, with equal values combined into one sibling that has
-/// all their dots.
-pub(super) fn canonical(siblings: Vec<Sibling>) -> Vec<Sibling> {
-    let mut distinct: Vec<Sibling> = Vec::new();
-    for sibling in siblings {
-        match distinct.iter_mut().find(|known| known.content == sibling.content) {
-            Some(known) => {
-                known.dots.extend(sibling.dots);
-                (known.millis, known.logical) =
-                    (known.millis, known.logical).max((sibling.millis, sibling.logical));
-            }
-            None => distinct.push(sibling),
-        }
-    }
-    for sibling in &mut distinct {
-        sibling.dots.sort_unstable();
-        sibling.dots.dedup();
-    }
-    distinct.sort_by(|a, b| a.dots.cmp(&b.dots));
-    distinct
+/// Adds `value`, and returns the one that it replaces if the list is full.
+fn keep(rng: &mut Rng, list: &mut Vec<Bytes>, value: Bytes) -> Option<Bytes> {
+    let replaced = (list.len() >= KEPT_MAX).then(|| list.swap_remove(rng.below(KEPT_MAX)));
+    list.push(value);
+    replaced
 }

@@ -3,156 +3,91 @@
 use std::fmt;
 
 use crate::call::{Sibling, Stats};
-use crate::laws::properties::Outcome;
-use crate::plugin::{Loaded, PluginHash, World};
+use crate::laws::case::{Case, Step};
+use crate::laws::checker::Violation;
+use crate::laws::difference::shown;
+use crate::laws::law::Law;
+use crate::plugin::{PluginHash, World};
 
-/// A law that plugins must satisfy. [`Law::meaning`] states it for each world.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Law {
-    /// L0: the same input gives the same output.
-    Deterministic,
-    /// L1: the order of the inputs does not matter.
-    Order,
-    /// L2: resolving a single value, or merging a state with itself, does not change it.
-    Idempotent,
-    /// L3: merging is associative.
-    Associative,
-    /// L4: resolving partial results equals resolving all siblings at once.
-    Settling,
-    /// L5: an operation only grows the state, and a retry changes nothing.
-    Inflation,
-    /// L6: results are valid and canonical.
-    Canonical,
-    /// L8: valid input is handled within the resource limits.
-    Resources,
-}
-
-impl Law {
-    /// All laws that can be checked on a single version of a plugin.
-    pub const ALL: [Law; 8] = [
-        Law::Deterministic,
-        Law::Order,
-        Law::Idempotent,
-        Law::Associative,
-        Law::Settling,
-        Law::Inflation,
-        Law::Canonical,
-        Law::Resources,
-    ];
-
-    /// Returns the law's number in the documentation.
-    pub fn number(self) -> &'static str {
-        match self {
-            Law::Deterministic => "L0",
-            Law::Order => "L1",
-            Law::Idempotent => "L2",
-            Law::Associative => "L3",
-            Law::Settling => "L4",
-            Law::Inflation => "L5",
-            Law::Canonical => "L6",
-            Law::Resources => "L8",
-        }
-    }
-
-    /// Returns what the law requires of a plugin of `world`.
-    pub fn meaning(self, world: World) -> &'static str {
-        match (self, world) {
-            (Law::Deterministic, _) => "the same input gives the same bytes twice",
-            (Law::Order, World::Resolver) => "the order in which siblings are shown does not matter",
-            (Law::Order, _) => "merge(a, b) = merge(b, a)",
-            (Law::Idempotent, World::Resolver) => "resolve([a]) = a",
-            (Law::Idempotent, _) => "merge(a, a) = a",
-            (Law::Associative, _) => "merge(merge(a, b), c) = merge(a, merge(b, c)) = merge(a, b, c)",
-            (Law::Settling, _) => "resolve([resolve(S), resolve(T)]) = resolve(S ∪ T)",
-            (Law::Inflation, _) => "merge(s, apply(s, op)) = apply(s, op), and a retry changes nothing",
-            (Law::Canonical, World::Resolver) => "answers are valid values",
-            (Law::Canonical, _) => {
-                "joins are valid states, and equal meanings have equal bytes or fingerprints"
-            }
-            (Law::Resources, _) => "valid input is answered within the limits, and nothing traps",
-        }
-    }
-
-    /// Returns whether plugins of `world` must satisfy the law.
-    pub fn applies_to(self, world: World) -> bool {
-        match self {
-            Law::Associative => world != World::Resolver,
-            Law::Settling => world == World::Resolver,
-            Law::Inflation => world == World::ReplicatedType,
-            _ => true,
-        }
-    }
-
-    /// Returns whether a violation rejects the plugin. Otherwise it only causes a warning.
-    pub fn refuses(self, world: World) -> bool {
-        !matches!((self, world), (Law::Order | Law::Settling, World::Resolver))
-    }
-
-    /// Returns the minimum number of items in a case: siblings, states, or a state and an operation.
-    pub(super) fn items_min(self, world: World) -> usize {
-        match (self, world) {
-            (Law::Idempotent | Law::Canonical, _) => 1,
-            (Law::Deterministic | Law::Resources, _) => 1,
-            (Law::Associative, _) => 3,
-            _ => 2,
-        }
-    }
-}
+/// With fewer distinct values than this, the report warns that little was tested.
+const VALUES_ENOUGH: usize = 4;
+/// The most items or steps of a counterexample that are shown as text.
+const LINES_MAX: usize = 10;
 
 /// The smallest input found for which a law does not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Counterexample {
-    /// The siblings. For a lattice, their contents are the states; for L5, the second is the operation.
-    pub items: Vec<Sibling>,
-    /// The display label of each item.
+    /// The law that was being evaluated. A trap, for example, violates L8 under any law.
+    pub found_under: Law,
+    /// The input.
+    pub case: Case,
+    /// The display label of each of the case's items.
     pub labels: Vec<String>,
-    /// The result of one side of the law's equation.
+    /// What was compared, or what went wrong.
+    pub reason: &'static str,
+    /// The result of one side of the comparison.
     pub left: String,
     /// The result of the other side.
     pub right: String,
+    /// Where the two results differ, if both are values.
+    pub difference: Vec<String>,
 }
 
 impl Counterexample {
-    pub(super) fn new(law: Law, world: World, items: Vec<Sibling>, outcome: Outcome) -> Counterexample {
-        let label = |index: usize| match (law, world, index) {
-            (Law::Inflation, _, 0) => "state".to_owned(),
-            (Law::Inflation, ..) => "operation".to_owned(),
-            (_, World::Resolver, _) => format!("sibling {}", index + 1),
-            _ => format!("state {}", index + 1),
-        };
-        let labels = (0..items.len()).map(label).collect();
-        let (left, right) = match outcome {
-            Outcome::Broken { left, right } => (left, right),
-            Outcome::Holds | Outcome::Inapplicable => Default::default(),
-        };
-        Counterexample { items, labels, left, right }
+    pub(super) fn new(world: World, found_under: Law, case: Case, violation: Violation) -> Counterexample {
+        let noun = if world == World::Resolver { "sibling" } else { "state" };
+        let labels = (1..=case.items.len()).map(|number| format!("{noun} {number}")).collect();
+        let Violation { reason, left, right, difference, .. } = violation;
+        Counterexample { found_under, case, labels, reason, left, right, difference }
     }
+}
+
+fn item_line(label: &str, item: &Sibling) -> String {
+    let content = item.content.as_deref().map_or("(deleted)".into(), shown);
+    if !label.starts_with("sibling") {
+        return format!("{label}: {content}");
+    }
+    let typed =
+        item.content_type.as_ref().map(|named| format!(" as {}", named.escape_debug())).unwrap_or_default();
+    format!("{label}: {content}{typed}   dots {:?}, at {}.{}", item.dots, item.millis, item.logical)
+}
+
+/// Names the actors 1, 2, 3 in the order of their first step.
+fn step_lines(steps: &[Step]) -> Vec<String> {
+    let mut actors = Vec::new();
+    let mut name = |actor: u64| {
+        if !actors.contains(&actor) {
+            actors.push(actor);
+        }
+        format!("replica {}", 1 + actors.iter().take_while(|known| **known != actor).count())
+    };
+    let lines = steps.iter().map(|step| match step {
+        Step::Apply { actor, operation, with_context } => {
+            let context = if *with_context { ", with a context" } else { "" };
+            format!("{} applies {}{context}", name(*actor), shown(operation))
+        }
+        Step::Sync { from, to } => format!("{} sends its state to {}", name(*from), name(*to)),
+    });
+    lines.collect()
 }
 
 impl fmt::Display for Counterexample {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (label, item) in self.labels.iter().zip(&self.items) {
-            match &item.content {
-                Some(bytes) => write!(f, "      {label}: {}", shown(bytes))?,
-                None => write!(f, "      {label}: (deleted)")?,
-            }
-            match label.starts_with("sibling") {
-                true => writeln!(f, "   dots {:?}, at {}.{}", item.dots, item.millis, item.logical)?,
-                false => writeln!(f)?,
-            }
+        let Case { key, items, steps, generator_seed } = &self.case;
+        let items = self.labels.iter().zip(items).map(|(label, item)| item_line(label, item));
+        let seed = generator_seed.iter().map(|seed| format!("seed: {}", shown(seed)));
+        let inputs: Vec<String> = items.chain(step_lines(steps)).chain(seed).collect();
+        writeln!(f, "      key: {}", shown(key))?;
+        inputs.iter().take(LINES_MAX).try_for_each(|line| writeln!(f, "      {line}"))?;
+        if inputs.len() > LINES_MAX {
+            writeln!(f, "      … and {} more", inputs.len() - LINES_MAX)?;
         }
-        writeln!(f, "      one side: {}", self.left)?;
-        write!(f, "      other side: {}", self.right)
-    }
-}
-
-/// Formats bytes as an escaped string, truncated to about one line.
-pub(super) fn shown(bytes: &[u8]) -> String {
-    const SHOWN_MAX: usize = 160;
-    let head = &bytes[..bytes.len().min(SHOWN_MAX)];
-    match bytes.len() > SHOWN_MAX {
-        true => format!("\"{}\" … {} bytes", head.escape_ascii(), bytes.len()),
-        false => format!("\"{}\"", head.escape_ascii()),
+        write!(
+            f,
+            "      {}:\n        one side:   {}\n        other side: {}",
+            self.reason, self.left, self.right
+        )?;
+        self.difference.iter().try_for_each(|line| write!(f, "\n        {line}"))
     }
 }
 
@@ -164,9 +99,9 @@ pub enum Verdict {
     /// No valid input was available. Provide samples or a generator.
     NotTried,
     /// The law is violated, but the plugin may still be used with care.
-    Warned(Counterexample),
+    Warned(Box<Counterexample>),
     /// The law is violated, and the plugin must not be used.
-    Refused(Counterexample),
+    Refused(Box<Counterexample>),
 }
 
 /// A law and the result of checking it.
@@ -178,6 +113,17 @@ pub struct Finding {
     pub cases: u32,
     /// The result.
     pub verdict: Verdict,
+}
+
+/// The number of conflicts without tombstones that ended in each way.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Results {
+    /// The result was a value or state.
+    pub merged: u32,
+    /// The resolver deleted the key.
+    pub deleted: u32,
+    /// The resolver left the siblings.
+    pub unresolved: u32,
 }
 
 /// The results of checking one plugin.
@@ -194,6 +140,14 @@ pub struct Report {
     /// The index and error message of each corpus value that `validate` rejects. For recorded outputs, these
     /// violate L7.
     pub rejected_samples: Vec<(usize, String)>,
+    /// How many values from the plugin's generator `validate` rejects.
+    pub rejected_generated: u32,
+    /// The number of distinct valid values that cases were drawn from.
+    pub values: usize,
+    /// How the cases of L9 ended.
+    pub results: Results,
+    /// Whether the deadline ended the check before all cases were tried.
+    pub deadline_passed: bool,
     /// The peak resource use of any one call.
     pub most: Stats,
     /// The budget that the calls had: the plugin's own, unless the corpus overrides it.
@@ -203,19 +157,54 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(
-        loaded: &Loaded,
-        budget: u32,
-        seed: u64,
-        rejected_samples: Vec<(usize, String)>,
-    ) -> Report {
-        let world = Some(loaded.world);
-        Report { world, rejected_samples, budget, ..Report::missing(loaded.hash, seed) }
+    /// Returns the report on a plugin that was not checked at all.
+    pub(super) fn empty(plugin: PluginHash, seed: u64) -> Report {
+        Report {
+            plugin,
+            world: None,
+            seed,
+            findings: Vec::new(),
+            rejected_samples: Vec::new(),
+            rejected_generated: 0,
+            values: 0,
+            results: Results::default(),
+            deadline_passed: false,
+            most: Stats::default(),
+            budget: 1,
+            budget_needed: 1,
+        }
     }
 
-    pub(super) fn missing(plugin: PluginHash, seed: u64) -> Report {
-        let (findings, rejected_samples, most) = Default::default();
-        Report { plugin, world: None, seed, findings, rejected_samples, most, budget: 1, budget_needed: 1 }
+    /// Returns whether every law was tried. If not, the absence of counterexamples means nothing.
+    pub fn is_complete(&self) -> bool {
+        self.world.is_some() && self.findings.iter().all(|finding| finding.verdict != Verdict::NotTried)
+    }
+
+    /// Returns the warnings that are not about a law: they say why the check is weaker than it looks, or that
+    /// the plugin's budget is too small.
+    pub fn notes(&self) -> Vec<String> {
+        let rejected = self.rejected_samples.iter();
+        let mut notes: Vec<String> =
+            rejected.map(|(index, message)| format!("sample {} is rejected: {message}", index + 1)).collect();
+        if self.rejected_generated > 0 {
+            notes.push(format!("`validate` rejects {} of the generated values", self.rejected_generated));
+        }
+        if self.values < VALUES_ENOUGH {
+            let values = self.values;
+            notes.push(format!(
+                "too few distinct valid values ({values}): implement `generate`, or pass --sample"
+            ));
+        }
+        if self.deadline_passed {
+            notes.push("the deadline passed before all cases were tried".into());
+        }
+        let (has, needs) = (self.budget, self.budget_needed);
+        if has < needs {
+            notes.push(format!(
+                "the budget is {has}, but the tested cases need {needs}: `const BUDGET: u32 = {needs};`"
+            ));
+        }
+        notes
     }
 
     /// Returns whether the plugin must not be used, which includes a plugin that is not loaded.
@@ -246,30 +235,33 @@ impl fmt::Display for Report {
             let (number, meaning) = (law.number(), law.meaning(world));
             match verdict {
                 Verdict::Holds => writeln!(f, "  ok      {number}  {meaning}  ({cases} cases)")?,
-                Verdict::NotTried => {
-                    writeln!(f, "  -       {number}  {meaning}  (no valid input available)")?
-                }
+                Verdict::NotTried => writeln!(f, "  -       {number}  {meaning}  (not tried)")?,
                 Verdict::Warned(example) => writeln!(f, "  warn    {number}  {meaning}\n{example}")?,
                 Verdict::Refused(example) => writeln!(f, "  BROKEN  {number}  {meaning}\n{example}")?,
             }
         }
-        for (index, message) in &self.rejected_samples {
-            writeln!(f, "  warn    sample {} is rejected: {message}", index + 1)?;
+        self.notes().iter().try_for_each(|note| writeln!(f, "  warn    {note}"))?;
+        let Results { merged, deleted, unresolved } = self.results;
+        write!(f, "  inputs: {} distinct values", self.values)?;
+        if world == World::Resolver {
+            write!(f, "; conflicts: {merged} merged, {deleted} deleted, {unresolved} unresolved")?;
         }
         let Stats { fuel, memory_bytes, micros } = self.most;
-        writeln!(f, "  peak per call: {fuel} fuel, {} KiB, {micros} µs", memory_bytes >> 10)?;
-        let (has, needs) = (self.budget, self.budget_needed);
-        match has < needs {
-            true => {
-                writeln!(
-                    f,
-                    "  warn    the budget is {has}, but the tested cases need {needs}: `const \
-                     BUDGET: u32 = {needs};`"
-                )?;
+        writeln!(f, "\n  peak per call: {fuel} fuel, {} KiB, {micros} µs", memory_bytes >> 10)?;
+        writeln!(f, "  budget: {}; the tested cases need {}", self.budget, self.budget_needed)?;
+        let (cases, seed) = (self.cases(), self.seed);
+        match (self.refused(), self.is_complete(), self.warnings().count()) {
+            (true, ..) => write!(f, "  refused after {cases} cases with seed {seed}"),
+            (_, false, _) => {
+                write!(f, "  could not be checked: some laws were not tried, for lack of valid input or time")
             }
-            false => writeln!(f, "  budget: {has}; the tested cases need {needs}")?,
+            (.., 0) => {
+                write!(f, "  no counterexample in {cases} cases with seed {seed}; this is testing, not proof")
+            }
+            _ => write!(
+                f,
+                "  passed with warnings in {cases} cases with seed {seed}; this is testing, not proof"
+            ),
         }
-        let outcome = if self.refused() { "refused" } else { "no counterexample" };
-        write!(f, "  {outcome} in {} cases with seed {}; this is testing, not proof", self.cases(), self.seed)
     }
 }

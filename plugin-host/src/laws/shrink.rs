@@ -1,124 +1,168 @@
-//! Shrinks a counterexample to fewer items, then to fewer and simpler bytes, as long as it remains valid and
-//! still violates the law.
+//! Shrinks a counterexample to fewer items and steps, and then to fewer and simpler bytes, as long as it
+//! remains valid and violates the same law.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::call::Sibling;
-use crate::laws::Law;
-use crate::laws::pool::canonical;
-use crate::laws::properties::{Checker, Outcome};
+use crate::laws::case::{Case, Step, canonical};
+use crate::laws::checker::{Checker, Stop, Violation};
+use crate::laws::evaluate::evaluate_if_valid;
+use crate::laws::law::Law;
+use crate::laws::mutate::elements;
 use crate::plugin::World;
 
-/// The maximum number of candidates to try. This takes a few seconds for a slow plugin, and under a second
-/// for others.
-const ATTEMPTS_MAX: u32 = 600;
+/// The maximum number of candidates to try.
+const ATTEMPTS_MAX: u32 = 1_500;
+/// The fuel after which no further candidate is tried: about a second of CPU.
+const FUEL_MAX: u64 = 2_000_000_000;
+/// The longest value whose bytes are simplified one by one.
+const SIMPLIFIED_BYTES_MAX: usize = 16;
 
-/// Returns the smallest case found that violates `law`. `case` must violate it.
-pub(super) fn shrink(checker: &Checker<'_>, law: Law, case: Vec<Sibling>) -> (Vec<Sibling>, Outcome) {
-    let outcome = checker.outcome(law, &case);
-    let only_valid = checker.is_valid(law, &case);
-    let mut search = Search { checker, law, best: (case, outcome), attempts_left: ATTEMPTS_MAX, only_valid };
-    while search.round() {}
-    search.best
+/// Returns the smallest case found that has the same kind of violation as `case`.
+pub(super) fn shrink(checker: &Checker<'_>, law: Law, case: Case, violation: Violation) -> (Case, Violation) {
+    let fuel_end = checker.fuel.get().saturating_add(FUEL_MAX);
+    let mut shrinker = Shrinker { checker, law, case, violation, attempts_left: ATTEMPTS_MAX, fuel_end };
+    loop {
+        let before = shrinker.case.clone();
+        shrinker.pass();
+        if shrinker.case == before {
+            return (shrinker.case, shrinker.violation);
+        }
+    }
 }
 
-struct Search<'a, 'b> {
-    checker: &'a Checker<'b>,
+struct Shrinker<'a> {
+    checker: &'a Checker<'a>,
     law: Law,
-    best: (Vec<Sibling>, Outcome),
+    case: Case,
+    violation: Violation,
     attempts_left: u32,
-    /// Whether candidates must pass `validate`. False if the original case did not.
-    only_valid: bool,
+    fuel_end: u64,
 }
 
-impl Search<'_, '_> {
-    /// Makes one pass over all possible reductions, and returns whether any succeeded.
-    fn round(&mut self) -> bool {
-        let mut progress = false;
-        let fewest = self.law.items_min(self.checker.world());
-        let mut at = 0;
-        while self.law != Law::Inflation && at < self.best.0.len() && self.best.0.len() > fewest {
-            let mut fewer = self.best.0.clone();
-            fewer.remove(at);
-            match self.attempt(fewer) {
-                true => progress = true,
-                false => at += 1,
+/// Returns the values and operations of a case.
+fn contents(case: &mut Case) -> Vec<&mut Bytes> {
+    let operations = case.steps.iter_mut().filter_map(|step| match step {
+        Step::Apply { operation, .. } => Some(operation),
+        Step::Sync { .. } => None,
+    });
+    case.items.iter_mut().filter_map(|item| item.content.as_mut()).chain(operations).collect()
+}
+
+fn without(bytes: &[u8], range: Range<usize>) -> Bytes {
+    [&bytes[..range.start], &bytes[range.end..]].concat().into()
+}
+
+impl Shrinker<'_> {
+    /// Tries every kind of reduction once.
+    fn pass(&mut self) {
+        self.remove_runs(|case| case.items.len(), |case, run| drop(case.items.drain(run)));
+        self.remove_runs(|case| case.steps.len(), |case, run| drop(case.steps.drain(run)));
+        let key = self.checker.default_key.clone();
+        self.attempt(|case| case.key = key);
+        self.attempt(|case| case.items.iter_mut().for_each(|item| item.content_type = None));
+        self.attempt(|case| {
+            for (number, item) in (1..).zip(&mut case.items) {
+                (item.dots, item.millis, item.logical) = (vec![(number, 1)], 1_000, 0);
             }
+        });
+        let count = contents(&mut self.case).len();
+        for at in 0..count {
+            self.remove_elements(at);
         }
-        for at in 0..self.best.0.len() {
-            progress |= self.shorten(at);
-            progress |= self.simplify(at);
+        // A tie needs what the values have in common, so remove that from all of them at once.
+        self.remove_runs(
+            |case| contents(case).iter().map(|content| content.len()).min().unwrap_or(0),
+            |case, run| {
+                contents(case).into_iter().for_each(|content| *content = without(content, run.clone()))
+            },
+        );
+        for at in 0..count {
+            self.remove_runs(
+                |case| contents(case)[at].len(),
+                |case, run| {
+                    let content = contents(case).swap_remove(at);
+                    *content = without(content, run);
+                },
+            );
+            self.simplify(at);
         }
-        progress && self.attempts_left > 0
     }
 
-    /// Removes ranges of one item's bytes, largest first.
-    fn shorten(&mut self, item: usize) -> bool {
-        let mut progress = false;
-        let mut piece = self.content(item).len();
-        while piece > 0 {
+    /// Removes runs of elements together with their separators, which keeps JSON and lists valid.
+    fn remove_elements(&mut self, at: usize) {
+        for edge in [|element: &Range<usize>| element.start, |element: &Range<usize>| element.end] {
+            self.remove_runs(
+                |case| elements(contents(case)[at]).len().saturating_sub(1),
+                |case, run| {
+                    let content = contents(case).swap_remove(at);
+                    let all = elements(content);
+                    *content = without(content, edge(&all[run.start])..edge(&all[run.end]));
+                },
+            );
+        }
+    }
+
+    /// Tries to remove runs from a sequence, longest first.
+    fn remove_runs(&mut self, length: impl Fn(&mut Case) -> usize, remove: impl Fn(&mut Case, Range<usize>)) {
+        let mut left = length(&mut self.case);
+        let mut run = left;
+        while run > 0 {
             let mut from = 0;
-            while from < self.content(item).len() {
-                let bytes = self.content(item);
-                let to = bytes.len().min(from + piece);
-                let shorter = [&bytes[..from], &bytes[to..]].concat();
-                match self.attempt_content(item, shorter.into()) {
-                    true => progress = true,
-                    false => from += piece,
-                }
-                if self.attempts_left == 0 {
-                    return progress;
+            while from < left && self.can_go_on() {
+                let to = left.min(from + run);
+                match self.attempt(|case| remove(case, from..to)) {
+                    true => left = length(&mut self.case),
+                    false => from = to,
                 }
             }
-            piece /= 2;
+            // A long sequence that survives many cuts needs its length; leave attempts for the others.
+            run = if left > 32 * run { 0 } else { run / 2 };
         }
-        progress
     }
 
-    /// Replaces bytes with simpler ones.
-    fn simplify(&mut self, item: usize) -> bool {
-        let mut progress = false;
-        for at in 0..self.content(item).len() {
+    fn simplify(&mut self, at: usize) {
+        let length = contents(&mut self.case)[at].len();
+        for index in (0..length).filter(|_| length <= SIMPLIFIED_BYTES_MAX) {
             for plain in [b'a', b'0'] {
-                let mut bytes = self.content(item).to_vec();
-                if bytes.get(at).is_some_and(|byte| !matches!(byte, b'a' | b'b' | b'0' | b'1')) {
-                    bytes[at] = plain;
-                    progress |= self.attempt_content(item, bytes.into());
-                }
-            }
-            if self.attempts_left == 0 {
-                break;
+                self.attempt(|case| {
+                    let content = contents(case).swap_remove(at);
+                    if !b"ab01".contains(&content[index]) {
+                        *content = [&content[..index], &[plain], &content[index + 1..]].concat().into();
+                    }
+                });
             }
         }
-        progress
     }
 
-    fn content(&self, item: usize) -> Bytes {
-        self.best.0.get(item).and_then(|item| item.content.clone()).unwrap_or_default()
+    fn can_go_on(&self) -> bool {
+        self.attempts_left > 0 && self.checker.fuel.get() < self.fuel_end && !self.checker.is_past_deadline()
     }
 
-    fn attempt_content(&mut self, item: usize, content: Bytes) -> bool {
-        let mut case = self.best.0.clone();
-        case[item].content = Some(content);
-        self.attempt(case)
-    }
-
-    fn attempt(&mut self, case: Vec<Sibling>) -> bool {
-        if self.attempts_left == 0 {
+    /// Keeps the changed case if it still has the violation, and returns whether it does.
+    fn attempt(&mut self, change: impl FnOnce(&mut Case)) -> bool {
+        let mut case = self.case.clone();
+        change(&mut case);
+        if case == self.case || !self.can_go_on() {
             return false;
         }
         self.attempts_left -= 1;
-        if self.checker.world() == World::Resolver && canonical(case.clone()) != case {
+        let has_equal_values = || {
+            let values: Vec<_> = case.items.iter().filter(|item| item.content.is_some()).cloned().collect();
+            values.len() != canonical(values).len()
+        };
+        if self.checker.world == World::Resolver && has_equal_values() {
             return false;
         }
-        if self.only_valid && !self.checker.is_valid(self.law, &case) {
-            return false;
+        match evaluate_if_valid(self.checker, self.law, &case) {
+            Err(Stop::Violated(found))
+                if (found.law, found.is_warning) == (self.violation.law, self.violation.is_warning) =>
+            {
+                (self.case, self.violation) = (case, *found);
+                true
+            }
+            _ => false,
         }
-        let outcome = self.checker.outcome(self.law, &case);
-        let broken = matches!(outcome, Outcome::Broken { .. });
-        if broken {
-            self.best = (case, outcome);
-        }
-        broken
     }
 }

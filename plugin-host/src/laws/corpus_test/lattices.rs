@@ -1,0 +1,252 @@
+//! Lattices: sets of comma-separated words, numbers and strings under `max`, and their broken variants.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Expected::{Lawful, NotChecked, Refused, Warned};
+use super::{Law, NOTHING, Native, assert_all};
+
+fn words(state: &str) -> impl Iterator<Item = &str> {
+    state.split(',').filter(|word| !word.is_empty())
+}
+
+fn joined<'a>(words: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    Some(words.into_iter().collect::<Vec<_>>().join(","))
+}
+
+fn all<'a>(states: &[&'a str]) -> impl Iterator<Item = &'a str> {
+    states.iter().flat_map(|state| words(state))
+}
+
+fn union(states: &[&str]) -> Option<String> {
+    joined(all(states).collect::<BTreeSet<_>>())
+}
+
+fn in_arrival_order(states: &[&str]) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    joined(all(states).filter(|word| seen.insert(*word)))
+}
+
+fn greatest<K: Ord>(states: &[&str], key: fn(&str) -> K) -> Option<String> {
+    states.iter().max_by_key(|state| key(state)).map(|state| state.to_string())
+}
+
+fn numbers(states: &[&str]) -> impl Iterator<Item = u64> {
+    states.iter().map(|state| state.parse::<u64>().unwrap())
+}
+
+pub(super) const SET: Native = Native {
+    validate: |state| union(&[state]).as_deref() == Some(state),
+    generate: |seed| {
+        let names = ["blue", "green", "red", "white"].into_iter().zip(seed);
+        joined(names.filter(|(_, bit)| *bit % 2 == 1).map(|(name, _)| name))
+    },
+    merge: |_, states| union(states),
+    ..NOTHING
+};
+
+/// A set in any order, with a fingerprint.
+const BAG: Native = Native {
+    validate: |_| true,
+    merge: |_, states| in_arrival_order(states),
+    fingerprint: |state| union(&[state]),
+    ..SET
+};
+
+const NUMBER: Native = Native {
+    validate: |state| state.parse::<u64>().is_ok_and(|number| number.to_string() == state),
+    generate: |seed| Some(seed.first().unwrap_or(&0).to_string()),
+    merge: |_, states| numbers(states).max().map(|number| number.to_string()),
+    ..NOTHING
+};
+
+const STRING: Native = Native {
+    generate: |seed| Some(seed.iter().take(12).map(|byte| char::from(b'a' + byte % 26)).collect()),
+    merge: |_, states| greatest(states, str::to_owned),
+    ..NOTHING
+};
+
+#[test]
+fn lawful_lattices_pass() {
+    let flag =
+        Native { validate: |state| state == "0" || state == "1", generate: |_| Some("0".into()), ..NUMBER };
+    assert_all(&[
+        ("set", Lawful, SET),
+        ("set in any order, with a fingerprint", Lawful, BAG),
+        ("greatest number", Lawful, NUMBER),
+        ("greatest string", Lawful, STRING),
+        ("greatest string, without a generator", Lawful, Native { generate: |_| None, ..STRING }),
+        ("flag", Lawful, flag),
+        ("set that normalizes its input", Warned(Law::Idempotent), Native { validate: |_| true, ..SET }),
+    ]);
+}
+
+#[test]
+fn nothing_tried_is_no_success() {
+    let secret = Native { validate: |state| state.starts_with("v7/"), generate: |_| None, ..STRING };
+    assert_all(&[
+        ("no generator for its format", NotChecked, secret),
+        (
+            "one value",
+            NotChecked,
+            Native { validate: |state| state == "v7", generate: |_| Some("v7".into()), ..STRING },
+        ),
+        (
+            "generator traps",
+            Refused(Law::Resources),
+            Native { generate: |seed| Some(seed[40].to_string()), ..NUMBER },
+        ),
+    ]);
+}
+
+#[test]
+fn ties_spellings_and_number_formats_are_found() {
+    let first_spelling = Native {
+        merge: |_, states| {
+            let mut by_lower = BTreeMap::new();
+            all(states).for_each(|word| _ = by_lower.entry(word.to_lowercase()).or_insert(word));
+            joined(by_lower.into_values().collect::<BTreeSet<_>>())
+        },
+        ..SET
+    };
+    let by_value = Native {
+        validate: |state| state.parse::<u64>().is_ok(),
+        merge: |_, states| greatest(states, |state| state.parse::<u64>().ok()),
+        ..NUMBER
+    };
+    let as_float = Native {
+        merge: |_, states| greatest(states, |state| state.parse::<f32>().ok().map(f32::to_bits)),
+        ..NUMBER
+    };
+    assert_all(&[
+        ("case-insensitive set keeps the first spelling", Refused(Law::Order), first_spelling),
+        ("equal numbers keep their spelling", Refused(Law::Order), by_value),
+        ("numbers are compared as floats", Refused(Law::Order), as_float),
+        (
+            "longest string",
+            Refused(Law::Order),
+            Native { merge: |_, states| greatest(states, str::len), ..STRING },
+        ),
+        (
+            "strings are compared trimmed",
+            Refused(Law::Order),
+            Native { merge: |_, states| greatest(states, |state| state.trim().to_owned()), ..STRING },
+        ),
+        (
+            "sum",
+            Refused(Law::Idempotent),
+            Native {
+                merge: |_, states| Some(numbers(states).fold(0, u64::wrapping_add).to_string()),
+                ..NUMBER
+            },
+        ),
+        (
+            "average",
+            Refused(Law::Associative),
+            Native {
+                merge: |_, states| {
+                    Some((numbers(states).map(u128::from).sum::<u128>() / states.len() as u128).to_string())
+                },
+                ..NUMBER
+            },
+        ),
+    ]);
+}
+
+#[test]
+fn bugs_that_need_many_or_large_inputs_are_found() {
+    let long_prefix = Native {
+        merge: |_, states| greatest(states, |state| state.bytes().take(1_000).collect::<Vec<_>>()),
+        ..STRING
+    };
+    let capped =
+        Native { merge: |_, states| union(&[&joined(words(&in_arrival_order(states)?).take(500))?]), ..SET };
+    let buffer =
+        Native { merge: |_, states| union(states).inspect(|merged| assert!(merged.len() < 500_000)), ..SET };
+    assert_all(&[
+        (
+            "reads 8 states",
+            Refused(Law::Associative),
+            Native { merge: |_, states| union(&states[..states.len().min(8)]), ..SET },
+        ),
+        (
+            "reads 32 states",
+            Refused(Law::Associative),
+            Native { merge: |_, states| union(&states[..states.len().min(32)]), ..SET },
+        ),
+        (
+            "traps on 64 states",
+            Refused(Law::Resources),
+            Native { merge: |_, states| union(states).inspect(|_| assert!(states.len() < 64)), ..SET },
+        ),
+        ("compares 1,000 bytes", Refused(Law::Order), long_prefix),
+        ("keeps the first 500 elements", Refused(Law::Order), capped),
+        ("overflows a buffer of 500 kB", Refused(Law::Resources), buffer),
+    ]);
+}
+
+#[test]
+fn bugs_that_depend_on_the_key_are_found() {
+    assert_all(&[
+        (
+            "last state wins for some keys",
+            Refused(Law::Order),
+            Native {
+                merge: |key, states| {
+                    union(if key.key.contains(&b':') { &states[states.len() - 1..] } else { states })
+                },
+                ..SET
+            },
+        ),
+        (
+            "key must be text",
+            Refused(Law::Resources),
+            Native { merge: |key, states| union(states).inspect(|_| _ = super::text(&key.key)), ..SET },
+        ),
+    ]);
+}
+
+#[test]
+fn dishonest_fingerprints_are_found() {
+    let first_letter = Native {
+        merge: |_, states| greatest(states, |state| state.chars().next()),
+        fingerprint: |state| Some(state.chars().take(1).collect()),
+        ..STRING
+    };
+    assert_all(&[
+        (
+            "constant fingerprint",
+            Refused(Law::Merges),
+            Native { merge: |_, states| Some(states[0].into()), fingerprint: |_| Some("same".into()), ..SET },
+        ),
+        (
+            "fingerprint counts elements",
+            Refused(Law::Canonical),
+            Native {
+                fingerprint: |state| Some(words(state).collect::<BTreeSet<_>>().len().to_string()),
+                ..BAG
+            },
+        ),
+        ("fingerprint covers only the version", Warned(Law::Canonical), first_letter),
+        ("order is not canonical", Refused(Law::Order), Native { fingerprint: |_| None, ..BAG }),
+    ]);
+}
+
+#[test]
+fn merges_that_never_merge_are_found() {
+    assert_all(&[
+        (
+            "rejects unequal states",
+            Refused(Law::Merges),
+            Native {
+                merge: |_, states| union(states).filter(|_| states.iter().all(|state| *state == states[0])),
+                ..SET
+            },
+        ),
+        (
+            "rejects large unions",
+            Refused(Law::Merges),
+            Native { merge: |_, states| union(states).filter(|merged| words(merged).count() <= 6), ..SET },
+        ),
+        ("forgets everything", Refused(Law::Merges), Native { merge: |_, _| Some(String::new()), ..SET }),
+    ]);
+}

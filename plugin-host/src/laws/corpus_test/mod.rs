@@ -1,0 +1,154 @@
+//! A corpus of broken and lawful merges, which measures what the checker finds with its default settings.
+//!
+//! The merges are native functions, so the tests need no Wasm toolchain; a panic stands for a trap.
+//! `tests/laws.rs` checks compiled plugins.
+
+mod lattices;
+mod replicated_types;
+mod resolvers;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use bytes::Bytes;
+
+use super::checker::{Checker, Subject};
+use super::{Corpus, Law, Options, Report, Verdict, search};
+use crate::call::{Answer, Call, Failure, KeyInfo, Operation, RejectionKind, Sibling, Stats};
+use crate::limits::Limits;
+use crate::plugin::World;
+
+/// The default of `merganser plugin check`.
+const CASES: u32 = 300;
+
+/// A plugin whose values are text. `None` is a rejection.
+#[derive(Clone, Copy)]
+struct Native {
+    world: World,
+    validate: fn(&str) -> bool,
+    generate: fn(&[u8]) -> Option<String>,
+    resolve: fn(&KeyInfo, &[Sibling]) -> Answer,
+    merge: fn(&KeyInfo, &[&str]) -> Option<String>,
+    fingerprint: fn(&str) -> Option<String>,
+    apply: fn(Option<&str>, &Operation) -> Option<String>,
+    query: fn(&str, &[u8]) -> String,
+    retire: fn(&str, &[u64]) -> String,
+}
+
+const NOTHING: Native = Native {
+    world: World::Lattice,
+    validate: |_| true,
+    generate: |_| None,
+    resolve: |_, _| Answer::Delete,
+    merge: |_, _| None,
+    fingerprint: |_| None,
+    apply: |_, _| None,
+    query: |state, _| state.into(),
+    retire: |state, _| state.into(),
+};
+
+fn text(bytes: &[u8]) -> &str {
+    std::str::from_utf8(bytes).expect("valid values are text")
+}
+
+impl Subject for Native {
+    fn call(&self, call: Call) -> (Result<Answer, Failure>, Stats) {
+        let rejected = || Answer::Rejected { kind: RejectionKind::Malformed, message: "malformed".into() };
+        let value = |state: Option<String>| state.map_or_else(rejected, |state| Answer::Value(state.into()));
+        let answer = catch_unwind(AssertUnwindSafe(|| match &call {
+            Call::Validate { value, .. } if std::str::from_utf8(value).is_ok_and(self.validate) => {
+                Answer::Valid
+            }
+            Call::Validate { .. } => rejected(),
+            Call::Resolve { key, siblings } => (self.resolve)(key, siblings),
+            Call::Merge { key, states } => {
+                value((self.merge)(key, &states.iter().map(|state| text(state)).collect::<Vec<_>>()))
+            }
+            Call::Fingerprint { state, .. } => {
+                Answer::Fingerprint((self.fingerprint)(text(state)).map(Bytes::from))
+            }
+            Call::Apply { state, operation, .. } => {
+                value((self.apply)(state.as_deref().map(text), operation))
+            }
+            Call::Retire { state, actors, .. } => value(Some((self.retire)(text(state), actors))),
+            Call::Query { state, path, .. } => value(Some((self.query)(text(state), path))),
+        }));
+        // About what parsing costs in Wasm. The checker limits its work by fuel.
+        let stats = Stats { fuel: 10_000 + 300 * call.input_bytes(), ..Stats::default() };
+        (answer.map_err(|_| Failure::Trap("panic".into())), stats)
+    }
+
+    fn generate(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
+        let value = catch_unwind(|| (self.generate)(seed)).map_err(|_| Failure::Trap("panic".into()))?;
+        Ok(value.map(Bytes::from))
+    }
+
+    fn generate_operation(&self, seed: &[u8]) -> Result<Option<Bytes>, Failure> {
+        let amount = 1 + seed.first().unwrap_or(&0) % 9;
+        Ok((self.world == World::ReplicatedType).then(|| amount.to_string().into()))
+    }
+}
+
+fn with_checker<T>(plugin: &Native, body: impl FnOnce(&Checker<'_>) -> T) -> T {
+    body(&Checker::new(plugin, plugin.world, &Limits::default(), &KeyInfo::default(), None))
+}
+
+fn check(plugin: &Native, cases: u32) -> Report {
+    with_checker(plugin, |checker| search::run(checker, &Corpus::default(), Options::new(1, cases)))
+}
+
+/// What the checker must say about a merge.
+#[derive(Clone, Copy, Debug)]
+enum Expected {
+    Lawful,
+    Refused(Law),
+    Warned(Law),
+    NotChecked,
+}
+
+fn assert_all(rows: &[(&str, Expected, Native)]) {
+    let mut wrong = Vec::new();
+    for (name, expected, plugin) in rows {
+        let report = check(plugin, CASES);
+        let verdict = |law| &report.finding(law).expect("the law applies").verdict;
+        let is_right = match *expected {
+            Expected::Lawful => report.findings.iter().all(|finding| finding.verdict == Verdict::Holds),
+            Expected::Refused(law) => matches!(verdict(law), Verdict::Refused(_)),
+            Expected::Warned(law) => matches!(verdict(law), Verdict::Warned(_)) && !report.refused(),
+            Expected::NotChecked => !report.is_complete() && !report.refused(),
+        };
+        if !is_right {
+            wrong.push(format!("{name}: expected {expected:?}\n{report}"));
+        }
+        for finding in &report.findings {
+            // That all results are equal is a statement about many cases.
+            if let Verdict::Refused(example) = &finding.verdict
+                && !example.reason.starts_with("all merges")
+            {
+                let replayed = with_checker(plugin, |checker| {
+                    search::replay(checker, example.found_under, example.case.clone())
+                });
+                if replayed.is_none_or(|(law, _)| law != finding.law) {
+                    wrong.push(format!(
+                        "{name}: the counterexample of {:?} does not replay\n{report}",
+                        finding.law
+                    ));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn more_cases_use_more_values() {
+    let [few, many] = [10, 100].map(|cases| check(&lattices::SET, cases).values);
+    assert!(many > 3 * few, "{few} and {many}");
+}
+
+#[test]
+fn a_check_that_is_past_its_deadline_tries_nothing_and_says_so() {
+    let (limits, deadline) = (Limits::default(), Some(std::time::Duration::ZERO));
+    let checker = Checker::new(&lattices::SET, World::Lattice, &limits, &KeyInfo::default(), deadline);
+    let report = search::run(&checker, &Corpus::default(), Options::new(1, CASES));
+    assert!(report.deadline_passed && !report.is_complete() && report.cases() == 0, "{report}");
+}

@@ -1,0 +1,115 @@
+//! Formats plugin answers, and the difference between two values, for people.
+//!
+//! Values come from plugins and users, so all text is made printable and is limited in length.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use crate::call::Answer;
+use crate::text::printable;
+
+/// The most bytes of one value that are shown.
+const SHOWN_MAX: usize = 160;
+/// The most lines of a difference.
+const LINES_MAX: usize = 8;
+
+/// Formats an answer on one line.
+pub fn describe(answer: &Answer) -> String {
+    match answer {
+        Answer::Value(value) | Answer::Keep { value, content_type: None } => shown(value),
+        Answer::Keep { value, content_type: Some(named) } => {
+            format!("{} as {}", shown(value), printable(named, SHOWN_MAX))
+        }
+        Answer::Valid => "valid".into(),
+        Answer::Delete => "delete".into(),
+        Answer::Unresolved(reason) => format!("unresolved: {reason}"),
+        Answer::Rejected { kind, message } => format!("rejected, {}: {message}", kind.name()),
+        Answer::Fingerprint(Some(fingerprint)) => format!("fingerprint {}", shown(fingerprint)),
+        Answer::Fingerprint(None) => "no fingerprint".into(),
+    }
+}
+
+/// Formats bytes in backticks, with everything but printable ASCII escaped, so that values that merely look
+/// alike can be told apart.
+pub(super) fn shown(bytes: &[u8]) -> String {
+    let head = bytes[..bytes.len().min(SHOWN_MAX)].iter().map(|&byte| match byte {
+        b'"' | b'\'' => char::from(byte).to_string(),
+        _ => byte.escape_ascii().to_string(),
+    });
+    let head: String = head.collect();
+    if bytes.len() > SHOWN_MAX { format!("`{head}…` ({} bytes)", bytes.len()) } else { format!("`{head}`") }
+}
+
+/// Lists where two values differ: by path if both are JSON, by line if both have lines, and otherwise from
+/// the first differing byte. `-` marks the left value and `+` the right one.
+pub fn difference(left: &[u8], right: &[u8]) -> Vec<String> {
+    let mut lines = Vec::new();
+    if let (Ok(left), Ok(right)) = (serde_json::from_slice(left), serde_json::from_slice(right)) {
+        by_path("", Some(&left), Some(&right), &mut lines);
+    } else if left.contains(&b'\n') && right.contains(&b'\n') {
+        let [left, right] =
+            [left, right].map(|text| text.split(|&byte| byte == b'\n').collect::<BTreeSet<_>>());
+        for (sign, own, other) in [('-', &left, &right), ('+', &right, &left)] {
+            lines.extend(own.difference(other).take(LINES_MAX).map(|line| format!("{sign} {}", shown(line))));
+        }
+    }
+    if lines.is_empty() && left != right {
+        let at = left.iter().zip(right).take_while(|(left, right)| left == right).count();
+        lines = [('-', left), ('+', right)]
+            .map(|(sign, bytes)| format!("{sign} from byte {at}: {}", shown(&bytes[at..])))
+            .into();
+    }
+    if lines.len() > LINES_MAX {
+        lines.truncate(LINES_MAX);
+        lines.push("…".into());
+    }
+    lines
+}
+
+/// The recursion is bounded, because the JSON parser rejects deep nesting.
+fn by_path(path: &str, left: Option<&Value>, right: Option<&Value>, lines: &mut Vec<String>) {
+    match (left, right) {
+        _ if left == right || lines.len() > LINES_MAX => {}
+        (Some(Value::Object(left)), Some(Value::Object(right))) => {
+            for name in left.keys().chain(right.keys()).collect::<BTreeSet<_>>() {
+                by_path(&format!("{path}/{name}"), left.get(name), right.get(name), lines);
+            }
+        }
+        _ => {
+            let path = printable(if path.is_empty() { "/" } else { path }, SHOWN_MAX);
+            for (sign, value) in [('-', left), ('+', right)] {
+                lines.extend(
+                    value.map(|value| format!("{sign} {path}: {}", shown(value.to_string().as_bytes()))),
+                );
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_difference_names_the_path_the_line_or_the_byte() {
+        let rows: [(&str, &str, &[&str]); 5] = [
+            (r#"{"a":{"b":1},"c":2}"#, r#"{"a":{"b":3}}"#, &["- /a/b: `1`", "+ /a/b: `3`", "- /c: `2`"]),
+            ("one\ntwo\n", "one\nTWO\n", &["- `two`", "+ `TWO`"]),
+            ("[1,2]", "[1, 2]", &["- from byte 3: `2]`", "+ from byte 3: ` 2]`"]),
+            ("a\x1b[2J", "a", &["- from byte 1: `\\x1b[2J`", "+ from byte 1: ``"]),
+            ("same", "same", &[]),
+        ];
+        for (left, right, expected) in rows {
+            assert_eq!(difference(left.as_bytes(), right.as_bytes()), expected);
+        }
+    }
+
+    #[test]
+    fn a_difference_is_short_for_any_input() {
+        let lines: String = (0..1_000).map(|line| format!("{line}\n")).collect();
+        assert_eq!(difference(lines.as_bytes(), b"x\n").len(), LINES_MAX + 1);
+        let nested = "[".repeat(100_000);
+        assert!(difference(nested.as_bytes(), b"[]").concat().len() < 400);
+    }
+}

@@ -1,0 +1,108 @@
+//! The laws of `merge` and `fingerprint`, for lattices and replicated types.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::call::Answer;
+use crate::laws::checker::{Checker, Outcome, Stop, Violation, same};
+use crate::laws::law::Law;
+use crate::plugin::World;
+
+pub(super) fn evaluate(checker: &Checker<'_>, law: Law, states: &[Bytes]) -> Outcome {
+    let states: Vec<&Bytes> = states.iter().collect();
+    match (law, &states[..]) {
+        (Law::Idempotent, [state, ..]) => is_idempotent(checker, state),
+        (_, [] | [_]) | (Law::Associative, [_, _]) => Err(Stop::Inapplicable),
+        (Law::Deterministic, _) => {
+            let [first, second] = [checker.merge(&states)?, checker.merge(&states)?].map(Answer::Value);
+            same("two calls with the same states", &first, &second)
+        }
+        (Law::Order, _) => {
+            let reversed: Vec<&Bytes> = states.iter().rev().copied().collect();
+            checker.same_state(
+                "the states in order, and reversed",
+                &checker.merge(&states)?,
+                &checker.merge(&reversed)?,
+            )
+        }
+        (Law::Associative, _) => is_associative(checker, &states),
+        (Law::Canonical, [a, b, others @ ..]) => {
+            checker.require_valid(&checker.merge(&states)?)?;
+            let is_original = [a, b].iter().all(|state| checker.originals.borrow().contains(**state));
+            has_honest_fingerprint(checker, a, b, others, is_original)?;
+            has_honest_fingerprint(
+                checker,
+                &checker.merge(&[a, b])?,
+                &checker.merge(&[b, a])?,
+                others,
+                is_original,
+            )
+        }
+        _ => checker.merge(&states).and_then(|merged| checker.identity(&merged)).map(drop),
+    }
+}
+
+fn is_idempotent(checker: &Checker<'_>, state: &Bytes) -> Outcome {
+    let twice = checker.merge(&[state, state])?;
+    if checker.are_equal(&twice, state)? {
+        return checker.same_state("merge(a) and a", &checker.merge(&[state])?, state);
+    }
+    // The checker respells values, and `validate` may accept a spelling that `merge` normalizes. Replicas
+    // still converge then, but the plugin may also be dropping data.
+    let is_normalization = !checker.originals.borrow().contains(state)
+        && checker.are_equal(&checker.merge(&[&twice, &twice])?, &twice)?
+        && checker.are_equal(&checker.merge(&[&twice, state])?, &twice)?;
+    let violation = match is_normalization {
+        true => {
+            Violation::of_states("`merge` rewrites a state that `validate` accepts", &twice, state).warning()
+        }
+        false => Violation::of_states("merge(a, a) and a", &twice, state),
+    };
+    Err(violation.into())
+}
+
+fn is_associative(checker: &Checker<'_>, states: &[&Bytes]) -> Outcome {
+    let mut from_left = states[0].clone();
+    let mut from_right = states[states.len() - 1].clone();
+    for (next, previous) in states.iter().skip(1).zip(states.iter().rev().skip(1)) {
+        from_left = checker.merge(&[&from_left, next])?;
+        from_right = checker.merge(&[previous, &from_right])?;
+    }
+    checker.same_state("merged pairwise from the left, and from the right", &from_left, &from_right)?;
+    checker.same_state("merged pairwise, and all at once", &from_left, &checker.merge(states)?)?;
+    // Replicas receive states that they have already merged.
+    let again = checker.merge(&[&from_left, states[states.len() / 2]])?;
+    checker.same_state("merged with one of its inputs again, and before", &again, &from_left)
+}
+
+/// States with equal fingerprints must read alike and merge alike.
+fn has_honest_fingerprint(
+    checker: &Checker<'_>,
+    a: &Bytes,
+    b: &Bytes,
+    others: &[&Bytes],
+    is_original: bool,
+) -> Outcome {
+    if a == b || !checker.are_equal(a, b)? {
+        return Ok(());
+    }
+    for other in others {
+        let (left, right) = (checker.merge(&[a, other])?, checker.merge(&[b, other])?);
+        checker.same_state("states with one fingerprint, each merged with a third", &left, &right)?;
+    }
+    if checker.world == World::ReplicatedType {
+        return same("the queries of states with one fingerprint", &checker.read(a)?, &checker.read(b)?);
+    }
+    // A lattice has no query to show what a state means. Different words suggest more than a different order.
+    let [left, right] = [a, b].map(|state| {
+        let words = state.split(|byte| byte.is_ascii_punctuation() || byte.is_ascii_whitespace());
+        words.filter(|word| !word.is_empty()).collect::<BTreeSet<_>>()
+    });
+    if is_original && left != right {
+        return Err(Violation::of_states("states with different contents share a fingerprint", a, b)
+            .warning()
+            .into());
+    }
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! The laws that plugins must satisfy, and which of them bind each world.
+
+use crate::plugin::World;
+
+/// A law that plugins must satisfy. [`Law::meaning`] states it for each world.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Law {
+    /// L0: the same input gives the same output.
+    Deterministic,
+    /// L1: the order of the inputs does not matter.
+    Order,
+    /// L2: resolving a single value, or merging a state with itself, does not change it.
+    Idempotent,
+    /// L3: merging is associative.
+    Associative,
+    /// L4: resolving partial results equals resolving all siblings at once.
+    Settling,
+    /// L5: operations only grow the state, a retry changes nothing, and replicas converge.
+    Inflation,
+    /// L6: results are valid and canonical.
+    Canonical,
+    /// L8: valid input is handled within the resource limits.
+    Resources,
+    /// L9: valid input is merged, and the result depends on it.
+    Merges,
+}
+
+impl Law {
+    /// All laws that can be checked on a single version of a plugin.
+    pub const ALL: [Law; 9] = [
+        Law::Deterministic,
+        Law::Order,
+        Law::Idempotent,
+        Law::Associative,
+        Law::Settling,
+        Law::Inflation,
+        Law::Canonical,
+        Law::Resources,
+        Law::Merges,
+    ];
+
+    /// Returns the law's number in the documentation.
+    pub fn number(self) -> &'static str {
+        match self {
+            Law::Deterministic => "L0",
+            Law::Order => "L1",
+            Law::Idempotent => "L2",
+            Law::Associative => "L3",
+            Law::Settling => "L4",
+            Law::Inflation => "L5",
+            Law::Canonical => "L6",
+            Law::Resources => "L8",
+            Law::Merges => "L9",
+        }
+    }
+
+    /// Returns what the law requires of a plugin of `world`.
+    pub fn meaning(self, world: World) -> &'static str {
+        match (self, world) {
+            (Law::Deterministic, _) => "the same input gives the same bytes twice",
+            (Law::Order, World::Resolver) => "the order in which siblings are shown does not matter",
+            (Law::Order, _) => "merge(a, b) = merge(b, a)",
+            (Law::Idempotent, World::Resolver) => "resolve([a]) = a, or another spelling of a",
+            (Law::Idempotent, _) => "merge(a, a) = a",
+            (Law::Associative, _) => "merge(merge(a, b), c) = merge(a, merge(b, c)) = merge(a, b, c)",
+            (Law::Settling, _) => "resolve([resolve(S), resolve(T)]) = resolve(S ∪ T)",
+            (Law::Inflation, _) => {
+                "merge(s, apply(s, op)) = apply(s, op), retries change nothing, and replicas converge"
+            }
+            (Law::Canonical, World::Resolver) => "answers are valid values",
+            (Law::Canonical, _) => {
+                "joins are valid states, and equal meanings have equal bytes or fingerprints"
+            }
+            (Law::Resources, _) => "valid input is answered within the limits, and nothing traps",
+            (Law::Merges, _) => "valid input is merged, and the result depends on it",
+        }
+    }
+
+    /// Returns whether plugins of `world` must satisfy the law.
+    pub fn applies_to(self, world: World) -> bool {
+        match self {
+            Law::Associative => world != World::Resolver,
+            Law::Settling => world == World::Resolver,
+            Law::Inflation => world == World::ReplicatedType,
+            _ => true,
+        }
+    }
+
+    /// Returns whether a violation rejects the plugin. Otherwise it only causes a warning.
+    pub fn refuses(self, world: World) -> bool {
+        !matches!((self, world), (Law::Order | Law::Settling, World::Resolver))
+    }
+}
