@@ -202,8 +202,8 @@ impl Node {
                 layout.plan.0,
             ),
             (
+                "move_phase",
                 "phase of the membership change: 0 none, 1 copy, 2 join, 3 switch, 4 back, 5 settled",
-                "of a change of members: 0 none, 1 copy, 2 join, 3 switch, 4 back, 5 settled",
                 layout.phase().map_or(0, |phase| phase as u64),
             ),
             ("transfer_keys", "states sent to new replicas during rebalancing", c.transfer_keys),

@@ -85,7 +85,7 @@ fn a_coalesced_read_keeps_its_own_timeout() {
     cluster.isolate(0);
     let flying = submit(&mut cluster, 0, get(Level::All, 5_000));
     let hasty = submit(&mut cluster, 0, get(Level::All, 100));
-    let patient = submit(&mut cluster, 0, get(Level::All, 8_000));
+    let long_timeout = submit(&mut cluster, 0, get(Level::All, 8_000));
     cluster.run();
     cluster.advance(100);
     assert!(matches!(
@@ -99,7 +99,7 @@ fn a_coalesced_read_keeps_its_own_timeout() {
         cluster.outcomes.remove(&flying),
         Some(Outcome::Failed(Problem::NotEnoughReplicas { needed: 3, reachable: 1, rebuilding: 0 }))
     ));
-    assert_eq!(shown(&mut cluster, patient), Vec::<String>::new());
+    assert_eq!(shown(&mut cluster, long_timeout), Vec::<String>::new());
     assert_eq!(cluster.nodes[0].reads.in_flight(), 0);
 }
 

@@ -104,8 +104,9 @@ impl Counts {
 
     /// Converts a slot's counts. Negative numbers, which a subtraction during concurrent writes can leave,
     /// become 0.
-    pub(crate) fn from_slot_counts(tally: SlotCounts) -> Counts {
-        let SlotCounts { keys, versions, conflicts, value_bytes, oldest_conflict_ms } = tally.normalized();
+    pub(crate) fn from_slot_counts(slot_counts: SlotCounts) -> Counts {
+        let SlotCounts { keys, versions, conflicts, value_bytes, oldest_conflict_ms } =
+            slot_counts.normalized();
         let whole = |number: i64| u64::try_from(number).unwrap_or(0);
         Counts {
             keys: whole(keys.into()),
@@ -146,14 +147,14 @@ mod tests {
     #[test]
     fn questions_and_answers_come_back_and_truncated_ones_are_refused() {
         let (plan, op, place) = (PlanVersion::FIRST, OpId(7), Bytes::from_static(b"place"));
-        let tally =
+        let slot_counts =
             SlotCounts { keys: 1, versions: 3, conflicts: 1, value_bytes: 900, oldest_conflict_ms: 5 };
         let wanted = |to| CountRequest { op, from: place.clone(), to, may_subtract: true };
         for message in [
             Message::Count(plan, wanted(place.clone())),
             Message::Counted(
                 plan,
-                CountReply::Upto { op, upto: place.clone(), counts: Counts::from_slot_counts(tally) },
+                CountReply::Upto { op, upto: place.clone(), counts: Counts::from_slot_counts(slot_counts) },
             ),
             Message::Counted(plan, CountReply::Unable { op, is_rebuilding: true }),
         ] {

@@ -42,7 +42,7 @@ use crate::model::config::Config;
 use crate::model::target::Target;
 use crate::model::version::{DotSet, KeyState};
 use crate::protocol::event::{Record, ScanPage, StorageFailure};
-use crate::runtime::step::{self, Component as RoomOf, StepContext, Tasks, Timer};
+use crate::runtime::step::{self, Component, StepContext, Tasks, Timer};
 use crate::services::handoff::Hints;
 use bytes::Bytes;
 pub(crate) use checkpoints::Checkpoints;
@@ -128,7 +128,7 @@ enum Task {
 }
 
 impl step::Task for Task {
-    const COMPONENT: RoomOf = RoomOf::TombstoneGc;
+    const COMPONENT: Component = Component::TombstoneGc;
 }
 
 /// The tombstone GC component.
@@ -293,8 +293,8 @@ impl TombstoneGc {
         result: Result<ScanPage, StorageFailure>,
     ) {
         match self.tasks.remove(ticket) {
-            Some(Task::Candidates(look, place)) => {
-                self.on_candidates_scanned(ctx, cluster_view, (look, place), result)
+            Some(Task::Candidates(search, place)) => {
+                self.on_candidates_scanned(ctx, cluster_view, (search, place), result)
             }
             Some(Task::Walk(to)) => self.walked(cluster_view, to, result),
             Some(Task::Check(..) | Task::MembersPersisted(..)) | None => {}
