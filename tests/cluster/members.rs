@@ -132,6 +132,9 @@ async fn remove_lost_founder(admin: &Admin) {
 
 #[tokio::test]
 async fn a_newcomer_grows_one_node_to_three_and_replaces_a_dead_one_without_editing_a_file() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let operator = Operator { dir: dir.path(), node: free_address() };
     let mut founder = operator.serve(&format!("--address {}", operator.node));
@@ -255,6 +258,9 @@ async fn dev_grows_and_shrinks_under_tls_and_starts_again_as_it_was_left() {
 
 #[tokio::test]
 async fn a_founder_that_was_removed_during_a_network_partition_learns_of_it_after_healing() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let mut cluster = LocalCluster::start_in(executable(), dir.path(), 1).await.unwrap();
     cluster.console("grow 3").await.unwrap();

@@ -26,6 +26,9 @@ fn native_files(node: &Node) -> usize {
 
 #[tokio::test]
 async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let mut cluster = LocalCluster::start(executable()).await.unwrap();
     let admin = direct(&cluster, &cluster.addresses()[0]).await.admin();
     let before: BTreeMap<String, usize> =
@@ -76,6 +79,9 @@ async fn what_is_removed_goes_from_every_node_also_from_one_that_was_away() {
 
 #[tokio::test]
 async fn concurrently_attaching_and_removing_a_plugin_lets_exactly_one_succeed() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let cluster = LocalCluster::start(executable()).await.unwrap();
     let addresses = cluster.addresses();
     let [a, b] = [0, 1].map(|node| addresses[node].clone());

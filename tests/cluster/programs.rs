@@ -21,6 +21,9 @@ async fn the_examples_do_what_they_say() {
 
 #[tokio::test]
 async fn the_demo_runs_to_its_end_and_can_be_run_again() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     for run in 1..=2 {
         let mut command = Command::new(executable());

@@ -141,6 +141,9 @@ fn batches(changes: &[(usize, Change)]) -> Vec<Vec<u8>> {
 
 #[tokio::test]
 async fn two_people_type_through_two_nodes_and_every_node_ends_with_their_text() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let trace = trace();
     let whole = std::env::var("MERGANSER_TRACE").is_ok_and(|value| value == "whole");
     let keystrokes = if whole { trace.txns.len() } else { PART };

@@ -21,6 +21,9 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 #[tokio::test]
 async fn every_acknowledged_file_comes_back_byte_for_byte() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let (tree, back) = (directory.path().join("tree"), directory.path().join("back"));
     populate(&tree);

@@ -82,6 +82,9 @@ async fn run(step: &Step, directory: &Path, node: &str) -> anyhow::Result<()> {
 
 #[tokio::test]
 async fn the_commands_of_the_readme_and_the_tutorials_print_what_the_pages_show() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();

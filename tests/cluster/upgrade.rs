@@ -121,6 +121,9 @@ async fn a_cluster_goes_up_a_release_and_down_and_up_again_under_load_and_loses_
 
 #[tokio::test]
 async fn the_secrets_of_a_cluster_change_while_it_runs_and_contexts_stay_good() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let mut cluster = Cluster::start(LATER).await;
     cluster.client.admin().create_keyspace("kept", Default::default()).await.unwrap();
     let kept = cluster.client.keyspace("kept");

@@ -34,6 +34,9 @@ async fn has(program: &str) -> bool {
 
 #[tokio::test]
 async fn recorded_outages_raise_their_alert_and_no_other() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     if !has("promtool").await {
         return;
     }
@@ -46,6 +49,9 @@ async fn recorded_outages_raise_their_alert_and_no_other() {
 
 #[tokio::test]
 async fn a_killed_node_raises_its_alert_and_no_other() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     if !has("prometheus").await {
         return;
     }

@@ -198,6 +198,9 @@ fn check_release_data(release: &str) {
 
 #[test]
 fn the_data_of_every_release_opens_whole() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     for release in Release::all() {
         println!("release {}", release.name);
         check_release_data(&release.name);

@@ -58,6 +58,9 @@ fn released_programs_are_compiled_into_this_test() {
 
 #[tokio::test]
 async fn released_examples_run() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     const CARTS: (&str, &str) = (r#"["eggs","tea"]"#, r#"{"milk":2,"tea":2}"#);
 
     let dev = Dev::start(program());

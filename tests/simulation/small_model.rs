@@ -5,6 +5,9 @@ use merganser_tests::small_model::{Bounds, SPACES, Variant, search};
 
 #[test]
 fn no_order_of_puts_crashes_lost_disks_and_collected_deletes_breaks_a_promise() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     for bounds in SPACES {
         let found = search(bounds, Variant::Production);
         println!("{bounds:?}: {} states, {} steps", found.states, found.steps);

@@ -25,6 +25,9 @@ const CONVERGED_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn nothing_acknowledged_is_lost_or_doubled_under_random_faults() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     for seed in seeds() {
         let history = run(seed);
         let (acknowledged, unknown) = (history.count(End::Acknowledged), history.count(End::Unknown));

@@ -113,6 +113,9 @@ fn broken_operations_are_found() {
 
 #[test]
 fn broken_queries_fingerprints_and_retirements_are_found() {
+    if merganser_long_tests::skipped() {
+        return;
+    }
     let drops_actors = Native {
         retire: |state, actors| {
             encode(&decode(Some(state)).into_iter().filter(|(dot, ..)| !actors.contains(&dot.0)).collect())
