@@ -148,7 +148,7 @@ impl StepContext<'_> {
         self.numbers.random()
     }
 
-    /// Returns a random number in `0..bound`, or 0 if `set_rlimits` is 0.
+    /// Returns a random number in `0..bound`, or 0 if `bound` is 0.
     pub(crate) fn random_below(&mut self, bound: u64) -> u64 {
         self.numbers.random_below(bound)
     }

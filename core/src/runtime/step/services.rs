@@ -118,7 +118,7 @@ impl Numbers {
         self.rng.random()
     }
 
-    /// Returns a random number in `0..bound`, or 0 if `set_rlimits` is 0.
+    /// Returns a random number in `0..bound`, or 0 if `bound` is 0.
     pub(crate) fn random_below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.rng.random_range(0..bound) }
     }

@@ -30,7 +30,7 @@ fn fetch(effects: &Effects) -> OpId {
     effects.iter().find_map(fetch).expect("a fetch")
 }
 
-/// Returns the peer's complete reply to a fetch: the key of [`Alone::target`].
+/// Returns the peer's complete reply to a fetch: the key of [`Fixture::target`].
 fn fetched(op: OpId, key: &Bytes) -> Check {
     Check::Fetched { op, records: vec![(key.clone(), record())], next: None, found: Found::Whole }
 }

@@ -2,9 +2,11 @@
 //! again under a new dot (R14).
 //!
 //! ```text
-//!   scan ─▶ do all replicas hold the same claim, with dead actors? (Confirm, `Fate::Agree`)
-//!        ─▶ the coordinator's plugin folds their contributions (`retire`); the value is written under a hollow dot
-//!        ─▶ a later scan finds the dot ─▶ do all hold it? (Confirm, Hold, Close, `Fate::Retire`) ─▶ they are retired
+//!   scan ─▶ do all replicas hold the same claim, with dead actors? (Confirm, `GcAction::Agree`)
+//!        ─▶ the GC coordinator's plugin folds their contributions (`retire`)
+//!        ─▶ the value is stored again under a hollow dot (see `model::version::checkpoint`)
+//!        ─▶ a later scan finds the dot ─▶ do all hold it? (Confirm, Hold, Close, `GcAction::Retire`)
+//!        ─▶ the dead actors are retired
 //! ```
 //!
 //! Only the GC coordinator remembers which actors a checkpoint replaces. After a restart or a change of

@@ -12,10 +12,10 @@
 //!
 //! The *GC coordinator* of a key is its first primary that is not forgotten. A key's *scope* is its primaries
 //! and fallback replicas. To *reap* a key is to remove its record; to *retire* a dead actor is to remove it
-//! from a context.
+//! from a context. An actor is *dead* once its node has announced a successor.
 //!
-//! Nothing is collected by age alone, because that resurrects data (scylladb#23712). Hiding expired values
-//! from readers is the job of `version::expiry`.
+//! Nothing is collected by age alone, because that resurrects data. Hiding expired values from readers is the
+//! job of `model::version::expiry`.
 
 mod batch;
 mod candidates;

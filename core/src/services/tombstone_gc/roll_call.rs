@@ -4,8 +4,8 @@
 //! has crashed often must therefore not keep all its entries forever.
 //!
 //! ```text
-//!   a node with a long list ─ RollCall{actors} ─▶ all members: one walk over all heads, begun after the call
-//!                           ◀─ Rolled{named} ───
+//!   a node with a long list ─ ActorQuery ─▶ all members: one walk over all heads, begun after the call
+//!                           ◀─ ActorReply ─ the actors that some context names
 //!   once all have replied, the actors that no member named leave the list
 //! ```
 //!

@@ -1,5 +1,5 @@
-//! A slow background scan (*walk*) of the heads on this node's disk, one page per period. It finds the
-//! collectable keys that the write path could not note.
+//! A slow background scan (*walk*) of the heads on this node's disk, one page per `collect_period_ms`. It
+//! finds the collectable keys that the write path could not note.
 //!
 //! ```text
 //!   a restart, dead actors, a forgotten member ─▶ all keys; a walk in progress finishes, then wraps around

@@ -8,7 +8,7 @@
 //!
 //! A decree applies to exactly one metadata version, so a request never takes effect twice. A request that
 //! times out before its decree was offered has no effect; after the offer, its outcome is uncertain. The
-//! rules of Paxos are in `layout`.
+//! rules of Paxos are in `model::layout::paxos`.
 
 use crate::base::id::{ClientTicket, DiskId, NodeId, PluginHash};
 use crate::base::mutant::{MutantSource, mutant};
