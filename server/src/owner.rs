@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Opening storage runs recovery, which writes. So that another node's or cluster's directory can be refused
-//! without changing a byte, the two lines of `COMPONENT` duplicate the names in the identity record. The record
+//! without changing a byte, the two lines of `OWNER` duplicate the names in the identity record. The record
 //! is authoritative, and decides if the file is missing. The empty file `LEFT` marks the directory of a node
 //! that has left the cluster.
 

@@ -224,7 +224,7 @@ impl Mutant {
     /// Scenario tests in this crate detect the rest: `PutWaitsForJoin` in `replica/operands_test`,
     /// `RetryElsewhereTakesEffect` and `ReusedIdIsARetry` in `writes/retry_test`, `KeyOutgrowsRecord` and
     /// `StaleContextPassesLimit` in `limits/limits_test`, `SetMovesPin` and `DropByTime` in the tests of
-    /// `keyspaces`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
+    /// `cluster::metadata`, `PassesWithoutEnd` in the tests of `anti_entropy`, `RaceUnreported` in
     /// `writes/condition/condition_test`, and `SetsAsideLastCopy` in `membership/last_copies_test`.
     pub const ALL: [Mutant; 77] = [
         Mutant::AckBeforeDurable,

@@ -24,7 +24,7 @@ impl SeededRng {
         mix(self.0)
     }
 
-    /// Returns a number in `0..bound`, or 0 if `set_rlimits` is 0.
+    /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }

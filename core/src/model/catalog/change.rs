@@ -1,4 +1,4 @@
-//! A partial update of a keyspace's settings. Whether the update is allowed is checked in `keyspaces`.
+//! A partial update of a keyspace's settings. Whether the update is allowed is checked in `cluster::metadata`.
 
 use super::{DeleteSemantics, OnUnvalidated, Policy, Settings};
 use crate::base::record::Durability;

@@ -1,6 +1,6 @@
 //! Builds a [`TokenSigner`] from the catalog's context keys, or from the cluster secret.
 //!
-//! Signing itself is in `version::context`; `keyspaces` decides when the newest key starts to sign.
+//! Signing itself is in `version::context`; `cluster::metadata` decides when the newest key starts to sign.
 
 use super::{ClusterSettings, ContextKey};
 use crate::model::version::TokenSigner;

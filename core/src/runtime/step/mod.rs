@@ -1,7 +1,7 @@
 //! The context that a component's handler receives, instead of the whole node.
 //!
 //! ```text
-//!   event ─▶ node ─▶ component.handler(ctx, view, …) ─▶ effects, through `next_set`
+//!   event ─▶ node ─▶ component.handler(ctx, view, …) ─▶ effects, through `ctx`
 //!              ▲                                    └─▶ follow-up actions ─┐
 //!              └───────────────── runs them, in order ◀────────────────────┘
 //! ```
