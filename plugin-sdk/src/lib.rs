@@ -1,4 +1,4 @@
-//! The SDK for Merganser's conflict resolution plugins. Implement one trait and export it with one macro.
+//! Write the rule by which conflicts are settled: implement one trait, name it in one macro line.
 //!
 //! ```
 //! use merganser_plugin_sdk::{KeyInfo, Resolver, Sibling, Verdict};
@@ -19,12 +19,12 @@
 //! merganser_plugin_sdk::export_resolver!(Longest);
 //! ```
 //!
-//! `cargo build --target wasm32-unknown-unknown --release` builds a module that is ready to upload.
-//! `cargo test` runs the same code natively: [`testing`] builds inputs, and [`laws`] runs the host's checks.
+//! `cargo build --target wasm32-unknown-unknown --release` makes a module that can be uploaded as it is; `cargo test`
+//! runs the same code natively, with [`testing`] to make siblings and [`laws`] to check what the host will check.
 //!
-//! Implement [`Resolver`] for any deterministic function of the siblings, [`Lattice`] for states with a join,
-//! or [`ReplicatedType`] for a lattice that clients change through operations. A plugin has no access to
-//! clocks, randomness, files or other keys: the same input must always give the same bytes on every node.
+//! Three traits for three worlds: [`Resolver`] for any deterministic function of the siblings, [`Lattice`] for states
+//! with a join, [`ReplicatedType`] for a lattice that clients change through operations. Deliberately absent: clocks,
+//! randomness, files and other keys. The same input must give the same bytes on every node, for ever.
 
 pub mod bindings;
 #[doc(hidden)]
@@ -39,52 +39,52 @@ pub use bindings::plugin::merganser::plugin::types::{
     Content, Description, Dot, Kept, KeyInfo, Rejection, RejectionKind, Sibling, Stamp, Verdict,
 };
 
-/// Computes one value from the siblings (concurrent versions) of a key. Must be deterministic.
+/// Any deterministic function of a sibling set.
 ///
-/// The host passes all siblings at once, ordered by dot, with duplicate values removed. It calls the resolver
-/// when a client reads a key with several siblings, and for write-back. Write-backs on both sides of a
-/// network partition converge if `resolve([resolve(S), resolve(T)])` equals `resolve(S ∪ T)`.
+/// It sees all siblings at once, in the order of their dots, equal bytes once. It is asked when a client reads a key
+/// with several siblings, and by the one node that may write the answer back. Two such nodes in a partition agree
+/// if `resolve([resolve(S), resolve(T)])` equals `resolve(S ∪ T)`.
 pub trait Resolver {
-    /// The fuel and memory that a call may use, as a multiple of the standard amount, from 1 to 200.
-    /// `merganser plugin check` measures what the plugin needs. A keyspace can override this value.
+    /// How many times the standard amount of fuel and memory a call may use, 1 to 200. `merganser plugin check` measures
+    /// what is needed; a keyspace may say otherwise.
     const BUDGET: u32 = 1;
 
-    /// Resolves the siblings. [`Verdict::Unresolved`] is not an error: the client then receives the siblings.
+    /// The answer. [`Verdict::Unresolved`] is a normal one: the siblings stay, the client sees them.
     fn resolve(key: &KeyInfo, siblings: &[Sibling]) -> Verdict;
 
-    /// Checks a value before a client's write is accepted. If the call times out, the value may be stored unvalidated.
+    /// May a client write this value? Asked before the write is accepted. Without an answer in time the value may be stored unvalidated.
     fn validate(key: &KeyInfo, value: &[u8]) -> Result<(), Rejection> {
         let _ = (key, value);
         Ok(())
     }
 
-    /// Generates a valid value from the seed, for the law checker. The default generates none.
+    /// A valid value made from the seed, for the law checker.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
     }
 }
 
-/// States with a commutative, associative and idempotent join (a CRDT). Every put is joined with the state.
+/// States with a join that is commutative, associative and idempotent. A put is a join, wherever it happens.
 pub trait Lattice {
-    /// The fuel and memory that a call may use; see [`Resolver::BUDGET`].
+    /// As in [`Resolver::BUDGET`].
     const BUDGET: u32 = 1;
 
-    /// Returns the join (least upper bound) of one or more states.
+    /// The least upper bound of the states, of which there may be one or many.
     fn merge(key: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection>;
 
-    /// Returns bytes that are equal for equivalent states, or `None` if the encoding is canonical.
+    /// What a state means, where equal meanings may have unequal bytes. None: the bytes are canonical.
     fn fingerprint(key: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
         let _ = (key, state);
         Ok(None)
     }
 
-    /// Checks a state that a client writes. Should reject any state that `merge` cannot handle.
+    /// May a client write this state? It should be refused if `merge` could not work with it.
     fn validate(key: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
         Self::merge(key, &[state.to_vec()]).map(|_| ())
     }
 
-    /// Generates a valid state from the seed, for the law checker. The default generates none.
+    /// A valid state made from the seed, for the law checker.
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
@@ -93,44 +93,44 @@ pub trait Lattice {
 
 /// A lattice that clients change through operations and read through queries.
 pub trait ReplicatedType {
-    /// The fuel and memory that a call may use; see [`Resolver::BUDGET`].
+    /// As in [`Resolver::BUDGET`].
     const BUDGET: u32 = 1;
 
-    /// Returns the join (least upper bound) of one or more states.
+    /// As in [`Lattice::merge`].
     fn merge(key: &KeyInfo, states: &[Vec<u8>]) -> Result<Vec<u8>, Rejection>;
 
-    /// Returns the state after the operation. `state` is `None` if the key does not exist. The result must
-    /// include the previous state: `merge(s, apply(s, op)) = apply(s, op)`.
+    /// The state after the operation; no state means that the key does not exist yet. Must not lose anything:
+    /// `merge(s, apply(s, op)) = apply(s, op)`.
     fn apply(key: &KeyInfo, state: Option<&[u8]>, operation: &Operation) -> Result<Vec<u8>, Rejection>;
 
-    /// Returns the part of the state that `path` selects; for the empty path, all of it in readable form.
+    /// The part of the state that the path names; the whole of it, readable, for the empty path.
     fn query(key: &KeyInfo, state: &[u8], path: &[u8]) -> Result<Vec<u8>, Rejection>;
 
-    /// Returns an equivalent, more compact state. The host guarantees that `actors` never write again and
-    /// that all replicas hold the same writes from them. The default returns the state unchanged.
+    /// The same state in fewer bytes: none of the actors writes ever again, and all replicas hold the same of what
+    /// they wrote. A type that keeps nothing by actor answers the state as it is.
     fn retire(key: &KeyInfo, state: &[u8], actors: &[u64]) -> Result<Vec<u8>, Rejection> {
         let _ = (key, actors);
         Ok(state.to_vec())
     }
 
-    /// Returns bytes that are equal for equivalent states, or `None` if the encoding is canonical.
+    /// As in [`Lattice::fingerprint`].
     fn fingerprint(key: &KeyInfo, state: &[u8]) -> Result<Option<Vec<u8>>, Rejection> {
         let _ = (key, state);
         Ok(None)
     }
 
-    /// Checks a state that a client writes. Should reject any state that `merge` cannot handle.
+    /// As in [`Lattice::validate`].
     fn validate(key: &KeyInfo, state: &[u8]) -> Result<(), Rejection> {
         Self::merge(key, &[state.to_vec()]).map(|_| ())
     }
 
-    /// Generates a valid state from the seed, for the law checker. The default generates none.
+    /// As in [`Lattice::generate`].
     fn generate(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None
     }
 
-    /// Generates a valid operation from the seed, for the law checker. The default generates none.
+    /// A valid operation made from the seed, for the law checker.
     fn generate_operation(seed: &[u8]) -> Option<Vec<u8>> {
         let _ = seed;
         None

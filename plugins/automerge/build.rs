@@ -1,4 +1,4 @@
-//! Enlarges the module's stack: documents are read recursively, with about 4 KiB per level of nesting.
+//! A larger stack in the module: documents are read by recursion, some 4 KiB for each object within another.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

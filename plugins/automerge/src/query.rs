@@ -1,4 +1,4 @@
-//! Queries, which read a part of a document without fetching all of it.
+//! What can be read of a document without fetching it.
 
 use automerge::{Automerge, ChangeHash, ObjType, ROOT, ReadDoc, Value};
 use merganser_plugin_sdk::Rejection;
@@ -6,7 +6,7 @@ use merganser_plugin_sdk::Rejection;
 use crate::document::Loaded;
 use crate::{json, unloadable};
 
-/// Answers a query. The crate documentation lists the paths.
+/// Answers a path, see the head of the crate.
 pub(crate) fn answer(loaded: &Loaded, path: &str) -> Result<Vec<u8>, Rejection> {
     let document = &loaded.document;
     match (path, path.strip_prefix("?since=")) {

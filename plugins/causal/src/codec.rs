@@ -1,23 +1,23 @@
-//! The binary encoding of states: a four-byte magic (three letters and a version), followed by LEB128 numbers
-//! and length-prefixed byte strings.
+//! Bytes of a state: four bytes of magic (three letters and a version), then numbers as LEB128 and byte strings with
+//! their length before them.
 //!
-//! Each state has exactly one accepted encoding, so equal states have equal bytes (law L6): numbers are in
-//! their shortest form, collections are strictly ascending (the types check that), and there are no trailing
-//! bytes. Lengths are checked against the remaining input before anything is allocated.
+//! Exactly one encoding of each state is accepted: numbers in their shortest form, collections strictly ascending (the
+//! types check that), nothing behind the end. So equal states have equal bytes (law L6). Lengths are checked against
+//! what is there before anything is allocated.
 
 use merganser_plugin_sdk::Rejection;
 
-/// The most items to preallocate for, because an encoded count may be forged.
+/// More room than for so many is made only once as many were read: their number may be a lie.
 pub(crate) const COUNT_TRUSTED: usize = 256;
 
-/// Initial buffer size; most states fit. In Wasm capacity is free, but each byte moved costs an instruction.
+/// Most states fit. Room costs nothing, but in Wasm each byte that is moved costs as much as an instruction.
 const STATE_BYTES_USUAL: usize = 8192;
 
-/// A value that can be encoded as part of a state.
+/// What has bytes of its own within a state.
 pub trait Encoded: Sized {
-    /// Encodes the value.
+    /// To bytes.
     fn write(&self, writer: &mut Writer);
-    /// Decodes a value.
+    /// From bytes.
     fn read(reader: &mut Reader<'_>) -> Result<Self, Rejection>;
 }
 
@@ -40,7 +40,7 @@ impl Encoded for i64 {
     }
 }
 
-/// Moves the sign to the lowest bit, so that numbers near zero have short encodings.
+/// The sign as the lowest bit, so that numbers around zero are small.
 #[inline]
 pub(crate) fn zigzag(number: i64) -> u64 {
     (number << 1 ^ number >> 63) as u64
@@ -55,19 +55,19 @@ pub(crate) fn unzigzag(number: u64) -> i64 {
 pub struct Writer(Vec<u8>);
 
 impl Writer {
-    /// Starts an encoding with the magic.
+    /// Begins with the magic.
     pub fn new(magic: &[u8; 4]) -> Writer {
         let mut writer = Writer::part(STATE_BYTES_USUAL);
         writer.0.extend_from_slice(magic);
         writer
     }
 
-    /// Creates a writer without a magic, for a part of a state.
+    /// For bytes within a state.
     pub(crate) fn part(capacity: usize) -> Writer {
         Writer(Vec::with_capacity(capacity))
     }
 
-    /// Writes a number as LEB128.
+    /// A number.
     #[inline]
     pub fn number(&mut self, number: u128) {
         match u64::try_from(number) {
@@ -76,7 +76,7 @@ impl Writer {
         }
     }
 
-    /// Writes a 64-bit number, which is much faster in Wasm than a 128-bit one.
+    /// A 64-bit number, which Wasm reckons with much faster.
     #[inline]
     pub fn number64(&mut self, mut number: u64) {
         while number >= 0x80 {
@@ -95,34 +95,34 @@ impl Writer {
         self.0.push(number as u8);
     }
 
-    /// Writes eight bytes, for numbers whose bits are all random.
+    /// Eight bytes: for numbers of which all bits are random.
     pub(crate) fn fixed64(&mut self, number: u64) {
         self.0.extend_from_slice(&number.to_le_bytes());
     }
 
-    /// Writes the signed, wrapping difference `to - from`.
+    /// How far it is from one number to another, in either direction and around the end.
     #[inline]
     pub(crate) fn distance(&mut self, from: u64, to: u64) {
         (to.wrapping_sub(from) as i64).write(self);
     }
 
-    /// Writes a length-prefixed byte string.
+    /// A byte string.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number64(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
     }
 
-    /// Returns the finished encoding.
+    /// The finished encoding.
     pub fn finish(self) -> Vec<u8> {
         self.0
     }
 }
 
-/// Decodes a state.
+/// Takes an encoding apart.
 pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// Checks the magic. The same letters with another version give [`Rejection::unsupported_version`].
+    /// Checks the magic: another version of the same letters is [`Rejection::unsupported_version`].
     pub fn new(bytes: &'a [u8], magic: &[u8; 4]) -> Result<Reader<'a>, Rejection> {
         match bytes.split_first_chunk::<4>() {
             Some((head, rest)) if head == magic => Ok(Reader(rest)),
@@ -133,12 +133,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Creates a reader without a magic, for a part of a state.
+    /// For bytes within a state.
     pub(crate) fn part(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 
-    /// Calls `read` on a copy of this reader, so that this one can stay in registers.
+    /// Reads with another reader, so that this one can be in registers where `read` is rarely called or all of it is inlined.
     #[inline(always)]
     pub(crate) fn separately<T>(
         &mut self,
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(read)
     }
 
-    /// Reads a number that is at most `max`.
+    /// A number up to `max`.
     #[inline(always)]
     pub fn number(&mut self, max: u128) -> Result<u128, Rejection> {
         let (number, rest) = match self.0 {
@@ -164,10 +164,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a 64-bit number, which is much faster in Wasm than a 128-bit one.
+    /// A 64-bit number, which Wasm reckons with much faster.
     #[inline(always)]
     pub fn number64(&mut self) -> Result<u64, Rejection> {
-        // Most numbers are small. The slow path does not take `self`, which can thus stay in registers.
+        // Most are small. What is rare is behind a call that does not see `self`, which can so be in registers.
         match self.0 {
             [byte @ ..0x80, rest @ ..] => {
                 self.0 = rest;
@@ -185,7 +185,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads an eight-byte number.
+    /// Eight bytes.
     #[inline(always)]
     pub(crate) fn fixed64(&mut self) -> Result<u64, Rejection> {
         match self.0.split_first_chunk() {
@@ -197,7 +197,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads `count` eight-byte numbers.
+    /// So many times eight bytes.
     pub(crate) fn all_fixed64(&mut self, count: usize) -> Result<&'a [[u8; 8]], Rejection> {
         match count.checked_mul(8).and_then(|length| self.0.split_at_checked(length)) {
             Some((bytes, rest)) => {
@@ -208,13 +208,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a number that is encoded as its difference from `from`.
+    /// A number by its distance from another.
     #[inline(always)]
     pub(crate) fn from(&mut self, from: u64) -> Result<u64, Rejection> {
         Ok(from.wrapping_add(i64::read(self)? as u64))
     }
 
-    /// Reads the number of items that follow, each of which takes at least one byte.
+    /// How many items follow, each of which takes at least one byte.
     #[inline(always)]
     pub fn count(&mut self) -> Result<usize, Rejection> {
         match usize::try_from(self.number64()?) {
@@ -223,7 +223,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a length-prefixed byte string.
+    /// A byte string.
     pub fn bytes(&mut self) -> Result<&'a [u8], Rejection> {
         let length = self.number64()?;
         match usize::try_from(length).ok().and_then(|length| self.0.split_at_checked(length)) {
@@ -235,12 +235,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a length-prefixed UTF-8 string.
+    /// A byte string that is text.
     pub fn text(&mut self) -> Result<&'a str, Rejection> {
         std::str::from_utf8(self.bytes()?).map_err(|_| Rejection::malformed("text is not UTF-8"))
     }
 
-    /// Fails if any bytes remain.
+    /// Nothing may follow.
     pub fn finish(self) -> Result<(), Rejection> {
         match self.0.is_empty() {
             true => Ok(()),
@@ -249,7 +249,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Decodes a number of any length, which must be in its shortest form. Also returns the remaining bytes.
+/// A number of any length, in its shortest form, and what follows it.
 #[inline(never)]
 fn long(bytes: &[u8]) -> Result<(u128, &[u8]), Rejection> {
     // Nine bytes are 63 bits.

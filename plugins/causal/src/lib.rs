@@ -1,7 +1,7 @@
-//! Code that the replicated types share: the operations that a state contains ([`History`]), and a strict,
-//! canonical encoding ([`Writer`], [`Reader`]).
+//! What the replicated types share: which operations a state contains ([`History`]), and a strict, canonical encoding
+//! ([`Writer`], [`Reader`]).
 //!
-//! Counters, sets and maps are in the crates `pn-counter`, `or-set` and `lww-map`.
+//! Deliberately absent: anything about counters, sets or maps. Those are in the crates of these names.
 
 mod codec;
 mod digests;
